@@ -1,6 +1,6 @@
 //! A host with an authorizer answers its clients like Apache Kafka with the same ACLs.
 
-mod requests;
+pub(crate) mod requests;
 mod sides;
 
 use self::requests::{Ask, TABLE};

@@ -7,6 +7,7 @@ mod load;
 pub(crate) mod refused;
 mod returned;
 mod second;
+mod secured;
 mod takeover;
 mod versions;
 
@@ -85,10 +86,14 @@ struct Trial {
 }
 
 impl Trial {
-    /// Starts a host that joins this cluster, with additional arguments.
+    /// Starts a host that joins this cluster, with additional arguments. They may name other addresses of the cluster.
     fn start(kafka: Kafka, arguments: &[&str]) -> anyhow::Result<Option<Self>> {
-        let home = Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", &NODE.to_string()]);
-        let home = home.arguments(arguments);
+        let home = Home::new()?.arguments(&["--node-id", &NODE.to_string()]).arguments(arguments);
+        let home = if arguments.contains(&"--join") {
+            home
+        } else {
+            home.arguments(&["--join", &kafka.bootstrap()])
+        };
         let host = home.start()?;
         let Some(maker) = Maker::start(&host.bootstrap(), 1)? else { return Ok(None) };
         Ok(Some(Self { captures: captures::all()?, kafka, home, host, maker }))

@@ -75,7 +75,7 @@ impl Kafka {
     }
 
     /// Starts this number of brokers with these settings, and waits until all of them are available. The setting
-    /// `listeners` adds listeners to those of a broker, `release.version` selects the features of an earlier release, and
+    /// `listeners` adds listeners to those of a broker, with a free port instead of port 0, `release.version` selects the features of an earlier release, and
     /// `version` another installed version of Kafka. Returns `None` if Kafka is missing.
     ///
     /// # Errors
@@ -157,6 +157,18 @@ impl Kafka {
     /// Returns the data folder of a broker.
     pub fn data_of(&self, id: usize) -> PathBuf {
         self.folder.path().join(format!("data-{id}"))
+    }
+
+    /// Returns the address of a broker's listener with this name.
+    ///
+    /// # Errors
+    /// Fails if there is none.
+    pub fn listener(&self, id: usize, name: &str) -> anyhow::Result<SocketAddr> {
+        let properties = fs::read_to_string(self.properties_of(id))?;
+        let listeners = properties.lines().find_map(|line| line.strip_prefix("listeners="));
+        let mut all = listeners.unwrap_or_default().split(',').filter_map(|one| one.split_once("://"));
+        let address = all.find(|(own, _)| *own == name).map(|(_, address)| address.parse());
+        Ok(address.with_context(|| format!("broker {id} has no listener {name}"))??)
     }
 
     /// Returns the process id of a broker.
@@ -241,7 +253,7 @@ impl Kafka {
 
     fn format(&self, storage: &Tool, settings: &[&str], data: Option<&Data>) -> anyhow::Result<()> {
         for broker in &self.brokers {
-            fs::write(self.properties_of(broker.id), self.properties(broker, settings))?;
+            fs::write(self.properties_of(broker.id), self.properties(broker, settings)?)?;
         }
         if let Some(data) = data {
             return data.write(&self.data());
@@ -255,7 +267,7 @@ impl Kafka {
         self.brokers.iter().try_for_each(format)
     }
 
-    fn properties(&self, broker: &Broker, settings: &[&str]) -> String {
+    fn properties(&self, broker: &Broker, settings: &[&str]) -> anyhow::Result<String> {
         let (id, address, data) = (broker.id, broker.address, self.data_of(broker.id));
         let replicas = self.brokers.len().min(3);
         let (role, also) = match broker.controller {
@@ -265,11 +277,16 @@ impl Kafka {
         let voter = |broker: &Broker| Some(format!("{}@{}", broker.id, broker.controller?));
         let voters: Vec<String> = self.brokers.iter().filter_map(voter).collect();
         let more = settings.iter().filter_map(|setting| setting.strip_prefix("listeners="));
-        let more: String = more.map(|listeners| format!(",{listeners}")).collect();
+        let more = more.flat_map(|listeners| listeners.split(',')).map(|listener| {
+            let port =
+                listener.strip_suffix(":0").map(|name| Ok(format!(",{name}:{}", free_address()?.port())));
+            port.unwrap_or_else(|| Ok(format!(",{listener}")))
+        });
+        let more = more.collect::<anyhow::Result<String>>()?;
         let own = ["listeners=", "release.version=", "version=", "controllers="];
         let is_own = |setting: &str| own.iter().any(|own| setting.starts_with(own));
         let settings: Vec<_> = settings.iter().filter(|setting| !is_own(setting)).copied().collect();
-        format!(
+        Ok(format!(
             "process.roles={role}\n\
              node.id={id}\n\
              controller.quorum.voters={}\n\
@@ -287,7 +304,7 @@ impl Kafka {
             voters.join(","),
             settings.join("\n"),
             data = data.display()
-        )
+        ))
     }
 
     fn spawn(&mut self, id: usize) -> anyhow::Result<()> {

@@ -45,6 +45,11 @@ impl Access {
         Self(Some(Limited { principal, address, acls, without_acls }))
     }
 
+    /// Returns true if the client may perform all operations.
+    pub(crate) fn is_full(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Returns true if the client may perform the operation.
     pub(crate) fn may(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         self.0.as_ref().is_none_or(|limited| {

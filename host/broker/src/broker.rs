@@ -318,6 +318,8 @@ fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
     if let Some(cluster) = &host.cluster {
         upkeep.spawn(Arc::clone(cluster).follow_records());
         upkeep.spawn(steward(host, cluster).run());
+        let member = Arc::clone(&cluster.member);
+        upkeep.spawn(cluster::follow_security(member, Arc::clone(&host.catalogue)));
         let (catalogue, partitions) = (Arc::clone(&host.catalogue), Arc::clone(&host.partitions));
         upkeep.spawn(Arc::new(Follower::new(Arc::clone(cluster), catalogue, partitions)).run());
     }

@@ -12,6 +12,7 @@ mod leave;
 mod peers;
 mod placement;
 mod records;
+mod security;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -30,13 +31,14 @@ use crate::catalogue::Topic;
 use crate::errors::ApiError;
 
 pub(crate) use self::follow::Follower;
-pub(crate) use self::forward::{forward, is_passed_on, pass_on, passed_on};
+pub(crate) use self::forward::{ask, forward, is_passed_on, pass_on, passed_on};
 pub(crate) use self::isr::{propose, release};
 pub use self::join::MembershipError;
 pub(crate) use self::join::{hand_over, join};
 pub use self::leave::{Departure, LeaveError};
 pub(crate) use self::placement::{Place, has_settings_of_copies};
 pub(crate) use self::records::CopyRecord;
+pub(crate) use self::security::follow as follow_security;
 
 /// The cluster that this host has joined.
 pub(crate) struct Cluster {
@@ -48,6 +50,8 @@ pub(crate) struct Cluster {
     pub(crate) lag_max: Duration,
     /// The cluster's default for `min.insync.replicas`.
     pub(crate) min_insync: usize,
+    /// Whether the stock brokers create missing topics when a client requests their metadata.
+    pub(crate) auto_creates_topics: bool,
     state: Mutex<State>,
     /// Asks the steward to act without delay.
     pub(crate) hurry: Arc<Notify>,
@@ -88,9 +92,10 @@ impl Cluster {
         let placement = Placement::new(Arc::clone(&member), Arc::clone(&peers));
         placement.remove_spare().await;
         let lag_max = Duration::from_millis(peers.setting("replica.lag.time.max.ms").await?);
-        let min_insync = usize::try_from(peers.setting("min.insync.replicas").await?).unwrap_or(1);
+        let min_insync = peers.setting("min.insync.replicas").await?;
+        let auto_creates_topics = peers.setting("auto.create.topics.enable").await?;
         let (state, hurry) = (Mutex::default(), Arc::new(Notify::new()));
-        Ok(Self { member, peers, placement, records, lag_max, min_insync, state, hurry })
+        Ok(Self { member, peers, placement, records, lag_max, min_insync, auto_creates_topics, state, hurry })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -135,8 +140,8 @@ impl Cluster {
         let running = self.peers.nodes().len();
         let replicas = match asked {
             -1 => {
-                let default = self.peers.setting("default.replication.factor").await?;
-                usize::try_from(default).unwrap_or(running).min(running)
+                let default: usize = self.peers.setting("default.replication.factor").await?;
+                default.min(running)
             }
             asked => usize::try_from(asked).unwrap_or(0),
         };

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use verbatim_wire::server::{self, ConfigError, Protocol};
+use verbatim_wire::client::Security;
+use verbatim_wire::server::{self, ConfigError};
 
 use crate::listeners::Listener;
 use crate::throttle;
@@ -25,12 +26,16 @@ pub enum FlushPolicy {
 }
 
 /// The Kafka cluster that a host joins as a broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Join {
     /// Addresses of any brokers of the cluster.
     pub brokers: Vec<String>,
     /// Addresses of the controllers. Only required for Kafka 3.8 and older, whose brokers do not report them.
     pub controllers: Vec<String>,
+    /// The encryption and authentication of connections to brokers.
+    pub security: Security,
+    /// The encryption and authentication of connections to controllers.
+    pub controller_security: Security,
 }
 
 /// The settings of the authorizer, which allows clients only the operations that ACLs permit.
@@ -76,7 +81,7 @@ pub struct Config {
     pub append_threads: Option<usize>,
     /// The cluster to join. The default is a standalone host.
     pub join: Option<Join>,
-    /// The authorizer. Without one, clients may perform all operations. A host that joins a cluster has none.
+    /// The authorizer. Without one, clients may perform all operations. A host in a cluster has one if the other brokers do.
     pub authorizer: Option<Authorizer>,
     /// The limits for clients and memory.
     pub limits: Limits,
@@ -106,8 +111,7 @@ impl Config {
         }
     }
 
-    /// Checks that intervals are positive, that there is at least one append thread, that a member of a cluster
-    /// has no authorizer, the listeners ([`Listener::check`]), and the limits ([`Limits::check`]).
+    /// Checks that intervals are positive, that there is at least one append thread, the listeners ([`Listener::check`]), and the limits ([`Limits::check`]).
     ///
     /// # Errors
     /// Returns a [`ConfigError`] that names field, value and expectation.
@@ -119,13 +123,6 @@ impl Config {
         ];
         if let Some((field, value)) = intervals.into_iter().find(|(_, interval)| interval.is_zero()) {
             return Err(ConfigError::new(field, format!("{value:?}"), "above 0"));
-        }
-        let is_secured = |listener: &&Listener| listener.protection.protocol() != Protocol::Plaintext;
-        if let Some(secured) = self.listen.iter().find(is_secured).filter(|_| self.join.is_some()) {
-            return Err(ConfigError::new("listen", secured, "PLAINTEXT if the host joins a cluster"));
-        }
-        if self.join.is_some() && self.authorizer.is_some() {
-            return Err(ConfigError::new("authorizer", true, "off if the host joins a cluster"));
         }
         if let Some(threads) = self.append_threads.filter(|threads| *threads == 0) {
             return Err(ConfigError::new("append_threads", threads, "1 or more"));

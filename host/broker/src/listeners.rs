@@ -60,7 +60,7 @@ impl Listener {
     pub(crate) fn endpoint(&self) -> Endpoint {
         let own = || (self.address.ip().to_string(), self.address.port());
         let (host, port) = self.advertise.clone().unwrap_or_else(own);
-        Endpoint { name: self.name(), host, port }
+        Endpoint { name: self.name(), host, port, protocol: self.protection.protocol().number() }
     }
 }
 

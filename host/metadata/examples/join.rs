@@ -15,7 +15,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut arguments = std::env::args().skip(1);
     let broker = arguments.next().ok_or("the address of a broker is missing")?;
     let node = arguments.next().ok_or("a free node id is missing")?.parse()?;
-    let endpoint = Endpoint { name: "PLAINTEXT".to_owned(), host: "127.0.0.1".to_owned(), port: 1 };
+    let endpoint =
+        Endpoint { name: "PLAINTEXT".to_owned(), host: "127.0.0.1".to_owned(), port: 1, protocol: 0 };
     let config = JoinConfig {
         bootstrap: vec![broker],
         controllers: Vec::new(),
@@ -27,6 +28,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         cluster_id: None,
         previous_epoch: None,
         client: ClientConfig::default(),
+        controller_client: ClientConfig::default(),
+        has_authorizer: false,
     };
     let member = Member::join(config, Box::new(|_| Ok(()))).await?;
     println!("joined cluster {} as node {node}", member.cluster_id());

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::security::Security;
+
 /// The content of a cluster's metadata at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {
@@ -12,6 +14,8 @@ pub struct Image {
     pub brokers: BTreeMap<i32, Arc<Broker>>,
     /// The finalized level of each feature, such as `metadata.version`.
     pub features: BTreeMap<String, i16>,
+    /// The users, access rules and quotas.
+    pub security: Arc<Security>,
     pub(crate) topics: BTreeMap<String, Arc<Topic>>,
     pub(crate) names: HashMap<Uuid, String>,
     pub(crate) settings: BTreeMap<Resource, Arc<BTreeMap<String, String>>>,

@@ -3,12 +3,14 @@
 mod apply;
 mod controllers;
 mod discover;
+mod envelope;
 mod features;
 mod fields;
 mod follow;
 mod listeners;
 mod record;
 mod replica;
+mod security;
 mod session;
 
 use std::future::Future;
@@ -29,6 +31,7 @@ use controllers::Controllers;
 use follow::{Follower, Identity};
 use session::{Pulse, Wishes};
 
+pub use envelope::Client;
 pub use session::Session;
 
 /// The time for which a request is repeated with other controllers.
@@ -60,8 +63,12 @@ pub struct JoinConfig {
     pub cluster_id: Option<String>,
     /// The epoch of the last registration if the host was then shut down in order.
     pub previous_epoch: Option<i64>,
-    /// The settings for connections to brokers and controllers.
+    /// The settings for connections to brokers.
     pub client: ClientConfig,
+    /// The settings for connections to controllers.
+    pub controller_client: ClientConfig,
+    /// Whether the host enforces the cluster's access rules.
+    pub has_authorizer: bool,
 }
 
 /// Checks the metadata of a cluster before the host registers. Returns the reason for a refusal.
@@ -76,6 +83,8 @@ pub struct Endpoint {
     pub host: String,
     /// The advertised port.
     pub port: u16,
+    /// Kafka's number of the security protocol: 0 PLAINTEXT, 1 SSL, 2 `SASL_PLAINTEXT`, 3 `SASL_SSL`.
+    pub protocol: i16,
 }
 
 /// The reason why a host cannot join a cluster.
@@ -101,11 +110,23 @@ pub enum JoinError {
         /// The address.
         address: String,
     },
-    /// The cluster has an authorizer.
+    /// The cluster has an authorizer, and this host has none.
     #[error(
-        "the cluster has an authorizer, whose rules this version does not enforce; copy into a standalone host instead"
+        "the cluster has an authorizer, so this host needs one, too; start it with --authorizer, and with the --super-users of the \
+         other brokers"
     )]
     Authorizer,
+    /// This host has an authorizer, and the cluster has none.
+    #[error(
+        "the cluster has no authorizer, so it has no ACLs to enforce; start this host without --authorizer"
+    )]
+    NoAuthorizer,
+    /// Clients log in with delegation tokens.
+    #[error(
+        "the cluster has delegation tokens, with which clients cannot log in to this host; let them expire, or copy into a \
+         standalone host instead"
+    )]
+    Tokens,
     /// The brokers do not report the addresses of the controllers.
     #[error(
         "the brokers do not report the controllers' addresses, as usual before Kafka 3.9; set --controllers HOST:PORT[,...]"
@@ -162,11 +183,18 @@ pub enum JoinError {
         /// The advertised host name and port.
         address: String,
     },
-    /// The brokers use a security protocol that this host does not support.
-    #[error("listener `{name}` of the brokers uses TLS or SASL, which hosts do not support yet")]
+    /// A listener has another security protocol than that of the other brokers.
+    #[error(
+        "listener `{name}` must use {expected}, like that of the other brokers; set listener.security.protocol.map in the file for \
+         --listener-config, protocol=`{found}`"
+    )]
     Protocol {
         /// The listener's name.
         name: String,
+        /// The protocol of the other brokers.
+        expected: &'static str,
+        /// The protocol of this host.
+        found: &'static str,
     },
     /// Another broker uses the node id.
     #[error("node id {node} is used by another running broker; choose another --node-id")]
@@ -405,9 +433,13 @@ impl Member {
 }
 
 async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
-    let JoinConfig { bootstrap, controllers, node, directory, incarnation, mut endpoints, client, .. } =
-        config;
-    let cluster = discover::discover(&bootstrap, &controllers, &client).await?;
+    let JoinConfig { bootstrap, controllers, node, directory, incarnation, mut endpoints, .. } = config;
+    let cluster = discover::discover(&bootstrap, &controllers, &config.client).await?;
+    match (cluster.has_authorizer, config.has_authorizer) {
+        (true, false) => return Err(JoinError::Authorizer),
+        (false, true) => return Err(JoinError::NoAuthorizer),
+        _ => {}
+    }
     if config.cluster_id.is_none() && cluster.is_used(node, &endpoints) {
         return Err(JoinError::NodeInUse { node });
     }
@@ -415,7 +447,7 @@ async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
         return Err(JoinError::OtherCluster { expected, found: cluster.id });
     }
     let identity = Identity { cluster_id: cluster.id, node, directory, incarnation };
-    let controllers = Arc::new(Controllers::new(cluster.controllers, client));
+    let controllers = Arc::new(Controllers::new(cluster.controllers, config.controller_client));
     let (publisher, images) = watch::channel(Arc::new(Image::default()));
     let applied = Arc::new(AtomicI64::new(0));
     let as_of = Arc::new(Mutex::new(Instant::now()));
@@ -460,6 +492,9 @@ fn check(image: &Image, endpoints: &mut [Endpoint], adopts_name: bool) -> Result
     }
     if adopts_name {
         listeners::adopt_name(endpoints, image);
+    }
+    if !image.security.tokens.is_empty() {
+        return Err(JoinError::Tokens);
     }
     listeners::check(endpoints, image)
 }

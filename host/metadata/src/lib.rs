@@ -9,6 +9,7 @@
 pub mod image;
 mod kraft;
 pub mod rules;
+pub mod security;
 
 pub use image::Image;
-pub use kraft::{Admit, Endpoint, JoinConfig, JoinError, Member, MemberError, Session};
+pub use kraft::{Admit, Client, Endpoint, JoinConfig, JoinError, Member, MemberError, Session};

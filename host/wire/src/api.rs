@@ -316,6 +316,9 @@ apis! {
         /// Proposes in-sync replicas to the controller.
         AlterPartition = 56, AlterPartitionRequest, AlterPartitionResponse,
             versions 2..=3, flexible 0;
+        /// Contains the request of a client that a broker passes on to the controller.
+        Envelope = 58, EnvelopeRequest, EnvelopeResponse,
+            versions 0..=0, flexible 0;
         /// Reads a snapshot of the metadata log.
         FetchSnapshot = 59, FetchSnapshotRequest, FetchSnapshotResponse,
             versions 0..=1, flexible 0;

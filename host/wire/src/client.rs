@@ -13,7 +13,6 @@ mod diagnosis;
 mod error;
 pub(crate) mod http;
 mod oauth;
-mod passing;
 mod quoted;
 mod sasl;
 mod scram;

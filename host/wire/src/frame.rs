@@ -13,7 +13,7 @@ pub const FRAME_BYTES_MAX: usize = 100 * 1024 * 1024;
 /// The initial buffer size for a frame, regardless of its announced length.
 const FIRST_BYTES: usize = 16 * 1024;
 /// Size of the length field in bytes.
-pub(crate) const LENGTH_BYTES: usize = 4;
+pub const LENGTH_BYTES: usize = 4;
 
 /// The reason why a frame cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -151,7 +151,7 @@ pub async fn write<W: AsyncWrite + Unpin>(writer: &mut W, body: &[u8]) -> io::Re
 }
 
 /// Sets the length of a frame that begins with space for it. Returns `None` if the length exceeds the field.
-pub(crate) fn seal(mut frame: BytesMut) -> Option<Bytes> {
+pub fn seal(mut frame: BytesMut) -> Option<Bytes> {
     let length = i32::try_from(frame.len().checked_sub(LENGTH_BYTES)?).ok()?;
     frame.get_mut(..LENGTH_BYTES)?.copy_from_slice(&length.to_be_bytes());
     Some(frame.freeze())

@@ -130,6 +130,19 @@ impl Reply {
 /// the answer.
 pub type ReplyFuture = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
+/// A request whose API the service does not support.
+#[derive(Clone, Debug)]
+pub struct Unserved {
+    /// The number of the API.
+    pub key: i16,
+    /// The request without its length.
+    pub frame: Bytes,
+    /// The client's address.
+    pub peer: SocketAddr,
+    /// The client's identity.
+    pub principal: Principal,
+}
+
 /// Answers requests. Implemented by the broker, and by tests.
 pub trait Service: Send + Sync + 'static {
     /// Admits one request. Awaited before the connection's next request is read, so everything in this method
@@ -144,10 +157,10 @@ pub trait Service: Send + Sync + 'static {
         true
     }
 
-    /// Answers a request whose API the service or this crate does not support. `frame` is the request without its length; the result is the whole
-    /// frame of the answer, or `None` to close the connection.
-    fn pass_on(&self, key: i16, frame: Bytes) -> impl Future<Output = Option<Bytes>> + Send {
-        let _ = (key, frame);
+    /// Answers a request whose API the service or this crate does not support. Returns the whole frame of the answer, or `None`
+    /// to close the connection.
+    fn pass_on(&self, request: Unserved) -> impl Future<Output = Option<Bytes>> + Send {
+        let _ = request;
         std::future::ready(None)
     }
 

@@ -3,7 +3,8 @@
 mod groups;
 mod settings;
 
-pub(super) use self::groups::{commit, find_coordinator};
+pub(super) use self::groups::commit;
+pub(crate) use self::groups::find_coordinator;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_wire::ApiKey;
@@ -21,24 +22,24 @@ use verbatim_wire::messages::write_txn_markers_request::{WritableTxnMarker, Writ
 use verbatim_wire::messages::*;
 use verbatim_wire::protocol::StrBytes;
 
-pub(super) const EXISTING: &str = "orders";
-pub(super) const MISSING: &str = "none";
+pub(crate) const EXISTING: &str = "orders";
+pub(crate) const MISSING: &str = "none";
 /// A topic that requests delete.
-pub(super) const DOOMED: &str = "doomed";
+pub(crate) const DOOMED: &str = "doomed";
 /// A topic whose committed offset is never deleted, so that its group continues to exist.
-pub(super) const KEPT: &str = "kept";
-pub(super) const GROUP: &str = "billing";
+pub(crate) const KEPT: &str = "kept";
+pub(crate) const GROUP: &str = "billing";
 
 const BOTH: [&str; 2] = [EXISTING, MISSING];
 
 /// Error codes and authorized operations, each with the name of its resource.
-pub(super) type Seen = anyhow::Result<Vec<(String, i32)>>;
+pub(crate) type Seen = anyhow::Result<Vec<(String, i32)>>;
 
 /// Sends a request and returns what its answer permits.
-pub(super) type Ask = fn(&Client) -> Seen;
+pub(crate) type Ask = fn(&Client) -> Seen;
 
 /// A request for each API.
-pub(super) const TABLE: &[(ApiKey, Ask)] = &[
+pub(crate) const TABLE: &[(ApiKey, Ask)] = &[
     (ApiKey::Produce, produce),
     (ApiKey::Fetch, fetch),
     (ApiKey::ListOffsets, list_offsets),
@@ -98,7 +99,7 @@ fn by_name<'a>(codes: impl IntoIterator<Item = (&'a str, i32)>) -> Seen {
     Ok(codes)
 }
 
-pub(super) fn text(text: &str) -> StrBytes {
+pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 

@@ -98,7 +98,7 @@ fn find<'a>(
     }
 }
 
-fn refused(asked: MetadataRequestTopic, error: &ApiError) -> MetadataResponseTopic {
+pub(super) fn refused(asked: MetadataRequestTopic, error: &ApiError) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_error_code(error.code.number())
         // Before v12, the name cannot be null. The name of an unknown id is not known.

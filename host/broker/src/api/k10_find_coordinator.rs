@@ -21,7 +21,7 @@ use verbatim_wire::error::ErrorCode;
 use super::names;
 use crate::access::Access;
 use crate::acls::Operation;
-use crate::errors::{self, ApiError};
+use crate::errors::ApiError;
 use crate::groups::coordinator::check_id;
 use crate::host::Host;
 
@@ -40,7 +40,11 @@ pub(super) fn handle(
             .map(|key| coordinator(host, access, (version, kind), key));
         return FindCoordinatorResponse::default().with_coordinators(answers.collect());
     }
-    let one = coordinator(host, access, (version, kind), request.key);
+    single(coordinator(host, access, (version, kind), request.key))
+}
+
+/// Returns the response of a version that names only one key.
+pub(super) fn single(one: Coordinator) -> FindCoordinatorResponse {
     FindCoordinatorResponse::default()
         .with_error_code(one.error_code)
         .with_error_message(one.error_message)
@@ -50,17 +54,24 @@ pub(super) fn handle(
 
 fn coordinator(host: &Host, access: &Access, (version, kind): (i16, i8), key: StrBytes) -> Coordinator {
     let judged = check_access(access, kind, &key).and_then(|()| judge(version, kind, &key));
-    let (code, text) = errors::fields(&judged);
-    let node = if judged.is_ok() { host.node() } else { BrokerId(-1) };
+    match judged {
+        Ok(()) => Coordinator::default().with_key(key).with_node_id(host.node()).with_port(-1),
+        Err(error) => refused(key, &error),
+    }
+}
+
+pub(super) fn refused(key: StrBytes, error: &ApiError) -> Coordinator {
+    let (code, text) = error.fields();
     Coordinator::default()
         .with_key(key)
-        .with_node_id(node)
+        .with_node_id(BrokerId(-1))
         .with_port(-1)
         .with_error_code(code)
         .with_error_message(text)
 }
 
-fn check_access(access: &Access, kind: i8, key: &str) -> Result<(), ApiError> {
+/// Checks whether the client may find the coordinator of a group or transactional id.
+pub(super) fn check_access(access: &Access, kind: i8, key: &str) -> Result<(), ApiError> {
     match kind {
         0 => access.group(Operation::Describe, key),
         1 => access.transaction(Operation::Describe, key),

@@ -77,7 +77,7 @@ async fn begin(
     index: i32,
     offset: i64,
 ) -> Result<oneshot::Receiver<Moved>, ApiError> {
-    let topic = snapshot.topic(name).ok_or_else(|| ApiError::unknown_topic(name))?;
+    let topic = snapshot.topic(name).ok_or_else(|| host.partitions.missing(name))?;
     host.partitions.find_for_writing(topic, index)?;
     let id = PartitionId { topic: topic.id, index: u32::try_from(index).unwrap_or(0) };
     host.partitions.appender(id).begin(move |worker| worker.delete_records(id, offset)).await

@@ -14,6 +14,7 @@ use verbatim_wire::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::{CLUSTER, Operation, Resource};
+use crate::errors::ApiError;
 use crate::host::Host;
 
 pub(super) fn handle(
@@ -21,24 +22,32 @@ pub(super) fn handle(
     access: &Access,
     request: &InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let refused = InitProducerIdResponse::default().with_producer_id(ProducerId(-1)).with_producer_epoch(-1);
-    let may = match &request.transactional_id {
+    if let Err(error) = check_access(access, request) {
+        return refused(error.code);
+    }
+    if request.transactional_id.as_ref().is_some_and(|id| id.is_empty()) {
+        return refused(ErrorCode::InvalidRequest);
+    }
+    if request.transactional_id.is_some() {
+        return refused(ErrorCode::TransactionalIdAuthorizationFailed);
+    }
+    match host.catalogue.producer_id() {
+        Ok(id) => InitProducerIdResponse::default().with_producer_id(ProducerId(id)).with_producer_epoch(0),
+        Err(error) => refused(error.code),
+    }
+}
+
+/// Checks whether the client may get a producer id.
+pub(super) fn check_access(access: &Access, request: &InitProducerIdRequest) -> Result<(), ApiError> {
+    match &request.transactional_id {
         Some(id) => access.transaction(Operation::Write, id),
         None if access.may(Operation::IdempotentWrite, Resource::Cluster, CLUSTER) => Ok(()),
         None if access.may_write_anywhere() => Ok(()),
         None => access.cluster(Operation::IdempotentWrite),
-    };
-    if let Err(error) = may {
-        return refused.with_error_code(error.code.number());
     }
-    if request.transactional_id.as_ref().is_some_and(|id| id.is_empty()) {
-        return refused.with_error_code(ErrorCode::InvalidRequest.number());
-    }
-    if request.transactional_id.is_some() {
-        return refused.with_error_code(ErrorCode::TransactionalIdAuthorizationFailed.number());
-    }
-    match host.catalogue.producer_id() {
-        Ok(id) => InitProducerIdResponse::default().with_producer_id(ProducerId(id)).with_producer_epoch(0),
-        Err(error) => refused.with_error_code(error.code.number()),
-    }
+}
+
+pub(super) fn refused(code: ErrorCode) -> InitProducerIdResponse {
+    let answer = InitProducerIdResponse::default().with_error_code(code.number());
+    answer.with_producer_id(ProducerId(-1)).with_producer_epoch(-1)
 }

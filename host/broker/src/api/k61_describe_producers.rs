@@ -79,7 +79,7 @@ fn find(
 ) -> Result<PartitionId, ApiError> {
     catalogue::check_name(name)?;
     access.topic(Operation::Read, name)?;
-    let topic = snapshot.topic(name).ok_or_else(|| ApiError::unknown_topic(name))?;
+    let topic = snapshot.topic(name).ok_or_else(|| host.partitions.missing(name))?;
     host.partitions.find(topic, index)?;
     Ok(PartitionId { topic: topic.id, index: u32::try_from(index).unwrap_or(0) })
 }

@@ -138,6 +138,14 @@ fn refused(
     DescribeTopicPartitionsResponse::default().with_topics(topics)
 }
 
+/// Returns the description of a topic that the client may not see.
+pub(super) fn denied(name: TopicName) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic::default()
+        .with_error_code(ErrorCode::TopicAuthorizationFailed.number())
+        .with_name(Some(name))
+        .with_topic_authorized_operations(operations::NOT_ASKED)
+}
+
 fn find<'a>(access: &Access, snapshot: &'a Snapshot, name: &str) -> Result<&'a Arc<Topic>, ApiError> {
     access.topic(Operation::Describe, name)?;
     catalogue::check_name(name)?;

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use kafka_protocol::messages::DeleteTopicsResponse;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
-use verbatim_wire::server::{Reply, ReplyFuture};
+use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
 use verbatim_wire::{Request, Response};
 
 use super::configs;
+use super::limited::forward_allowed;
 use crate::access::Access;
 use crate::catalogue::properties;
-use crate::cluster::{Cluster, forward};
+use crate::cluster::Cluster;
 use crate::host::Host;
 
 /// The time to wait until this host has noticed a deletion.
@@ -34,7 +35,8 @@ struct Divided {
 pub(super) async fn admit(
     host: &Arc<Host>,
     cluster: &Arc<Cluster>,
-    version: i16,
+    access: &Access,
+    context: &RequestContext,
     request: Request,
 ) -> Result<ReplyFuture, Request> {
     let Divided { own, other } = divide(host, request);
@@ -44,7 +46,7 @@ pub(super) async fn admit(
         (None, None) => return Ok(close("an empty request")),
     };
     let key = other.key();
-    let answered = match forward(&cluster.peers, version, other).await {
+    let answered = match forward_allowed(cluster, access, context, other).await {
         Err(own) => return Err(own),
         Ok(Err(error)) => return Ok(close(&format!("{}: {error}", key.name()))),
         Ok(Ok(answer)) => answer,
@@ -62,7 +64,7 @@ pub(super) async fn admit(
     };
     let Some(own) = own else { return Ok(Box::pin(ready(Reply::Answer(answer)))) };
     let (host, rest) = (Arc::clone(host), answer);
-    let own = Box::pin(super::admit_own(host, Access::FULL, version, own)).await;
+    let own = Box::pin(super::admit_own(host, access.clone(), context.head.version, own)).await;
     Ok(Box::pin(async move {
         match own.await {
             Reply::Answer(answer) => Reply::Answer(combined(answer, rest)),

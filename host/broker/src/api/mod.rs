@@ -47,6 +47,7 @@ mod k61_describe_producers;
 mod k66_list_transactions;
 mod k74_list_config_resources;
 mod k75_describe_topic_partitions;
+mod limited;
 mod member;
 mod names;
 mod operations;
@@ -58,7 +59,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use verbatim_batch::{Attributes, Codec};
 use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Event, Reply, ReplyFuture, RequestContext, ScramKeys, ScramMechanism, Service};
+use verbatim_wire::server::{
+    Event, Reply, ReplyFuture, RequestContext, ScramKeys, ScramMechanism, Service, Unserved,
+};
 use verbatim_wire::{ApiKey, Request, Response};
 
 use self::addresses::Asked;
@@ -87,9 +90,9 @@ impl Service for Apis {
         self.0.catalogue.snapshot().users.keys(user, mechanism).cloned()
     }
 
-    async fn pass_on(&self, key: i16, frame: Bytes) -> Option<Bytes> {
+    async fn pass_on(&self, request: Unserved) -> Option<Bytes> {
         let cluster = self.0.cluster.as_ref()?;
-        pass_on(cluster, key, &frame).await
+        pass_on(cluster, request).await
     }
 
     fn observe(&self, event: Event) {
@@ -101,7 +104,7 @@ async fn admit(host: Arc<Host>, context: RequestContext, request: Request) -> Re
     let (version, access) = (context.head.version, host.access(&context));
     let request = match &host.cluster {
         None => request,
-        Some(cluster) => match member::admit(&host, cluster, version, request).await {
+        Some(cluster) => match member::admit(&host, cluster, &access, &context, request).await {
             Ok(reply) => return reply,
             Err(own) => own,
         },

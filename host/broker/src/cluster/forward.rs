@@ -1,28 +1,31 @@
-//! Passes requests on that any broker of the cluster can answer.
+//! Passes requests on that this host does not answer itself.
 //!
-//! This host leads its copies and nothing else: stock brokers coordinate groups and transactions, and change the cluster's
-//! metadata. A request is sent in the highest version that the other broker supports, at most in that of the client. The
-//! client's permissions do not matter, because a host does not join a cluster with an authorizer.
+//! This host leads its copies and nothing else: stock brokers coordinate groups and transactions, and the controller changes the
+//! cluster's metadata. Changes reach the controller with the identity of the client, whose permissions apply there, as if a stock
+//! broker had passed them on. Everything else is asked with the identity of this host, so `api/limited.rs` checks the client's
+//! permissions before.
 
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes, BytesMut};
+use verbatim_metadata::Client;
 use verbatim_wire::client::Connection;
-use verbatim_wire::{Request, RequestBody, Response};
+use verbatim_wire::frame::{LENGTH_BYTES, seal};
+use verbatim_wire::server::{RequestContext, Unserved};
+use verbatim_wire::shape::Limits;
+use verbatim_wire::{Request, RequestBody, Response, request, response};
 
 use super::Cluster;
 use super::peers::Peers;
 use crate::errors::ApiError;
 
-/// The APIs of administrators that this host passes on without decoding them. The brokers of a KRaft cluster name a random one of
-/// them as the controller, so tools also send such requests to this host.
-const PASSED_ON: [i16; 17] = [
-    // DescribeAcls, CreateAcls, DeleteAcls
-    29, 30, 31, //
-    // CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken, DescribeDelegationToken
-    38, 39, 40, 41, //
+/// The APIs of administrators that this host passes on to the controller without decoding them. The brokers of a KRaft cluster name a
+/// random one of them as the controller, so tools also send such requests to this host.
+const PASSED_ON: [i16; 12] = [
+    // CreateAcls, DeleteAcls
+    30, 31, //
     // ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments
     43, 45, 46, //
-    // DescribeUserScramCredentials, AlterUserScramCredentials
-    50, 51, //
+    // AlterClientQuotas, AlterUserScramCredentials
+    49, 51, //
     // DescribeQuorum, UpdateFeatures, UnregisterBroker
     55, 57, 64, //
     // AddRaftVoter, RemoveRaftVoter
@@ -42,13 +45,15 @@ pub(crate) fn passed_on(peers: &Peers) -> impl Iterator<Item = (i16, (i16, i16))
     PASSED_ON.into_iter().filter_map(|api| Some((api, peers.range_of(api)?)))
 }
 
-/// Passes a request on to another broker, and returns the frame of its answer.
-pub(crate) async fn pass_on(cluster: &Cluster, api: i16, frame: &[u8]) -> Option<Bytes> {
-    if !is_passed_on(api) {
+/// Passes a request on to the controller, and returns the frame of its answer.
+pub(crate) async fn pass_on(cluster: &Cluster, request: Unserved) -> Option<Bytes> {
+    let Unserved { key, frame, peer, principal } = request;
+    if !is_passed_on(key) {
         return None;
     }
-    let answer = cluster.peers.ask_any(async |connection| connection.pass_on(frame).await);
-    let answered = match api {
+    let client = Client { principal: principal.as_str(), address: peer.ip() };
+    let answer = cluster.member.forward(client, frame);
+    let answered = match key {
         // The new replicas of a copy include hosts.
         ALTER_PARTITION_REASSIGNMENTS => {
             cluster.placement.let_others_accept().await;
@@ -56,35 +61,73 @@ pub(crate) async fn pass_on(cluster: &Cluster, api: i16, frame: &[u8]) -> Option
         }
         _ => answer.await,
     };
-    answered.inspect_err(|error| tracing::warn!(api, %error, "a request cannot be passed on")).ok()
+    let answer = answered
+        .inspect_err(|error| tracing::warn!(api = key, %error, "a request cannot be passed on"))
+        .ok()?;
+    let mut whole = BytesMut::zeroed(LENGTH_BYTES);
+    whole.put_slice(&answer);
+    seal(whole)
 }
 
-/// Sends the request to another broker and returns its answer. Returns the request if only this host can answer it.
+/// Sends the request to the controller or another broker, and returns its answer. Returns the request if only this host can answer
+/// it.
 ///
 /// # Errors
-/// No other broker can be reached or supports the request.
+/// The other node cannot be reached or does not support the request.
 pub(crate) async fn forward(
-    peers: &Peers,
-    version: i16,
+    cluster: &Cluster,
+    context: &RequestContext,
     request: Request,
 ) -> Result<Result<Response, ApiError>, Request> {
+    let version = context.head.version;
     macro_rules! forwarded {
-        ($($api:ident)*) => {
+        (changes { $($change:ident)* } questions { $($question:ident)* }) => {
             match request {
-                $(Request::$api(request) => Ok(ask(peers, version, &request).await.map(Response::$api)),)*
+                $(Request::$change(request) => Ok(change(cluster, context, request).await.map(Response::$change)),)*
+                $(Request::$question(request) => {
+                    Ok(ask(&cluster.peers, version, &request).await.map(Response::$question))
+                })*
                 own => Err(own),
             }
         };
     }
     forwarded! {
-        Metadata OffsetCommit OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
-        CreateTopics DeleteTopics InitProducerId DescribeConfigs AlterConfigs CreatePartitions DeleteGroups
-        IncrementalAlterConfigs OffsetDelete DescribeClientQuotas AlterClientQuotas DescribeCluster
-        ListConfigResources DescribeTopicPartitions
+        changes { CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs }
+        questions {
+            Metadata OffsetCommit OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
+            InitProducerId DescribeConfigs DeleteGroups OffsetDelete DescribeClientQuotas DescribeCluster
+            ListConfigResources DescribeTopicPartitions
+        }
     }
 }
 
-async fn ask<R: RequestBody>(peers: &Peers, version: i16, request: &R) -> Result<R::Response, ApiError> {
+/// Sends a change to the controller with the identity of the client.
+async fn change<R>(cluster: &Cluster, context: &RequestContext, change: R) -> Result<R::Response, ApiError>
+where
+    R: RequestBody + Into<Request>,
+{
+    let head = &context.head;
+    let highest = cluster.peers.range_of(R::KEY.number()).map_or(head.version, |(_, highest)| highest);
+    let version = head.version.min(highest);
+    let invalid = |text: String| ApiError::storage(text);
+    let frame = request::encode(version, head.correlation_id, head.client_id.as_deref(), &change.into());
+    let mut frame = frame.map_err(|error| invalid(error.to_string()))?;
+    let request = frame.split_off(LENGTH_BYTES);
+    let client = Client { principal: context.principal.as_str(), address: context.peer.ip() };
+    let answer = cluster.member.forward(client, request).await;
+    let answer = answer.map_err(|error| invalid(error.to_string()))?;
+    response::decode::<R>(version, answer, Limits::RESPONSE).map_err(|error| invalid(error.to_string()))
+}
+
+/// Sends a question to any stock broker with the identity of this host.
+///
+/// # Errors
+/// No broker can be reached, or it does not support the request.
+pub(crate) async fn ask<R: RequestBody>(
+    peers: &Peers,
+    version: i16,
+    request: &R,
+) -> Result<R::Response, ApiError> {
     peers.ask_any(async |connection| send(&connection, version, request).await).await
 }
 

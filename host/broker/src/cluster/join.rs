@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use verbatim_metadata::{Admit, Endpoint, Image, JoinConfig, JoinError, Member, MemberError};
-use verbatim_wire::client::ClientConfig;
+use verbatim_wire::client::{ClientConfig, Security};
 
-use super::Cluster;
 use super::records::TOPIC;
+use super::{Cluster, security};
 use crate::catalogue::{Catalogue, Membership, PartitionId};
 use crate::config::{Config, FlushPolicy, Join};
 use crate::errors::ApiError;
@@ -107,7 +107,8 @@ pub(crate) async fn join(
     let member = register(config, join, endpoints, (&membership, start), cluster_id, admit).await?;
     let cluster_id = member.cluster_id().to_owned();
     tracing::info!(cluster = cluster_id, node, "registered as a broker of the cluster");
-    let cluster = Cluster::open(Arc::new(member), ClientConfig::default()).await?;
+    security::adopt(&member.image().security, catalogue)?;
+    let cluster = Cluster::open(Arc::new(member), client(&join.security)).await?;
     let joined = Membership {
         clean_epoch: None,
         starts: vec![topic_id::format(start)],
@@ -177,9 +178,15 @@ async fn register(
         adopts_name: config.listen.iter().all(|listener| listener.name.is_none()),
         cluster_id,
         previous_epoch: membership.clean_epoch,
-        client: ClientConfig::default(),
+        client: client(&join.security),
+        controller_client: client(&join.controller_security),
+        has_authorizer: config.authorizer.is_some(),
     };
     Member::join(config, admit).await
+}
+
+fn client(security: &Security) -> ClientConfig {
+    ClientConfig { security: security.clone(), ..ClientConfig::default() }
 }
 
 /// Hands over all partitions. Returns the epoch of the registration, which the next start repeats to show that no data was

@@ -1,6 +1,7 @@
 //! Connections to the other brokers of the cluster.
 
 use std::collections::HashMap;
+use std::str::FromStr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_wire::messages::{BrokerId, DescribeConfigsRequest, ListOffsetsRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
+use verbatim_wire::server::Protocol;
 
 use super::placement::Place;
 use crate::errors::ApiError;
@@ -94,9 +96,12 @@ impl Peers {
     async fn listener_between_brokers(&self) -> Result<String, ApiError> {
         let image = self.member.image();
         let mut last = unavailable("no stock broker of the cluster is running".to_owned());
+        let protocol = Protocol::named(self.client.security.protocol()).map(Protocol::number);
         for node in self.nodes() {
-            let listeners = image.brokers.get(&node).map_or(&[][..], |broker| broker.listeners.as_slice());
-            if let [only] = listeners {
+            let listeners = image.brokers.get(&node).map(|broker| broker.listeners.iter());
+            let fits = |listener: &&Listener| Some(listener.protocol) == protocol;
+            let listeners: Vec<&Listener> = listeners.into_iter().flatten().filter(fits).collect();
+            if let [only] = listeners.as_slice() {
                 return Ok(only.name.clone());
             }
             for listener in listeners {
@@ -173,11 +178,11 @@ impl Peers {
         image.brokers.iter().filter(|(_, broker)| is_running(broker)).map(|(node, _)| *node).collect()
     }
 
-    /// Returns a numeric setting of the stock brokers, such as `default.replication.factor`.
+    /// Returns a setting of the stock brokers, such as `default.replication.factor`.
     ///
     /// # Errors
     /// No stock broker can be reached.
-    pub(super) async fn setting(&self, name: &'static str) -> Result<u64, ApiError> {
+    pub(super) async fn setting<T: FromStr>(&self, name: &'static str) -> Result<T, ApiError> {
         let (node, connection) = self.any().await?;
         let [value] = settings(&connection, node, [name]).await?;
         value.and_then(|value| value.parse().ok()).ok_or_else(|| unreported(node, name))

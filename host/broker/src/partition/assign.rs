@@ -62,7 +62,9 @@ impl Worker {
             Role::Leader(before) => before.truncation(),
             Role::Sole { .. } | Role::Idle => None,
         };
-        let cut = truncation.filter(|to| *to < partition.log().end());
+        let position = partition.log().position();
+        // The source may have deleted more since the truncation was requested.
+        let cut = truncation.map(|to| to.max(position.start)).filter(|to| *to < partition.log().end());
         let takes_over = matches!(partition.role(), Role::Idle);
         let log = partition.log_mut();
         let prepared = match cut {

@@ -44,6 +44,7 @@ impl Image {
             // Level 0 disables a feature.
             Record::Feature { name, level: 0 } => drop(self.features.remove(&name)),
             Record::Feature { name, level } => drop(self.features.insert(name, level)),
+            Record::Security(change) => Arc::make_mut(&mut self.security).apply(change),
             Record::TransactionBegun
             | Record::TransactionEnded
             | Record::TransactionAborted

@@ -20,6 +20,7 @@ pub(super) struct Cluster {
     pub(super) controllers: Vec<String>,
     /// The ids and addresses of all running brokers and controllers.
     nodes: Vec<(i32, String)>,
+    pub(super) has_authorizer: bool,
 }
 
 impl Cluster {
@@ -51,7 +52,7 @@ pub(super) async fn discover(
 
 async fn ask(address: &str, broker: &Connection, controllers: &[String]) -> Result<Cluster, JoinError> {
     let failed = |error| JoinError::Broker { address: address.to_owned(), error };
-    refuse_authorizer(broker).await.map_err(failed)??;
+    let has_authorizer = has_authorizer(broker).await.map_err(failed)?;
     let metadata = MetadataRequest::default().with_topics(Some(Vec::new()));
     let answer = broker.call(&metadata).await.map_err(failed)?;
     let id = answer.cluster_id.ok_or(JoinError::NotKafka { address: address.to_owned() })?.to_string();
@@ -69,19 +70,18 @@ async fn ask(address: &str, broker: &Connection, controllers: &[String]) -> Resu
     if controllers.is_empty() {
         return Err(JoinError::ControllersUnknown);
     }
-    Ok(Cluster { id, controllers, nodes })
+    Ok(Cluster { id, controllers, nodes, has_authorizer })
 }
 
-/// Refuses a cluster with an authorizer, because this host would not enforce its rules.
-async fn refuse_authorizer(broker: &Connection) -> Result<Result<(), JoinError>, ClientError> {
+/// Returns true if the cluster has an authorizer, even if it does not show its rules.
+async fn has_authorizer(broker: &Connection) -> Result<bool, ClientError> {
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_pattern_type_filter(ANY)
         .with_operation(ANY)
         .with_permission_type(ANY);
     let answer = broker.call(&request).await?;
-    let disabled = answer.error_code == ErrorCode::SecurityDisabled.number();
-    Ok(if disabled { Ok(()) } else { Err(JoinError::Authorizer) })
+    Ok(answer.error_code != ErrorCode::SecurityDisabled.number())
 }
 
 /// Returns the controllers' ids and addresses, the active one first, or nothing if the brokers do not report them (Kafka 3.8

@@ -49,6 +49,10 @@ impl<'a> Fields<'a> {
         self.number().map(i64::from_be_bytes)
     }
 
+    pub(super) fn f64(&mut self) -> Read<f64> {
+        self.number().map(f64::from_be_bytes)
+    }
+
     pub(super) fn bool(&mut self) -> Read<bool> {
         self.i8().map(|byte| byte != 0)
     }
@@ -76,6 +80,11 @@ impl<'a> Fields<'a> {
     fn length(&mut self) -> Read<Option<usize>> {
         let stored = self.varint()?;
         stored.checked_sub(1).map(|length| usize::try_from(length).map_err(|_| Malformed)).transpose()
+    }
+
+    pub(super) fn bytes(&mut self) -> Read<Vec<u8>> {
+        let length = self.length()?.ok_or(Malformed)?;
+        self.take(length).map(<[u8]>::to_vec)
     }
 
     pub(super) fn nullable_string(&mut self) -> Read<Option<String>> {

@@ -7,8 +7,8 @@ use super::{Endpoint, JoinError};
 use crate::Image;
 use crate::image::Listener;
 
-/// Kafka's number of the security protocol without TLS and SASL.
-const PLAINTEXT: i16 = 0;
+/// The security protocols in the order of Kafka's numbers.
+const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
 
 /// Gives the only listener of a host the name of the brokers' only listener.
 pub(super) fn adopt_name(endpoints: &mut [Endpoint], image: &Image) {
@@ -23,17 +23,25 @@ pub(super) fn adopt_name(endpoints: &mut [Endpoint], image: &Image) {
 /// Checks that the host has a listener for each name that a stock broker has. Clients and followers connect to all
 /// brokers by one name.
 pub(super) fn check(endpoints: &[Endpoint], image: &Image) -> Result<(), JoinError> {
-    if let Some(secured) = of_brokers(image).find(|listener| listener.protocol != PLAINTEXT) {
-        return Err(JoinError::Protocol { name: secured.name.clone() });
-    }
     let required: BTreeSet<&str> = of_brokers(image).map(|listener| listener.name.as_str()).collect();
     let is_missing = |name: &&str| endpoints.iter().all(|own| own.name != **name);
     let missing: Vec<&str> = required.iter().copied().filter(is_missing).collect();
     if missing.is_empty() {
+        endpoints.iter().try_for_each(|own| check_protocol(own, image))?;
         return check_addresses(endpoints, image);
     }
     let options: Vec<String> = required.iter().map(|name| format!("--listen {name}://IP:PORT")).collect();
     Err(JoinError::Listeners { missing: missing.join(", "), options: options.join(" ") })
+}
+
+/// Checks that clients can use the same settings for this host as for the other brokers.
+fn check_protocol(own: &Endpoint, image: &Image) -> Result<(), JoinError> {
+    let differs = |other: &&Listener| other.name == own.name && other.protocol != own.protocol;
+    let Some(other) = of_brokers(image).find(differs) else { return Ok(()) };
+    let named = |number| usize::try_from(number).ok().and_then(|number| PROTOCOLS.get(number).copied());
+    let [expected, found] =
+        [other.protocol, own.protocol].map(|number| named(number).unwrap_or("another protocol"));
+    Err(JoinError::Protocol { name: own.name.clone(), expected, found })
 }
 
 /// Checks that the other brokers can connect to the advertised addresses, as far as the addresses show this.
@@ -56,6 +64,7 @@ fn of_brokers(image: &Image) -> impl Iterator<Item = &Listener> {
 }
 
 #[cfg(test)]
+#[expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 mod tests {
     use std::sync::Arc;
 
@@ -86,7 +95,12 @@ mod tests {
     }
 
     fn endpoints(names: &[&str]) -> Vec<Endpoint> {
-        let endpoint = |name: &&str| Endpoint { name: (*name).to_owned(), host: "host".to_owned(), port: 1 };
+        let endpoint = |name: &&str| Endpoint {
+            name: (*name).to_owned(),
+            host: "host".to_owned(),
+            port: 1,
+            protocol: 0,
+        };
         names.iter().map(endpoint).collect()
     }
 
@@ -108,7 +122,7 @@ mod tests {
     fn other_brokers_can_connect_to_the_advertised_address() {
         let image = image(&[(false, &[("A", 0)])]);
         let checked = |host: &str| {
-            let own = Endpoint { name: "A".to_owned(), host: host.to_owned(), port: 1 };
+            let own = Endpoint { name: "A".to_owned(), host: host.to_owned(), port: 1, protocol: 0 };
             check(&[own], &image).is_ok()
         };
         assert!(checked("host") && checked("10.0.0.1"));
@@ -116,10 +130,13 @@ mod tests {
     }
 
     #[test]
-    fn a_secured_listener_is_refused() {
+    fn a_listener_has_the_protocol_of_the_other_brokers() {
         let image = image(&[(false, &[("INTERNAL", 0), ("CLIENTS", 3)])]);
-        let checked = check(&endpoints(&["INTERNAL", "CLIENTS"]), &image);
-        assert!(matches!(checked, Err(JoinError::Protocol { name }) if name == "CLIENTS"));
+        let mut own = endpoints(&["INTERNAL", "CLIENTS"]);
+        let error = check(&own, &image).unwrap_err().to_string();
+        assert!(error.contains("listener `CLIENTS` must use SASL_SSL"), "{error}");
+        own[1].protocol = 3;
+        assert!(check(&own, &image).is_ok());
     }
 
     #[test]

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::features::HOST;
 use super::fields::{Fields, Malformed, Read};
+use super::security;
 use crate::image::{Broker, Listener, Partition};
 
 /// A change of the cluster's metadata.
@@ -54,10 +55,11 @@ pub(super) enum Record {
         name: String,
         level: i16,
     },
+    Security(security::Change),
     TransactionBegun,
     TransactionEnded,
     TransactionAborted,
-    /// A record about something that does not concern a broker's partitions, such as quotas.
+    /// A record about something that does not concern a broker, such as controllers.
     Other,
 }
 
@@ -97,25 +99,24 @@ const KNOWN: &[(u32, u32)] = &[
     (FENCE_BROKER, 0),
     (UNFENCE_BROKER, 0),
     (REMOVE_TOPIC, 0),
-    // Delegation token, SCRAM credential.
-    (10, 0),
-    (11, 0),
+    (security::TOKEN, 0),
+    (security::CREDENTIAL, 0),
     (FEATURE_LEVEL, 0),
-    // Client quota, producer ids.
-    (14, 0),
+    (security::QUOTA, 0),
+    // Producer ids.
     (15, 0),
     (BROKER_CHANGE, 3),
-    // ACL, removed ACL, no operation, migration state, removed SCRAM credential.
-    (18, 0),
-    (19, 0),
+    (security::ACL, 0),
+    (security::ACL_REMOVED, 0),
+    // No operation, migration state.
     (20, 0),
     (21, 0),
-    (22, 0),
+    (security::CREDENTIAL_REMOVED, 0),
     (BEGIN_TRANSACTION, 0),
     (END_TRANSACTION, 0),
     (ABORT_TRANSACTION, 0),
-    // Removed delegation token, controller, cleared eligible replicas, removed controller.
-    (26, 0),
+    (security::TOKEN_REMOVED, 0),
+    // Controller, cleared eligible replicas, removed controller.
     (27, 0),
     (28, 0),
     (29, 0),
@@ -175,7 +176,7 @@ fn read(kind: u32, version: u32, mut fields: Fields<'_>) -> Read<Record> {
         BEGIN_TRANSACTION => Record::TransactionBegun,
         END_TRANSACTION => Record::TransactionEnded,
         ABORT_TRANSACTION => Record::TransactionAborted,
-        _ => Record::Other,
+        _ => security::read(kind, fields)?.map_or(Record::Other, Record::Security),
     })
 }
 

@@ -207,7 +207,10 @@ pub(super) fn registration(
 ) -> BrokerRegistrationRequest {
     let listener = |endpoint: &Endpoint| {
         let named = Listener::default().with_name(text(&endpoint.name));
-        named.with_host(text(&endpoint.host)).with_port(endpoint.port)
+        named
+            .with_host(text(&endpoint.host))
+            .with_port(endpoint.port)
+            .with_security_protocol(endpoint.protocol)
     };
     let feature = |(name, low, high): &(&str, i16, i16)| {
         let named = Feature::default().with_name(text(name));

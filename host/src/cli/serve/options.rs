@@ -11,6 +11,7 @@ use verbatim::broker::{Authorizer, Config, FlushPolicy, Join, Limits};
 use verbatim::wire::server::ListenerProperties;
 
 use super::super::Usage;
+use super::super::client::ClientProperties;
 use super::super::connect::host_port;
 use super::super::control::server::{Remote, token};
 use super::super::mirror::MirrorOptions;
@@ -57,6 +58,13 @@ pub(in super::super) struct ServeOptions {
     /// Addresses of the cluster's controllers; only required to join Kafka 3.8 and older
     #[arg(long, env = "VERBATIM_CONTROLLERS", value_delimiter = ',', value_name = "HOST:PORT")]
     controllers: Vec<String>,
+    /// File with the client properties for connections to the brokers and controllers of the cluster to join, as used with
+    /// Kafka's --command-config
+    #[arg(long, env = "VERBATIM_JOIN_CONFIG", value_name = "FILE")]
+    join_config: Option<ClientProperties>,
+    /// The same for connections to controllers only, if they need other properties
+    #[arg(long, env = "VERBATIM_CONTROLLERS_CONFIG", value_name = "FILE")]
+    controllers_config: Option<ClientProperties>,
     /// Allow clients only the operations that ACLs permit, which kafka-acls manages
     #[arg(long, env = "VERBATIM_AUTHORIZER")]
     authorizer: bool,
@@ -191,6 +199,8 @@ impl ServeOptions {
             advertise: if self.advertise.is_empty() { file.advertise } else { self.advertise },
             node_id: self.node_id.or(file.node_id),
             join: if self.join.is_empty() { file.join } else { self.join },
+            join_config: self.join_config.or(file.join_config),
+            controllers_config: self.controllers_config.or(file.controllers_config),
             controllers: if self.controllers.is_empty() { file.controllers } else { self.controllers },
             authorizer: self.authorizer || file.authorizer,
             super_users: if self.super_users.is_empty() { file.super_users } else { self.super_users },
@@ -269,7 +279,8 @@ impl ServeOptions {
         let properties = self.listener_config.as_deref().map(ListenerProperties::read).transpose();
         let properties = properties.map_err(|error| Usage(format!("--listener-config: {error}")))?;
         protect(&mut listen, properties.as_ref())?;
-        let join = joined(self.join, self.controllers)?;
+        let join =
+            joined(self.join, self.controllers, self.join_config.as_ref(), self.controllers_config.as_ref())?;
         if join.is_some() && self.node_id.is_none() {
             let text = "--node-id is required with --join: an id that no other broker of the cluster has";
             return Err(Usage(text.to_owned()));
@@ -351,11 +362,22 @@ impl ServeOptions {
 }
 
 /// Returns the cluster to join, if one is configured.
-fn joined(brokers: Vec<String>, controllers: Vec<String>) -> Result<Option<Join>, Usage> {
-    match (brokers.is_empty(), controllers.is_empty()) {
-        (true, true) => return Ok(None),
-        (true, false) => return Err(Usage("--controllers requires --join".to_owned())),
-        _ => {}
+fn joined(
+    brokers: Vec<String>,
+    controllers: Vec<String>,
+    config: Option<&ClientProperties>,
+    controllers_config: Option<&ClientProperties>,
+) -> Result<Option<Join>, Usage> {
+    if brokers.is_empty() {
+        let given = [
+            ("controllers", !controllers.is_empty()),
+            ("join-config", config.is_some()),
+            ("controllers-config", controllers_config.is_some()),
+        ];
+        return match given.into_iter().find(|(_, is_given)| *is_given) {
+            None => Ok(None),
+            Some((name, _)) => Err(Usage(format!("--{name} requires --join"))),
+        };
     }
     let named = |name: &'static str| move |address| (name, address);
     for (name, address) in
@@ -365,7 +387,12 @@ fn joined(brokers: Vec<String>, controllers: Vec<String>) -> Result<Option<Join>
             return Err(Usage(format!("--{name} must be HOST:PORT[,...], {name}=`{address}`")));
         }
     }
-    Ok(Some(Join { brokers, controllers }))
+    let security = ClientProperties::security(config, "join-config")?;
+    let controller_security = match controllers_config {
+        None => security.clone(),
+        given => ClientProperties::security(given, "controllers-config")?,
+    };
+    Ok(Some(Join { brokers, controllers, security, controller_security }))
 }
 
 /// Returns the settings of the authorizer if it is enabled.

@@ -10,7 +10,7 @@ use super::ended::Ended;
 use super::event::Event;
 use super::pace::{Pace, after};
 use super::secured::{Answered, Login, REQUEST_BYTES_MAX};
-use super::{Client, Reply, RequestContext, Service};
+use super::{Client, Reply, RequestContext, Service, Unserved};
 use crate::api::ApiKey;
 use crate::frame::{self, Length, LengthRead};
 use crate::request::{self, RequestError, RequestHead};
@@ -155,7 +155,8 @@ async fn admit<S: Service>(
             return Ok((Pending::Ready { key: Some(ApiKey::ApiVersions), answer, held }, None));
         }
         Err(error @ RequestError::UnknownApi { key, .. }) => {
-            let passed_on = if login.is_complete() { shared.service.pass_on(key, frame).await } else { None };
+            let unserved = Unserved { key, frame, peer, principal: login.principal().clone() };
+            let passed_on = if login.is_complete() { shared.service.pass_on(unserved).await } else { None };
             return match passed_on {
                 Some(answer) => Ok((Pending::Ready { key: None, answer, held }, None)),
                 None => Err(error.into()),

@@ -49,6 +49,17 @@ impl Protocol {
         }
     }
 
+    /// Returns the number in Kafka's protocol.
+    #[must_use]
+    pub const fn number(self) -> i16 {
+        match self {
+            Self::Plaintext => 0,
+            Self::Ssl => 1,
+            Self::SaslPlaintext => 2,
+            Self::SaslSsl => 3,
+        }
+    }
+
     /// Returns the protocol with this name. Case does not matter.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {

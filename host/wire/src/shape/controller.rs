@@ -277,3 +277,12 @@ const ASSIGN_REPLICAS_TO_DIRS_TOPIC_DATA_ANSWER: &[Field] = &[
 
 const ASSIGN_REPLICAS_TO_DIRS_PARTITION_DATA_ANSWER: &[Field] =
     &[field("partition_index", I32), field("error_code", I16)];
+
+pub(super) const ENVELOPE_REQUEST: &[Field] = &[
+    field("request_data", BYTES),
+    field("request_principal", BYTES).nullable(),
+    field("client_host_address", BYTES),
+];
+
+pub(super) const ENVELOPE_RESPONSE: &[Field] =
+    &[field("response_data", BYTES).nullable(), field("error_code", I16)];

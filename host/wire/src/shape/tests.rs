@@ -118,6 +118,7 @@ fn codecs() -> Vec<Codec> {
         pair::<m::FetchSnapshotRequest>(),
         pair::<m::BrokerRegistrationRequest>(),
         pair::<m::BrokerHeartbeatRequest>(),
+        pair::<m::EnvelopeRequest>(),
         pair::<m::UnregisterBrokerRequest>(),
         pair::<m::AssignReplicasToDirsRequest>(),
     ];
