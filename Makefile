@@ -12,10 +12,10 @@ TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 FAST_TESTS = bindings codecs engine hostile properties records redact suite vectors
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo test check tools soak bench lint book package portable binary wheel deb image clean
+.PHONY: help setup build demo demo-kafka test check tools soak bench lint book package portable binary wheel deb image clean
 
 help: ## list the commands
-	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' Makefile | expand -t 10
+	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' Makefile | expand -t 12
 
 setup: ## find or install a Rust compiler for the modules (wasm32)
 	@sh tests/tools/wasm-compiler.sh
@@ -25,6 +25,10 @@ build: setup ## build the command target/release/verbatim
 
 demo: setup ## demonstrate the main features with temporary data
 	$(CARGO) run --release --bin verbatim -- demo
+
+demo-kafka: build ## migrate a topic between two Apache Kafka clusters on this machine; requires Java
+	@sh tests/tools/kafka.sh
+	@bash docs/examples/demo-kafka.sh
 
 test: build tools ## run all tests, including those with real clients
 	RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --release --workspace

@@ -2,15 +2,17 @@
 //! - the time from the creation of a copy with 1,000 partitions until all replicas are in sync;
 //! - how quickly three followers fetch a partition from the host, compared with the same followers and a stock broker as the leader, and the
 //!   processor time that the leader needs for this;
-//! - the time without a leader after the host was killed.
+//! - the time without a leader after the host was killed;
+//! - the time for the promotion of the 1,000 partitions, and for how long each of them accepts no writes.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
+use std::collections::BTreeMap;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use verbatim_tests::client::Client;
+use verbatim_tests::client::{Client, Write};
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::Kafka;
@@ -70,6 +72,53 @@ fn main() -> anyhow::Result<()> {
         partition.leader_id.0 > 0 && partition.leader_id.0 != LEADERS[0]
     })?;
     println!("{MANY} partitions: led by other brokers {:.1?} after the host was killed", began.elapsed());
+
+    drop(host);
+    let host = home.start()?;
+    wait_until(&broker, "many", |partition| {
+        partition.leader_id == LEADERS[0] && partition.isr_nodes.len() == 4
+    })?;
+    promote(&kafka, &host)
+}
+
+/// Promotes the largest copy, and writes to each of its partitions as soon as a stock broker accepts this.
+fn promote(kafka: &Kafka, host: &Host) -> anyhow::Result<()> {
+    let brokers = kafka.addresses().into_iter().map(Client::connect).collect::<anyhow::Result<Vec<_>>>()?;
+    let first = brokers.first().context("no broker")?;
+    let record = batch(0, -1, &["an ordinary value"])?;
+    let command = || host.verbatim(&["promote", "many", "--force"], b"")?.success();
+    wait_until(&Client::connect(host.address())?, "many", |partition| partition.leader_id == LEADERS[0])?;
+    let (began, mut written) = (Instant::now(), BTreeMap::new());
+    let total = std::thread::scope(|scope| {
+        let promotion = scope.spawn(|| command().map(|_| began.elapsed()));
+        while written.len() < usize::try_from(MANY)? && began.elapsed() < PATIENCE {
+            std::thread::sleep(Duration::from_millis(250));
+            let partitions = partitions(first, "many")?;
+            for (node, broker) in (1..).zip(&brokers) {
+                let due = partitions
+                    .iter()
+                    .filter(|one| one.leader_id.0 == node && !written.contains_key(&one.partition_index));
+                let writes: Vec<_> = due
+                    .map(|one| Write {
+                        partition: ("many", one.partition_index),
+                        tag: None,
+                        batches: &record,
+                    })
+                    .collect();
+                let answers =
+                    if writes.is_empty() { Vec::new() } else { broker.produce_together(&writes)? };
+                let accepted = writes.iter().zip(answers).filter(|(_, answer)| answer.error_code == 0);
+                written.extend(accepted.map(|(write, _)| (write.partition.1, began.elapsed())));
+            }
+        }
+        promotion.join().ok().context("the promotion has failed")?
+    })?;
+    let (least, most) =
+        written.values().min().zip(written.values().max()).context("no write was accepted")?;
+    println!(
+        "{} partitions: promoted after {total:.1?}; each was not writable for {least:.1?} to {most:.1?}",
+        written.len()
+    );
     Ok(())
 }
 
@@ -160,14 +209,17 @@ fn wait_until(
     topic: &str,
     is_true: impl Fn(&MetadataResponsePartition) -> bool,
 ) -> anyhow::Result<()> {
+    verbatim_tests::wait_for("such partitions", PATIENCE, || {
+        let partitions = partitions(broker, topic)?;
+        Ok((!partitions.is_empty() && partitions.iter().all(&is_true)).then_some(()))
+    })
+}
+
+fn partitions(broker: &Client, topic: &str) -> anyhow::Result<Vec<MetadataResponsePartition>> {
     let wanted = MetadataRequestTopic::default().with_name(Some(name(topic)));
     let request =
         MetadataRequest::default().with_topics(Some(vec![wanted])).with_allow_auto_topic_creation(false);
-    verbatim_tests::wait_for("such partitions", PATIENCE, || {
-        let answer = broker.call(&request)?;
-        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions).peekable();
-        Ok((partitions.peek().is_some() && partitions.all(&is_true)).then_some(()))
-    })
+    Ok(broker.call(&request)?.topics.into_iter().flat_map(|topic| topic.partitions).collect())
 }
 
 fn name(topic: &str) -> TopicName {

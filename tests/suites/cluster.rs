@@ -4,6 +4,7 @@
 mod faults;
 mod listeners;
 mod load;
+mod promotion;
 pub(crate) mod refused;
 mod returned;
 mod second;
@@ -17,6 +18,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::process::Command;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use verbatim_tests::BesideLog as _;
@@ -26,7 +28,7 @@ use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host, free_address};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{segments, tools};
+use verbatim_tests::{programs, run, segments, tools};
 use verbatim_wire::exact_producer::{Config, ExactProducer};
 use verbatim_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -94,6 +96,10 @@ impl Trial {
         } else {
             home.arguments(&["--join", &kafka.bootstrap()])
         };
+        let home = home.environment((
+            "VERBATIM_LOG",
+            "info,verbatim_broker::steward::promotion=debug,verbatim_broker::topics=debug",
+        ));
         let host = home.start()?;
         let Some(maker) = Maker::start(&host.bootstrap(), 1)? else { return Ok(None) };
         Ok(Some(Self { captures: captures::all()?, kafka, home, host, maker }))
@@ -292,4 +298,8 @@ fn with_data(log: &[u8], epochs: &[EpochEntry]) -> anyhow::Result<Vec<EpochEntry
     let headers = segments::headers(log)?;
     let has_data = |entry: &&EpochEntry| headers.iter().any(|header| header.leader_epoch == entry.epoch);
     Ok(epochs.iter().filter(has_data).copied().collect())
+}
+
+fn verbatim(arguments: &[&str]) -> anyhow::Result<run::Output> {
+    run::run(Command::new(programs::verbatim()?).args(arguments), b"")
 }

@@ -38,6 +38,7 @@ mod promote;
 mod reader;
 mod readme;
 mod redact;
+mod runbooks;
 mod secured;
 mod secured_host;
 mod serve;

@@ -253,6 +253,14 @@ impl Client {
         Ok(self.runtime.block_on(self.connection.call(request))?)
     }
 
+    /// Sends an encoded request, like [`Connection::call_raw`].
+    ///
+    /// # Errors
+    /// Fails if there is no answer.
+    pub fn call_raw(&self, api: (i16, i16), body: &[u8]) -> anyhow::Result<Bytes> {
+        Ok(self.runtime.block_on(self.connection.call_raw(api, body))?)
+    }
+
     pub(crate) fn send<R: RequestBody>(
         &self,
         (least, most): (i16, i16),

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::server::{Principal, RequestContext};
 
-use crate::acls::{Acls, CLUSTER, Client, Operation, Resource};
+use crate::acls::{Acl, Acls, CLUSTER, Client, Operation, Resource};
 use crate::config::Authorizer;
 use crate::errors::ApiError;
 
@@ -45,9 +45,11 @@ impl Access {
         Self(Some(Limited { principal, address, acls, without_acls }))
     }
 
-    /// Returns true if the client may perform all operations.
-    pub(crate) fn is_full(&self) -> bool {
-        self.0.is_none()
+    /// Returns true if the client could perform the operation that an ACL denies if this ACL did not exist.
+    pub(crate) fn may_without(&self, acl: &Acl) -> bool {
+        self.0
+            .as_ref()
+            .is_none_or(|limited| limited.acls.permit_without(limited.client(), acl, limited.without_acls))
     }
 
     /// Returns true if the client may perform the operation.
@@ -96,6 +98,18 @@ impl Access {
     /// Returns CLUSTER_AUTHORIZATION_FAILED.
     pub(crate) fn cluster(&self, operation: Operation) -> Result<(), ApiError> {
         self.check(operation, (Resource::Cluster, CLUSTER), ErrorCode::ClusterAuthorizationFailed)
+    }
+
+    /// Checks the permission of mirrors and followers.
+    ///
+    /// # Errors
+    /// Returns TOPIC_AUTHORIZATION_FAILED, because producers explain error 31 as a missing permission for idempotent writes.
+    pub(crate) fn replication(&self) -> Result<(), ApiError> {
+        self.check(
+            Operation::ClusterAction,
+            (Resource::Cluster, CLUSTER),
+            ErrorCode::TopicAuthorizationFailed,
+        )
     }
 
     fn check(

@@ -119,6 +119,11 @@ pub(crate) struct Client<'a> {
 }
 
 impl Entry {
+    /// Returns the entry that denies an operation to all clients.
+    pub(crate) fn denial(operation: Operation) -> Self {
+        Self { principal: EVERYONE.to_owned(), host: ALL.to_owned(), operation, permission: Permission::Deny }
+    }
+
     fn is_about(&self, client: Client<'_>) -> bool {
         (self.principal == EVERYONE || self.principal == client.principal)
             && (self.host == ALL || self.host.parse() == Ok(client.address))
@@ -196,17 +201,34 @@ impl Acls {
         (resource, name): (Resource, &str),
         otherwise: bool,
     ) -> bool {
-        let (mut is_listed, mut is_allowed) = (false, false);
-        for entry in self.of(resource, name).flatten() {
-            is_listed = true;
-            if entry.is_about(client) && entry.covers(operation) {
-                match entry.permission {
-                    Permission::Deny => return false,
-                    Permission::Allow => is_allowed = true,
-                }
-            }
-        }
-        if is_listed { is_allowed } else { otherwise }
+        decide(self.of(resource, name).flatten(), client, operation, otherwise)
+    }
+
+    /// Does the same as [`Self::permit`] for the resource and operation of an ACL, as if this ACL did not exist.
+    pub(crate) fn permit_without(&self, client: Client<'_>, acl: &Acl, otherwise: bool) -> bool {
+        decide(self.others(acl), client, acl.entry.operation, otherwise)
+    }
+
+    /// Returns true if this ACL exists.
+    pub(crate) fn contains(&self, acl: &Acl) -> bool {
+        self.stored(acl).is_some()
+    }
+
+    /// Returns true if other ACLs apply to the resource of this one.
+    pub(crate) fn has_others(&self, acl: &Acl) -> bool {
+        self.others(acl).next().is_some()
+    }
+
+    fn stored(&self, acl: &Acl) -> Option<&Entry> {
+        self.0.get(&(acl.resource, acl.pattern))?.get(&acl.name)?.get(&acl.entry)
+    }
+
+    fn others<'a>(&'a self, acl: &'a Acl) -> impl Iterator<Item = &'a Entry> {
+        // An equal entry for a prefix is another ACL.
+        let own = self.stored(acl);
+        self.of(acl.resource, &acl.name)
+            .flatten()
+            .filter(move |entry| own.is_none_or(|own| !std::ptr::eq(own, *entry)))
     }
 
     /// Returns true if the client may perform the operation on at least one resource of the type, which need not exist.
@@ -274,4 +296,24 @@ fn beginnings<'a>(named: &'a BTreeMap<String, Entries>, name: &'a str) -> impl I
             end = Bound::Included(name.get(..name.floor_char_boundary(common)).unwrap_or_default());
         }
     })
+}
+
+/// Returns true if the entries of a resource permit an operation.
+fn decide<'a>(
+    entries: impl Iterator<Item = &'a Entry>,
+    client: Client<'_>,
+    operation: Operation,
+    otherwise: bool,
+) -> bool {
+    let (mut is_listed, mut is_allowed) = (false, false);
+    for entry in entries {
+        is_listed = true;
+        if entry.is_about(client) && entry.covers(operation) {
+            match entry.permission {
+                Permission::Deny => return false,
+                Permission::Allow => is_allowed = true,
+            }
+        }
+    }
+    if is_listed { is_allowed } else { otherwise }
 }

@@ -317,6 +317,7 @@ fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
     let mut upkeep = JoinSet::new();
     if let Some(cluster) = &host.cluster {
         upkeep.spawn(Arc::clone(cluster).follow_records());
+        upkeep.spawn(Arc::clone(cluster).reserve_producer_ids(Arc::clone(&host.partitions)));
         upkeep.spawn(steward(host, cluster).run());
         let member = Arc::clone(&cluster.member);
         upkeep.spawn(cluster::follow_security(member, Arc::clone(&host.catalogue)));
@@ -443,8 +444,10 @@ async fn expire_producers_periodically(host: Weak<Host>) {
     while let Some(running) = host.upgrade() {
         let expiration_ms =
             i64::try_from(running.config.producer_id_expiration.as_millis()).unwrap_or(i64::MAX);
+        let reserved = running.cluster.as_ref().map_or(i64::MAX, |cluster| cluster.reserved.get());
         for appender in &running.partitions.appenders {
-            if appender.update(move |worker| worker.expire_producers(expiration_ms)).await.is_err() {
+            if appender.update(move |worker| worker.expire_producers(expiration_ms, reserved)).await.is_err()
+            {
                 return;
             }
         }

@@ -4,6 +4,7 @@
 //! copies and change their replicas, [`isr`] proposes in-sync replicas, and [`records`] keeps what Kafka does not know about
 //! copies. All other requests are passed on ([`forward`]) to [`peers`]. The module [`steward`](crate::steward) uses all of them.
 
+mod copy;
 mod follow;
 mod forward;
 mod isr;
@@ -11,8 +12,11 @@ mod join;
 mod leave;
 mod peers;
 mod placement;
+mod producer_ids;
+pub(crate) mod protection;
 mod records;
 mod security;
+mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,21 +28,25 @@ use verbatim_metadata::{Member, rules};
 use verbatim_wire::client::ClientConfig;
 use verbatim_wire::error::ErrorCode;
 
+use self::copy::EPOCH_MARGIN;
 use self::peers::Peers;
 use self::placement::Placement;
-use self::records::{CopyRecords, EPOCH_MARGIN, TOPIC};
+use self::producer_ids::Reserved;
+use self::records::{Change, CopyRecords, TOPIC};
 use crate::catalogue::Topic;
+use crate::config::Authorizer;
 use crate::errors::ApiError;
 
+pub(crate) use self::copy::{CopyRecord, Stage};
 pub(crate) use self::follow::Follower;
-pub(crate) use self::forward::{ask, forward, is_passed_on, pass_on, passed_on};
+pub(crate) use self::forward::{ask, create_topics, forward, is_passed_on, pass_on, passed_on};
 pub(crate) use self::isr::{propose, release};
 pub use self::join::MembershipError;
 pub(crate) use self::join::{hand_over, join};
 pub use self::leave::{Departure, LeaveError};
-pub(crate) use self::placement::{Place, has_settings_of_copies};
-pub(crate) use self::records::CopyRecord;
+pub(crate) use self::placement::Place;
 pub(crate) use self::security::follow as follow_security;
+pub(crate) use self::settings::has_settings_of_copies;
 
 /// The cluster that this host has joined.
 pub(crate) struct Cluster {
@@ -52,6 +60,9 @@ pub(crate) struct Cluster {
     pub(crate) min_insync: usize,
     /// Whether the stock brokers create missing topics when a client requests their metadata.
     pub(crate) auto_creates_topics: bool,
+    /// The settings of the authorizer, if the cluster has one.
+    authorizer: Option<Authorizer>,
+    pub(crate) reserved: Reserved,
     state: Mutex<State>,
     /// Asks the steward to act without delay.
     pub(crate) hurry: Arc<Notify>,
@@ -67,6 +78,8 @@ struct State {
     reported: BTreeSet<(Uuid, Problem)>,
     /// The highest source epochs that writes have named, for topics whose leader epochs must be raised.
     named: BTreeMap<Uuid, i32>,
+    /// The current step of each promotion.
+    progress: BTreeMap<Uuid, String>,
     /// Whether all partitions are being moved to other brokers, so that this host requests nothing else.
     leaving: bool,
 }
@@ -86,7 +99,11 @@ pub(crate) enum Problem {
 
 impl Cluster {
     /// Reads the records of all copies. Other members of the cluster must be running.
-    pub(crate) async fn open(member: Arc<Member>, client: ClientConfig) -> Result<Self, ApiError> {
+    pub(crate) async fn open(
+        member: Arc<Member>,
+        client: ClientConfig,
+        authorizer: Option<Authorizer>,
+    ) -> Result<Self, ApiError> {
         let peers = Arc::new(Peers::new(Arc::clone(&member), client));
         let records = CopyRecords::open(Arc::clone(&member), Arc::clone(&peers)).await?;
         let placement = Placement::new(Arc::clone(&member), Arc::clone(&peers));
@@ -95,7 +112,22 @@ impl Cluster {
         let min_insync = peers.setting("min.insync.replicas").await?;
         let auto_creates_topics = peers.setting("auto.create.topics.enable").await?;
         let (state, hurry) = (Mutex::default(), Arc::new(Notify::new()));
-        Ok(Self { member, peers, placement, records, lag_max, min_insync, auto_creates_topics, state, hurry })
+        let reserved = Reserved::default();
+        let cluster = Self {
+            member,
+            peers,
+            placement,
+            records,
+            lag_max,
+            min_insync,
+            auto_creates_topics,
+            authorizer,
+            reserved,
+            state,
+            hurry,
+        };
+        cluster.protect_records().await?;
+        Ok(cluster)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -125,6 +157,43 @@ impl Cluster {
         self.records.copy(topic)
     }
 
+    /// Returns true if the topic has a record.
+    pub(crate) fn is_copy(&self, topic: Uuid) -> bool {
+        self.records.get(topic, |_| ()).is_some()
+    }
+
+    /// Returns the stage of a copy's promotion, if one has begun.
+    pub(crate) fn stage(&self, topic: Uuid) -> Option<Stage> {
+        self.records.get(topic, CopyRecord::stage).flatten()
+    }
+
+    /// Returns true if hosts determine the data of a topic. Otherwise, they must neither follow it nor ask to lead it.
+    pub(crate) fn is_for_hosts(&self, topic: Uuid) -> bool {
+        self.records.get(topic, CopyRecord::stage).is_some_and(|stage| stage < Some(Stage::Released))
+    }
+
+    /// Checks that the promotion of a copy has not begun.
+    ///
+    /// # Errors
+    /// Returns an error after which clients ask for the leader again.
+    pub(crate) fn check_unsealed(&self, topic: &Topic) -> Result<(), ApiError> {
+        if self.records.get(topic.id, CopyRecord::stage) == Some(None) {
+            return Ok(());
+        }
+        let text = format!("the topic is being promoted, try again, topic=`{}`", topic.name);
+        Err(ApiError::new(ErrorCode::NotLeaderOrFollower, text))
+    }
+
+    /// Records what a promotion is waiting for.
+    pub(crate) fn report_progress(&self, topic: Uuid, step: &str) {
+        self.state().progress.insert(topic, step.to_owned());
+    }
+
+    /// Returns what a promotion is waiting for.
+    pub(crate) fn progress(&self, topic: Uuid) -> String {
+        self.state().progress.get(&topic).cloned().unwrap_or_else(|| "the promotion has begun".to_owned())
+    }
+
     /// Returns the ids of all copies in the cluster, also those of other hosts.
     pub(crate) fn copies(&self) -> Vec<Uuid> {
         self.records.ids()
@@ -141,7 +210,11 @@ impl Cluster {
         let replicas = match asked {
             -1 => {
                 let default: usize = self.peers.setting("default.replication.factor").await?;
-                default.min(running)
+                // The setting may exist on the controllers only, which applied it to the topic with the records.
+                let image = self.member.image();
+                let records = image.topic(TOPIC).and_then(|topic| topic.partitions.first());
+                let applied = records.map_or(0, |one| one.replicas.len().saturating_sub(one.adding.len()));
+                if default == 1 { applied.max(1) } else { default }.min(running)
             }
             asked => usize::try_from(asked).unwrap_or(0),
         };
@@ -166,7 +239,7 @@ impl Cluster {
         let record = CopyRecord::new(topic.name.clone(), topic.values.clone(), replicas);
         let recorded = async {
             self.placement.is_known(id).await?;
-            self.store(id, record).await
+            self.store(&[(id, Some(record))]).await
         };
         if let Err(error) = recorded.await {
             self.abandon(&topic.name, id).await;
@@ -232,7 +305,7 @@ impl Cluster {
         epoch: i32,
     ) -> Result<i32, ApiError> {
         let epoch_boundary = epoch.saturating_add(EPOCH_MARGIN);
-        self.store(topic, CopyRecord { epoch_boundary, ..copy }).await?;
+        self.store(&[(topic, Some(CopyRecord { epoch_boundary, ..copy }))]).await?;
         Ok(epoch_boundary)
     }
 
@@ -244,6 +317,7 @@ impl Cluster {
 
     /// Adds partitions to a copy.
     pub(crate) async fn grow(&self, topic: &Topic, total: u32) -> Result<(), ApiError> {
+        self.check_unsealed(topic)?;
         self.placement.grow(&topic.name, topic.partitions, total).await
     }
 
@@ -253,17 +327,23 @@ impl Cluster {
         if record.properties == topic.values {
             return Ok(());
         }
-        self.placement.alter(topic, &record.properties).await?;
-        self.store(topic.id, CopyRecord { properties: topic.values.clone(), ..record }).await
+        self.check_unsealed(topic)?;
+        self.share_settings(&record, &topic.values).await?;
+        self.store(&[(topic.id, Some(CopyRecord { properties: topic.values.clone(), ..record }))]).await
     }
 
-    async fn store(&self, id: Uuid, record: CopyRecord) -> Result<(), ApiError> {
-        self.records.write(id, Some(&record)).await
+    /// Changes the records of copies.
+    pub(crate) async fn store(&self, changes: &[Change]) -> Result<(), ApiError> {
+        self.records.write(changes).await?;
+        self.state().progress.retain(|topic, _| self.is_copy(*topic));
+        Ok(())
     }
 
-    /// Removes the record of a deleted copy.
+    /// Removes the ACL and the record of a deleted copy.
     pub(crate) async fn forget(&self, id: Uuid) -> Result<(), ApiError> {
-        self.records.write(id, None).await
+        let acl = self.records.get(id, |copy| protection::of_copy(&copy.name));
+        self.remove_acls(acl.as_slice()).await?;
+        self.store(&[(id, None)]).await
     }
 
     /// Checks whether a write with this source epoch is possible under the partition's leader epoch. Followers ignore batches
@@ -277,7 +357,7 @@ impl Cluster {
         epoch: i32,
         leader_epoch: i32,
     ) -> Result<(), ApiError> {
-        let boundary = self.records.boundary(topic);
+        let boundary = self.records.get(topic, |copy| copy.epoch_boundary).unwrap_or(0);
         if epoch < boundary && rules::may_append(&epoch, &leader_epoch) {
             return Ok(());
         }

@@ -6,16 +6,19 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::BrokerId;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 use verbatim_metadata::Endpoint;
 use verbatim_wire::ApiKey;
 use verbatim_wire::server::RequestContext;
 
 use crate::access::Access;
+use crate::acls::Operation;
 use crate::catalogue::Catalogue;
 use crate::cluster::{Cluster, is_passed_on};
 use crate::config::Config;
 use crate::connections::Connections;
 use crate::counters::Counters;
+use crate::errors::ApiError;
 use crate::groups::Groups;
 use crate::partition::{PartitionView, Partitions};
 use crate::topics::Topics;
@@ -61,6 +64,14 @@ impl Host {
         let limited =
             |authorizer| Access::new(authorizer, Arc::clone(&self.catalogue.snapshot().acls), context);
         self.config.authorizer.as_ref().map_or(Access::FULL, limited)
+    }
+
+    /// Creates the error for an operation on a topic id that this host does not have. Another broker of the cluster may lead it.
+    pub(crate) fn missing_id(&self, access: &Access, operation: Operation, id: Uuid) -> ApiError {
+        let image = self.cluster.as_ref().map(|cluster| cluster.member.image());
+        let topic = image.as_ref().and_then(|image| image.topic_by_id(id));
+        let denied = topic.and_then(|topic| access.topic(operation, &topic.name).err());
+        denied.unwrap_or_else(|| self.partitions.missing_id(id))
     }
 
     /// Returns all partitions of visible topics, ordered by topic and number. Partitions that have not been

@@ -32,5 +32,5 @@ pub(crate) use self::open::Folder;
 pub use self::own::OwnPartition;
 pub(crate) use self::promote::Obstacles;
 pub(crate) use self::reader::Reader;
-pub(crate) use self::replicate::{Replicated, Skipped};
+pub(crate) use self::replicate::{Boundary, Replicated, Skipped};
 pub(crate) use self::table::{PartitionView, Partitions};

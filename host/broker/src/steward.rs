@@ -1,9 +1,10 @@
 //! Compares the cluster's metadata with the partitions of this host, and acts on differences.
 //!
 //! [`topics`] adds, changes and removes the topics of this host. [`replicas`] requests changes from the controller: leaders, leader
-//! epochs and replicas.
+//! epochs and replicas. [`promotion`] hands copies over to the stock brokers.
 
 mod incomplete;
+mod promotion;
 mod replicas;
 mod topics;
 
@@ -81,10 +82,14 @@ impl Steward {
         if self.cluster.is_leaving() {
             return Ok(());
         }
+        self.promote(image).await;
         self.take_leadership(image).await?;
         self.raise_epochs(image).await?;
         self.add_replicas(image).await?;
-        self.stand_by(image).await
+        self.stand_by(image).await?;
+        let snapshot = self.catalogue.snapshot();
+        let copies: Vec<_> = snapshot.visible().map(|topic| (topic.id, topic.name.as_str())).collect();
+        self.cluster.protect(&copies, &snapshot.acls).await
     }
 
     /// Returns the partitions that this host leads.

@@ -6,6 +6,7 @@
 //! until its folders are removed. At startup, the host removes topics in either state.
 
 mod choosing;
+mod hand_over;
 mod mirrors;
 mod promotion;
 
@@ -205,9 +206,6 @@ impl Topics {
         let promotes = topic.settings.exact || topic.state == State::Promoting;
         self.check_cluster(&altered.settings)?;
         if promotes && !altered.settings.exact {
-            if self.cluster.is_some() {
-                return Err(ApiError::policy("copies in a cluster cannot be promoted yet"));
-            }
             return self.promote(altered, change.validate_only).await;
         }
         if !change.validate_only {
@@ -358,12 +356,16 @@ impl Topics {
     fn check_cluster(&self, settings: &Settings) -> Result<(), ApiError> {
         let problem = match (&self.cluster, settings) {
             (None, _) => return Ok(()),
-            (Some(_), Settings { exact: false, .. }) => "cannot become an ordinary topic yet",
+            (Some(_), Settings { exact: false, .. }) => {
+                "cannot be promoted by removing a property; use `verbatim promote`"
+            }
             // Retries are recognized by the digests of received batches, which other brokers do not store.
-            (Some(_), Settings { may_rewrite: true, .. }) => "cannot have rewritten records",
+            (Some(_), Settings { may_rewrite: true, .. }) => {
+                "cannot have rewritten records; use a standalone host for this"
+            }
             (Some(_), _) => return Ok(()),
         };
-        Err(ApiError::policy(format!("a copy in a Kafka cluster {problem}; use a standalone host for this")))
+        Err(ApiError::policy(format!("a copy in a Kafka cluster {problem}")))
     }
 
     fn check_module(&self, settings: &Settings) -> Result<(), ApiError> {

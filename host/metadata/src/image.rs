@@ -33,7 +33,7 @@ pub(crate) struct Resource {
 /// The resource type of topics.
 pub(crate) const TOPIC: i8 = 2;
 /// The resource type of brokers.
-const BROKER: i8 = 4;
+pub(crate) const BROKER: i8 = 4;
 
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]

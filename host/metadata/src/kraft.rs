@@ -4,10 +4,12 @@ mod apply;
 mod controllers;
 mod discover;
 mod envelope;
+mod errors;
 mod features;
 mod fields;
 mod follow;
 mod listeners;
+mod logins;
 mod record;
 mod replica;
 mod security;
@@ -22,8 +24,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use uuid::Uuid;
 use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientConfig, ClientError};
-use verbatim_wire::error::describe;
+use verbatim_wire::client::{ClientConfig, Connection};
 use verbatim_wire::messages::{BrokerId, UnregisterBrokerRequest};
 
 use crate::Image;
@@ -32,6 +33,7 @@ use follow::{Follower, Identity};
 use session::{Pulse, Wishes};
 
 pub use envelope::Client;
+pub use errors::{JoinError, MemberError};
 pub use session::Session;
 
 /// The time for which a request is repeated with other controllers.
@@ -85,153 +87,6 @@ pub struct Endpoint {
     pub port: u16,
     /// Kafka's number of the security protocol: 0 PLAINTEXT, 1 SSL, 2 `SASL_PLAINTEXT`, 3 `SASL_SSL`.
     pub protocol: i16,
-}
-
-/// The reason why a host cannot join a cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum JoinError {
-    /// The host refuses the cluster because of its metadata.
-    #[error("{0}")]
-    Unsuitable(String),
-    /// No address of the cluster is configured.
-    #[error("join must name at least one broker of the cluster, as HOST:PORT")]
-    NoBootstrap,
-    /// The broker cannot be reached or refuses a request.
-    #[error("cannot ask broker {address} about its cluster: {error}")]
-    Broker {
-        /// The broker's address.
-        address: String,
-        /// The failure.
-        error: ClientError,
-    },
-    /// The node at this address does not belong to a cluster.
-    #[error("{address} does not report a cluster id; use the address of an Apache Kafka broker")]
-    NotKafka {
-        /// The address.
-        address: String,
-    },
-    /// The cluster has an authorizer, and this host has none.
-    #[error(
-        "the cluster has an authorizer, so this host needs one, too; start it with --authorizer, and with the --super-users of the \
-         other brokers"
-    )]
-    Authorizer,
-    /// This host has an authorizer, and the cluster has none.
-    #[error(
-        "the cluster has no authorizer, so it has no ACLs to enforce; start this host without --authorizer"
-    )]
-    NoAuthorizer,
-    /// Clients log in with delegation tokens.
-    #[error(
-        "the cluster has delegation tokens, with which clients cannot log in to this host; let them expire, or copy into a \
-         standalone host instead"
-    )]
-    Tokens,
-    /// The brokers do not report the addresses of the controllers.
-    #[error(
-        "the brokers do not report the controllers' addresses, as usual before Kafka 3.9; set --controllers HOST:PORT[,...]"
-    )]
-    ControllersUnknown,
-    /// The data folder belongs to another cluster.
-    #[error("the data folder belongs to cluster `{expected}`, but the brokers belong to `{found}`")]
-    OtherCluster {
-        /// The cluster that the host joined before.
-        expected: String,
-        /// The cluster of the given brokers.
-        found: String,
-    },
-    /// The controller cannot be reached.
-    #[error("cannot use controller {address}: {error}; this host must be able to connect to all controllers")]
-    Controller {
-        /// The controller's address.
-        address: String,
-        /// The failure.
-        error: ClientError,
-    },
-    /// The metadata log cannot be read.
-    #[error("cannot read the cluster's metadata from controller {address}: {problem}")]
-    Metadata {
-        /// The controller's address.
-        address: String,
-        /// The failure.
-        problem: String,
-    },
-    /// The cluster uses a feature that this version does not support.
-    #[error(
-        "the cluster uses {name} level {level}, which this version does not support; use a newer version"
-    )]
-    Feature {
-        /// The feature's name.
-        name: String,
-        /// The finalized level.
-        level: i16,
-    },
-    /// The host lacks listeners that other brokers have.
-    #[error("the brokers have listeners that this host lacks: {missing}; start it with {options}")]
-    Listeners {
-        /// The names of the missing listeners.
-        missing: String,
-        /// The options for all required listeners.
-        options: String,
-    },
-    /// The host would advertise an address that the other brokers cannot connect to.
-    #[error(
-        "the other brokers cannot connect to `{address}`; set --advertise HOST:PORT to an address of this machine that they can \
-         reach, and --listen if necessary"
-    )]
-    Advertised {
-        /// The advertised host name and port.
-        address: String,
-    },
-    /// A listener has another security protocol than that of the other brokers.
-    #[error(
-        "listener `{name}` must use {expected}, like that of the other brokers; set listener.security.protocol.map in the file for \
-         --listener-config, protocol=`{found}`"
-    )]
-    Protocol {
-        /// The listener's name.
-        name: String,
-        /// The protocol of the other brokers.
-        expected: &'static str,
-        /// The protocol of this host.
-        found: &'static str,
-    },
-    /// Another broker uses the node id.
-    #[error("node id {node} is used by another running broker; choose another --node-id")]
-    NodeInUse {
-        /// The node id.
-        node: i32,
-    },
-    /// The host lacks the permission to register.
-    #[error("the controllers do not permit this host to register; allow ClusterAction on the cluster")]
-    NotPermitted,
-    /// The controller refuses the registration for another reason.
-    #[error("the controller refuses to register node {node}: {}", describe(*.code))]
-    Refused {
-        /// The node id.
-        node: i32,
-        /// The error code.
-        code: i16,
-    },
-}
-
-/// The reason why a member cannot continue.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum MemberError {
-    /// The cluster's metadata cannot be applied any more.
-    #[error("the cluster's metadata cannot be followed: {0}")]
-    Metadata(String),
-    /// A request to the controller failed.
-    #[error("the controller does not answer: {0}")]
-    Client(#[from] ClientError),
-    /// The controller refuses a request.
-    #[error("the controller refuses {what}: {}", describe(*.code))]
-    Refused {
-        /// The request.
-        what: &'static str,
-        /// The error code.
-        code: i16,
-    },
 }
 
 /// This host as a registered broker of a cluster. Dropping it ends the session like a crash.
@@ -393,6 +248,14 @@ impl Member {
         R::Response: Send,
     {
         Ok(self.pulse.controllers.call(request, PATIENCE, code).await?)
+    }
+
+    /// Opens a separate connection to the active controller.
+    ///
+    /// # Errors
+    /// The controller cannot be reached.
+    pub async fn connect(&self) -> Result<Connection, MemberError> {
+        Ok(self.pulse.controllers.connect().await?.1)
     }
 
     /// Registers a second broker at the address of this host. It never sends heartbeats, so it stays fenced and receives no

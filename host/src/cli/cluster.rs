@@ -13,6 +13,9 @@ use super::control::client::{HostAddress, print_progress};
 use super::output::Output;
 use super::serve::ServeOptions;
 
+/// The topic in which hosts record their copies.
+pub(super) const RECORDS: &str = "__verbatim";
+
 mod status;
 mod survey;
 

@@ -1,7 +1,8 @@
 //! `verbatim promote`: converts copies into normal topics.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
@@ -10,12 +11,14 @@ use serde::Serialize;
 use tokio::time::sleep;
 use verbatim::mirror::verify::whole_name;
 use verbatim::wire::client::Connection;
+use verbatim::wire::error::ErrorCode;
 use verbatim::wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use verbatim::wire::messages::{IncrementalAlterConfigsRequest, MetadataRequest};
 use verbatim::wire::protocol::StrBytes;
 
 use super::Usage;
 use super::client::Bootstrap;
+use super::cluster::RECORDS;
 use super::connect::{check, connect, is_host};
 use super::output::{Output, print_error, table};
 use super::topic::{TOPIC_RESOURCE, own_properties};
@@ -32,7 +35,9 @@ const PASSING: [&str; 3] =
 /// The maximum length of a broker's reason.
 const REASON_CHARS_MAX: usize = 4_000;
 /// The interval between attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(250);
+/// The time after which the steps of promotions are shown.
+const QUIET: Duration = Duration::from_secs(5);
 
 /// The treatment of transactions that are open in a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -80,6 +85,16 @@ enum Outcome {
     Refused(String),
     /// The topic was refused, but the mirror may still copy the missing data.
     Waits(String),
+    /// The host is handing the topic over to the stock brokers, and has reached this step.
+    Runs(String),
+}
+
+/// A topic to promote.
+struct Selected {
+    /// The host that leads it.
+    host: Rc<Connection>,
+    properties: BTreeMap<String, String>,
+    is_in_cluster: bool,
 }
 
 impl Promote {
@@ -90,7 +105,7 @@ impl Promote {
                 .map_err(|_| Usage(format!("topics must be regular expressions, PATTERN=`{text}`")))
         });
         let patterns: Vec<Regex> = patterns.collect::<Result<_, _>>()?;
-        let broker = connect(bootstrap).await?;
+        let broker = Rc::new(connect(bootstrap).await?);
         // Hosts name themselves as the controller. Another broker would report every copy as an ordinary topic.
         let node =
             broker.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await?.controller_id;
@@ -99,12 +114,12 @@ impl Promote {
             "{} is not a Verbatim host; use the address of a host as --bootstrap-server",
             bootstrap.address
         );
-        let topics = matching(&broker, &patterns).await?;
+        let topics = matching(&broker, bootstrap, &patterns).await?;
         let mut outcomes = BTreeMap::new();
-        let ended = self.promote_all(&broker, &topics, &mut outcomes).await;
+        let ended = self.promote_all(&topics, &mut outcomes).await;
         // Report the completed promotions even if the connection was lost.
         let reported = report(&broker, &outcomes, output).await;
-        ended?;
+        ended.context("the host does not answer; it completes promotions that have begun when it runs again. Repeat this command then")?;
         reported?;
         let given = self.topics.iter().zip(&patterns);
         let unmatched: Vec<&str> = given
@@ -120,35 +135,41 @@ impl Promote {
     /// Promotes the topics in order, and retries those that wait.
     async fn promote_all(
         &self,
-        broker: &Connection,
-        topics: &BTreeMap<String, BTreeMap<String, String>>,
+        topics: &BTreeMap<String, Selected>,
         outcomes: &mut BTreeMap<String, Outcome>,
     ) -> anyhow::Result<()> {
+        let (began, mut shown) = (Instant::now(), BTreeSet::new());
+        let is_open = |outcome: &Outcome| matches!(outcome, Outcome::Waits(_) | Outcome::Runs(_));
         loop {
-            for (topic, properties) in topics {
-                let before = outcomes.get(topic).cloned();
-                if matches!(before, Some(Outcome::Done(_) | Outcome::Refused(_))) {
+            for (topic, selected) in topics {
+                let before = outcomes.get(topic);
+                if !before.is_none_or(is_open) {
                     continue;
                 }
-                let outcome = self.promote(broker, topic, properties).await?;
-                if let (Outcome::Waits(reason), None) = (&outcome, before) {
-                    print_error(&anyhow::anyhow!("topic {topic} cannot be promoted yet, waiting: {reason}"));
+                let mut outcome = self.promote(topic, selected).await?;
+                match (&outcome, before) {
+                    (Outcome::Waits(reason), None) => {
+                        print_error(&anyhow::anyhow!(
+                            "topic {topic} cannot be promoted yet, waiting: {reason}"
+                        ));
+                    }
+                    (Outcome::Runs(step), _) if began.elapsed() > QUIET && shown.insert(step.clone()) => {
+                        print_error(&anyhow::anyhow!("promoting {topic}: {step}"));
+                    }
+                    (Outcome::Done(_), Some(_)) => outcome = Outcome::Done("promoted"),
+                    _ => {}
                 }
                 outcomes.insert(topic.clone(), outcome);
             }
-            if !outcomes.values().any(|outcome| matches!(outcome, Outcome::Waits(_))) {
+            if self.dry_run || !outcomes.values().any(is_open) {
                 return Ok(());
             }
             sleep(PAUSE).await;
         }
     }
 
-    async fn promote(
-        &self,
-        broker: &Connection,
-        topic: &str,
-        properties: &BTreeMap<String, String>,
-    ) -> anyhow::Result<Outcome> {
+    async fn promote(&self, topic: &str, selected: &Selected) -> anyhow::Result<Outcome> {
+        let Selected { host, properties, is_in_cluster } = selected;
         let config = |name: &str, operation, value: Option<String>| {
             AlterableConfig::default()
                 .with_name(StrBytes::from_string(name.to_owned()))
@@ -158,16 +179,17 @@ impl Promote {
         // This has no effect on a normal topic, unless its promotion was interrupted: then it completes it.
         let mut configs = vec![config(EXACT, DELETE, None)];
         let is_copy = properties.get(EXACT).is_some_and(|value| value == "true");
-        if is_copy {
-            let mut accepted = Vec::new();
+        if is_copy || *is_in_cluster {
+            let mut accepted = Vec::from_iter(is_in_cluster.then_some("hand-over"));
             accepted.extend((self.open_transactions == OpenTransactions::Abort).then_some("abort"));
             accepted.extend(self.force.then_some("behind"));
             configs.push(match accepted.as_slice() {
                 [] => config(PROMOTION, DELETE, None),
                 accepted => config(PROMOTION, SET, Some(accepted.join(","))),
             });
-            // A copy may have the setting of its source. A normal topic stores batches as received.
-            configs.extend(properties.contains_key(COMPRESSION).then(|| config(COMPRESSION, DELETE, None)));
+            // A copy may have the setting of its source. A normal topic of a host stores batches as received.
+            let is_compressed = !is_in_cluster && properties.contains_key(COMPRESSION);
+            configs.extend(is_compressed.then(|| config(COMPRESSION, DELETE, None)));
         }
         let resource = AlterConfigsResource::default()
             .with_resource_type(TOPIC_RESOURCE)
@@ -176,8 +198,13 @@ impl Promote {
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(self.dry_run);
-        let answer = broker.call(&request).await?;
+        let answer = host.call(&request).await?;
         let answer = answer.responses.first().context("the broker's answer names no topic")?;
+        if answer.error_code == ErrorCode::ReassignmentInProgress.number() {
+            return Ok(Outcome::Runs(
+                answer.error_message.as_deref().unwrap_or_default().chars().take(REASON_CHARS_MAX).collect(),
+            ));
+        }
         let Err(refused) = check(answer.error_code, answer.error_message.as_ref()) else {
             return Ok(Outcome::Done(match (is_copy, self.dry_run) {
                 (false, _) => "already normal",
@@ -194,20 +221,41 @@ impl Promote {
     }
 }
 
-/// Returns the matching topics with their own properties.
+/// Returns the matching topics, except internal ones.
 async fn matching(
-    broker: &Connection,
+    first: &Rc<Connection>,
+    bootstrap: &Bootstrap,
     patterns: &[Regex],
-) -> anyhow::Result<BTreeMap<String, BTreeMap<String, String>>> {
-    let answer = broker.call(&MetadataRequest::default().with_topics(None)).await?;
+) -> anyhow::Result<BTreeMap<String, Selected>> {
+    let answer = first.call(&MetadataRequest::default().with_topics(None)).await?;
+    let is_in_cluster = answer.brokers.iter().any(|broker| broker.node_id != answer.controller_id);
+    let mut hosts = BTreeMap::from([(answer.controller_id, Rc::clone(first))]);
     let mut topics = BTreeMap::new();
-    for name in answer.topics.iter().filter_map(|topic| topic.name.as_ref()).map(|name| name.to_string()) {
-        if patterns.iter().any(|pattern| pattern.is_match(&name)) {
-            let properties = own_properties(broker, &name).await?;
-            topics.insert(name, properties);
+    for topic in answer.topics.iter().filter(|topic| !topic.is_internal) {
+        let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
+        if name == RECORDS || !patterns.iter().any(|pattern| pattern.is_match(&name)) {
+            continue;
         }
+        let leader = topic.partitions.first().map_or(answer.controller_id, |partition| partition.leader_id);
+        let unknown =
+            answer.brokers.iter().find(|broker| broker.node_id == leader && !hosts.contains_key(&leader));
+        if let Some(broker) = unknown {
+            let address = format!("{}:{}", broker.host.as_str(), broker.port);
+            let other =
+                other_host(&Bootstrap { address, security: bootstrap.security.clone() }, leader.0).await;
+            hosts.insert(leader, other.map_or_else(|| Rc::clone(first), Rc::new));
+        }
+        let host = Rc::clone(hosts.get(&leader).unwrap_or(first));
+        let properties = own_properties(&host, &name).await?;
+        topics.insert(name, Selected { host, properties, is_in_cluster });
     }
     Ok(topics)
+}
+
+/// Connects to a broker if it is a host.
+async fn other_host(address: &Bootstrap, node: i32) -> Option<Connection> {
+    let broker = connect(address).await.ok()?;
+    is_host(&broker, node).await.ok()?.then_some(broker)
 }
 
 /// Reports the result for each partition.
@@ -222,6 +270,7 @@ async fn report(
     for (topic, outcome) in outcomes {
         let (result, reason) = match outcome {
             Outcome::Done(result) => (*result, None),
+            Outcome::Runs(step) => ("in progress", Some(step.clone())),
             Outcome::Refused(reason) | Outcome::Waits(reason) => ("refused", Some(reason.clone())),
         };
         let partitions = known.remove(topic).unwrap_or_else(|| vec![(-1, -1)]);

@@ -331,6 +331,9 @@ apis! {
         /// Removes a broker's registration.
         UnregisterBroker = 64, UnregisterBrokerRequest, UnregisterBrokerResponse,
             versions 0..=0, flexible 0;
+        /// Requests a block of producer ids from the controller.
+        AllocateProducerIds = 67, AllocateProducerIdsRequest, AllocateProducerIdsResponse,
+            versions 0..=0, flexible 0;
         /// Tells the controller in which log directories a broker has its replicas.
         AssignReplicasToDirs = 73, AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
             versions 0..=0, flexible 0;

@@ -286,6 +286,19 @@ impl Connection {
         self.send_raw(&frame).await
     }
 
+    /// Sends a flexible request of an API that this crate does not know, for tests. Returns the answer with its header.
+    ///
+    /// # Errors
+    /// As [`Connection::send`].
+    pub async fn call_raw(&self, (key, version): (i16, i16), body: &[u8]) -> Result<Bytes, ClientError> {
+        let id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
+        // The header ends with an empty client id and no tagged fields.
+        let request =
+            [&key.to_be_bytes()[..], &version.to_be_bytes(), &id.to_be_bytes(), &[0; 3], body].concat();
+        let length = u32::try_from(request.len()).unwrap_or(u32::MAX).to_be_bytes();
+        self.submit_frame(id, [&length[..], &request].concat().into()).await?.await
+    }
+
     /// Writes raw bytes, for tests of a broker's reaction.
     ///
     /// # Errors

@@ -118,6 +118,8 @@ error_codes! {
     NotController = 41, "NOT_CONTROLLER", true;
     /// The request is malformed (for the tag: R26a).
     InvalidRequest = 42, "INVALID_REQUEST", false;
+    /// The partition cannot store a transaction marker.
+    UnsupportedForMessageFormat = 43, "UNSUPPORTED_FOR_MESSAGE_FORMAT", false;
     /// The request violates a policy (R26, R31).
     PolicyViolation = 44, "POLICY_VIOLATION", false;
     /// A producer's sequence number does not follow its previous one (R35, R36).
@@ -140,6 +142,8 @@ error_codes! {
     SaslAuthenticationFailed = 58, "SASL_AUTHENTICATION_FAILED", false;
     /// The producer id is unknown.
     UnknownProducerId = 59, "UNKNOWN_PRODUCER_ID", false;
+    /// Partitions are being moved to other brokers.
+    ReassignmentInProgress = 60, "REASSIGNMENT_IN_PROGRESS", false;
     /// The group has members.
     NonEmptyGroup = 68, "NON_EMPTY_GROUP", false;
     /// The group does not exist.

@@ -32,7 +32,12 @@ pub(crate) fn is_refused(
     expected: &str,
 ) -> anyhow::Result<()> {
     let mut command = Command::new(programs::verbatim()?);
-    command.arg("serve").arg("--data").arg(home.data()).args(["--join", &kafka.bootstrap()]).args(arguments);
+    command
+        .arg("serve")
+        .arg("--data")
+        .arg(home.data())
+        .env("VERBATIM_JOIN", kafka.bootstrap())
+        .args(arguments);
     command.envs([("VERBATIM_NODE_ID", "101"), ("VERBATIM_LISTEN", "127.0.0.1:0")]);
     let output = run::run(&mut command, b"")?;
     ensure!(!output.status.success() && output.stderr.contains(expected), "not {expected:?}: {output}");

@@ -1,8 +1,10 @@
 //! A cluster in which brokers, controllers and clients must log in, and in which an authorizer checks every request.
 
+mod protected;
+
 use super::refused::is_refused;
 use super::{PATIENCE, Trial};
-use crate::access::requests::{EXISTING, Seen, TABLE, find_coordinator};
+use crate::access::requests::{EXISTING, Seen, TABLE, find_coordinator, text};
 use anyhow::{Context, ensure};
 use std::fs;
 use std::net::SocketAddr;
@@ -16,6 +18,7 @@ use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::tools::{self, Tool};
 use verbatim_wire::ApiKey;
 use verbatim_wire::client::Security;
+use verbatim_wire::messages::ApiVersionsRequest;
 
 const MODULES: &str = "org.apache.kafka.common.security";
 /// The user whose permissions are compared.
@@ -31,6 +34,18 @@ const RULES: [&[&str]; 7] = [
     &["--operation", "Describe", "--cluster"],
     &["--operation", "AlterConfigs", "--cluster"],
     &["--operation", "All", "--cluster"],
+];
+
+/// The other requests that a host passes on: key, version, and a body that changes nothing.
+const PASSED_ON: [(i16, i16, &[u8]); 8] = [
+    (43, 2, b"\0\x01\0\0\x70\0\0"),
+    (45, 0, b"\0\0\x70\0\x01\0"),
+    (46, 0, b"\0\0\x70\0\0\0"),
+    (55, 0, b"\x01\0"),
+    (57, 1, b"\0\0\x70\0\x01\x01\0"),
+    (64, 0, b"\0\0\x70\0\0"),
+    (80, 0, b"\x02?\0\0\x70\0\0\0\0\x09an unknown disk!\x01\0"),
+    (81, 0, b"\x02?\0\0\0\x09an unknown disk!\0"),
 ];
 
 #[test]
@@ -60,20 +75,28 @@ fn a_host_joins_a_secured_cluster() -> anyhow::Result<()> {
         return Ok(());
     };
     let user = client(folder.path(), "scram.Scram", USER, PASSWORD);
-    let done = trial
-        .a_user_has_the_same_rights(&user, clients)
-        .and_then(|()| trial.copies_of_every_kind_are_replicated())
-        .and_then(|()| trial.stock_brokers_take_over())
-        .and_then(|()| trial.a_lost_disk_is_replaced());
+    let as_user =
+        ["--command-config", &file("user.properties", &user)?, "--bootstrap-server", &clients.to_string()];
+    let done = trial.a_user_has_the_same_rights(&user, clients).and_then(|sides| {
+        let unprivileged =
+            ["--join-config", as_user[1], "--join", &trial.kafka.listener(2, "CLIENTS")?.to_string()];
+        is_refused(&trial.kafka, &home, &unprivileged, "lacks the permissions ClusterAction")?;
+        trial.copies_of_every_kind_are_replicated()?;
+        trial.copies_are_protected(&sides, &as_user)?;
+        trial.stock_brokers_take_over()?;
+        trial.all_copies_are_promoted()?;
+        trial.the_host_leaves_no_trace()?;
+        trial.no_denial_remains()
+    });
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
 }
 
 impl Trial {
     /// Creates a user and permissions at the host, and compares the answers of the host with those of a stock broker. The topic to
     /// which the requests refer is on another one, which also coordinates all groups.
-    fn a_user_has_the_same_rights(&mut self, user: &str, clients: SocketAddr) -> anyhow::Result<()> {
+    fn a_user_has_the_same_rights(&mut self, user: &str, clients: SocketAddr) -> anyhow::Result<[Client; 2]> {
         let (Some(configs), Some(acls)) = (tools::find("kafka-configs")?, tools::find("kafka-acls")?) else {
-            return Ok(());
+            anyhow::bail!("the tools of Kafka are missing")
         };
         let server = ["--bootstrap-server", &self.host.bootstrap()];
         let scram = format!("SCRAM-SHA-512=[password={PASSWORD}]");
@@ -103,11 +126,34 @@ impl Trial {
                     different.push(format!("{api:?} with {rule:?}: {answers}"));
                 }
             }
+            different
+                .extend(difference(&sides, passed_on)?.map(|answers| format!("with {rule:?}: {answers}")));
             rule.map(|rule| change(&acls, &["--remove", "--force"], rule)).transpose()?;
         }
         ensure!(different.is_empty(), "{different:#?}");
-        self.maker.run(&format!("delete {EXISTING}"))
+        self.maker.run(&format!("delete {EXISTING}"))?;
+        let request = ApiVersionsRequest::default()
+            .with_client_software_name(text("test"))
+            .with_client_software_version(text("1"));
+        let advertised = Client::connect(self.host.address())?.call(&request)?.api_keys;
+        ensure!(
+            advertised.len() == TABLE.len() + PASSED_ON.len(),
+            "not all APIs are compared: {advertised:?}"
+        );
+        sides.try_into().ok().context("not two sides")
     }
+}
+
+/// Returns the error codes of the requests in [`PASSED_ON`].
+fn passed_on(client: &Client) -> Seen {
+    let ask = |(key, version, body): (i16, i16, &[u8])| {
+        let answer = client.call_raw((key, version), body)?;
+        // The code follows the header, and in most answers a throttle time.
+        let at = if key == ApiKey::DescribeQuorum.number() { 5 } else { 9 };
+        let code = answer.get(at..).and_then(<[u8]>::first_chunk).context("no error code")?;
+        Ok((format!("API {key}"), i16::from_be_bytes(*code).into()))
+    };
+    PASSED_ON.into_iter().map(ask).collect()
 }
 
 /// Returns the answers of both sides if they still differ after a while.
@@ -118,7 +164,7 @@ fn difference(sides: &[Client], ask: fn(&Client) -> Seen) -> anyhow::Result<Opti
         if seen.windows(2).all(|pair| pair.first() == pair.last()) {
             return Ok(None);
         }
-        if started.elapsed().as_secs() > 3 {
+        if started.elapsed().as_secs() > 10 {
             return Ok(Some(format!("{seen:?}")));
         }
         std::thread::sleep(std::time::Duration::from_millis(50));

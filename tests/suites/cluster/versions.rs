@@ -27,7 +27,7 @@ fn joins(version: &str) -> anyhow::Result<()> {
     // The brokers of early versions do not report the address of their controller.
     let controllers = kafka.controllers();
     let Some(mut trial) = Trial::start(kafka, &["--controllers", &controllers])? else { return Ok(()) };
-    let done = trial.copies_survive_a_kill();
+    let done = trial.copies_survive_a_kill().and_then(|()| trial.all_copies_are_promoted());
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
 }
 

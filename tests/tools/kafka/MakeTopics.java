@@ -124,7 +124,15 @@ public final class MakeTopics {
         if (!admin.listTopics().names().get().contains(topic)) {
             return Optional.empty();
         }
-        return Optional.of(admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic));
+        try {
+            return Optional.of(admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic));
+        } catch (ExecutionException e) {
+            // The two requests may reach brokers with different metadata.
+            if (e.getCause() instanceof UnknownTopicOrPartitionException) {
+                return Optional.empty();
+            }
+            throw e;
+        }
     }
 
     private void alter(String topic, Map<String, String> configs) throws Exception {

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::MetadataRequest;
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::server::RequestContext;
 
 use super::names;
 use crate::access::Access;
 use crate::acls::{CLUSTER, Operation, Resource};
 use crate::catalogue;
 use crate::catalogue::settings::Values;
+use crate::cluster::{Cluster, create_topics};
 use crate::errors::ApiError;
 use crate::host::Host;
 use crate::topics::NewTopic;
@@ -20,12 +22,14 @@ const TOPICS_MAX: usize = 100;
 /// it.
 const ALLOWED_FROM: i16 = 4;
 /// The names of Kafka's internal topics.
-const INTERNAL: [&str; 4] =
+pub(super) const INTERNAL: [&str; 4] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"];
 
 /// Returns true if host and client allow the creation of missing topics.
 pub(super) fn is_allowed(host: &Host, version: i16, request: &MetadataRequest) -> bool {
-    host.config.auto_create_topics && (version < ALLOWED_FROM || request.allow_auto_topic_creation)
+    let is_enabled =
+        host.cluster.as_ref().map_or(host.config.auto_create_topics, |cluster| cluster.auto_creates_topics);
+    is_enabled && (version < ALLOWED_FROM || request.allow_auto_topic_creation)
 }
 
 /// Checks whether the client may create a topic.
@@ -47,21 +51,12 @@ pub(super) async fn create_missing(
     version: i16,
     request: &MetadataRequest,
 ) {
-    if !is_allowed(host, version, request) {
+    if host.cluster.is_some() {
         return;
     }
     let snapshot = host.catalogue.snapshot();
-    let named = request.topics.iter().flatten().filter(|asked| asked.topic_id.is_nil());
-    let named = names::once(named.filter_map(|asked| asked.name.as_ref()), |name| *name);
-    let missing = named.filter(|name| {
-        snapshot.topic(name).is_none()
-            && is_creatable(name)
-            && snapshot.may_be_auto_created(name)
-            && access.may(Operation::Describe, Resource::Topic, name)
-            && check_access(access, name).is_ok()
-    });
-    let missing: Vec<String> = missing.take(TOPICS_MAX).map(|name| name.to_string()).collect();
-    for name in missing {
+    let is_missing = |name: &str| snapshot.topic(name).is_none() && snapshot.may_be_auto_created(name);
+    for name in creatable((host, access), version, request, is_missing) {
         let (host, new) =
             (Arc::clone(host), NewTopic { name, partitions: -1, replicas: -1, values: Values::new() });
         let name = new.name.clone();
@@ -74,6 +69,43 @@ pub(super) async fn create_missing(
             _ => {}
         }
     }
+}
+
+/// Asks the controller to create the missing topics that a request names, with the identity of the client.
+pub(super) async fn create_in_cluster(
+    (host, access): (&Host, &Access),
+    cluster: &Cluster,
+    context: &RequestContext,
+    request: &MetadataRequest,
+) {
+    let image = cluster.member.image();
+    let names = creatable((host, access), context.head.version, request, |name| image.topic(name).is_none());
+    if !names.is_empty()
+        && let Err(error) = create_topics(cluster, context, &names).await
+    {
+        tracing::warn!(%error, "auto-creation of topics failed");
+    }
+}
+
+/// Returns the missing topics that a request may create.
+fn creatable(
+    (host, access): (&Host, &Access),
+    version: i16,
+    request: &MetadataRequest,
+    is_missing: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    if !is_allowed(host, version, request) {
+        return Vec::new();
+    }
+    let named = request.topics.iter().flatten().filter(|asked| asked.topic_id.is_nil());
+    let named = names::once(named.filter_map(|asked| asked.name.as_ref()), |name| *name);
+    let missing = named.filter(|name| {
+        is_missing(name)
+            && is_creatable(name)
+            && access.may(Operation::Describe, Resource::Topic, name)
+            && check_access(access, name).is_ok()
+    });
+    missing.take(TOPICS_MAX).map(|name| name.to_string()).collect()
 }
 
 fn is_creatable(name: &str) -> bool {

@@ -44,6 +44,7 @@ use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::{PartitionId, Snapshot, Topic};
 use crate::clock::now_ms;
+use crate::cluster::protection;
 use crate::errors::ApiError;
 use crate::host::Host;
 use crate::partition::Reader;
@@ -135,14 +136,19 @@ async fn queue_topic(
     data: TopicProduceData,
 ) -> TopicAnswers {
     let found = if common.version >= IDS_FROM {
-        let topic =
-            snapshot.topic_by_id(data.topic_id).ok_or_else(|| host.partitions.missing_id(data.topic_id));
-        topic.and_then(|topic| access.topic(Operation::Write, &topic.name).map(|()| topic))
+        snapshot
+            .topic_by_id(data.topic_id)
+            .ok_or_else(|| host.missing_id(access, Operation::Write, data.topic_id))
     } else {
-        let allowed = access.topic(Operation::Write, &data.name);
-        allowed.and_then(|()| snapshot.topic(&data.name).ok_or_else(|| host.partitions.missing(&data.name)))
+        let missing = || {
+            access
+                .topic(Operation::Write, &data.name)
+                .err()
+                .unwrap_or_else(|| host.partitions.missing(&data.name))
+        };
+        snapshot.topic(&data.name).ok_or_else(missing)
     };
-    let found = found.and_then(|topic| check_exact(access, topic).map(|()| topic));
+    let found = found.and_then(|topic| check_write(host, access, topic).map(|()| topic));
     let found = if matches!(common.acks, -1..=1) { found } else { Err(invalid_acks(common.acks)) };
     let mut partitions = Vec::with_capacity(data.partition_data.len());
     for part in data.partition_data {
@@ -158,14 +164,17 @@ async fn queue_topic(
     TopicAnswers { answer, partitions }
 }
 
-/// Checks the additional permission for writes to an exact topic.
-fn check_exact(access: &Access, topic: &Topic) -> Result<(), ApiError> {
-    if !topic.settings.exact {
-        return Ok(());
+/// Checks whether the client may write to a topic of this host.
+fn check_write(host: &Host, access: &Access, topic: &Topic) -> Result<(), ApiError> {
+    let allowed = access.topic(Operation::Write, &topic.name);
+    match &host.cluster {
+        // The ACL that protects a copy is meant for stock brokers.
+        Some(cluster) if allowed.is_ok() || access.may_without(&protection::of_copy(&topic.name)) => {
+            cluster.check_unsealed(topic)?
+        }
+        _ => allowed?,
     }
-    // Producers explain error 31 as a missing permission for idempotent writes.
-    let as_topic = |error: ApiError| ApiError::new(ErrorCode::TopicAuthorizationFailed, error.text);
-    access.cluster(Operation::ClusterAction).map_err(as_topic)
+    if topic.settings.exact { access.replication() } else { Ok(()) }
 }
 
 async fn queue(

@@ -17,7 +17,7 @@
 //!   that uses names in a session with ids, or the other way round, is 106.
 //! - If a request names a partition twice, the second entry is 42; within a session, the last entry counts.
 //!   An isolation level other than 0 and 1 is 42. A topic that is deleted during the wait is 3 or 100.
-//! - Needs Read for the topic. Otherwise, the error is 29.
+//! - Needs Read for the topic, or ClusterAction for the cluster as a follower. Otherwise, the error is 29.
 //! - Topics are identified by name, and since v13 by id. An unknown id is 100, also in a session until the id
 //!   is known. In a session that knows the topic, a deleted topic is 3, or 103 if a new topic has its name.
 //!   zstd below v10 is 76 (R47).
@@ -73,7 +73,8 @@ pub(super) fn admit(
     request: FetchRequest,
 ) -> ReplyFuture {
     memory::held(async move {
-        let client = Identity::of(&context);
+        // Quotas do not apply to followers.
+        let client = replica(&host, context.head.version, &request).is_none().then(|| Identity::of(&context));
         let (answer, reservation) = handle(&host, &access, (context.head.version, client), &request).await;
         let mute = throttle::mute(answer.throttle_time_ms);
         (Reply::Answer(answer.into()).muted(mute), reservation)
@@ -83,7 +84,7 @@ pub(super) fn admit(
 async fn handle(
     host: &Host,
     access: &Access,
-    (version, client): (i16, Identity<'_>),
+    (version, client): (i16, Option<Identity<'_>>),
     request: &FetchRequest,
 ) -> (FetchResponse, Reservation) {
     let enough = enough(host, client, request);
@@ -130,7 +131,7 @@ async fn handle(
 async fn full(
     host: &Host,
     access: &Access,
-    (version, client): (i16, Identity<'_>),
+    (version, client): (i16, Option<Identity<'_>>),
     request: &FetchRequest,
     (enough, begins): (Enough<'_>, bool),
 ) -> (FetchResponse, Reservation) {
@@ -170,7 +171,8 @@ async fn record(host: &Host, wanted: &[Wanted]) {
 }
 
 /// Counts the records towards the client's quota.
-fn metered(host: &Host, client: Identity<'_>, parts: &Parts) -> Verdict {
+fn metered(host: &Host, client: Option<Identity<'_>>, parts: &Parts) -> Verdict {
+    let Some(client) = client else { return Verdict { given: true, wait_ms: 0 } };
     let bytes: usize = parts.iter().flatten().map(|part| part.records.len()).sum();
     let quotas = &host.catalogue.snapshot().quotas;
     host.connections.meters.reads(quotas, client, u64::try_from(bytes).unwrap_or(u64::MAX))
@@ -181,10 +183,10 @@ fn throttled_response(session_id: i32, verdict: Verdict) -> FetchResponse {
     FetchResponse::default().with_session_id(session_id).with_throttle_time_ms(verdict.wait_ms)
 }
 
-fn enough<'a>(host: &'a Host, client: Identity<'_>, request: &FetchRequest) -> Enough<'a> {
+fn enough<'a>(host: &'a Host, client: Option<Identity<'_>>, request: &FetchRequest) -> Enough<'a> {
     let limits = &host.config.limits;
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(limits.fetch_bytes_max);
-    let readable = Meters::readable(&host.catalogue.snapshot().quotas, client);
+    let readable = client.and_then(|client| Meters::readable(&host.catalogue.snapshot().quotas, client));
     let max_bytes =
         readable.map_or(max_bytes, |most| usize::try_from(most).unwrap_or(usize::MAX).min(max_bytes));
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
@@ -202,7 +204,7 @@ fn wanted(host: &Host, access: &Access, version: i16, request: &FetchRequest) ->
     for asked in &request.topics {
         let topic = topic_ref(version, &asked.topic, asked.topic_id);
         let known = finder.topic(&topic).cloned();
-        let may = check_access(access, &topic, known.as_ref().map(|topic| topic.name.as_str()));
+        let may = check_access(access, replica, &topic, known.as_ref().map(|topic| topic.name.as_str()));
         wanted.extend(asked.partitions.iter().map(|part| {
             let again = known.as_ref().is_some_and(|topic| !seen.insert((topic.id, part.partition)));
             let allowed = if again { Err(named_repeatedly(part.partition)) } else { committed.clone() };
@@ -234,7 +236,7 @@ fn wanted_by(
             seen.name = finder.name(topic);
         }
         let name = seen.name.as_deref();
-        let allowed = check_access(access, topic, name).and_then(|()| committed.clone());
+        let allowed = check_access(access, replica, topic, name).and_then(|()| committed.clone());
         let reader = allowed.and_then(|_| finder.known_partition(topic, name, *index));
         // Older versions cannot report a diverging epoch.
         let last_epoch = if version < DIVERGING_FROM { -1 } else { seen.ask.last_epoch };
@@ -245,7 +247,16 @@ fn wanted_by(
 }
 
 /// Checks whether the client may read a topic. The name of an unknown id is not known.
-fn check_access(access: &Access, topic: &TopicRef, known: Option<&str>) -> Result<(), ApiError> {
+fn check_access(
+    access: &Access,
+    replica: Option<Replica>,
+    topic: &TopicRef,
+    known: Option<&str>,
+) -> Result<(), ApiError> {
+    // The position of a follower acknowledges writes.
+    if replica.is_some() {
+        return access.replication();
+    }
     let name = match topic {
         TopicRef::Name(name) => Some(name.as_str()),
         TopicRef::Id(_) => known,

@@ -5,6 +5,7 @@
 //! - The single node is leader and only replica of every partition, and the controller. The leader epoch is
 //!   the shown epoch. On an exact topic, this is the highest epoch of the source that was mirrored or
 //!   declared, or -1 if there is none.
+//! - A member of a cluster describes all its brokers and topics instead ([`super::from_image`]).
 //! - An offline partition has no leader (5, LEADER_NOT_AVAILABLE), and its replica is listed as offline.
 //! - A topic that is named several times is described once, as in Kafka.
 //! - An unknown name is 3, an unknown id is 100, and an invalid name is 17.
@@ -23,10 +24,10 @@ use kafka_protocol::protocol::StrBytes;
 use verbatim_wire::error::ErrorCode;
 
 use super::size::{Size, TooLarge};
-use super::{auto_create, names, operations};
+use super::{auto_create, from_image, names, operations};
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
-use crate::catalogue::{self, Snapshot, Topic};
+use crate::catalogue::{self, Topic};
 use crate::errors::ApiError;
 use crate::host::Host;
 
@@ -40,17 +41,22 @@ pub(super) fn handle(
     let is_creating = auto_create::is_allowed(host, version, &request);
     let asked = request.topics.filter(|topics| version > 0 || !topics.is_empty());
     let size = &mut Size::new(host);
-    let topics = match asked {
-        None => snapshot
+    let image = host.cluster.as_ref().map(|cluster| cluster.member.image());
+    let topics = match (&image, asked) {
+        (Some(image), asked) => from_image::topics((host, access), image, asked, is_creating),
+        (None, None) => snapshot
             .visible()
             .filter(|topic| access.may(Operation::Describe, Resource::Topic, &topic.name))
             .map(|topic| described(host, topic, size))
             .collect::<Result<Vec<_>, _>>(),
         // Each topic is described once, because a description may be much longer than a name.
-        Some(topics) => names::once(topics, |asked| (asked.name.clone(), asked.topic_id))
-            .map(|asked| match find(access, &snapshot, &asked, is_creating) {
-                Ok(topic) => described(host, topic, size),
-                Err(error) => Ok(refused(asked, &error)),
+        (None, Some(topics)) => names::once(topics, |asked| (asked.name.clone(), asked.topic_id))
+            .map(|asked| {
+                let by_id = snapshot.topic_by_id(asked.topic_id).map(|topic| topic.name.as_str());
+                match find(access, &asked, by_id, |name| snapshot.topic(name), is_creating) {
+                    Ok(topic) => described(host, topic, size),
+                    Err(error) => Ok(refused(asked, &error)),
+                }
             })
             .collect(),
     }?;
@@ -63,39 +69,34 @@ pub(super) fn handle(
         topic.with_topic_authorized_operations(operations)
     };
     let on_cluster = operations::on_cluster(access, request.include_cluster_authorized_operations);
+    let alone = || vec![MetadataResponseBroker::default().with_node_id(host.node())];
     Ok(MetadataResponse::default()
-        .with_brokers(vec![MetadataResponseBroker::default().with_node_id(host.node())])
+        .with_brokers(image.as_deref().map_or_else(alone, from_image::running))
         .with_cluster_id(Some(StrBytes::from_string(snapshot.cluster_id.clone())))
         .with_controller_id(host.node())
         .with_topics(topics.into_iter().map(on_topic).collect())
         .with_cluster_authorized_operations(on_cluster))
 }
 
-fn find<'a>(
+/// Returns a requested topic if the client may see it. `by_id` is the name of the topic with the requested id.
+pub(super) fn find<T>(
     access: &Access,
-    snapshot: &'a Snapshot,
     asked: &MetadataRequestTopic,
+    by_id: Option<&str>,
+    by_name: impl Fn(&str) -> Option<T>,
     is_creating: bool,
-) -> Result<&'a Topic, ApiError> {
-    match &asked.name {
-        Some(name) if asked.topic_id.is_nil() => {
-            access.topic(Operation::Describe, name)?;
-            catalogue::check_name(name)?;
-            if let Some(topic) = snapshot.topic(name) {
-                return Ok(topic);
-            }
-            if is_creating {
-                auto_create::check_access(access, name)?;
-            }
-            Err(ApiError::unknown_topic(name))
-        }
-        _ => {
-            let id = asked.topic_id;
-            let topic = snapshot.topic_by_id(id).ok_or_else(|| ApiError::unknown_topic_id(id))?;
-            access.topic(Operation::Describe, &topic.name)?;
-            Ok(topic)
-        }
+) -> Result<T, ApiError> {
+    let name = asked.name.as_ref().filter(|_| asked.topic_id.is_nil()).map(|name| name.as_str());
+    let name = name.or(by_id).ok_or_else(|| ApiError::unknown_topic_id(asked.topic_id))?;
+    access.topic(Operation::Describe, name)?;
+    if let Some(topic) = by_name(name) {
+        return Ok(topic);
     }
+    catalogue::check_name(name)?;
+    if is_creating {
+        auto_create::check_access(access, name)?;
+    }
+    Err(ApiError::unknown_topic(name))
 }
 
 pub(super) fn refused(asked: MetadataRequestTopic, error: &ApiError) -> MetadataResponseTopic {

@@ -69,6 +69,10 @@ async fn create_all(host: &Host, access: &Access, request: CreateTopicsRequest) 
         let name = topic.name.clone();
         let allowed = repeated.check(&name, "topic");
         let allowed = allowed.and_then(|()| auto_create::check_access(access, &name)).and(few.clone());
+        // In a cluster, this host creates a copy and its ACL with its own permissions.
+        let allowed = allowed.and_then(|()| {
+            host.cluster.as_ref().map_or(Ok(()), |_| access.cluster(Operation::ClusterAction))
+        });
         let created = match allowed {
             Ok(()) => create(host, topic, request.validate_only).await,
             Err(error) => Err(error),

@@ -7,7 +7,7 @@
 //!   one is 52, TRANSACTION_COORDINATOR_FENCED.
 //! - Exact topics are refused with 44, POLICY_VIOLATION, because their markers come from the source. The
 //!   reason is logged because the response has no field for a message. During a promotion the error is 6,
-//!   after which clients retry.
+//!   after which clients retry. In a cluster, it is 43 instead of 44, which coordinators accept.
 //! - Needs Alter or ClusterAction for the cluster. Otherwise, the error is 31.
 //! - Unknown topics and partitions are 3, and offline partitions are 56.
 //!
@@ -90,7 +90,7 @@ async fn end_transactions(host: &Host, asked: BTreeMap<PartitionId, Asked>, code
 }
 
 fn find(host: &Host, snapshot: &Snapshot, name: &str, index: i32) -> Result<PartitionId, ApiError> {
-    let topic = snapshot.topic(name).ok_or_else(|| ApiError::unknown_topic(name))?;
+    let topic = snapshot.topic(name).ok_or_else(|| host.partitions.missing(name))?;
     host.partitions.find_for_writing(topic, index)?;
     Ok(PartitionId { topic: topic.id, index: u32::try_from(index).unwrap_or(0) })
 }

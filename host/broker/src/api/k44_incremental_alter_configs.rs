@@ -10,6 +10,8 @@
 //! - `produce.at.offset` can only be deleted or set to false, possibly together with other changes. This
 //!   promotes the topic (see [`crate::topics::promotion`]) and needs no tag, so that an operator can do it in an
 //!   emergency. Any other change of it is 40, INVALID_CONFIG.
+//! - In a cluster, the deletion must be followed by exactly one change, which sets `produce.at.offset.promotion` with
+//!   `hand-over`. The answer is 60, REASSIGNMENT_IN_PROGRESS, until stock brokers lead the topic.
 //! - On an exact topic, a change of a property that affects the data needs the mirror's tag (v1, one byte
 //!   under tag 12486 at the top level). Without it, the error is 44, POLICY_VIOLATION. An invalid tag is 42.
 //! - Needs AlterConfigs for the topic (otherwise 29), and additional permissions for the cluster (otherwise 31): Alter
@@ -82,6 +84,11 @@ async fn alter(
     let repeated = Repeated::count(resource.configs.iter().map(|config| config.name.as_str()));
     resource.configs.iter().try_for_each(|config| repeated.check(&config.name.as_str(), "property"))?;
     let change = Change { topic: resource.resource_name.as_str(), by_mirror, validate_only };
+    if let Some((cluster, accepted)) = host.cluster.as_ref().zip(hand_over(resource)) {
+        access.cluster(Operation::Alter)?;
+        Property::find(properties::PROMOTION).map_or(Ok(()), |property| property.check(accepted))?;
+        return host.topics.hand_over(cluster, change, accepted).await;
+    }
     host.topics
         .alter(change, |values| {
             let before = values.clone();
@@ -89,6 +96,17 @@ async fn alter(
             configs::check_own(access, (&before, values), by_mirror)
         })
         .await
+}
+
+/// Returns the value of `produce.at.offset.promotion` if this is a request for a promotion in a cluster.
+pub(super) fn hand_over(resource: &AlterConfigsResource) -> Option<&str> {
+    let [exact, promotion] = resource.configs.as_slice() else { return None };
+    let changes = [exact, promotion].map(|config| (config.name.as_str(), config.config_operation));
+    let value = promotion
+        .value
+        .as_deref()
+        .filter(|_| changes == [(properties::EXACT, DELETE), (properties::PROMOTION, SET)]);
+    value.filter(|value| properties::items(value).any(|word| word == properties::HAND_OVER))
 }
 
 fn apply(host: &Host, values: &mut Values, config: &AlterableConfig) -> Result<(), ApiError> {

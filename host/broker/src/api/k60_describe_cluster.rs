@@ -1,7 +1,7 @@
 //! DescribeCluster, v0 to v2.
 //!
 //! - Returns the single broker, which is also the controller, and the cluster id, which is chosen when the
-//!   data folder is created.
+//!   data folder is created. A member of a cluster returns all its brokers.
 //! - Endpoint type 1 (brokers) is supported. Type 2 (controllers) is 114, MISMATCHED_ENDPOINT_TYPE. Any other
 //!   is 115, UNSUPPORTED_ENDPOINT_TYPE.
 //! - Authorized operations are included on request. The broker is never fenced (v2).
@@ -11,7 +11,7 @@ use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
 use verbatim_wire::error::ErrorCode;
 
-use super::operations;
+use super::{from_image, operations};
 use crate::access::Access;
 use crate::errors::ApiError;
 use crate::host::Host;
@@ -39,6 +39,9 @@ pub(super) fn handle(
     }
     let operations = operations::on_cluster(access, request.include_cluster_authorized_operations);
     let answer = answer.with_cluster_authorized_operations(operations);
-    let broker = DescribeClusterBroker::default().with_broker_id(host.node());
-    answer.with_endpoint_type(BROKERS).with_controller_id(host.node()).with_brokers(vec![broker])
+    let brokers = match &host.cluster {
+        Some(cluster) => from_image::brokers(&cluster.member.image(), request.include_fenced_brokers),
+        None => vec![DescribeClusterBroker::default().with_broker_id(host.node())],
+    };
+    answer.with_endpoint_type(BROKERS).with_controller_id(host.node()).with_brokers(brokers)
 }

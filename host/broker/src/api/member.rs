@@ -1,6 +1,6 @@
 //! Requests to a host that has joined a Kafka cluster.
 //!
-//! The host answers requests about its copies. All others are passed on to a stock broker. If a request names both, it is
+//! The host answers requests about its copies and the cluster's metadata. Others are passed on. If a request names both, it is
 //! divided, and the answers are combined. Metadata names this host as the controller, so that admin clients send their
 //! changes here: stock brokers do not know the properties of copies.
 
@@ -11,10 +11,12 @@ use std::time::Duration;
 use kafka_protocol::messages::DeleteTopicsResponse;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
+use verbatim_wire::tag::Marked as _;
 use verbatim_wire::{Request, Response};
 
-use super::configs;
+use super::k44_incremental_alter_configs::hand_over;
 use super::limited::forward_allowed;
+use super::{auto_create, configs};
 use crate::access::Access;
 use crate::catalogue::properties;
 use crate::cluster::Cluster;
@@ -39,6 +41,9 @@ pub(super) async fn admit(
     context: &RequestContext,
     request: Request,
 ) -> Result<ReplyFuture, Request> {
+    if let Request::Metadata(request) = &request {
+        auto_create::create_in_cluster((host, access), cluster, context, request).await;
+    }
     let Divided { own, other } = divide(host, request);
     let (own, other) = match (own, other) {
         (Some(own), None) => return Err(own),
@@ -46,22 +51,14 @@ pub(super) async fn admit(
         (None, None) => return Ok(close("an empty request")),
     };
     let key = other.key();
-    let answered = match forward_allowed(cluster, access, context, other).await {
+    let answer = match forward_allowed(cluster, access, context, other).await {
         Err(own) => return Err(own),
         Ok(Err(error)) => return Ok(close(&format!("{}: {error}", key.name()))),
         Ok(Ok(answer)) => answer,
     };
-    let answer = match answered {
-        Response::Metadata(answer) => answer.with_controller_id(host.node()).into(),
-        Response::DescribeCluster(answer) if answer.endpoint_type != CONTROLLERS => {
-            answer.with_controller_id(host.node()).into()
-        }
-        Response::DeleteTopics(answer) => {
-            wait_for_deletion(host, &answer).await;
-            answer.into()
-        }
-        answer => answer,
-    };
+    if let Response::DeleteTopics(answer) = &answer {
+        wait_for_deletion(host, answer).await;
+    }
     let Some(own) = own else { return Ok(Box::pin(ready(Reply::Answer(answer)))) };
     let (host, rest) = (Arc::clone(host), answer);
     let own = Box::pin(super::admit_own(host, access.clone(), context.head.version, own)).await;
@@ -72,9 +69,6 @@ pub(super) async fn admit(
         }
     }))
 }
-
-/// The endpoint type of controllers in DescribeCluster.
-const CONTROLLERS: i8 = 2;
 
 fn close(reason: &str) -> ReplyFuture {
     Box::pin(ready(Reply::Close { reason: reason.to_owned() }))
@@ -116,7 +110,9 @@ fn divide(host: &Host, request: Request) -> Divided {
     match request {
         Request::CreateTopics(request) => divide!(request, topics, is_copy),
         Request::CreatePartitions(request) => {
-            divide!(request, topics, |topic| is_own(configs::TOPIC, &topic.name))
+            // A mirror must not change a topic after its promotion.
+            let by_mirror = request.mark().unwrap_or(true);
+            divide!(request, topics, |topic| by_mirror || is_own(configs::TOPIC, &topic.name))
         }
         Request::DescribeConfigs(request) => {
             divide!(request, resources, |one| is_own(one.resource_type, &one.resource_name))
@@ -125,7 +121,10 @@ fn divide(host: &Host, request: Request) -> Divided {
             divide!(request, resources, |one| is_own(one.resource_type, &one.resource_name))
         }
         Request::IncrementalAlterConfigs(request) => {
-            divide!(request, resources, |one| is_own(one.resource_type, &one.resource_name))
+            let by_mirror = request.mark().unwrap_or(true);
+            divide!(request, resources, |one| by_mirror
+                || hand_over(one).is_some()
+                || is_own(one.resource_type, &one.resource_name))
         }
         request => Divided { own: None, other: Some(request) },
     }

@@ -5,6 +5,7 @@ mod acl_fields;
 mod addresses;
 mod auto_create;
 mod configs;
+mod from_image;
 mod group_fields;
 mod k00_produce;
 mod k01_fetch;

@@ -16,6 +16,8 @@ pub const EXACT: &str = "produce.at.offset";
 pub const REWIND: &str = "produce.at.offset.rewind";
 /// The name of the property that allows a promotion to discard data.
 pub const PROMOTION: &str = "produce.at.offset.promotion";
+/// The word in [`PROMOTION`] that requests a promotion in a cluster.
+pub(crate) const HAND_OVER: &str = "hand-over";
 /// The name of the property that enables record validation on an exact topic.
 pub const VALIDATION: &str = "produce.at.offset.validation";
 /// The name of the property that allows modules to rewrite records.
@@ -284,8 +286,8 @@ pub const PROPERTIES: &[Property] = &[
     property(EXACT, Kind::Boolean, "false", "").change(Change::RemoveOnly).acted_on().doc(
         "Whether the writer chooses offsets and leader epochs. Set at creation; removing it promotes the topic.",
     ),
-    property(PROMOTION, Kind::Words(&["abort", "behind"]), "", "").acted_on().doc(
-        "Data that a promotion may discard. abort: open transactions are aborted. behind: records that are not copied yet are omitted.",
+    property(PROMOTION, Kind::Words(&["abort", "behind", HAND_OVER]), "", "").acted_on().doc(
+        "Data that a promotion may discard. abort: open transactions are aborted. behind: records that are not copied yet are omitted. hand-over: set by `verbatim promote` in a cluster.",
     ),
     property(REWIND, Kind::Word(&["refuse", "truncate"]), "refuse", "")
         .acted_on()

@@ -18,11 +18,11 @@ use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOf
 use verbatim_wire::messages::{BrokerId, FetchRequest, ListOffsetsRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
-use super::Cluster;
 use super::peers::failed;
+use super::{Cluster, Stage};
 use crate::catalogue::{Catalogue, PartitionId, Topic};
 use crate::errors::ApiError;
-use crate::partition::{Partitions, Replicated, Skipped};
+use crate::partition::{Boundary, Partitions, Replicated, Skipped};
 
 /// The maximum size of an answer in bytes.
 const ANSWER_BYTES: i32 = 16 << 20;
@@ -173,6 +173,9 @@ impl Follower {
     fn request(&self, followed: &BTreeMap<PartitionId, Followed>) -> FetchRequest {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for one in followed.values() {
+            if !self.cluster.is_for_hosts(one.id.topic) {
+                continue;
+            }
             let Ok(reader) = self.partitions.opened(&one.topic, one.id.index) else { continue };
             let view = reader.view();
             if view.offline.is_some() {
@@ -207,9 +210,11 @@ impl Follower {
             .with_topics(topics)
     }
 
-    /// Returns the boundary between the leader epochs of source and cluster.
-    fn boundary(&self, one: &Followed) -> i32 {
-        self.cluster.copy(one.id.topic).map_or(i32::MAX, |copy| copy.epoch_boundary)
+    /// Returns which batches belong to the copy, or `None` if the topic now belongs to the stock brokers.
+    fn boundary(&self, one: &Followed) -> Option<Boundary> {
+        let (epoch, stage) =
+            self.cluster.records.get(one.id.topic, |copy| (copy.epoch_boundary, copy.stage()))?;
+        (stage < Some(Stage::Released)).then_some(Boundary { epoch, is_sealed: stage.is_some() })
     }
 
     /// Applies a leader's answer for one partition. Returns true if the leader cannot answer yet.
@@ -219,7 +224,7 @@ impl Follower {
         one: &Followed,
         data: PartitionData,
     ) -> Result<bool, ApiError> {
-        let boundary = self.boundary(one);
+        let Some(boundary) = self.boundary(one) else { return Ok(false) };
         let replicated = match ErrorCode::from_number(data.error_code) {
             Some(ErrorCode::None) if data.diverging_epoch.end_offset >= 0 => {
                 Replicated::Diverging(data.diverging_epoch.epoch, data.diverging_epoch.end_offset)
@@ -244,9 +249,9 @@ impl Follower {
         match skipped {
             Some(skipped) if !keeps => drop(self.skipped().insert(key, skipped)),
             Some(skipped) => {
-                // Another host may have raised the boundary for these records.
+                // Another host may have raised the boundary for these records, or promoted the copy.
                 self.cluster.refresh().await?;
-                if self.boundary(one) != boundary {
+                if self.boundary(one) != Some(boundary) {
                     return Ok(false);
                 }
                 let (topic, offset) = (&one.topic.name, skipped.offset);

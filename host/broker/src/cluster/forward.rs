@@ -9,12 +9,15 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use verbatim_metadata::Client;
 use verbatim_wire::client::Connection;
 use verbatim_wire::frame::{LENGTH_BYTES, seal};
+use verbatim_wire::messages::create_topics_request::CreatableTopic;
+use verbatim_wire::messages::{CreateTopicsRequest, TopicName};
 use verbatim_wire::server::{RequestContext, Unserved};
 use verbatim_wire::shape::Limits;
 use verbatim_wire::{Request, RequestBody, Response, request, response};
 
 use super::Cluster;
 use super::peers::Peers;
+use super::placement::text;
 use crate::errors::ApiError;
 
 /// The APIs of administrators that this host passes on to the controller without decoding them. The brokers of a KRaft cluster name a
@@ -83,7 +86,7 @@ pub(crate) async fn forward(
     macro_rules! forwarded {
         (changes { $($change:ident)* } questions { $($question:ident)* }) => {
             match request {
-                $(Request::$change(request) => Ok(change(cluster, context, request).await.map(Response::$change)),)*
+                $(Request::$change(request) => Ok(change(cluster, context, version, request).await.map(Response::$change)),)*
                 $(Request::$question(request) => {
                     Ok(ask(&cluster.peers, version, &request).await.map(Response::$question))
                 })*
@@ -93,22 +96,40 @@ pub(crate) async fn forward(
     }
     forwarded! {
         changes { CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs }
-        questions {
-            Metadata OffsetCommit OffsetFetch FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups
-            InitProducerId DescribeConfigs DeleteGroups OffsetDelete DescribeClientQuotas DescribeCluster
-            ListConfigResources DescribeTopicPartitions
-        }
+        questions { DescribeClientQuotas ListConfigResources }
     }
 }
 
+/// Creates topics with the defaults of the brokers and the identity of the client, as a broker does for Metadata.
+pub(crate) async fn create_topics(
+    cluster: &Cluster,
+    context: &RequestContext,
+    names: &[String],
+) -> Result<(), ApiError> {
+    let partitions = cluster.peers.setting("num.partitions").await?;
+    let replicas = cluster.peers.setting("default.replication.factor").await?;
+    // Brokers without these settings report 1. Those of the controller apply then.
+    let topic = CreatableTopic::default()
+        .with_num_partitions(if partitions == 1 { -1 } else { partitions })
+        .with_replication_factor(if replicas == 1 { -1 } else { replicas });
+    let topics = names.iter().map(|name| topic.clone().with_name(TopicName(text(name)))).collect();
+    let request = CreateTopicsRequest::default().with_topics(topics);
+    change(cluster, context, CreateTopicsRequest::KEY.api().max, request).await.map(drop)
+}
+
 /// Sends a change to the controller with the identity of the client.
-async fn change<R>(cluster: &Cluster, context: &RequestContext, change: R) -> Result<R::Response, ApiError>
+async fn change<R>(
+    cluster: &Cluster,
+    context: &RequestContext,
+    version: i16,
+    change: R,
+) -> Result<R::Response, ApiError>
 where
     R: RequestBody + Into<Request>,
 {
     let head = &context.head;
-    let highest = cluster.peers.range_of(R::KEY.number()).map_or(head.version, |(_, highest)| highest);
-    let version = head.version.min(highest);
+    let highest = cluster.peers.range_of(R::KEY.number()).map_or(version, |(_, highest)| highest);
+    let version = version.min(highest);
     let invalid = |text: String| ApiError::storage(text);
     let frame = request::encode(version, head.correlation_id, head.client_id.as_deref(), &change.into());
     let mut frame = frame.map_err(|error| invalid(error.to_string()))?;

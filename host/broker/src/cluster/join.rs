@@ -108,7 +108,17 @@ pub(crate) async fn join(
     let cluster_id = member.cluster_id().to_owned();
     tracing::info!(cluster = cluster_id, node, "registered as a broker of the cluster");
     security::adopt(&member.image().security, catalogue)?;
-    let cluster = Cluster::open(Arc::new(member), client(&join.security)).await?;
+    let member = Arc::new(member);
+    let opened = Cluster::open(Arc::clone(&member), client(&join.security), config.authorizer.clone()).await;
+    // A registration that is left behind would delay upgrades of the cluster.
+    let is_unused = member.image().partitions_of(node).next().is_none();
+    if opened.is_err()
+        && is_unused
+        && let Err(error) = member.leave().await
+    {
+        tracing::warn!(%error, node, "the registration of this host remains");
+    }
+    let cluster = opened?;
     let joined = Membership {
         clean_epoch: None,
         starts: vec![topic_id::format(start)],

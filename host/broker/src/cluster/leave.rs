@@ -8,7 +8,8 @@ use verbatim_metadata::image::Partition;
 use verbatim_metadata::{Image, MemberError};
 use verbatim_wire::names::first_of;
 
-use super::{Cluster, Place};
+use super::records::TOPIC;
+use super::{Cluster, Place, protection};
 use crate::errors::ApiError;
 
 /// The interval at which moves are requested again, for example after the controller has changed.
@@ -26,6 +27,14 @@ pub enum LeaveError {
          topics"
     )]
     OnlyReplica(String),
+    /// Only a host can complete a promotion.
+    #[error("the promotion of {0} is not complete; wait for it with `verbatim promote`")]
+    Promoting(String),
+    /// The host has left, but its topic or its ACLs remain.
+    #[error(
+        "the host has left, but the topic {TOPIC} or its ACLs remain ({0}); delete them with Kafka's tools"
+    )]
+    Remains(String),
     /// The controller cannot be reached or refuses the moves.
     #[error("partitions cannot be moved to other brokers: {0}")]
     Refused(String),
@@ -81,8 +90,15 @@ impl Departure {
         let mut reported = (0, BTreeSet::new());
         loop {
             let image = Arc::clone(&images.borrow_and_update());
+            let promoted = image.topics().filter(|topic| cluster.stage(topic.id).is_some());
+            let promoted: Vec<&String> = promoted.map(|topic| &topic.name).collect();
+            if !promoted.is_empty() {
+                return Err(LeaveError::Promoting(first_of(&promoted, promoted.len())));
+            }
             let left = image.partitions_of(cluster.member.node()).count();
             if left == 0 {
+                // The records determine what the last host removes.
+                cluster.refresh().await?;
                 return Ok(departure);
             }
             cluster.move_copies(&image).await?;
@@ -102,17 +118,36 @@ impl Departure {
         self.0.member.node()
     }
 
-    /// Removes the registration of the host from the cluster. The host must have been shut down.
+    /// Removes the registration of the host from the cluster. The host must have been shut down. Without other hosts and
+    /// copies, also removes the topic `__verbatim` and the ACLs of hosts.
     ///
     /// # Errors
     /// The controller cannot be reached or refuses the request.
     pub async fn unregister(self) -> Result<(), LeaveError> {
         let member = &self.0.member;
-        member.leave().await.map_err(|error| LeaveError::Registered { node: member.node(), error })
+        member.leave().await.map_err(|error| LeaveError::Registered { node: member.node(), error })?;
+        self.0.remove_records().await.map_err(|error| LeaveError::Remains(error.text))
     }
 }
 
 impl Cluster {
+    /// Deletes the topic with the records and all protective ACLs, unless a host or a copy remains.
+    async fn remove_records(&self) -> Result<(), ApiError> {
+        self.placement.remove_spare().await;
+        let (image, own) = (self.member.image(), [self.member.node(), self.placement.spare()]);
+        let has_hosts = image.brokers.iter().any(|(node, broker)| broker.is_host && !own.contains(node));
+        if has_hosts || image.topics().any(|topic| self.is_copy(topic.id)) {
+            return Ok(());
+        }
+        if let Some(records) = image.topic(TOPIC) {
+            self.placement.delete(records.id).await?;
+        }
+        let deleted = self.copies().into_iter().filter_map(|id| self.copy(id));
+        let acls: Vec<_> =
+            deleted.map(|copy| protection::of_copy(&copy.name)).chain(protection::of_records()).collect();
+        self.remove_acls(&acls).await
+    }
+
     /// Returns the brokers in sync with partitions of this host that accept connections. A broker that has failed stays in sync until
     /// its session expires.
     async fn answering(&self, image: &Image) -> BTreeSet<i32> {
@@ -132,7 +167,7 @@ impl Cluster {
     async fn keep_copies(&self) {
         let (node, image) = (self.member.node(), self.member.image());
         let moving = image.partitions_of(node).filter(|(topic, _, partition)| {
-            partition.removing.contains(&node) && self.copy(topic.id).is_some()
+            partition.removing.contains(&node) && self.is_for_hosts(topic.id)
         });
         let cancelled: Vec<_> = moving.map(|(topic, index, _)| (place(&topic.name, index), None)).collect();
         if !cancelled.is_empty()
@@ -146,7 +181,7 @@ impl Cluster {
     async fn move_copies(&self, image: &Image) -> Result<(), LeaveError> {
         let node = self.member.node();
         let answering = self.answering(image).await;
-        let copies = image.partitions_of(node).filter(|(topic, ..)| self.copy(topic.id).is_some());
+        let copies = image.partitions_of(node).filter(|(topic, ..)| self.is_copy(topic.id));
         let (mut moves, mut only) = (Vec::new(), Vec::new());
         for (topic, index, partition) in copies {
             match others(node, partition, &answering) {

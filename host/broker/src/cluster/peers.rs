@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 use verbatim_metadata::image::{Broker, Listener};
 use verbatim_metadata::{Image, Member};
+use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -23,8 +24,8 @@ use crate::errors::ApiError;
 /// The replica id with which followers also answer ListOffsets, and the timestamp that stands for the log end.
 const ANY_REPLICA: i32 = -2;
 const LATEST: i64 = -1;
-/// The time limit for such an answer.
-const ENDS_MAX: Duration = Duration::from_secs(2);
+/// The time limit for the answer of a certain broker.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;
 /// The setting with the name of the listener through which brokers connect to each other, and the one that applies if it
@@ -120,7 +121,7 @@ impl Peers {
     }
 
     /// Returns any stock broker that can be reached, with the connection to it.
-    async fn any(&self) -> Result<(i32, Arc<Connection>), ApiError> {
+    pub(super) async fn any(&self) -> Result<(i32, Arc<Connection>), ApiError> {
         let nodes = self.nodes();
         let first = self.turn.fetch_add(1, Ordering::Relaxed);
         let mut last = unavailable("no stock broker of the cluster is running".to_owned());
@@ -149,6 +150,17 @@ impl Peers {
             answer = send(connection) => answer.map_err(|error| failed(&error)),
             _ = images.wait_for(is_lost) => Err(unavailable(format!("broker {node} has stopped answering"))),
         }
+    }
+
+    /// Sends a request that a broker answers without delay.
+    ///
+    /// # Errors
+    /// Returns a retriable error if there is no answer in time.
+    pub(super) async fn ask<R: RequestBody>(&self, node: i32, request: &R) -> Result<R::Response, ApiError> {
+        let asked =
+            async { self.connection(node).await?.call(request).await.map_err(|error| failed(&error)) };
+        let answer = tokio::time::timeout(ANSWER_MAX, asked).await;
+        answer.map_err(|_| unavailable(format!("broker {node} does not answer")))?
     }
 
     /// Returns the versions of an API that all connected brokers support.
@@ -202,10 +214,7 @@ impl Peers {
         let request = ListOffsetsRequest::default()
             .with_replica_id(BrokerId(ANY_REPLICA))
             .with_topics(partitions.iter().map(topic).collect());
-        let asked =
-            async { self.connection(node).await?.call(&request).await.map_err(|error| failed(&error)) };
-        let answer = tokio::time::timeout(ENDS_MAX, asked).await;
-        let answer = answer.map_err(|_| unavailable(format!("broker {node} does not answer")))??;
+        let answer = self.ask(node, &request).await?;
         let ends = answer.topics.into_iter().flat_map(|topic| {
             let known = topic.partitions.into_iter().filter(|partition| partition.error_code == 0);
             known

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
-use verbatim_metadata::{Image, Member, MemberError};
+use verbatim_metadata::{Member, MemberError};
 use verbatim_wire::RequestBody;
 use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::messages::alter_partition_reassignments_request::{
@@ -18,16 +18,15 @@ use verbatim_wire::messages::create_topics_request::{
 };
 use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
 use verbatim_wire::messages::elect_leaders_request::TopicPartitions;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use verbatim_wire::messages::{
     AlterPartitionReassignmentsRequest, AssignReplicasToDirsRequest, BrokerId, CreatePartitionsRequest,
     CreatePartitionsResponse, CreateTopicsRequest, DeleteTopicsRequest, DeleteTopicsResponse,
-    ElectLeadersRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, TopicName,
+    ElectLeadersRequest, TopicName,
 };
 use verbatim_wire::protocol::StrBytes;
 
 use super::peers::Peers;
-use crate::catalogue::settings::Values;
+use super::settings;
 use crate::catalogue::{PartitionId, Topic};
 use crate::errors::ApiError;
 
@@ -41,28 +40,6 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 const ATTEMPTS: usize = 5;
 /// The maximum number of changes in a request.
 const CHANGES_MAX: usize = 10_000;
-
-/// The settings of a copy on stock brokers. They must neither delete nor compact data that its source still has, and clients
-/// must not be able to write while a stock broker leads the partition: 78 bytes are enough for transaction markers, which
-/// every broker accepts, but not for a batch with a value of more than a few bytes.
-const SETTINGS: [(&str, &str); 4] = [
-    ("cleanup.policy", "delete"),
-    ("retention.bytes", "-1"),
-    ("retention.ms", "-1"),
-    ("max.message.bytes", "78"),
-];
-/// The properties of the source that stock brokers apply to a copy.
-const SHARED: [&str; 2] = ["min.insync.replicas", "segment.bytes"];
-
-/// Returns true if a topic has all settings that hosts give to copies.
-pub(crate) fn has_settings_of_copies(image: &Image, topic: &str) -> bool {
-    SETTINGS.iter().all(|(name, value)| image.topic_setting(topic, name) == Some(value))
-}
-
-/// The resource type of topics in IncrementalAlterConfigs, and its operations.
-const TOPIC_RESOURCE: i8 = 2;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
 
 /// A partition by topic name and number.
 pub(crate) type Place = (String, i32);
@@ -121,7 +98,6 @@ impl Placement {
                 .with_partition_index(index)
                 .with_broker_ids(vec![BrokerId(self.member.node())])
         };
-        let own = SHARED.iter().filter_map(|name| Some((*name, topic.values.get(*name)?.as_str())));
         let config = |(name, value): (&str, &str)| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         };
@@ -130,7 +106,7 @@ impl Placement {
             .with_num_partitions(-1)
             .with_replication_factor(-1)
             .with_assignments((0..count(topic.partitions)).map(assignment).collect())
-            .with_configs(SETTINGS.into_iter().chain(own).map(config).collect());
+            .with_configs(settings::of_copy(&topic.values).into_iter().map(config).collect());
         let request = CreateTopicsRequest::default().with_timeout_ms(WAIT_MS).with_topics(vec![created]);
         let answer =
             self.place(&request, |answer| code(answer.topics.iter().map(|one| one.error_code))).await?;
@@ -138,34 +114,6 @@ impl Placement {
         match created.error_code {
             0 => Ok(created.topic_id),
             code => Err(refused(code, created.error_message.as_deref())),
-        }
-    }
-
-    /// Changes the properties of a copy that stock brokers apply as well. `before` are its previous properties.
-    pub(super) async fn alter(&self, topic: &Topic, before: &Values) -> Result<(), ApiError> {
-        let changed = SHARED.into_iter().filter(|name| before.get(*name) != topic.values.get(*name));
-        let config = |name: &str| {
-            let wanted = topic.values.get(name).map(String::as_str);
-            let operation = if wanted.is_some() { SET } else { DELETE };
-            let config = AlterableConfig::default().with_name(text(name)).with_value(wanted.map(text));
-            config.with_config_operation(operation)
-        };
-        let changed: Vec<_> = changed.map(config).collect();
-        if changed.is_empty() {
-            return Ok(());
-        }
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(text(&topic.name))
-            .with_configs(changed);
-        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-        let code = |answer: &IncrementalAlterConfigsResponse| {
-            code(answer.responses.iter().map(|one| one.error_code))
-        };
-        let answer = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
-        match answer.responses.into_iter().find(|one| one.error_code != 0) {
-            None => Ok(()),
-            Some(one) => Err(refused(one.error_code, one.error_message.as_deref())),
         }
     }
 
@@ -388,7 +336,7 @@ fn grouped(changes: &[(Place, Option<Vec<i32>>)]) -> Vec<ReassignableTopic> {
     topics
 }
 
-fn text(text: &str) -> StrBytes {
+pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
@@ -396,7 +344,7 @@ fn count(partitions: u32) -> i32 {
     i32::try_from(partitions).unwrap_or(i32::MAX)
 }
 
-fn code(mut codes: impl Iterator<Item = i16>) -> i16 {
+pub(super) fn code(mut codes: impl Iterator<Item = i16>) -> i16 {
     codes.find(|code| *code != 0).unwrap_or(0)
 }
 
@@ -404,7 +352,15 @@ pub(super) fn unavailable(error: &MemberError) -> ApiError {
     ApiError::new(ErrorCode::RequestTimedOut, error.to_string())
 }
 
-fn refused(code: i16, text: Option<&str>) -> ApiError {
+pub(super) fn refused(code: i16, text: Option<&str>) -> ApiError {
     let text = text.map_or_else(|| describe(code), ToOwned::to_owned);
     ApiError::new(ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError), text)
+}
+
+/// Converts the error code of an answer.
+pub(super) fn confirmed(what: &str, code: i16) -> Result<(), ApiError> {
+    match code {
+        0 => Ok(()),
+        code => Err(refused(code, Some(&format!("the cluster refuses {what}: {}", describe(code))))),
+    }
 }

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 use verbatim_batch::{Batch, BatchBuilder, NewRecord, frames};
@@ -21,17 +20,15 @@ use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduc
 use verbatim_wire::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
+use super::copy::{CopyRecord, VERSION};
 use super::peers::{Peers, failed};
-use crate::catalogue::settings::Values;
 use crate::clock::now_ms;
 use crate::errors::ApiError;
 
 /// The name of the topic.
 pub(crate) const TOPIC: &str = "__verbatim";
-/// The version of the records. Records of later versions are refused.
-const VERSION: u32 = 1;
-/// The number of leader epochs that a source can use before the cluster's are raised again.
-pub(super) const EPOCH_MARGIN: i32 = 100;
+/// The size in bytes after which a new batch begins.
+const BATCH_BYTES: usize = 256 << 10;
 /// The maximum size of an answer in bytes.
 const ANSWER_BYTES: i32 = 8 << 20;
 /// The time limit for a write, in milliseconds.
@@ -44,27 +41,6 @@ const PAUSE: Duration = Duration::from_millis(100);
 const WAIT_MS: i32 = 250;
 /// The time limit for reading what is already recorded.
 const READ_MAX: Duration = Duration::from_secs(5);
-
-/// A copy in the cluster, as recorded in the topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CopyRecord {
-    pub(super) version: u32,
-    /// The topic's name, for operators who read the record.
-    pub(crate) name: String,
-    /// The topic's own properties.
-    pub(crate) properties: Values,
-    /// The number of replicas on stock brokers.
-    pub(crate) replicas: usize,
-    /// The boundary between the leader epochs of source and cluster: those of the source's batches are below it, and those of
-    /// the cluster's leaders are not. Batches above it were accepted by a stock broker and do not belong to the copy.
-    pub(crate) epoch_boundary: i32,
-}
-
-impl CopyRecord {
-    pub(crate) fn new(name: String, properties: Values, replicas: usize) -> Self {
-        Self { version: VERSION, name, properties, replicas, epoch_boundary: EPOCH_MARGIN }
-    }
-}
 
 /// The content of the topic as far as this host has read it.
 #[derive(Debug, Default)]
@@ -79,7 +55,7 @@ struct Known {
 }
 
 /// A change of a record. `None` means that the copy was deleted.
-type Change = (Uuid, Option<CopyRecord>);
+pub(crate) type Change = (Uuid, Option<CopyRecord>);
 
 /// Follows and writes the topic.
 pub(crate) struct CopyRecords {
@@ -134,8 +110,9 @@ impl CopyRecords {
         let outdated = self.read(&connection.insert((node, open)).1, WAIT_MS).await?;
         let Some(outdated) = outdated else { return Ok(false) };
         for topic in outdated {
-            let copy = self.copy(topic);
-            self.write_once(topic, copy.as_ref()).await?;
+            for batch in batches(&[(topic, self.copy(topic))])? {
+                self.write_once(&batch).await?;
+            }
         }
         Ok(true)
     }
@@ -145,9 +122,9 @@ impl CopyRecords {
         self.known.borrow().copies.get(&topic).cloned()
     }
 
-    /// Returns the boundary of a copy, or 0 if it is unknown.
-    pub(super) fn boundary(&self, topic: Uuid) -> i32 {
-        self.known.borrow().copies.get(&topic).map_or(0, |copy| copy.epoch_boundary)
+    /// Returns a part of the record of a copy.
+    pub(super) fn get<T>(&self, topic: Uuid, part: impl FnOnce(&CopyRecord) -> T) -> Option<T> {
+        self.known.borrow().copies.get(&topic).map(part)
     }
 
     /// Returns the ids of all copies in the cluster.
@@ -265,28 +242,21 @@ impl CopyRecords {
         Ok(is_changed.then_some(outdated))
     }
 
-    /// Records a copy, or with `None` that it does not exist any more. The record is replicated, and this host knows it, when this
-    /// function returns.
+    /// Records changes. They are replicated, and this host knows them, when this function returns.
     ///
     /// # Errors
-    /// The leader cannot be reached or refuses the record.
-    pub(super) async fn write(&self, topic: Uuid, record: Option<&CopyRecord>) -> Result<(), ApiError> {
-        let offset = repeated(|| self.write_once(topic, record)).await?;
-        self.known(|known| known.offset > offset).await
+    /// The leader cannot be reached or refuses a record.
+    pub(super) async fn write(&self, changes: &[Change]) -> Result<(), ApiError> {
+        for batch in batches(changes)? {
+            let offset = repeated(|| self.write_once(&batch)).await?;
+            self.known(|known| known.offset > offset).await?;
+        }
+        Ok(())
     }
 
-    async fn write_once(&self, topic: Uuid, record: Option<&CopyRecord>) -> Result<i64, ApiError> {
-        let key = crate::topic_id::format(topic);
-        let value = record.map(serde_json::to_vec).transpose();
-        let value = value.map_err(|error| ApiError::storage(error.to_string()))?;
-        let mut written = NewRecord::new(0, 0).key(key.as_bytes());
-        if let Some(value) = &value {
-            written = written.value(value);
-        }
-        let batch = BatchBuilder::new(0).base_timestamp(now_ms()).max_timestamp(now_ms()).record(written);
-        let batch = batch.build().map_err(|error| ApiError::storage(error.to_string()))?;
+    async fn write_once(&self, batch: &[u8]) -> Result<i64, ApiError> {
         let (id, leader) = self.leader().await?;
-        let partition = PartitionProduceData::default().with_records(Some(batch.into()));
+        let partition = PartitionProduceData::default().with_records(Some(batch.to_vec().into()));
         let topic = TopicProduceData::default()
             .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
             .with_topic_id(id)
@@ -303,8 +273,32 @@ impl CopyRecords {
     }
 }
 
+/// Encodes changes.
+fn batches(changes: &[Change]) -> Result<Vec<Vec<u8>>, ApiError> {
+    let (mut encoded, mut bytes) = (Vec::new(), 0_usize);
+    for (topic, record) in changes {
+        let value = record.as_ref().map(serde_json::to_vec).transpose();
+        let value = value.map_err(|error| ApiError::storage(error.to_string()))?;
+        let key = crate::topic_id::format(*topic);
+        bytes = bytes.saturating_add(value.as_ref().map_or(key.len(), Vec::len));
+        encoded.push((bytes / BATCH_BYTES, key, value));
+    }
+    let batches = encoded.chunk_by(|one, next| one.0 == next.0).map(|records| {
+        let (mut batch, now) = (BatchBuilder::new(0), now_ms());
+        for (delta, (_, key, value)) in (0..).zip(records) {
+            let record = NewRecord::new(delta, now).key(key.as_bytes());
+            batch = batch.record(match value {
+                Some(value) => record.value(value),
+                None => record,
+            });
+        }
+        batch.build().map_err(|error| ApiError::storage(error.to_string()))
+    });
+    batches.collect()
+}
+
 /// Repeats a request while the topic changes its leader.
-async fn repeated<T, F: Future<Output = Result<T, ApiError>>>(
+pub(super) async fn repeated<T, F: Future<Output = Result<T, ApiError>>>(
     request: impl Fn() -> F,
 ) -> Result<T, ApiError> {
     let deadline = Instant::now() + LEADER_MAX;
@@ -331,8 +325,8 @@ fn leader(image: &Image) -> Option<(Uuid, i32)> {
 }
 
 impl Known {
-    /// Applies changes in order. Returns the copies whose last record has a lower boundary than an earlier one: two hosts wrote at
-    /// the same time. A boundary never sinks, so the record must be written again before the earlier one is compacted away.
+    /// Applies changes in order. Returns the copies whose last record has a lower boundary or stage than an earlier one: two hosts wrote at
+    /// the same time. These never sink, so the record must be written again before the earlier one is compacted away.
     fn apply(&mut self, changes: Vec<Change>) -> Vec<Uuid> {
         let mut outdated = BTreeSet::new();
         for (id, record) in changes {
@@ -341,9 +335,7 @@ impl Known {
                 self.copies.remove(&id);
                 continue;
             };
-            let known = self.copies.get(&id).map_or(0, |copy| copy.epoch_boundary);
-            if record.epoch_boundary < known {
-                record.epoch_boundary = known;
+            if self.copies.get(&id).is_some_and(|known| record.catch_up(known)) {
                 outdated.insert(id);
             }
             self.copies.insert(id, record);
@@ -388,6 +380,7 @@ fn unreadable(offset: i64, problem: &str) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::catalogue::settings::Values;
 
     #[test]
     fn a_boundary_never_sinks() {

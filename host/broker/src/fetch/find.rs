@@ -73,7 +73,7 @@ impl<'a> Finder<'a> {
     ) -> Result<Arc<Reader>, ApiError> {
         let gone = name.filter(|_| self.topic(asked).is_none());
         let Some(name) = gone else { return self.partition(asked, index) };
-        let another = self.snapshot.topic(name).ok_or_else(|| ApiError::unknown_topic(name))?;
+        let another = self.snapshot.topic(name).ok_or_else(|| self.partitions.missing(name))?;
         self.partitions.find(another, index)?;
         let text = format!("the topic was deleted and created again, topic=`{name}`");
         Err(ApiError::new(ErrorCode::InconsistentTopicId, text))

@@ -359,7 +359,8 @@ impl<'a> Pair<'a> {
         let received = match (expected, answer) {
             (Reply::Diverging(epoch, end), _) => Replicated::Diverging(epoch, end),
             (Reply::Records { first, high_watermark, start }, _) => {
-                Replicated::Records { records: first.0.into(), high_watermark, start, boundary: i32::MAX }
+                let boundary = crate::partition::Boundary { epoch: i32::MAX, is_sealed: false };
+                Replicated::Records { records: first.0.into(), high_watermark, start, boundary }
             }
             (Reply::OutOfRange, Answer::OutOfRange { start, end }) => {
                 Replicated::Restart(i64::from(start), i64::from(end))

@@ -259,11 +259,14 @@ impl Worker {
         }
     }
 
-    /// Removes producers that have been idle for longer than the expiration time.
-    pub(crate) fn expire_producers(&mut self, expiration_ms: i64) {
+    /// Removes producers that have been idle for longer than the expiration time. Omits partitions with ids from `reserved` on,
+    /// which the cluster could still assign.
+    pub(crate) fn expire_producers(&mut self, expiration_ms: i64, reserved: i64) {
         let now_ms = now_ms();
         for partition in self.partitions.values_mut() {
-            partition.log_mut().expire_producers(now_ms, expiration_ms);
+            if super::promote::highest_producer_id(partition.log()) < Some(reserved) {
+                partition.log_mut().expire_producers(now_ms, expiration_ms);
+            }
         }
     }
 

@@ -45,6 +45,7 @@ impl Worker {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(()) };
         let Some(assignment) = assignment else {
             partition.set_role(Role::Idle);
+            partition.reader().set_source_known(false);
             let error = not_leader(&partition.topic().name, id.index);
             let waiting = self.waiting.remove(&id).unwrap_or_default();
             waiting.into_iter().for_each(|one| one.refuse(error.clone()));

@@ -1,6 +1,6 @@
 //! Records what monitoring shows about a partition: failed reads and writes, and the last write by a mirror.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -19,12 +19,20 @@ pub(super) struct Health {
     opened: Instant,
     /// The number of milliseconds from `opened` to the last write by a mirror, or 0 if there was none.
     mirrored_ms: AtomicU64,
+    /// Whether a mirror has written since this host last became the leader.
+    is_source_known: AtomicBool,
 }
 
 impl Health {
     pub(super) fn new() -> Self {
         let (failed_read, failed_write) = (Mutex::default(), Mutex::default());
-        Self { failed_read, failed_write, opened: Instant::now(), mirrored_ms: AtomicU64::new(0) }
+        Self {
+            failed_read,
+            failed_write,
+            opened: Instant::now(),
+            mirrored_ms: AtomicU64::new(0),
+            is_source_known: AtomicBool::new(false),
+        }
     }
 
     /// Records a failed read. Returns true if the last one failed at another offset.
@@ -57,6 +65,16 @@ impl Reader {
     pub(crate) fn mirrored(&self, at: Instant) {
         let passed = at.saturating_duration_since(self.health.opened).as_millis();
         self.health.mirrored_ms.store(u64::try_from(passed).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.set_source_known(true);
+    }
+
+    pub(super) fn set_source_known(&self, is_known: bool) {
+        self.health.is_source_known.store(is_known, Ordering::Relaxed);
+    }
+
+    /// Returns true if a mirror has reported the end of the source since this host last became the leader.
+    pub(super) fn is_source_known(&self) -> bool {
+        self.health.is_source_known.load(Ordering::Relaxed)
     }
 
     /// Returns the time since the last write by a mirror or, if there was none, since the partition was opened.

@@ -64,6 +64,8 @@ struct State {
 struct Follower {
     /// Its log end. Offsets without batches count as replicated.
     position: i64,
+    /// The end of its last batch.
+    offset: i64,
     /// The number of its registration.
     broker_epoch: i64,
     /// The last time at which it had everything.
@@ -170,7 +172,7 @@ impl Leadership {
             Some(_) | None => now,
         };
         let fetched = (now, log_end);
-        state.followers.insert(node, Follower { position, broker_epoch, caught_up, fetched });
+        state.followers.insert(node, Follower { position, offset, broker_epoch, caught_up, fetched });
         let is_in_sync = state.assignment.isr.contains(&node);
         if !is_in_sync && state.proposed.is_none() && state.may_join(position) {
             self.hurry.notify_one();
@@ -230,6 +232,13 @@ impl Leadership {
         let state = self.state();
         let is_unverified = |id: &i32| *id != self.node && !state.followers.contains_key(id);
         state.assignment.replicas.iter().copied().filter(is_unverified).collect()
+    }
+
+    /// Returns the followers in sync that have batches up to this end.
+    pub(crate) fn followers_at(&self, end: i64) -> Vec<i32> {
+        let state = self.state();
+        let has_all = |id: &i32| state.followers.get(id).is_some_and(|follower| follower.offset >= end);
+        state.assignment.isr.iter().copied().filter(has_all).collect()
     }
 
     /// Returns the in-sync replicas to propose, if they should change. A follower that has not caught up for `lag_max` leaves

@@ -18,16 +18,16 @@ pub(crate) struct Marker {
     pub(crate) coordinator_epoch: i32,
 }
 
-/// Ends each open transaction durably with an ABORT marker under the current leader epoch, and returns their
+/// Ends each open transaction durably with an ABORT marker under this leader epoch, and returns their
 /// number. After a failure, the next call aborts the remaining transactions.
-pub(super) fn abort_open(log: &mut Log) -> Result<usize, ApplyError> {
+pub(super) fn abort_open(log: &mut Log, epoch: i32) -> Result<usize, ApplyError> {
     let open = log.open_transactions();
     for (_, producer_id) in &open {
         let state = log.producer(*producer_id);
         let (producer_epoch, coordinator_epoch) =
             state.map_or((0, 0), |state| (state.producer_epoch, state.coordinator_epoch.max(0)));
         let (producer_id, kind) = (*producer_id, ControlType::Abort);
-        write(log, Marker { producer_id, producer_epoch, kind, coordinator_epoch })?;
+        write(log, Marker { producer_id, producer_epoch, kind, coordinator_epoch }, epoch)?;
     }
     if !open.is_empty() {
         flush(log)?;
@@ -56,6 +56,7 @@ impl Worker {
 
 fn check_topic(partition: &OwnPartition) -> Result<(), ApiError> {
     let topic = &partition.topic().name;
+    partition.reader().check_leads()?;
     if partition.is_sealed() {
         let text = format!("the topic is being promoted, try again, topic=`{topic}`");
         return Err(ApiError::new(ErrorCode::NotLeaderOrFollower, text));
@@ -65,7 +66,11 @@ fn check_topic(partition: &OwnPartition) -> Result<(), ApiError> {
             "the topic is a copy, whose transactions end when the mirror copies the markers of the source: end them at the \
              source, or promote the copy if the source is lost, topic=`{topic}`"
         );
-        return Err(ApiError::policy(text));
+        // A coordinator omits the partition after this error. After any other one, its transaction would never end.
+        let is_member = partition.reader().leadership().is_some();
+        let code =
+            if is_member { ErrorCode::UnsupportedForMessageFormat } else { ErrorCode::PolicyViolation };
+        return Err(ApiError::new(code, text));
     }
     Ok(())
 }
@@ -76,7 +81,7 @@ fn end_all(log: &mut Log, markers: &[Marker]) -> Result<Vec<ErrorCode>, ApplyErr
     for marker in markers {
         let is_open = ends_open_transaction(log, marker);
         if is_open == Ok(true) {
-            write(log, *marker)?;
+            write(log, *marker, log.position().shown_epoch)?;
             written = true;
         }
         codes.push(is_open.err().unwrap_or(ErrorCode::None));
@@ -100,13 +105,13 @@ fn ends_open_transaction(log: &Log, marker: &Marker) -> Result<bool, ErrorCode> 
     Ok(known.open_transaction.is_some())
 }
 
-fn write(log: &mut Log, marker: Marker) -> Result<(), ApplyError> {
+fn write(log: &mut Log, marker: Marker, epoch: i32) -> Result<(), ApplyError> {
     let (now, position) = (now_ms(), log.position());
     let producer = (marker.producer_id, marker.producer_epoch);
     let built = BatchBuilder::marker(position.end, producer, now, marker.kind, marker.coordinator_epoch);
     // Building and placing such a small batch cannot fail.
     let Ok(mut batch) = built else { return Ok(()) };
-    if place(&mut batch, position.end, position.shown_epoch).is_err() {
+    if place(&mut batch, position.end, epoch).is_err() {
         return Ok(());
     }
     let (head, payload) = batch.split_at_checked(HEADER_LEN).unwrap_or_default();

@@ -28,12 +28,21 @@ impl Skipped {
     }
 }
 
+/// The limit of the batches that belong to a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Boundary {
+    /// The lowest leader epoch under which stock brokers may have accepted batches.
+    pub(crate) epoch: i32,
+    /// Whether a promotion has begun. Its markers follow the source's batches directly, under such an epoch.
+    pub(crate) is_sealed: bool,
+}
+
 /// The answer of a leader to a fetch of this host.
 #[derive(Clone, Debug)]
 pub(crate) enum Replicated {
-    /// Batches that continue this host's log, with the leader's high watermark and log start. Those with an epoch from
-    /// `boundary` on were accepted by a stock broker, do not belong to the copy, and are not stored.
-    Records { records: Bytes, high_watermark: i64, start: i64, boundary: i32 },
+    /// Batches that continue this host's log, with the leader's high watermark and log start. Only those that belong to
+    /// the copy are stored.
+    Records { records: Bytes, high_watermark: i64, start: i64, boundary: Boundary },
     /// The logs differ. The leader's part of this epoch ends here.
     Diverging(i32, i64),
     /// The leader's log has this start and end, and this host's log lies outside it.
@@ -97,20 +106,23 @@ fn truncate(log: &mut Log, to: i64) -> Result<(), ApplyError> {
 }
 
 /// Appends the batches of the copy without any change.
-fn store(log: &mut Log, records: &[u8], boundary: i32) -> Result<Option<Skipped>, ApplyError> {
+fn store(log: &mut Log, records: &[u8], boundary: Boundary) -> Result<Option<Skipped>, ApplyError> {
     let (mut batches, mut skipped) = (Vec::new(), None);
     let end = log.view().batches_end;
+    let mut next = end;
     for frame in frames(records) {
         let damaged = |detail: String| ApplyError::Invalid { detail };
         let batch = Batch::parse(frame.bytes()).map_err(|error| damaged(error.to_string()))?;
         // The first batch may begin below the requested offset.
         let Some(offset) = batch.header().next_offset().filter(|next| *next > end) else { continue };
         let epoch = batch.header().leader_epoch;
-        if epoch >= boundary {
+        let is_next_marker = batch.header().attributes.is_control() && batch.header().base_offset == next;
+        if epoch >= boundary.epoch && !(boundary.is_sealed && is_next_marker) {
             skipped = Some(Skipped { offset, epoch });
             continue;
         }
         let (head, payload) = frame.bytes().split_at_checked(HEADER_LEN).unwrap_or_default();
+        next = offset;
         batches.push(Placed { head, payload, received: None });
     }
     if !batches.is_empty() {

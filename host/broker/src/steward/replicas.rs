@@ -17,6 +17,13 @@ use crate::partition::Leadership;
 const HOSTS: usize = 2;
 
 impl Steward {
+    /// Returns the copies of this host, except those that a promotion has given to the stock brokers.
+    fn unreleased(&self, image: &Image) -> Vec<(Arc<Topic>, Vec<Arc<Partition>>)> {
+        let mut copies = self.copies(image);
+        copies.retain(|(topic, _)| self.cluster.is_for_hosts(topic.id));
+        copies
+    }
+
     /// Asks for the leadership of copies that this host has completely, because only a host accepts writes of a mirror. If several hosts
     /// have a copy, the first one in sync leads it.
     pub(super) async fn take_leadership(&self, image: &Image) -> Result<(), ApiError> {
@@ -25,7 +32,7 @@ impl Steward {
         }
         let node = self.cluster.member.node();
         let (mut due, mut ids, mut first) = (Vec::new(), Vec::new(), Vec::new());
-        for (topic, partitions) in self.copies(image) {
+        for (topic, partitions) in self.unreleased(image) {
             for (index, partition) in partitions.iter().enumerate() {
                 let is_led = partition.leader == node || partition.leader < 0;
                 if is_led || !partition.isr.contains(&node) {
@@ -56,14 +63,20 @@ impl Steward {
     /// Raises the leader epochs of copies above those of their sources.
     pub(super) async fn raise_epochs(&self, image: &Image) -> Result<(), ApiError> {
         let mut due = Vec::new();
-        for (topic, partitions) in self.copies(image) {
+        for (topic, partitions) in self.unreleased(image) {
             let Some(copy) = self.cluster.copy(topic.id) else { continue };
-            let boundary = self.boundary(image, &topic, copy, &partitions).await?;
+            let (boundary, promoted) = match &copy.promotion {
+                Some(promotion) => (copy.epoch_boundary, Some(promotion.epoch)),
+                None => (self.boundary(image, &topic, copy, &partitions).await?, None),
+            };
             for (index, partition) in partitions.iter().enumerate() {
                 // A truncation waits for the next leader epoch.
                 let leadership = self.leadership(&topic, index);
                 let truncates = leadership.is_some_and(|leadership| leadership.truncation().is_some());
-                let missing = boundary.saturating_sub(partition.leader_epoch).max(i32::from(truncates));
+                // Raising the epoch would discard what new replicas have fetched.
+                let is_growing = partition.adding.iter().any(|node| is_running(image, *node));
+                let wanted = promoted.filter(|_| !is_growing).unwrap_or(boundary);
+                let missing = wanted.saturating_sub(partition.leader_epoch).max(i32::from(truncates));
                 if partition.leader == self.cluster.member.node() && missing > 0 {
                     due.push((place(&topic.name, index), partition.replicas.clone(), missing));
                 }
@@ -122,7 +135,7 @@ impl Steward {
     pub(super) async fn add_replicas(&self, image: &Image) -> Result<(), ApiError> {
         let peers = self.cluster.peers.nodes();
         let mut changes = Vec::new();
-        for (topic, partitions) in self.copies(image) {
+        for (topic, partitions) in self.unreleased(image) {
             let Some(copy) = self.cluster.copy(topic.id) else { continue };
             for (index, partition) in partitions.iter().enumerate() {
                 let (hosts, mut stock) = replicas(image, partition);
@@ -150,20 +163,26 @@ impl Steward {
     pub(super) async fn stand_by(&self, image: &Image) -> Result<(), ApiError> {
         let (node, running) = (self.cluster.member.node(), self.cluster.peers.hosts());
         let mut changes = Vec::new();
-        for id in self.cluster.copies() {
+        for id in self.cluster.copies().into_iter().filter(|id| self.cluster.is_for_hosts(*id)) {
             let (Some(topic), Some(copy)) = (image.topic_by_id(id), self.cluster.copy(id)) else { continue };
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let (mut hosts, stock) = replicas(image, partition);
-                let is_complete = stock.len() >= copy.replicas && hosts.len() >= HOSTS;
+                // A copy whose hosts have left or failed needs another one to be continued or promoted.
+                let is_orphan = partition.leader >= 0 && hosts.iter().all(|host| !running.contains(host));
                 let is_raised = partition.leader_epoch >= copy.epoch_boundary;
                 // The leading host first adds stock brokers.
-                if is_complete || !is_raised || !is_settled(partition) || stock.len() < copy.replicas {
+                let is_ready = hosts.contains(&partition.leader)
+                    && is_raised
+                    && stock.len() >= copy.replicas
+                    && copy.promotion.is_none();
+                if hosts.len() >= HOSTS || !is_settled(partition) || !(is_ready || is_orphan) {
                     continue;
                 }
                 let free: Vec<i32> = running.iter().copied().filter(|host| !hosts.contains(host)).collect();
-                // The free hosts take turns.
-                let next = index.checked_rem(free.len()).and_then(|turn| free.get(turn));
-                if hosts.contains(&partition.leader) && next == Some(&node) {
+                // The free hosts take turns by topic, because one host must lead all its partitions.
+                let next =
+                    usize::from(id.as_bytes()[0]).checked_rem(free.len()).and_then(|turn| free.get(turn));
+                if next == Some(&node) {
                     hosts.push(node);
                     changes.push((place(&topic.name, index), Some([hosts, stock].concat())));
                 }
@@ -171,6 +190,11 @@ impl Steward {
         }
         self.request(&changes).await
     }
+}
+
+/// Returns true if a broker is registered and not fenced.
+pub(super) fn is_running(image: &Image, node: i32) -> bool {
+    image.brokers.get(&node).is_some_and(|broker| !broker.fenced)
 }
 
 /// Returns true if the replicas of a partition are not being changed.
@@ -186,7 +210,7 @@ fn is_substitute(image: &Image, partition: &Partition, node: i32) -> bool {
 
 /// Returns the replicas of a partition in order, first those on hosts, then those on stock brokers. Omits brokers that were removed from
 /// the cluster.
-fn replicas(image: &Image, partition: &Partition) -> (Vec<i32>, Vec<i32>) {
+pub(super) fn replicas(image: &Image, partition: &Partition) -> (Vec<i32>, Vec<i32>) {
     let is_host = |node: &i32| image.brokers.get(node).is_some_and(|broker| broker.is_host);
     let known = partition.replicas.iter().copied().filter(|node| image.brokers.contains_key(node));
     known.partition(is_host)

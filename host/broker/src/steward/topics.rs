@@ -53,6 +53,7 @@ impl Steward {
             let Some(copy) = self.cluster.copy(topic.id) else { continue };
             let partitions = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX);
             let adopted = match snapshot.topic_by_id(topic.id) {
+                _ if !self.cluster.is_for_hosts(topic.id) => Ok(()),
                 None => self.add(topic, copy).await,
                 Some(own) if own.partitions < partitions || own.values != copy.properties => {
                     let new = topic
@@ -148,14 +149,20 @@ impl Steward {
             image.partitions_of(node).chain(on_spare)
         };
         let is_stranger =
-            |topic: &Assigned| self.cluster.copy(topic.id).is_none() && !self.cluster.is_new(&topic.name);
+            |topic: &Assigned| !self.cluster.is_copy(topic.id) && !self.cluster.is_new(&topic.name);
         // Another host may have recorded a copy a moment ago. If this is unknown, nothing is moved.
         let has_strangers = placed().any(|(topic, ..)| is_stranger(topic));
         if !has_strangers || self.cluster.refresh().await.is_err() {
             return Ok(());
         }
         let (mut moves, mut empty, mut unfinished) = (Vec::new(), Vec::new(), BTreeSet::new());
-        for (topic, index, partition) in placed().filter(|(topic, ..)| is_stranger(topic)) {
+        // Another host may also have completed a promotion.
+        let current = self.cluster.member.image();
+        let is_due = |topic: &Assigned, index: usize| {
+            let now = current.topic_by_id(topic.id).and_then(|now| now.partitions.get(index));
+            is_stranger(topic) && now == topic.partitions.get(index)
+        };
+        for (topic, index, partition) in placed().filter(|(topic, index, _)| is_due(topic, *index)) {
             if self.is_unfinished(image, topic) {
                 unfinished.insert(topic.id);
                 continue;

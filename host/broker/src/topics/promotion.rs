@@ -29,6 +29,9 @@ const EPOCHS_RESERVED: i32 = 1 << 20;
 /// The minimum number of offsets that remain for markers and new records.
 const OFFSETS_RESERVED: i64 = 1 << 32;
 
+/// The maximum number of offsets that are filled with empty batches. A segment holds 2^31 offsets.
+const GAP_MAX: i64 = 1 << 35;
+
 /// Epochs of committed offsets at or above this value are ignored.
 const EPOCHS_KEPT: i32 = i32::MAX / 2;
 
@@ -36,7 +39,7 @@ impl Topics {
     /// Promotes a topic. `target` is the topic without the property. The caller must hold the `admin` lock.
     pub(crate) async fn promote(&self, target: Topic, validate_only: bool) -> Result<(), ApiError> {
         if target.state != State::Promoting {
-            let checked = self.check_all(&target, !validate_only).await;
+            let checked = self.check_all(&target, !validate_only).await.map(drop);
             if validate_only {
                 return checked;
             }
@@ -82,9 +85,9 @@ impl Topics {
     }
 
     /// Checks all partitions, and seals them if `seals` is true.
-    async fn check_all(&self, topic: &Topic, seals: bool) -> Result<(), ApiError> {
+    pub(super) async fn check_all(&self, topic: &Topic, seals: bool) -> Result<Vec<Obstacles>, ApiError> {
         let prefix = self.catalogue.snapshot().producer_prefix;
-        let mut refused = Vec::new();
+        let (mut all, mut refused) = (Vec::new(), Vec::new());
         for index in 0..topic.partitions {
             let id = PartitionId { topic: topic.id, index };
             let obstacles = self
@@ -93,9 +96,10 @@ impl Topics {
                 .call(move |worker| worker.obstacles(id, prefix, seals))
                 .await??;
             refused.extend(check(topic, index, &obstacles).err().map(|error| error.text));
+            all.push(obstacles);
         }
         if refused.is_empty() {
-            return Ok(());
+            return Ok(all);
         }
         let more = refused.len().saturating_sub(NAMED_MAX);
         refused.truncate(NAMED_MAX);
@@ -103,7 +107,7 @@ impl Topics {
         Err(ApiError::policy(format!("{}{more}", refused.join("; "))))
     }
 
-    async fn unseal(&self, topic: &Topic) -> Result<(), ApiError> {
+    pub(super) async fn unseal(&self, topic: &Topic) -> Result<(), ApiError> {
         for index in 0..topic.partitions {
             let id = PartitionId { topic: topic.id, index };
             self.partitions.appender(id).call(move |worker| worker.unseal(id)).await?;
@@ -118,7 +122,7 @@ fn check(topic: &Topic, index: u32, obstacles: &Obstacles) -> Result<(), ApiErro
     let is_unknown = obstacles.behind.is_none() && !topic.settings.source_topic_id.is_nil();
     if is_unknown && !accepted.contains(&"behind") {
         let text = format!(
-            "the topic cannot be promoted while the end of its source is unknown, because no mirror has copied this partition yet: let \
+            "the topic cannot be promoted while the end of its source is unknown, because no mirror has reported it to this leader: let \
              the mirror catch up, or discard missing offsets with {PROMOTION}=behind, {place}"
         );
         return Err(ApiError::policy(text));
@@ -144,6 +148,19 @@ fn check(topic: &Topic, index: u32, obstacles: &Obstacles) -> Result<(), ApiErro
             "the topic cannot be promoted while transactions are open, {count} in all: {}; wait until they end at the source, or abort them with \
              {PROMOTION}=abort, {place}",
             named.join(", ")
+        );
+        return Err(ApiError::policy(text));
+    }
+    check_limits(obstacles, &place)
+}
+
+/// Checks the obstacles that an operator cannot accept.
+fn check_limits(obstacles: &Obstacles, place: &str) -> Result<(), ApiError> {
+    if obstacles.gap > GAP_MAX {
+        let text = format!(
+            "the topic cannot be promoted: at most {GAP_MAX} offsets may follow its last batch, offsets=`{}`, {place}; write a record \
+             to the source first",
+            obstacles.gap
         );
         return Err(ApiError::policy(text));
     }

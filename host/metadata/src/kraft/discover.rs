@@ -1,16 +1,26 @@
 //! Asks the brokers of a cluster for its id and its controllers, before the host registers.
 
+use tokio::task::JoinSet;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection};
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use verbatim_wire::messages::describe_quorum_response::Node;
-use verbatim_wire::messages::{DescribeAclsRequest, DescribeQuorumRequest, MetadataRequest, TopicName};
+use verbatim_wire::messages::{
+    DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
+    MetadataRequest, TopicName,
+};
 
 use super::follow::text;
+use super::logins::{self, Settings};
 use super::{Endpoint, JoinError};
+use crate::image::BROKER;
 
 /// Any value, in the filter of DescribeAcls.
 const ANY: i8 = 1;
+/// The operations on the cluster that a host performs, with their numbers.
+const OPERATIONS: [(&str, u8); 4] =
+    [("ClusterAction", 9), ("Create", 5), ("Alter", 7), ("DescribeConfigs", 10)];
 
 /// A cluster as its brokers describe it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +52,7 @@ pub(super) async fn discover(
     let mut last = None;
     for address in bootstrap {
         match Connection::connect(address, client.clone()).await {
-            Ok(broker) => return ask(address, &broker, controllers).await,
+            Ok(broker) => return ask(address, &broker, controllers, client).await,
             Err(error) => last = Some((address, error)),
         }
     }
@@ -50,7 +60,12 @@ pub(super) async fn discover(
     Err(JoinError::Broker { address: address.clone(), error })
 }
 
-async fn ask(address: &str, broker: &Connection, controllers: &[String]) -> Result<Cluster, JoinError> {
+async fn ask(
+    address: &str,
+    broker: &Connection,
+    controllers: &[String],
+    client: &ClientConfig,
+) -> Result<Cluster, JoinError> {
     let failed = |error| JoinError::Broker { address: address.to_owned(), error };
     let has_authorizer = has_authorizer(broker).await.map_err(failed)?;
     let metadata = MetadataRequest::default().with_topics(Some(Vec::new()));
@@ -59,6 +74,11 @@ async fn ask(address: &str, broker: &Connection, controllers: &[String]) -> Resu
     let brokers = answer.brokers.iter();
     let mut nodes: Vec<(i32, String)> =
         brokers.map(|node| (node.node_id.0, format!("{}:{}", node.host.as_str(), node.port))).collect();
+    let missing = missing_permissions(broker).await.map_err(failed)?;
+    if !missing.is_empty() {
+        return Err(JoinError::Permissions(missing.join(", ")));
+    }
+    logins::check(&settings(&nodes, client).await?)?;
     let controllers = match controllers {
         [] => {
             let quorum = quorum(broker).await.map_err(failed)?;
@@ -71,6 +91,43 @@ async fn ask(address: &str, broker: &Connection, controllers: &[String]) -> Resu
         return Err(JoinError::ControllersUnknown);
     }
     Ok(Cluster { id, controllers, nodes, has_authorizer })
+}
+
+/// Returns the operations on the cluster that this host needs but may not perform.
+async fn missing_permissions(broker: &Connection) -> Result<Vec<&'static str>, ClientError> {
+    let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    let allowed = broker.call(&request).await?.cluster_authorized_operations;
+    Ok(OPERATIONS.iter().filter(|(_, number)| allowed & 1 << number == 0).map(|(name, _)| *name).collect())
+}
+
+/// Returns the settings of the stock broker that answers first. Each broker only reports its own.
+async fn settings(brokers: &[(i32, String)], client: &ClientConfig) -> Result<Settings, JoinError> {
+    let mut asked = JoinSet::new();
+    for (node, address) in brokers.iter().cloned() {
+        let client = client.clone();
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(BROKER)
+            .with_resource_name(text(&node.to_string()))
+            .with_configuration_keys(None);
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        asked.spawn(async move {
+            let answer = async { Connection::connect(&address, client).await?.call(&request).await }.await;
+            answer.map_err(|error| JoinError::Broker { address, error })
+        });
+    }
+    let mut last = JoinError::Unsuitable(
+        "no Apache Kafka broker reports its settings; start the brokers of the cluster".to_owned(),
+    );
+    while let Some(Ok(answer)) = asked.join_next().await {
+        let results = answer.map_err(|error| last = error).into_iter().flat_map(|answer| answer.results);
+        let rows = results.flat_map(|result| result.configs);
+        let settings: Settings =
+            rows.filter_map(|row| Some((row.name.to_string(), row.value?.to_string()))).collect();
+        if settings.contains_key("process.roles") {
+            return Ok(settings);
+        }
+    }
+    Err(last)
 }
 
 /// Returns true if the cluster has an authorizer, even if it does not show its rules.

@@ -11,7 +11,9 @@ use verbatim::broker::format_topic_id;
 use verbatim::client::cluster::{Cluster, ClusterConfig, Partition};
 use verbatim::client::fetch::{FetchOnce, Place, Stop};
 use verbatim::wire::client::{ClientConfig, ClientError, Connection, Security};
+use verbatim::wire::error::ErrorCode;
 use verbatim::wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim::wire::messages::metadata_request::MetadataRequestTopic;
 use verbatim::wire::messages::{
     BrokerId, DescribeClusterRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
@@ -19,10 +21,9 @@ use verbatim::wire::protocol::StrBytes;
 
 use super::super::client::Bootstrap;
 use super::super::connect::{CONNECT_MAX, connect, is_host};
+use super::RECORDS;
 use super::status::{BrokerStatus, CopyStatus, Kind, ReplicaStatus, State, Status};
 
-/// The topic in which hosts record their copies.
-const RECORDS: &str = "__verbatim";
 /// The maximum size of an answer with records in bytes.
 const ANSWER_BYTES: usize = 8 << 20;
 /// The lowest node id of spare brokers, which are replicas only while a host raises leader epochs.
@@ -55,7 +56,7 @@ struct Answered {
 pub(super) async fn survey(bootstrap: &Bootstrap) -> anyhow::Result<Status> {
     let first = connect(bootstrap).await?;
     let metadata = first.call(&MetadataRequest::default().with_topics(None)).await?;
-    let recorded = match metadata.topics.iter().any(|topic| named(topic.name.as_ref()) == RECORDS) {
+    let recorded = match has_records(&first).await? {
         true => read_records(bootstrap).await.with_context(|| format!("cannot read topic {RECORDS}"))?,
         false => BTreeMap::new(),
     };
@@ -96,6 +97,20 @@ pub(super) async fn survey(bootstrap: &Bootstrap) -> anyhow::Result<Status> {
     brokers.sort_by_key(|broker| broker.id);
     let cluster_id = metadata.cluster_id.as_ref().map(ToString::to_string).unwrap_or_default();
     Ok(Status::new(cluster_id, brokers, copies))
+}
+
+/// Returns true if the cluster has the topic with the records. Without the permission to see it, there would seem to be no copies.
+async fn has_records(broker: &Connection) -> anyhow::Result<bool> {
+    let topic =
+        MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_static_str(RECORDS))));
+    let request =
+        MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
+    let code = broker.call(&request).await?.topics.first().map(|topic| topic.error_code);
+    ensure!(
+        code != Some(ErrorCode::TopicAuthorizationFailed.number()),
+        "this command needs the permission Read for the topic {RECORDS}; use an administrator's --command-config"
+    );
+    Ok(code == Some(0))
 }
 
 fn named(name: Option<&TopicName>) -> &str {

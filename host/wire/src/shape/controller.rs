@@ -286,3 +286,13 @@ pub(super) const ENVELOPE_REQUEST: &[Field] = &[
 
 pub(super) const ENVELOPE_RESPONSE: &[Field] =
     &[field("response_data", BYTES).nullable(), field("error_code", I16)];
+
+pub(super) const ALLOCATE_PRODUCER_IDS_REQUEST: &[Field] =
+    &[field("broker_id", I32), field("broker_epoch", I64)];
+
+pub(super) const ALLOCATE_PRODUCER_IDS_RESPONSE: &[Field] = &[
+    field("throttle_time_ms", I32),
+    field("error_code", I16),
+    field("producer_id_start", I64),
+    field("producer_id_len", I32),
+];

@@ -299,6 +299,7 @@ pub(crate) const fn request(key: ApiKey) -> Message {
         ApiKey::BrokerRegistration => controller::BROKER_REGISTRATION_REQUEST,
         ApiKey::BrokerHeartbeat => controller::BROKER_HEARTBEAT_REQUEST,
         ApiKey::UnregisterBroker => controller::UNREGISTER_BROKER_REQUEST,
+        ApiKey::AllocateProducerIds => controller::ALLOCATE_PRODUCER_IDS_REQUEST,
         ApiKey::AssignReplicasToDirs => controller::ASSIGN_REPLICAS_TO_DIRS_REQUEST,
     };
     Message { flexible_from: key.api().flexible_from, fields }
@@ -356,6 +357,7 @@ pub(crate) const fn response(key: ApiKey) -> Message {
         ApiKey::BrokerRegistration => controller::BROKER_REGISTRATION_RESPONSE,
         ApiKey::BrokerHeartbeat => controller::BROKER_HEARTBEAT_RESPONSE,
         ApiKey::UnregisterBroker => controller::UNREGISTER_BROKER_RESPONSE,
+        ApiKey::AllocateProducerIds => controller::ALLOCATE_PRODUCER_IDS_RESPONSE,
         ApiKey::AssignReplicasToDirs => controller::ASSIGN_REPLICAS_TO_DIRS_RESPONSE,
     };
     Message { flexible_from: key.api().flexible_from, fields }

@@ -119,6 +119,7 @@ fn codecs() -> Vec<Codec> {
         pair::<m::BrokerRegistrationRequest>(),
         pair::<m::BrokerHeartbeatRequest>(),
         pair::<m::EnvelopeRequest>(),
+        pair::<m::AllocateProducerIdsRequest>(),
         pair::<m::UnregisterBrokerRequest>(),
         pair::<m::AssignReplicasToDirsRequest>(),
     ];

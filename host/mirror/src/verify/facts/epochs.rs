@@ -53,8 +53,15 @@ impl Compared {
 
     fn histories(&mut self, histories: &Both<Vec<EpochEntry>>, scope: &Scope) {
         let end = scope.range.to;
-        let source = within(&histories.source, scope);
-        let target = within(without_leaders(&histories.target, &histories.source, end), scope);
+        // In a cluster, the leaders of a copy have higher epochs than the source. Epochs without data are not replicated there.
+        let newest = |history: &[EpochEntry]| history.last().map(|entry| entry.epoch);
+        let has_own_leaders = newest(&histories.target) > newest(&histories.source);
+        let scope = &Scope { to_the_end: scope.to_the_end && !has_own_leaders, ..*scope };
+        let (source, target) = (within(&histories.source, scope), within(&histories.target, scope));
+        if has_own_leaders && scope.may_compact && source != target && is_thinned(&target, &source) {
+            let note = "leader epochs begin later at the target, because its brokers have replicated a compacted log";
+            return self.notes.push(note.to_owned());
+        }
         let pairs = (0..source.len().max(target.len())).map(|index| (source.get(index), target.get(index)));
         for (s, t) in pairs.filter(|(s, t)| s != t) {
             match (s, t) {
@@ -79,12 +86,15 @@ impl Compared {
     }
 }
 
-/// Returns the target's history without final epochs that have no data and are above those of the source. In a cluster, the
-/// leaders of a copy have such epochs.
-fn without_leaders<'a>(target: &'a [EpochEntry], source: &[EpochEntry], end: i64) -> &'a [EpochEntry] {
-    let newest = source.last().map_or(-1, |entry| entry.epoch);
-    let last = target.iter().rposition(|entry| entry.start < end || entry.epoch <= newest);
-    last.and_then(|last| target.get(..=last)).unwrap_or_default()
+/// Returns true if each epoch of the target begins within the same epoch of the source, and both end with the same one. Kafka's
+/// followers let an epoch begin at its first remaining batch.
+fn is_thinned(target: &[EpochEntry], source: &[EpochEntry]) -> bool {
+    let epoch_at = |history: &[EpochEntry], offset: i64| {
+        let before = history.partition_point(|entry| entry.start <= offset).checked_sub(1)?;
+        history.get(before).map(|entry| entry.epoch)
+    };
+    epoch_at(source, i64::MAX) == epoch_at(target, i64::MAX)
+        && target.iter().all(|entry| epoch_at(source, entry.start) == Some(entry.epoch))
 }
 
 /// Returns the history from the first offset of the range on. An epoch that begins at the end of the range
@@ -128,7 +138,11 @@ mod tests {
         assert_eq!(epochs(&[(1, 0), (3, 100)], &[(1, 0)], &whole), (None, 1), "a new epoch without data");
         assert_eq!(epochs(&[(1, 0)], &[(1, 0), (3, 100)], &whole), (None, 0), "a new leader of the copy");
         assert_eq!(epochs(&[(1, 0), (4, 100)], &[(1, 0), (3, 100)], &whole), (None, 1), "one that gave way");
-        assert_eq!(epochs(&[(1, 0), (2, 100)], &[(1, 0), (3, 100)], &whole), (None, 1), "new on both sides");
+        assert_eq!(epochs(&[(1, 0), (2, 100)], &[(1, 0), (3, 100)], &whole), (None, 0), "new on both sides");
+        let (source, compacted) = ([(1, 0), (2, 30), (3, 50)], Scope { may_compact: true, ..whole });
+        assert_eq!(epochs(&source, &[(1, 20), (3, 60), (300, 100)], &compacted), (None, 0), "a follower");
+        assert_eq!(epochs(&source, &[(1, 20), (3, 40), (300, 100)], &compacted), (Some(10), 0));
+        assert_eq!(epochs(&source, &[(1, 20), (3, 60), (300, 100)], &whole), (Some(10), 0));
         let empty = scope(0, 0, true);
         assert_eq!(epochs(&[(2, 0)], &[(2, 0), (100, 0)], &empty), (None, 0), "an empty copy in a cluster");
         let part = scope(10, 100, false);

@@ -1,0 +1,99 @@
+//! The description of a copy in the topic `__verbatim`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::catalogue::settings::Values;
+
+/// The version of records with a promotion. Hosts refuse later versions than they know.
+pub(super) const VERSION: u32 = 2;
+/// The number of leader epochs that a source can use before the cluster's are raised again.
+pub(super) const EPOCH_MARGIN: i32 = 100;
+
+/// A copy in the cluster, as recorded in the topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CopyRecord {
+    pub(super) version: u32,
+    /// The topic's name.
+    pub(crate) name: String,
+    /// The topic's own properties.
+    pub(crate) properties: Values,
+    /// The number of replicas on stock brokers.
+    pub(crate) replicas: usize,
+    /// The boundary between the leader epochs of source and cluster: those of the source's batches are below it, and those of
+    /// the cluster's leaders are not. Records above it were accepted by a stock broker and do not belong to the copy.
+    pub(crate) epoch_boundary: i32,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) promotion: Option<Promotion>,
+}
+
+/// A promotion in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Promotion {
+    pub(crate) stage: Stage,
+    /// The lowest leader epoch of the ordinary topic.
+    pub(crate) epoch: i32,
+    /// The ends of the partitions whose last offsets have no batches. Such offsets are not replicated.
+    pub(crate) ends: BTreeMap<u32, i64>,
+}
+
+/// The stages of a promotion in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Stage {
+    /// The copy accepts no writes, not even those of mirrors.
+    Sealed,
+    /// The data belongs to the stock brokers. Hosts must keep everything that these accept.
+    Released,
+    /// The stock brokers apply the settings of the source.
+    Restored,
+}
+
+impl CopyRecord {
+    pub(crate) fn new(name: String, properties: Values, replicas: usize) -> Self {
+        Self { version: 1, name, properties, replicas, epoch_boundary: EPOCH_MARGIN, promotion: None }
+    }
+
+    /// Returns the record at the beginning of a promotion.
+    pub(crate) fn sealed(self, epoch: i32, ends: BTreeMap<u32, i64>) -> Self {
+        Self { version: VERSION, promotion: Some(Promotion { stage: Stage::Sealed, epoch, ends }), ..self }
+    }
+
+    /// Returns the record at a later stage of its promotion.
+    pub(crate) fn at(self, stage: Stage) -> Self {
+        Self { promotion: self.promotion.map(|promotion| Promotion { stage, ..promotion }), ..self }
+    }
+
+    /// Returns the stage of the promotion, if one has begun.
+    pub(crate) fn stage(&self) -> Option<Stage> {
+        self.promotion.as_ref().map(|promotion| promotion.stage)
+    }
+
+    /// Adopts the progress of an earlier record that the writer of this one did not know. Returns true if there was any.
+    pub(super) fn catch_up(&mut self, earlier: &Self) -> bool {
+        let is_behind = self.epoch_boundary < earlier.epoch_boundary || self.stage() < earlier.stage();
+        self.epoch_boundary = self.epoch_boundary.max(earlier.epoch_boundary);
+        if self.stage() < earlier.stage() {
+            (self.version, self.promotion) = (earlier.version, earlier.promotion.clone());
+        }
+        is_behind
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promotion_never_returns_to_an_earlier_stage() {
+        let copy = CopyRecord::new("orders".to_owned(), Values::new(), 3);
+        let sealed = copy.clone().sealed(300, BTreeMap::new());
+        let released = sealed.clone().at(Stage::Released);
+        assert!(!released.clone().catch_up(&sealed));
+        for mut outdated in [copy, sealed] {
+            assert!(outdated.catch_up(&released));
+            assert_eq!(outdated, released);
+        }
+    }
+}
