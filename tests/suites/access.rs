@@ -1,5 +1,6 @@
 //! A host with an authorizer answers its clients like Apache Kafka with the same ACLs.
 
+mod mirrored;
 pub(crate) mod requests;
 mod sides;
 
@@ -24,6 +25,7 @@ const ALL: i8 = 2;
 type Rule = (i8, i8, bool);
 
 /// Every API is called without any ACL, with each single permission, with all permissions, and with each single denial.
+/// The same broker then serves as the source of a mirror.
 #[test]
 fn every_api_needs_the_same_permissions_as_in_kafka() -> anyhow::Result<()> {
     let missing = APIS.iter().find(|api| !TABLE.iter().any(|(key, _)| *key == api.key));
@@ -45,7 +47,8 @@ fn every_api_needs_the_same_permissions_as_in_kafka() -> anyhow::Result<()> {
         }
     }
     ensure!(different.is_empty(), "{different:#?}");
-    Ok(())
+    kafka.apply(&[])?;
+    mirrored::security_settings_are_copied(&kafka).context("mirroring security settings")
 }
 
 /// Returns the answers of Kafka and the host if they still differ after a while.

@@ -7,6 +7,7 @@
 //! Requests that have no method here can be sent with [`Cluster::call_leader`], [`Cluster::call_any`],
 //! [`Cluster::call_controller`] and [`Cluster::call_broker`].
 
+mod acls;
 mod ask;
 mod call;
 mod epochs;
@@ -19,8 +20,9 @@ mod sizes;
 mod topic_id;
 mod tries;
 mod types;
+mod users;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -34,6 +36,7 @@ use link::Link;
 use metadata::Asked;
 use tries::Tries;
 
+pub use acls::{Acl, Outcome};
 pub use groups::GroupOffset;
 pub use known::LEFT_OUT;
 pub use pulse::{Pulse, Pulses};
@@ -43,6 +46,10 @@ pub use types::{
     At, Broker, ClusterConfig, ClusterError, ListedOffset, Partition, PartitionInfo, Producer, TopicConfig,
     TopicInfo, Topics,
 };
+pub use users::Quota;
+
+/// The maximum number of topics in one request for a property.
+const TOPICS_MAX: usize = 1_000;
 
 /// A client for one cluster. Cheap to clone; clones share connections and metadata.
 #[derive(Debug, Clone)]
@@ -254,7 +261,6 @@ impl Cluster {
         name: &'static str,
     ) -> BoxFuture<'_, Result<BTreeMap<String, String>, ClusterError>> {
         Box::pin(async move {
-            const TOPICS_MAX: usize = 1_000;
             let topics = self.topics(Topics::All).await?;
             let topics: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
             let mut values = BTreeMap::new();
@@ -271,6 +277,32 @@ impl Cluster {
             }
             Ok(values)
         })
+    }
+
+    /// Returns the topics for which at least one broker reports the value `true` for a property. In a Kafka
+    /// cluster, only the host of a copy knows its properties.
+    ///
+    /// # Errors
+    /// As [`Cluster::call_broker`].
+    pub async fn enabled_at_any_broker(
+        &self,
+        topics: &[&str],
+        name: &'static str,
+    ) -> Result<BTreeSet<String>, ClusterError> {
+        let mut enabled = BTreeSet::new();
+        for topics in topics.chunks(TOPICS_MAX) {
+            let request = ask::describe_configs(topics, Some(name));
+            for broker in self.brokers().await? {
+                for topic in self.call_broker(broker.id, "DescribeConfigs", 1, &request, |_| 0).await?.results
+                {
+                    let mut configs = topic.configs.iter();
+                    if configs.any(|one| one.name.as_str() == name && one.value.as_deref() == Some("true")) {
+                        enabled.insert(topic.resource_name.to_string());
+                    }
+                }
+            }
+        }
+        Ok(enabled)
     }
 
     /// Returns the active producers of a partition in the order of their ids (DescribeProducers).

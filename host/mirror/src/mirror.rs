@@ -56,6 +56,7 @@ mod peek;
 mod plan;
 mod problems;
 mod progress;
+mod security;
 mod settings;
 mod sizes;
 pub mod state;
@@ -71,6 +72,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use config::{MirrorConfig, OnDataLost, OnDivergence, TargetConfig, TargetConfigError};
 pub use plan::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Step, plan};
+pub use security::{SecurityAction, SecurityChange};
 
 use crate::cluster::ClusterError;
 use links::Links;
@@ -103,6 +105,14 @@ pub enum MirrorError {
     SameCluster {
         /// A topic that has the same id at both.
         topic: String,
+    },
+    /// ACLs, users or quotas cannot be read or changed.
+    #[error("{option}: {reason}")]
+    Security {
+        /// The option that requests them, such as `--acls`.
+        option: &'static str,
+        /// The cause and the remedy.
+        reason: String,
     },
     /// The mirror's task ended early, together with its runtime.
     #[error("the mirror's task has ended: {0}")]

@@ -8,6 +8,7 @@ use std::cell::Cell;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 use tokio::net::TcpSocket;
+use verbatim_client::cluster::ClusterConfig;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::kafka::Kafka;
@@ -22,12 +23,14 @@ const HERE: &str = "127.0.0.1";
 const ANONYMOUS: &str = "User:ANONYMOUS";
 
 /// The login of the administrator, who is also the user of Kafka's own connections.
-const LOGIN: &str =
+pub(super) const LOGIN: &str =
     "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"admin\" password=\"secret\"";
 
 /// A server with an authorizer, and its clients.
 pub(super) struct Side {
-    admin: Client,
+    pub(super) admin: Client,
+    /// The settings for further connections of Kafka's administrator.
+    pub(super) admin_config: Option<ClusterConfig>,
     /// A client that is not authenticated.
     pub(super) client: Client,
     /// The number of ACLs of the client.
@@ -61,9 +64,13 @@ impl Side {
             ("sasl.jaas.config", &format!("{LOGIN};")),
         ];
         let properties = properties.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let admin = Client::connect_with(address, Security::from_properties(properties)?)?;
+        let mut config = ClusterConfig::new([address.to_string()]);
+        config.client.security = Security::from_properties(properties)?;
+        let admin = Client::connect_with(address, config.client.security.clone())?;
         let client = Client::connect(kafka.bootstrap().parse()?)?;
-        Self { admin, client, applied: Cell::new(0), _server: Box::new(kafka) }.prepared().map(Some)
+        Self { admin, admin_config: Some(config), client, applied: Cell::new(0), _server: Box::new(kafka) }
+            .prepared()
+            .map(Some)
     }
 
     /// Starts a host whose administrator connects from another address.
@@ -77,7 +84,8 @@ impl Side {
         let host = home.start()?;
         let admin = Client::connect(forward_from_elsewhere(host.address())?)?;
         let client = Client::connect(host.address())?;
-        Self { admin, client, applied: Cell::new(0), _server: Box::new((host, home)) }.prepared()
+        Self { admin, admin_config: None, client, applied: Cell::new(0), _server: Box::new((host, home)) }
+            .prepared()
     }
 
     /// Creates the topics and committed offsets to which the requests refer.

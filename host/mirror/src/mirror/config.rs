@@ -44,6 +44,12 @@ pub struct MirrorConfig {
     /// Copies the committed offsets of groups whose whole id matches one of these patterns. Copies none if
     /// the list is empty.
     pub groups: Vec<Regex>,
+    /// True to copy the ACLs that cover the mirrored topics and groups.
+    pub acls: bool,
+    /// True to report the source's SCRAM users that the destination lacks.
+    pub users: bool,
+    /// True to copy all quotas.
+    pub quotas: bool,
     /// The interval at which the source is checked for new topics, partitions and settings.
     pub refresh: Duration,
     /// Maximum number of bytes that were received from the source but not yet acknowledged by the
@@ -80,6 +86,9 @@ impl MirrorConfig {
             target_config: TargetConfig::default(),
             replication_factor: None,
             groups: Vec::new(),
+            acls: false,
+            users: false,
+            quotas: false,
             refresh: Duration::from_secs(30),
             buffered_bytes_max: 64 * 1024 * 1024,
             connections: 2,

@@ -14,6 +14,7 @@ use super::discover::{Selection, Treatment, check_other_cluster};
 use super::groups::{Committed, NO_GROUP};
 use super::links::Topic;
 use super::progress::Board;
+use super::security::{self, SecurityChange};
 use super::settings;
 use super::state::GroupStatus;
 use super::target::{Copies, Keeper, count};
@@ -31,6 +32,8 @@ pub struct Plan {
     /// Committed offsets of the groups, by group, topic and partition. Offsets with a reason would not be
     /// changed at the destination.
     pub groups: Vec<GroupStatus>,
+    /// The differences in ACLs, quotas and users.
+    pub security: Vec<SecurityChange>,
     /// Patterns without a match, and groups that cannot be queried or have no committed offsets.
     pub notes: Vec<String>,
 }
@@ -114,7 +117,7 @@ pub struct OpenTransaction {
 /// Returns the first actions that a mirror with this configuration would take. Changes neither cluster.
 ///
 /// # Errors
-/// One of the clusters does not answer, or no topic matches.
+/// One of the clusters does not answer, no topic matches, or the security settings are not accessible.
 pub async fn plan(config: &MirrorConfig) -> Result<Plan, MirrorError> {
     let (source, target) = config.clusters();
     let selection = Selection::new(config);
@@ -145,7 +148,10 @@ pub async fn plan(config: &MirrorConfig) -> Result<Plan, MirrorError> {
     }
     topics.sort_by(|one, other| one.topic.cmp(&other.topic));
     let groups = clusters.groups(&topics, &mut notes).await?;
-    Ok(Plan { topics, groups, notes })
+    let copied = topics.iter().filter(|topic| matches!(topic.step, Step::Create | Step::GoOn));
+    let names = copied.map(|topic| (topic.topic.clone(), topic.target_topic.clone())).collect();
+    let security = security::plan(config, (&clusters.source, &clusters.target), &names).await?;
+    Ok(Plan { topics, groups, security, notes })
 }
 
 impl PlannedTopic {

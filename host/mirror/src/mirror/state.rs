@@ -283,7 +283,8 @@ pub enum Event {
     Solved(Problem),
     /// A note on a topic.
     Note(TopicNote),
-    /// A topic was created at the destination, or its partitions or settings were changed.
+    /// A topic was created at the destination, or its partitions or settings were changed. Without a
+    /// topic, it reports another change, such as a copied ACL.
     Topic(TopicNote),
 }
 

@@ -16,6 +16,7 @@ use super::groups::Carrier;
 use super::links::{Links, Topic};
 use super::partition::{ONCE_FAILURES_MAX, Task};
 use super::problems;
+use super::security::{self, Security};
 use super::settings;
 use super::sizes;
 use super::state::State;
@@ -36,6 +37,7 @@ pub(super) struct Supervisor {
     links: Arc<Links>,
     stop: CancellationToken,
     selection: Selection,
+    security: Security,
     topics: BTreeMap<String, Known>,
     tasks: JoinSet<()>,
     /// Number of partitions that were assigned to connections.
@@ -53,6 +55,8 @@ struct Known {
     carried: Option<settings::Carried>,
     /// True if the topic is no longer mirrored.
     stopped: bool,
+    /// True if the copy is ready except for its ACLs.
+    needs_acls: bool,
     /// True if an action must be retried.
     pending: bool,
     /// The reason for waiting, and the number of partitions at that time.
@@ -64,7 +68,16 @@ impl Supervisor {
     pub(super) fn new(links: Arc<Links>, stop: CancellationToken) -> Self {
         let selection = Selection::new(&links.config);
         let (topics, tasks) = (BTreeMap::new(), JoinSet::new());
-        Self { links, stop, selection, topics, tasks, dealt: 0, reached: false }
+        Self {
+            links,
+            stop,
+            selection,
+            security: Security::default(),
+            topics,
+            tasks,
+            dealt: 0,
+            reached: false,
+        }
     }
 
     /// Runs until the mirror stops or, with `once`, until all partitions have caught up or stopped.
@@ -74,7 +87,11 @@ impl Supervisor {
         let contact = tokio::spawn(contact::watch(Arc::clone(&self.links)));
         let sizes = tokio::spawn(sizes::watch(Arc::clone(&self.links)));
         let problems = tokio::spawn(problems::watch(Arc::clone(&self.links)));
-        let ended = self.look_and_wait().await;
+        let mut ended = self.look_and_wait().await;
+        if ended.is_ok() && self.links.config.once {
+            // The settings may have changed while the records were copied.
+            ended = self.stop.clone().run_until_cancelled(self.copy_security()).await.unwrap_or(Ok(()));
+        }
         self.stop.cancel();
         while self.tasks.join_next().await.is_some() {}
         contact.abort();
@@ -160,6 +177,11 @@ impl Supervisor {
         }
         let new: Vec<&TopicInfo> =
             wanted.iter().filter(|info| !self.topics.contains_key(&info.name)).collect();
+        let Links { config, source, target, .. } = &*self.links;
+        if !self.reached && !config.waits_for_clusters {
+            // Finds missing permissions and authorizers before anything is changed.
+            security::plan(config, (source, target), &BTreeMap::new()).await?;
+        }
         if !self.reached || !new.is_empty() {
             check_other_cluster(&self.links.target, &new).await?;
             self.reached = true;
@@ -170,7 +192,31 @@ impl Supervisor {
             self.topic(info, refused.get(&info.name)).await;
         }
         self.absent(&names).await;
+        self.secure_and_begin(&wanted).await;
         Ok(())
+    }
+
+    /// Copies the security settings, and starts the topics that have waited for their ACLs.
+    async fn secure_and_begin(&mut self, wanted: &[TopicInfo]) {
+        let failure = self.copy_security().await.err().map(|error| format!(": {error}")).unwrap_or_default();
+        for info in wanted {
+            let known = self.topics.get(&info.name).filter(|known| known.needs_acls && !known.stopped);
+            match known.map(|known| self.security.protects(&known.topic)) {
+                Some(true) => self.begin_new_partitions(info),
+                Some(false) => {
+                    self.wait_without_task(info, &format!("the ACLs are not copied yet{failure}").into())
+                }
+                None => {}
+            }
+        }
+    }
+
+    /// Copies the security settings, with the ACLs of the topics whose copies have passed all checks.
+    async fn copy_security(&mut self) -> Result<(), MirrorError> {
+        let present = self.topics.values().filter(|known| !known.stopped && known.absent == 0);
+        let checked = present.filter(|known| known.needs_acls || known.running > 0);
+        let topics: Vec<_> = checked.map(|known| Arc::clone(&known.topic)).collect();
+        self.security.copy(&self.links, &topics).await
     }
 
     /// Adds a note about each pattern without a match, even if other patterns match.
@@ -198,6 +244,7 @@ impl Supervisor {
             running: 0,
             carried: None,
             stopped: false,
+            needs_acls: false,
             pending: true,
             waits: None,
             absent: 0,
@@ -228,7 +275,7 @@ impl Supervisor {
     async fn keep(&mut self, info: &TopicInfo) -> Result<(), Trouble> {
         let links = Arc::clone(&self.links);
         let Some(known) = self.topics.get_mut(&info.name) else { return Ok(()) };
-        known.pending = true;
+        (known.pending, known.needs_acls) = (true, false);
         let topic = Arc::clone(&known.topic);
         if known.running == 0 {
             links.keeper().prepare(&topic, count(info)).await?;
@@ -246,13 +293,22 @@ impl Supervisor {
             links.keeper().settle(&topic, &carried).await?;
             known.carried = Some(carried);
         }
-        known.pending = false;
-        let begun = known.running;
+        // Records must not be readable before the denials exist.
+        known.needs_acls = links.config.acls && known.running == 0;
+        if !known.needs_acls {
+            self.begin_new_partitions(info);
+        }
+        Ok(())
+    }
+
+    fn begin_new_partitions(&mut self, info: &TopicInfo) {
+        let Some(known) = self.topics.get_mut(&info.name) else { return };
+        (known.pending, known.needs_acls) = (false, false);
+        let (topic, begun) = (Arc::clone(&known.topic), known.running);
         known.running = begun.max(count(info));
         for index in begun..count(info) {
             self.begin(&topic, index);
         }
-        Ok(())
     }
 
     fn begin(&mut self, topic: &Arc<Topic>, index: i32) {
@@ -352,6 +408,7 @@ mod tests {
                 running: 0,
                 carried: None,
                 stopped: false,
+                needs_acls: false,
                 pending: true,
                 waits: Some(("no answer".to_owned(), 2)),
                 absent: 0,

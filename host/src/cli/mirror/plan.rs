@@ -23,6 +23,9 @@ pub(super) async fn show(config: &MirrorConfig, output: Output) -> anyhow::Resul
         Output::Text => print(groups(&planned.groups, "RESULT", carried))?,
         Output::Json => planned.groups.iter().try_for_each(|group| output.write(group, String::new))?,
     }
+    for change in &planned.security {
+        output.write(change, || change.text(true))?;
+    }
     for note in &planned.notes {
         output.write(&serde_json::json!({ "note": note }), || note.clone())?;
     }

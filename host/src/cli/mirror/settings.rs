@@ -60,6 +60,15 @@ pub(in super::super) struct MirrorOptions {
     /// Consumer groups whose committed offsets are copied, in the same format as --topics [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_GROUPS", value_name = "PATTERN,..")]
     groups: Vec<String>,
+    /// Copy the ACLs that cover the copied topics and groups
+    #[arg(long, env = "VERBATIM_MIRROR_ACLS")]
+    acls: bool,
+    /// List the SCRAM users that the target lacks, with commands to create them; Kafka does not reveal passwords
+    #[arg(long, env = "VERBATIM_MIRROR_USERS")]
+    users: bool,
+    /// Copy all client quotas
+    #[arg(long, env = "VERBATIM_MIRROR_QUOTAS")]
+    quotas: bool,
     /// Additional property for topics created at the target [default: none]
     ///
     /// Can be repeated. In the environment variable, each property is on a separate line.
@@ -137,6 +146,9 @@ impl MirrorOptions {
             paused: several(self.paused, file.paused),
             rename: several(self.rename, file.rename),
             groups: several(self.groups, file.groups),
+            acls: self.acls || file.acls,
+            users: self.users || file.users,
+            quotas: self.quotas || file.quotas,
             target_config: several(self.target_config, file.target_config),
             replication_factor: self.replication_factor.or(file.replication_factor),
             once: self.once || file.once,
@@ -240,6 +252,7 @@ impl MirrorOptions {
         if let Some(replicas) = self.replication_factor.filter(|replicas| *replicas < 1) {
             return Err(wrong(place, "replication-factor", &replicas.to_string(), "1 or more"));
         }
+        (config.acls, config.users, config.quotas) = (self.acls, self.users, self.quotas);
         config.once = self.once;
         config.on_data_lost = match self.on_data_lost.as_deref() {
             None | Some("stop") => OnDataLost::Stop,

@@ -1,0 +1,221 @@
+//! Reads, creates and deletes access control lists (ACLs).
+
+use std::collections::BTreeSet;
+
+use verbatim_wire::error::{ErrorCode, describe};
+use verbatim_wire::messages::create_acls_request::AclCreation;
+use verbatim_wire::messages::delete_acls_request::DeleteAclsFilter;
+use verbatim_wire::messages::{
+    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
+};
+use verbatim_wire::protocol::StrBytes;
+
+use super::{Cluster, ClusterError, is_passing};
+
+/// The number that matches every value in a filter.
+const ANY: i8 = 1;
+const LITERAL: i8 = 3;
+const PREFIXED: i8 = 4;
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+const ALTER: i32 = 7;
+/// The names of the operations by number.
+const OPERATIONS: [&str; 12] = [
+    "Unknown",
+    "Any",
+    "All",
+    "Read",
+    "Write",
+    "Create",
+    "Delete",
+    "Alter",
+    "Describe",
+    "ClusterAction",
+    "DescribeConfigs",
+    "AlterConfigs",
+];
+
+/// The result of one change in a request, with the reason for a refusal.
+pub type Outcome = Result<(), String>;
+
+/// An entry that allows or denies an operation.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Acl {
+    /// Kafka's number of the resource type, such as [`Acl::TOPIC`].
+    pub resource: i8,
+    /// The name of the resource, a prefix, or `*` for all.
+    pub name: String,
+    /// True if the name is a prefix.
+    pub is_prefix: bool,
+    /// The user, such as `User:alice`, or `User:*` for all.
+    pub principal: String,
+    /// The client's address, or `*` for all.
+    pub host: String,
+    /// Kafka's number of the operation, such as [`Acl::WRITE`].
+    pub operation: i8,
+    /// True if it allows the operation, and false if it denies it.
+    pub allows: bool,
+}
+
+impl Acl {
+    /// The resource type of topics.
+    pub const TOPIC: i8 = 2;
+    /// The resource type of consumer groups.
+    pub const GROUP: i8 = 3;
+    /// The operation of producers.
+    pub const WRITE: i8 = 4;
+
+    fn creation(&self) -> AclCreation {
+        AclCreation::default()
+            .with_resource_type(self.resource)
+            .with_resource_name(self.name.clone().into())
+            .with_resource_pattern_type(if self.is_prefix { PREFIXED } else { LITERAL })
+            .with_principal(self.principal.clone().into())
+            .with_host(self.host.clone().into())
+            .with_operation(self.operation)
+            .with_permission_type(if self.allows { ALLOW } else { DENY })
+    }
+
+    fn filter(&self) -> DeleteAclsFilter {
+        let fields = self.creation();
+        DeleteAclsFilter::default()
+            .with_resource_type_filter(fields.resource_type)
+            .with_resource_name_filter(Some(fields.resource_name))
+            .with_pattern_type_filter(fields.resource_pattern_type)
+            .with_principal_filter(Some(fields.principal))
+            .with_host_filter(Some(fields.host))
+            .with_operation(fields.operation)
+            .with_permission_type(fields.permission_type)
+    }
+}
+
+impl std::fmt::Display for Acl {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { name, principal, host, .. } = self;
+        let permission = if self.allows { "Allow" } else { "Deny" };
+        let known = usize::try_from(self.operation).ok().and_then(|number| OPERATIONS.get(number));
+        let operation = known.map_or_else(|| format!("operation {}", self.operation), ToString::to_string);
+        let resource = match self.resource {
+            Self::TOPIC => "topic",
+            Self::GROUP => "group",
+            _ => "resource",
+        };
+        let prefix = if self.is_prefix { " prefix" } else { "" };
+        write!(out, "{permission} {operation} for {principal} from {host} on {resource}{prefix} {name}")
+    }
+}
+
+impl Cluster {
+    /// Returns all ACLs from a single answer (DescribeAcls).
+    ///
+    /// # Errors
+    /// As [`Cluster::topics`], or the cluster has no authorizer, or an ACL has an unknown pattern type.
+    pub async fn acls(&self) -> Result<BTreeSet<Acl>, ClusterError> {
+        let what = "DescribeAcls";
+        let request = DescribeAclsRequest::default()
+            .with_resource_type_filter(ANY)
+            .with_resource_name_filter(None)
+            .with_pattern_type_filter(ANY)
+            .with_principal_filter(None)
+            .with_host_filter(None)
+            .with_operation(ANY)
+            .with_permission_type(ANY);
+        let answer = self.call_any(what, 1, &request, |answer| answer.error_code).await?;
+        accepted(what, answer.error_code)?;
+        let mut acls = BTreeSet::new();
+        for resource in answer.resources {
+            let pattern = resource.pattern_type;
+            if ![LITERAL, PREFIXED].contains(&pattern) {
+                let text = format!("{what}: pattern_type must be 3 or 4, pattern_type=`{pattern}`");
+                return Err(ClusterError::Contradictory(text));
+            }
+            acls.extend(resource.acls.iter().map(|acl| Acl {
+                resource: resource.resource_type,
+                name: resource.resource_name.to_string(),
+                is_prefix: pattern == PREFIXED,
+                principal: acl.principal.to_string(),
+                host: acl.host.to_string(),
+                operation: acl.operation,
+                allows: acl.permission_type == ALLOW,
+            }));
+        }
+        Ok(acls)
+    }
+
+    /// Checks that this user may create and delete ACLs, without changing any (DescribeCluster).
+    ///
+    /// # Errors
+    /// As [`Cluster::create_acls`].
+    pub async fn check_may_change_acls(&self) -> Result<(), ClusterError> {
+        let what = "DescribeCluster";
+        let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+        let answer = self.call_any(what, 0, &request, |answer| answer.error_code).await?;
+        accepted(what, answer.error_code)?;
+        // A negative number means that the cluster does not report the operations.
+        let operations = answer.cluster_authorized_operations;
+        if operations < 0 || operations & (1 << ALTER) != 0 {
+            return Ok(());
+        }
+        accepted("CreateAcls", ErrorCode::ClusterAuthorizationFailed.number())
+    }
+
+    /// Creates ACLs in one request, and returns the result for each.
+    ///
+    /// # Errors
+    /// As [`Cluster::topics`], or this user lacks the permission.
+    pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<Outcome>, ClusterError> {
+        let what = "CreateAcls";
+        let request = CreateAclsRequest::default().with_creations(acls.iter().map(Acl::creation).collect());
+        let call =
+            self.call_any(what, 1, &request, |all| retriable(all.results.iter().map(|one| one.error_code)));
+        let results = call.await?.results.into_iter();
+        outcomes(what, acls.len(), results.map(|one| (one.error_code, one.error_message)).collect())
+    }
+
+    /// Deletes exactly these ACLs in one request, and returns the result for each.
+    ///
+    /// # Errors
+    /// As [`Cluster::create_acls`].
+    pub async fn delete_acls(&self, acls: &[Acl]) -> Result<Vec<Outcome>, ClusterError> {
+        let what = "DeleteAcls";
+        let request = DeleteAclsRequest::default().with_filters(acls.iter().map(Acl::filter).collect());
+        let call = self.call_any(what, 1, &request, |all| {
+            retriable(all.filter_results.iter().map(|one| one.error_code))
+        });
+        let results = call.await?.filter_results.into_iter().map(|one| {
+            let failed = one.matching_acls.into_iter().find(|acl| acl.error_code != 0);
+            failed.map_or((one.error_code, one.error_message), |acl| (acl.error_code, acl.error_message))
+        });
+        outcomes(what, acls.len(), results.collect())
+    }
+}
+
+/// Converts the error code of a whole request.
+pub(super) fn accepted(what: &str, code: i16) -> Result<(), ClusterError> {
+    if code == 0 { Ok(()) } else { Err(ClusterError::Refused { what: what.to_owned(), code }) }
+}
+
+/// Returns the first retriable error code, or 0.
+pub(super) fn retriable(mut codes: impl Iterator<Item = i16>) -> i16 {
+    codes.find(|code| is_passing(*code)).unwrap_or(0)
+}
+
+/// Converts the error codes and messages of changes. A missing permission is an error of the whole request.
+pub(super) fn outcomes(
+    what: &str,
+    expected: usize,
+    results: Vec<(i16, Option<StrBytes>)>,
+) -> Result<Vec<Outcome>, ClusterError> {
+    if results.len() != expected {
+        let text = format!("{what}: the answer must have {expected} results, results=`{}`", results.len());
+        return Err(ClusterError::Contradictory(text));
+    }
+    let outcome = |(code, message): (i16, Option<StrBytes>)| match message.filter(|text| !text.is_empty()) {
+        _ if code == 0 || code == ErrorCode::ClusterAuthorizationFailed.number() => {
+            accepted(what, code).map(Ok)
+        }
+        Some(message) => Ok(Err(message.to_string())),
+        None => Ok(Err(describe(code))),
+    };
+    results.into_iter().map(outcome).collect()
+}
