@@ -88,9 +88,14 @@ impl Site {
                     self.run(&command).map(|output| output.stdout + &output.stderr)?
                 };
                 let is_shown = shows(&printed, &expected)?;
-                eprintln!("$ {command}\n{printed}"); //DEBUG
-                // The pages tell operators to repeat this command.
-                ensure!(is_shown || command.contains("cluster status"), "unexpected output");
+                // Commands that only show a state are repeated until the cluster has reached it.
+                ensure!(
+                    is_shown || command.contains("cluster status") || command.contains("--describe"),
+                    "unexpected output"
+                );
+                if !is_shown {
+                    std::thread::sleep(Duration::from_millis(500));
+                }
                 Ok(is_shown.then_some(()))
             });
             shown.with_context(|| format!("{page}: {command}\n{printed}"))?;

@@ -1,32 +1,40 @@
 //! Hosts join clusters of earlier versions of Apache Kafka.
 
+use super::refused::is_refused;
 use super::{NODE, PATIENCE, Trial};
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use regex::Regex;
 use rustix::process::Signal;
 use verbatim_tests::BesideLog as _;
+use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
 
-/// The oldest supported version.
-const OLDEST: &str = "3.7.2";
-/// The versions between it and the current one. `make soak` installs them.
-const OTHERS: [&str; 6] = ["3.8.1", "3.9.1", "4.0.0", "4.1.0", "4.2.0", "4.3.0"];
+/// The newest version, which all other tests use. `make soak` installs those between it and the oldest one.
+const CURRENT: &str = "4.4.0";
 
 #[test]
-fn hosts_join_clusters_of_earlier_versions() -> anyhow::Result<()> {
-    let others = if verbatim_tests::soak() { &OTHERS[..] } else { &[] };
-    [OLDEST]
-        .iter()
-        .chain(others)
-        .try_for_each(|version| joins(version).with_context(|| (*version).to_owned()))
+fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
+    let page = std::fs::read_to_string(verbatim_tests::workspace().join("docs/operate/cluster.md"))?;
+    let row = Regex::new(r"(?m)^\| (\d\S+) \| (required|optional) \|")?;
+    let rows: Vec<[&str; 2]> = row.captures_iter(&page).map(|row| row.extract().1).collect();
+    ensure!(rows.last() == Some(&[CURRENT, "optional"]), "{rows:?}");
+    let count = if verbatim_tests::soak() { rows.len().saturating_sub(1) } else { 1 };
+    rows.into_iter().take(count).try_for_each(|[version, controllers]| {
+        joins(version, controllers == "required").with_context(|| version.to_owned())
+    })
 }
 
-fn joins(version: &str) -> anyhow::Result<()> {
+fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
     let version = format!("version={version}");
     let settings = [LIVELY, &["default.replication.factor=3", &version]].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
-    // The brokers of early versions do not report the address of their controller.
-    let controllers = kafka.controllers();
-    let Some(mut trial) = Trial::start(kafka, &["--controllers", &controllers])? else { return Ok(()) };
+    let controllers = ["--controllers", &kafka.controllers()];
+    if needs_controllers {
+        is_refused(&kafka, &Home::new()?, &[], "set --controllers")?;
+    }
+    let Some(mut trial) = Trial::start(kafka, if needs_controllers { &controllers } else { &[] })? else {
+        return Ok(());
+    };
     let done = trial.copies_survive_a_kill().and_then(|()| trial.all_copies_are_promoted());
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
 }

@@ -126,7 +126,7 @@ impl Peers {
         let first = self.turn.fetch_add(1, Ordering::Relaxed);
         let mut last = unavailable("no stock broker of the cluster is running".to_owned());
         for node in nodes.iter().cycle().skip(first.checked_rem(nodes.len()).unwrap_or(0)).take(nodes.len()) {
-            match self.connection(*node).await {
+            match self.while_running(*node, self.connection(*node)).await {
                 Ok(connection) => return Ok((*node, connection)),
                 Err(error) => last = error,
             }
@@ -137,17 +137,25 @@ impl Peers {
     /// Sends a request to any stock broker that can be reached. `send` sends it on the connection.
     ///
     /// # Errors
-    /// Returns a retriable error if there is no answer. A broker that stops answering loses its session sooner than the request times out, so
-    /// this does not wait any longer.
+    /// Returns a retriable error if there is no answer.
     pub(super) async fn ask_any<T, F>(&self, send: impl FnOnce(Arc<Connection>) -> F) -> Result<T, ApiError>
     where
         F: Future<Output = Result<T, ClientError>>,
     {
         let (node, connection) = self.any().await?;
+        self.while_running(node, async { send(connection).await.map_err(|error| failed(&error)) }).await
+    }
+
+    /// Waits for the answer of a broker, but not after it has lost its session. A paused broker keeps its connections open.
+    pub(super) async fn while_running<T>(
+        &self,
+        node: i32,
+        answer: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
         let mut images = self.member.images();
         let is_lost = |image: &Arc<Image>| image.brokers.get(&node).is_none_or(|broker| broker.fenced);
         tokio::select! {
-            answer = send(connection) => answer.map_err(|error| failed(&error)),
+            answer = answer => answer,
             _ = images.wait_for(is_lost) => Err(unavailable(format!("broker {node} has stopped answering"))),
         }
     }
@@ -196,7 +204,7 @@ impl Peers {
     /// No stock broker can be reached.
     pub(super) async fn setting<T: FromStr>(&self, name: &'static str) -> Result<T, ApiError> {
         let (node, connection) = self.any().await?;
-        let [value] = settings(&connection, node, [name]).await?;
+        let [value] = self.while_running(node, settings(&connection, node, [name])).await?;
         value.and_then(|value| value.parse().ok()).ok_or_else(|| unreported(node, name))
     }
 

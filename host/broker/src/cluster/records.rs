@@ -76,7 +76,8 @@ impl CopyRecords {
             repeated(|| records.create()).await?;
         }
         while records.known.borrow().as_of.is_none() {
-            repeated(|| async { records.read(&records.leader().await?.1, 0).await }).await?;
+            repeated(|| records.at_leader(async { records.read(&records.leader().await?.1, 0).await }))
+                .await?;
         }
         Ok(records)
     }
@@ -86,7 +87,7 @@ impl CopyRecords {
     pub(super) async fn follow(&self, changed: &Notify) {
         let (mut connection, mut reported) = (None, false);
         loop {
-            match self.follow_once(&mut connection).await {
+            match self.at_leader(self.follow_once(&mut connection)).await {
                 Ok(false) => reported = false,
                 Ok(true) => changed.notify_one(),
                 Err(error) => {
@@ -197,6 +198,11 @@ impl CopyRecords {
             .ok_or_else(|| ApiError::storage(format!("topic {TOPIC} has no leader; start its brokers")))
     }
 
+    /// Waits for a request to the leader for as long as this broker runs.
+    async fn at_leader<T>(&self, request: impl Future<Output = Result<T, ApiError>>) -> Result<T, ApiError> {
+        self.peers.while_running(self.place()?.1, request).await
+    }
+
     async fn leader(&self) -> Result<(Uuid, Arc<Connection>), ApiError> {
         let (id, node) = self.place()?;
         Ok((id, self.peers.connection(node).await?))
@@ -248,7 +254,7 @@ impl CopyRecords {
     /// The leader cannot be reached or refuses a record.
     pub(super) async fn write(&self, changes: &[Change]) -> Result<(), ApiError> {
         for batch in batches(changes)? {
-            let offset = repeated(|| self.write_once(&batch)).await?;
+            let offset = repeated(|| self.at_leader(self.write_once(&batch))).await?;
             self.known(|known| known.offset > offset).await?;
         }
         Ok(())

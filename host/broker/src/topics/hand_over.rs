@@ -76,7 +76,12 @@ impl Topics {
         let epoch = epoch.max(copy.epoch_boundary);
         let sealed = copy.sealed(epoch, ends.collect());
         tracing::debug!(topic = topic.name, "recording a promotion");
-        cluster.store(&[(topic.id, Some(sealed))]).await?;
+        cluster.store(&[(topic.id, Some(sealed))]).await.map_err(|error| {
+            ApiError::new(
+                error.code,
+                format!("it is unknown whether the promotion has begun: {}; repeat it", error.text),
+            )
+        })?;
         tracing::info!(topic = topic.name, epoch, "a promotion has begun");
         Ok(())
     }
