@@ -15,10 +15,9 @@ WORKDIR /data
 VOLUME ["/data"]
 # The container's network is private until its ports are published.
 ENV VERBATIM_DATA=/data
-ENV VERBATIM_LISTEN=0.0.0.0:9092
-ENV VERBATIM_METRICS_LISTEN=0.0.0.0:9644
-ENV VERBATIM_ALLOW_PLAINTEXT=true
-EXPOSE 9092 9644
+ENV VERBATIM_LISTEN=PLAINTEXT://0.0.0.0:9092
+ENV VERBATIM_METRICS_LISTEN=127.0.0.1:9644
+EXPOSE 9092
 HEALTHCHECK --interval=10s --timeout=10s --start-period=60s CMD ["/verbatim", "health"]
 ENTRYPOINT ["/verbatim"]
 CMD ["serve"]

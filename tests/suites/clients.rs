@@ -16,7 +16,8 @@ use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::workspace;
 
 /// The families with their names in the table.
-const FAMILIES: &[&str] = &["librdkafka", "Java", "franz-go", "kafka-python", "aiokafka", "kafkajs"];
+pub(super) const FAMILIES: &[&str] =
+    &["librdkafka", "Java", "franz-go", "kafka-python", "aiokafka", "kafkajs"];
 
 /// The steps for one partition per codec, and one for an idempotent producer.
 const PRODUCED: &[&str] =

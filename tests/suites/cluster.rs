@@ -1,6 +1,7 @@
 //! A host in a cluster of unmodified brokers: they replicate its copies byte for byte, take over when it fails, and give
 //! the leadership back.
 
+mod clients;
 mod faults;
 mod listeners;
 mod load;
@@ -59,10 +60,12 @@ fn stock_brokers_replicate_copies_and_take_over() -> anyhow::Result<()> {
     trial.each_listener_has_its_own_addresses(internal)?;
     let steps = [
         Trial::ordinary_topics_stay_on_stock_brokers,
+        Trial::every_client_works_through_the_host,
         Trial::copies_of_every_kind_are_replicated,
         Trial::features_are_upgraded,
         Trial::replicas_are_moved,
         Trial::replicas_follow_a_truncation,
+        Trial::every_client_reads_a_copy,
         Trial::stock_brokers_take_over,
         Trial::a_second_host_takes_over,
         Trial::a_lost_disk_is_replaced,

@@ -14,6 +14,7 @@ mod crash;
 mod exact_property;
 mod exact_topic;
 mod exact_writers;
+mod exposure;
 mod fetch_sessions;
 mod groups;
 mod history;

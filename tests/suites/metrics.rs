@@ -1,7 +1,7 @@
 //! Metrics and health checks of the command: the address is printed, the metrics include the work of the module, and
 //! there is no listener unless it is configured.
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -41,18 +41,6 @@ fn metrics_include_the_work_of_the_module_and_the_state_of_partitions() -> anyho
     ensure!(get(address, "/healthz")?.starts_with("HTTP/1.1 200 OK\r\n"));
     host.stop()?;
     ensure!(TcpStream::connect(address).is_err(), "a stopped host still accepts connections");
-    Ok(())
-}
-
-#[test]
-fn metrics_on_other_addresses_than_loopback_require_a_flag() -> anyhow::Result<()> {
-    let home = Home::new()?.arguments(&["--metrics-listen", "0.0.0.0:0"]);
-    let error = home.start().err().context("it started")?;
-    let output = format!("{error:#}");
-    ensure!(
-        output.contains("--allow-plaintext") && output.contains("metrics-listen=`0.0.0.0:0`"),
-        "{output}"
-    );
     Ok(())
 }
 

@@ -203,12 +203,10 @@ impl Image {
             .args(arguments);
         for variable in self.setting("/Env")? {
             let (name, value) = variable.split_once('=').context("no value")?;
-            command.env(name, value);
+            let free = |port| format!("127.0.0.1:{port}");
+            let value = value.replace("://0.0.0.0:9092", &format!("://{}", free(self.ports.0)));
+            command.env(name, value.replace("127.0.0.1:9644", &free(self.ports.1)));
         }
-        let listen = |port| format!("0.0.0.0:{port}");
-        command
-            .env("VERBATIM_LISTEN", listen(self.ports.0))
-            .env("VERBATIM_METRICS_LISTEN", listen(self.ports.1));
         Ok(command)
     }
 }

@@ -1,19 +1,16 @@
 //! Secured listeners of a host: every method of authentication, its refusal, renewed certificates and sessions, and clients that
 //! never authenticate.
 
+mod handshakes;
+
 use anyhow::{Context, ensure};
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::time::{Duration, Instant};
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::secured_host::{ADMIN, PASSWORD, SESSION_MS, SecuredHost};
 use verbatim_tests::tools;
 use verbatim_wire::messages::MetadataRequest;
-
-/// The number of connections that do not authenticate.
-const SILENT: usize = 600;
 
 #[test]
 fn clients_are_identified_by_every_method() -> anyhow::Result<()> {
@@ -97,37 +94,30 @@ fn sessions_and_certificates_are_renewed() -> anyhow::Result<()> {
     secured.host.stop()
 }
 
-/// Opens many connections that send garbage, a part of a handshake, or nothing.
+/// The suite `clients` connects all other clients in this way.
 #[test]
-fn clients_that_never_authenticate_affect_no_others() -> anyhow::Result<()> {
-    let Some(secured) = SecuredHost::start()? else { return Ok(()) };
-    let client = secured.connect("SASL_SSL", secured.properties("SASL_SSL", "PLAIN", ADMIN, PASSWORD))?;
-    let before = secured.host.status_kib("VmRSS")?;
-    let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
-    let kafka_frame_of_100_mb = [6, 0, 0, 0, 0, 3, 0, 12];
-    let mut open = Vec::new();
-    let protocols = ["SASL_SSL", "SSL", "SASL_PLAINTEXT"].into_iter().cycle();
-    for (number, protocol) in protocols.take(SILENT).enumerate() {
-        let mut stream = TcpStream::connect(secured.address(protocol))?;
-        match number % 4 {
-            0 => stream.write_all(b"GET / HTTP/1.1\r\n\r\n")?,
-            1 => stream.write_all(&hello)?,
-            2 => stream.write_all(&kafka_frame_of_100_mb)?,
-            _ => {}
-        }
-        open.push(stream);
-        if number % 50 == 0 {
-            client.call(&MetadataRequest::default()).beside("the host", || secured.host.log())?;
-        }
+fn kcat_connects_with_tls_and_scram() -> anyhow::Result<()> {
+    let (Some(kcat), Some(secured)) = (tools::find("kcat")?, SecuredHost::start()?) else { return Ok(()) };
+    let admin = secured.connect("SASL_SSL", secured.properties("SASL_SSL", "PLAIN", ADMIN, PASSWORD))?;
+    let [address, authority, user, password] = secured.login();
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        admin.create_topic(mechanism, 1, &[])?;
+        let properties = [
+            ("security.protocol", "SASL_SSL"),
+            ("ssl.ca.location", &authority),
+            ("sasl.mechanism", mechanism),
+            ("sasl.username", &user),
+            ("sasl.password", &password),
+        ];
+        let config =
+            secured.client_config("kcat", &properties.map(|(name, value)| (name.into(), value.into())))?;
+        let run = |mode: &[&str], input: &[u8]| {
+            let arguments = [mode, &["-F", &config, "-b", &address, "-t", mechanism]].concat();
+            kcat.succeed_with(&arguments, input).beside("the host", || secured.host.log())
+        };
+        run(&["-P"], b"one\ntwo\n")?;
+        let read = run(&["-C", "-e", "-q"], b"")?;
+        ensure!(read == "one\ntwo\n", "{mechanism}: {read}");
     }
-    let more = secured.host.status_kib("VmRSS")?.saturating_sub(before);
-    ensure!(more < 64 * 1_024, "{more} KiB for {SILENT} connections");
-    // A client that does not authenticate is disconnected, and gets no answer.
-    let mut plain = TcpStream::connect(secured.address("SASL_PLAINTEXT"))?;
-    plain.write_all(&[0, 0, 0, 10, 0, 3, 0, 0, 0, 0, 0, 1, 0xff, 0xff])?;
-    let mut answer = Vec::new();
-    let _ = plain.read_to_end(&mut answer);
-    ensure!(answer.is_empty(), "{answer:?}");
-    client.call(&MetadataRequest::default())?;
     secured.host.stop()
 }

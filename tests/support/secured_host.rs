@@ -48,6 +48,14 @@ impl SecuredHost {
     /// # Errors
     /// Fails if a step fails.
     pub fn start() -> anyhow::Result<Option<Self>> {
+        Self::start_in(Home::new()?)
+    }
+
+    /// Starts the host like [`Self::start`], with the arguments and the environment of this home.
+    ///
+    /// # Errors
+    /// Fails if a step fails.
+    pub fn start_in(home: Home) -> anyhow::Result<Option<Self>> {
         let Some(configs) = tools::find("kafka-configs")? else { return Ok(None) };
         let folder = tempfile::Builder::new().prefix("verbatim-secured-host-").tempdir()?;
         make_authority(folder.path())?;
@@ -60,7 +68,7 @@ impl SecuredHost {
         fs::write(&file, properties(folder.path()))?;
         let addresses = [free_address()?, free_address()?, free_address()?];
         let [sasl_ssl, ssl, sasl] = addresses;
-        let home = Home::new()?.arguments(&[
+        let home = home.arguments(&[
             "--authorizer",
             "--super-users",
             "User:admin",

@@ -64,6 +64,7 @@ command_for kafka-storage kafka.tools.StorageTool
 command_for kafka-server kafka.Kafka server
 command_for java-create-topic CreateTopic
 command_for java-read-records ReadRecords
+command_for java-basics Basics
 command_for java-client Client
 command_for java-make-topics MakeTopics
 command_for java-group-member GroupMember

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs kafkajs into target/tools/node, and a test program into target/tools/bin. Versions and checksums are in
+# Installs kafkajs into target/tools/node, and test programs into target/tools/bin. Versions and checksums are in
 # node/package-lock.json.
 . "$(dirname "$0")/common.sh"
 
@@ -14,12 +14,14 @@ mkdir -p "$tools/node"
 cp "$here/node/package.json" "$here/node/package-lock.json" "$tools/node/"
 (cd "$tools/node" && limit 300 npm ci --ignore-scripts --no-audit --no-fund) >"$tools/node.log" 2>&1 ||
     fail "cannot install kafkajs, see $tools/node.log"
-cat >"$tools/bin/node-client" <<'END'
+for program in client basics; do
+    cat >"$tools/bin/node-$program" <<'END'
 #!/bin/sh
 tools=$(cd "$(dirname "$0")/.." && pwd)
 export NODE_PATH="$tools/node/node_modules"
-exec node "$tools/../../tests/tools/node/client.js" "$@"
+exec node "$tools/../../tests/tools/node/${0##*-}.js" "$@"
 END
-chmod +x "$tools/bin/node-client"
+    chmod +x "$tools/bin/node-$program"
+done
 # shellcheck disable=SC2086
 done_with node $inputs

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use verbatim_wire::client::Security;
-use verbatim_wire::server::{self, ConfigError};
+use verbatim_wire::server::{self, ConfigError, Protection};
 
 use crate::listeners::Listener;
 use crate::throttle;
@@ -58,6 +58,8 @@ pub struct Config {
     pub node_id: i32,
     /// The address of the HTTP endpoint with `/metrics`, `/healthz` and `/readyz`. `None` disables it.
     pub metrics_listen: Option<SocketAddr>,
+    /// The encryption of that endpoint. SASL does not apply to it.
+    pub metrics_protection: Protection,
     /// Determines when an append is acknowledged and readable.
     pub flush: FlushPolicy,
     /// The interval between flushes with [`FlushPolicy::Interval`].
@@ -96,6 +98,7 @@ impl Config {
             listen: vec![Listener::new(listen)],
             node_id: 1,
             metrics_listen: None,
+            metrics_protection: Protection::default(),
             flush: FlushPolicy::Always,
             flush_interval: Duration::from_secs(1),
             producer_id_expiration: Duration::from_secs(86_400),

@@ -1,13 +1,13 @@
 //! `verbatim health`: checks a running host, for container runtimes and scripts.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde::Serialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use verbatim::wire::client::Security;
 
@@ -26,6 +26,9 @@ pub(super) struct Health {
     /// Address at which the host serves its health checks, as for `serve` [default: none]
     #[arg(long, env = "VERBATIM_METRICS_LISTEN", value_parser = ip_port, value_name = "IP:PORT")]
     metrics_listen: Option<SocketAddr>,
+    /// As for `serve`: if it is set, the check uses TLS, without verifying the host's certificate [default: none]
+    #[arg(long, env = "VERBATIM_METRICS_CONFIG", value_name = "FILE")]
+    metrics_config: Option<PathBuf>,
     /// Address at which the host accepts Kafka clients, as for `serve`; the first one is used, unless there is
     /// --metrics-listen [default: 127.0.0.1:9092]
     #[arg(long, env = "VERBATIM_LISTEN", value_delimiter = ',', value_name = "[NAME://]IP:PORT")]
@@ -60,9 +63,12 @@ impl Health {
         }
         let path = if self.ready { "/readyz" } else { "/healthz" };
         let address = metrics.or(kafka).context("the host has no address")?;
+        let has_tls = self.metrics_config.is_some() || file.metrics_config.is_some();
         let found = connect::block_on(async {
             match metrics {
-                Some(address) => asked(address, path).await,
+                // Certificates are rarely issued for the loopback address.
+                Some(address) if has_tls => asked(address, path, &security.unverified()?).await,
+                Some(address) => asked(address, path, &Security::default()).await,
                 None => connected(address, security).await,
             }
         });
@@ -85,13 +91,14 @@ fn reachable(mut listen: SocketAddr) -> SocketAddr {
 }
 
 /// Requests a health check from a host. Returns whether it succeeded, and its text.
-async fn asked(address: SocketAddr, path: &str) -> anyhow::Result<(bool, String)> {
+async fn asked(address: SocketAddr, path: &str, security: &Security) -> anyhow::Result<(bool, String)> {
     let exchange = async {
-        let mut stream = TcpStream::connect(address).await.context("cannot connect")?;
+        let (reader, mut writer) = security.open(&address.to_string()).await?;
         let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.context("cannot send the request")?;
+        writer.write_all(request.as_bytes()).await.context("cannot send the request")?;
+        writer.flush().await.context("cannot send the request")?;
         let mut response = Vec::new();
-        stream
+        reader
             .take(RESPONSE_BYTES_MAX)
             .read_to_end(&mut response)
             .await
@@ -104,7 +111,7 @@ async fn asked(address: SocketAddr, path: &str) -> anyhow::Result<(bool, String)
     let status = head.split(' ').nth(1).unwrap_or_default();
     ensure!(
         ["200", "503"].contains(&status),
-        "the response is not that of a health check: check --metrics-listen"
+        "the response is not that of a health check: check --metrics-listen and --metrics-config"
     );
     Ok((status == "200", text.trim_end().to_owned()))
 }

@@ -11,6 +11,7 @@ use tokio::time::{Interval, MissedTickBehavior, timeout};
 use verbatim::broker::metrics::Endpoint;
 use verbatim::mirror::mirror as library;
 use verbatim::mirror::mirror::state::{Event, PartitionStatus, Snapshot, State};
+use verbatim::wire::server::Protection;
 
 use super::client::Bootstrap;
 use super::output::Output;
@@ -100,7 +101,9 @@ async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
     };
     let figures = Arc::<Figures>::default();
     let endpoint = match settings.metrics_listen {
-        Some(address) => Some(serve_metrics(address, Arc::clone(&figures)).await?),
+        Some(address) => {
+            Some(serve_metrics(address, settings.metrics_protection, Arc::clone(&figures)).await?)
+        }
         None => None,
     };
     let once = settings.config.once;
@@ -163,8 +166,12 @@ async fn another(signals: &mut Signals) -> &'static str {
     }
 }
 
-async fn serve_metrics(address: SocketAddr, figures: Arc<Figures>) -> anyhow::Result<Endpoint> {
-    let endpoint = Endpoint::bind(address, figures).await;
+async fn serve_metrics(
+    address: SocketAddr,
+    protection: Protection,
+    figures: Arc<Figures>,
+) -> anyhow::Result<Endpoint> {
+    let endpoint = Endpoint::bind(address, protection, figures).await;
     let endpoint = endpoint
         .with_context(|| format!("cannot listen on the metrics address, metrics-listen=`{address}`"))?;
     tracing::info!(address = %endpoint.address(), "serving metrics");

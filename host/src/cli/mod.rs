@@ -9,6 +9,7 @@ mod cluster;
 mod connect;
 mod control;
 mod demo;
+mod exposure;
 mod file;
 mod generate;
 mod health;

@@ -18,12 +18,14 @@ use verbatim::wire::server::Protocol;
 
 use super::Usage;
 use super::control::server::{Control, Remote};
+use super::exposure::refuse_allow_plaintext;
 use super::mirror::EmbeddedMirror;
 use super::module::compiler;
 use super::output::Output;
 use super::signals::Signals;
 
 mod control;
+mod join;
 mod leave;
 mod listeners;
 mod mirrors;
@@ -54,7 +56,8 @@ impl Serve {
         let mut options = self.options.or(file);
         let mut named: Vec<(String, PathBuf)> = std::mem::take(&mut options.module).into_iter().collect();
         named.extend(self.module);
-        let (tables, allow_plaintext) = (std::mem::take(&mut options.mirror), options.allow_plaintext);
+        refuse_allow_plaintext("serve", options.allow_plaintext)?;
+        let tables = std::mem::take(&mut options.mirror);
         let remote = options.remote()?;
         let config = options.config()?;
         let addresses: Vec<SocketAddr> = config.listen.iter().map(|listener| listener.address).collect();
@@ -67,18 +70,7 @@ impl Serve {
             return Err(Usage(text.to_owned()).into());
         }
         let mirrors = mirrors::validated(tables, &addresses, security)?;
-        let metrics = config.metrics_listen.map(|address| ("metrics-listen", address));
-        let control = remote.as_ref().map(|remote| ("control-listen", remote.listen));
-        let open = config.listen.iter().filter(|listener| !listener.protection.protocol().is_encrypted());
-        let listening = open.map(|listener| ("listen", listener.address)).chain(metrics).chain(control);
-        for (name, address) in listening {
-            if !address.ip().is_loopback() && !allow_plaintext {
-                let text = format!(
-                    "listening on a non-loopback address requires --allow-plaintext, because connections are not encrypted, {name}=`{address}`"
-                );
-                return Err(Usage(text).into());
-            }
-        }
+        listeners::warn_of_plaintext(&config.listen);
         // A folder that cannot be used is reported before modules are read from it. The broker locks it again.
         drop(DataFolder::open(&config.data, Arc::new(DiskIo)).context("cannot start the host")?);
         let mut modules = Modules::compiled_by(Some(compiler()), &config.data)?;

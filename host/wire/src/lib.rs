@@ -31,3 +31,4 @@ pub use error::ErrorCode;
 /// The message types, so that users of this crate use the same version of the library.
 pub use kafka_protocol::{messages, protocol};
 pub use request::RequestHead;
+pub use transport::{Reader, Writer};

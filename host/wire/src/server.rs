@@ -20,6 +20,7 @@
 //!
 //! **Security.** Each listener has its own [`Protection`]. Until a client is authenticated, it may only send small requests
 //! for this purpose, has the same time limit as for its first request, and is closed first if there are too many connections.
+//! Its memory comes from a separate budget.
 //!
 //! **Back-pressure.** The server stops reading from connections that exceed their in-flight limits, in
 //! requests or bytes, until some requests are answered. It closes a connection only if the client is inactive
@@ -56,7 +57,7 @@ use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 
-use self::account::Budget;
+use self::account::{Budget, LOGIN_BYTES_MAX};
 pub use self::config::{Config, ConfigError};
 use self::doors::Doors;
 pub use self::event::{Event, InFlight, RefusedBy};
@@ -289,6 +290,8 @@ struct Shared<S> {
     protections: Vec<Protection>,
     service: Arc<S>,
     budget: Arc<Budget>,
+    /// The budget of clients that have yet to authenticate.
+    login_budget: Arc<Budget>,
     doors: Arc<Doors>,
     notices: Notices,
 }
@@ -296,7 +299,8 @@ struct Shared<S> {
 impl<S> Shared<S> {
     fn new(config: Config, budget: Arc<Budget>, protections: Vec<Protection>, service: Arc<S>) -> Self {
         let doors = Arc::new(Doors::new(config.connections_max, config.connections_per_ip_max));
-        Self { config, protections, service, budget, doors, notices: Notices::new() }
+        let login_budget = Arc::new(Budget::new(LOGIN_BYTES_MAX));
+        Self { config, protections, service, budget, login_budget, doors, notices: Notices::new() }
     }
 }
 

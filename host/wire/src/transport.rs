@@ -4,9 +4,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 
 /// The reading half of a connection.
-pub(crate) type Reader = Box<dyn AsyncRead + Send + Unpin>;
+pub type Reader = Box<dyn AsyncRead + Send + Unpin>;
 /// The writing half of a connection.
-pub(crate) type Writer = Box<dyn AsyncWrite + Send + Sync + Unpin>;
+pub type Writer = Box<dyn AsyncWrite + Send + Sync + Unpin>;
 
 /// Returns the algorithms for TLS.
 #[expect(deprecated, reason = "Kafka has no post-quantum algorithms, for which alone there are others")]

@@ -47,7 +47,7 @@ impl<'a> Pair<'a> {
         self.hosts.iter_mut().find(|(own, _)| *own == node).map(|(_, host)| host)
     }
 
-    /// See [`Host::is_ahead`].
+    /// Returns true if [`Host::is_ahead`] is true for any host.
     pub(super) fn is_ahead(&self) -> bool {
         self.hosts.iter().any(|(_, host)| host.is_ahead())
     }

@@ -1,5 +1,5 @@
 //! The HTTP listener for `/metrics`, `/healthz` and `/readyz`, the status page and its data `/status.json`. It
-//! supports HTTP/1.1 with one request per connection.
+//! supports HTTP/1.1 with one request per connection, with or without TLS.
 //!
 //! **Limits.** There are at most [`CONNECTIONS_MAX`] connections; a new one replaces the oldest. Each
 //! connection is closed after [`CONNECTION_TIME_MAX`]. The header of a request is limited to
@@ -7,7 +7,8 @@
 //! the same time; further requests wait. Concurrent requests for the status share one response.
 //!
 //! **Websites.** A website can let its own name resolve to the loopback address, so that the browser of someone
-//! on this machine sends it the responses. Requests over loopback must therefore name an address or this machine.
+//! on this machine sends it the responses. Requests over loopback must therefore name an address or this machine,
+//! unless they use TLS, where the browser compares the name with the certificate.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -31,6 +32,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio_util::sync::{CancellationToken, DropGuard};
+use verbatim_wire::server::Protection;
 
 use super::Monitor;
 use super::collect::{self, Format, More};
@@ -61,7 +63,11 @@ pub struct Endpoint {
 impl Endpoint {
     /// Starts serving the metrics and health of a host on a bound listener.
     pub(crate) fn start(listener: (TcpListener, SocketAddr), monitor: &Arc<Monitor>) -> Self {
-        Self::answer(listener, Arc::new(Host(Arc::clone(monitor))))
+        Self::answer(
+            listener,
+            monitor.host.config.metrics_protection.clone(),
+            Arc::new(Host(Arc::clone(monitor))),
+        )
     }
 
     /// Listens for a program without a host. `/metrics` contains the program's metrics. `/healthz` and
@@ -69,16 +75,24 @@ impl Endpoint {
     ///
     /// # Errors
     /// Fails if it cannot listen on the address.
-    pub async fn bind(address: SocketAddr, more: Arc<dyn More>) -> std::io::Result<Self> {
+    pub async fn bind(
+        address: SocketAddr,
+        protection: Protection,
+        more: Arc<dyn More>,
+    ) -> std::io::Result<Self> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
-        Ok(Self::answer((listener, address), Arc::new(Program(more))))
+        Ok(Self::answer((listener, address), protection, Arc::new(Program(more))))
     }
 
-    fn answer((listener, address): (TcpListener, SocketAddr), site: Arc<dyn Site>) -> Self {
+    fn answer(
+        (listener, address): (TcpListener, SocketAddr),
+        protection: Protection,
+        site: Arc<dyn Site>,
+    ) -> Self {
         let stop = CancellationToken::new();
         let page = Page { site, texts: Arc::new(Semaphore::new(texts_max())), status: Arc::default() };
-        let task = tokio::spawn(run(listener, page, stop.clone()));
+        let task = tokio::spawn(run(listener, protection, page, stop.clone()));
         Self { address, stop: stop.drop_guard(), task }
     }
 
@@ -149,7 +163,7 @@ fn texts_max() -> usize {
     usize::try_from(TEXTS_MAX).unwrap_or(1)
 }
 
-async fn run(listener: TcpListener, page: Page, stop: CancellationToken) {
+async fn run(listener: TcpListener, protection: Protection, page: Page, stop: CancellationToken) {
     let mut connections = JoinSet::new();
     let mut oldest_first = VecDeque::new();
     loop {
@@ -160,7 +174,7 @@ async fn run(listener: TcpListener, page: Page, stop: CancellationToken) {
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) => {
                     make_room(&mut oldest_first);
-                    oldest_first.push_back(connections.spawn(serve(stream, page.clone())));
+                    oldest_first.push_back(connections.spawn(serve(stream, protection.clone(), page.clone())));
                 }
                 Err(error) => {
                     tracing::debug!(%error, "accepting a connection for metrics failed");
@@ -185,12 +199,13 @@ fn make_room(oldest_first: &mut VecDeque<AbortHandle>) {
     }
 }
 
-async fn serve(stream: TcpStream, page: Page) {
+async fn serve(stream: TcpStream, protection: Protection, page: Page) {
     let is_loopback = stream.local_addr().is_ok_and(|address| address.ip().to_canonical().is_loopback());
+    let checks_name = is_loopback && !protection.protocol().is_encrypted();
     let service = service_fn(move |request: Request<Incoming>| {
         let page = page.clone();
         async move {
-            let host = request.headers().get(HOST).filter(|_| is_loopback);
+            let host = request.headers().get(HOST).filter(|_| checks_name);
             Ok::<_, Infallible>(match host {
                 Some(host) if !is_local(host) => {
                     let text = "open this address as localhost or by its IP address: other names can belong to a website\n";
@@ -202,7 +217,11 @@ async fn serve(stream: TcpStream, page: Page) {
     });
     let mut http = http1::Builder::new();
     http.keep_alive(false).max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
-    let connection = http.serve_connection(TokioIo::new(stream), service);
+    let connection = async {
+        let (reader, writer, _) = protection.accept(stream).await?;
+        let stream = TokioIo::new(tokio::io::join(reader, writer));
+        http.serve_connection(stream, service).await.map_err(std::io::Error::other)
+    };
     match tokio::time::timeout(CONNECTION_TIME_MAX, connection).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::debug!(%error, "a request for metrics failed"),

@@ -1,16 +1,19 @@
 //! The options of a mirror, and their conversion into the library's configuration.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use serde::Deserialize;
 use verbatim::client::cluster::ClusterConfig;
 use verbatim::mirror::mirror::{MirrorConfig, OnDataLost, OnDivergence, TargetConfig};
+use verbatim::wire::server::Protection;
 
 use super::super::Usage;
 use super::super::client::ClientProperties;
 use super::super::connect::CONNECT_MAX;
+use super::super::exposure::{metrics_protection, refuse_allow_plaintext};
 use super::super::values::{Bytes, addresses, at_least_1, ip_port, missing, patterns, renames, wrong};
 
 /// The default, as documented in the help.
@@ -98,8 +101,12 @@ pub(in super::super) struct MirrorOptions {
     /// Address to serve a status page and /metrics on; port 0 selects a free port [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_METRICS_LISTEN", value_parser = ip_port, value_name = "IP:PORT")]
     metrics_listen: Option<SocketAddr>,
-    /// Allow --metrics-listen on a non-loopback address, although connections are neither encrypted nor authenticated
-    #[arg(long, env = "VERBATIM_MIRROR_ALLOW_PLAINTEXT")]
+    /// File with a certificate for TLS at that address, in the format of Kafka's server.properties; required unless it is
+    /// a loopback address [default: none]
+    #[arg(long, env = "VERBATIM_MIRROR_METRICS_CONFIG", value_name = "FILE")]
+    metrics_config: Option<PathBuf>,
+    /// A former option. Old files may still disable it, and enabling it is answered with a remedy.
+    #[arg(long, env = "VERBATIM_MIRROR_ALLOW_PLAINTEXT", hide = true)]
     allow_plaintext: bool,
     /// Only show what would be created and copied, and with which settings
     #[arg(long, env = "VERBATIM_MIRROR_DRY_RUN")]
@@ -111,6 +118,7 @@ pub(in super::super) struct Settings {
     pub(super) config: MirrorConfig,
     pub(super) report_interval: Duration,
     pub(super) metrics_listen: Option<SocketAddr>,
+    pub(super) metrics_protection: Protection,
     pub(super) dry_run: bool,
 }
 
@@ -148,6 +156,7 @@ impl MirrorOptions {
             connections: self.connections.or(file.connections),
             report_interval_ms: self.report_interval_ms.or(file.report_interval_ms),
             metrics_listen: self.metrics_listen.or(file.metrics_listen),
+            metrics_config: self.metrics_config.or(file.metrics_config),
             allow_plaintext: self.allow_plaintext || file.allow_plaintext,
             dry_run: self.dry_run || file.dry_run,
         }
@@ -156,6 +165,7 @@ impl MirrorOptions {
     /// Returns the settings of `verbatim mirror`. The default target is the general bootstrap server.
     pub(super) fn settings(self, bootstrap: &str) -> Result<Settings, Usage> {
         let place = "mirror";
+        refuse_allow_plaintext(place, self.allow_plaintext)?;
         if let Some(name) = self.name {
             return Err(wrong(place, "name", &name, "omitted: only tables [[serve.mirror]] have names"));
         }
@@ -164,14 +174,9 @@ impl MirrorOptions {
         let report_interval = at_least_1(place, "report-interval-ms", interval_ms)?;
         let target = addresses(place, "target", &target)?;
         let metrics_listen = self.metrics_listen;
-        if let Some(address) = metrics_listen.filter(|address| !address.ip().is_loopback())
-            && !self.allow_plaintext
-        {
-            let expected = "a loopback address, unless --allow-plaintext is given";
-            return Err(wrong(place, "metrics-listen", &address.to_string(), expected));
-        }
+        let metrics_protection = metrics_protection(place, metrics_listen, self.metrics_config.as_deref())?;
         let config = self.config(place, target)?;
-        Ok(Settings { config, report_interval, metrics_listen, dry_run: self.dry_run })
+        Ok(Settings { config, report_interval, metrics_listen, metrics_protection, dry_run: self.dry_run })
     }
 
     /// Returns the configuration of a mirror inside a host.
@@ -191,12 +196,13 @@ impl MirrorOptions {
                 "1 to 100 letters, digits, dots, underscores or hyphens",
             ));
         }
+        refuse_allow_plaintext(&place, self.allow_plaintext)?;
         let outside = [
             ("target", self.target.clone()),
             ("once", self.once.then(|| "true".to_owned())),
             ("dry-run", self.dry_run.then(|| "true".to_owned())),
             ("report-interval-ms", self.report_interval_ms.map(|ms| ms.to_string())),
-            ("allow-plaintext", self.allow_plaintext.then(|| "true".to_owned())),
+            ("metrics-config", self.metrics_config.as_ref().map(|file| file.display().to_string())),
             ("metrics-listen", self.metrics_listen.map(|address| address.to_string())),
         ];
         for (field, value) in outside {

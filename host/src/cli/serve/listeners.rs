@@ -7,6 +7,7 @@ use verbatim::wire::server::{ListenerProperties, Protocol};
 
 use super::super::Usage;
 use super::super::connect::host_port;
+use super::super::exposure::is_exposed;
 
 /// The default address for clients.
 pub(super) const DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
@@ -26,17 +27,23 @@ pub(in super::super) fn parse_listeners(
 }
 
 /// Sets the encryption and authentication of each listener. Its protocol is that in `listener.security.protocol.map`, or the
-/// one that it is named after.
+/// one that it is named after. Only loopback addresses have a default.
 pub(super) fn protect(
     listeners: &mut [Listener],
     properties: Option<&ListenerProperties>,
 ) -> Result<(), Usage> {
+    let mut has_effect = false;
     for listener in listeners.iter_mut() {
         let name = listener.name();
         let wrong = |error| Usage(format!("--listener-config, listener {name}: {error}"));
         let mapped = properties.map(|properties| properties.protocol(&name)).transpose().map_err(wrong)?;
-        let protocol = mapped.flatten().or_else(|| Protocol::named(&name)).unwrap_or_default();
+        let chosen = mapped.flatten().or_else(|| Protocol::named(&name));
+        let protocol = chosen.unwrap_or_default();
+        has_effect |= protocol != Protocol::Plaintext || chosen != Protocol::named(&name);
         if protocol == Protocol::Plaintext {
+            if is_exposed(listener.address) && (chosen.is_none() || listener.name.is_none()) {
+                return Err(without_protocol(listener));
+            }
             continue;
         }
         let Some(properties) = properties else {
@@ -48,13 +55,38 @@ pub(super) fn protect(
         };
         listener.protection = properties.protection(&name, protocol).map_err(wrong)?;
     }
-    let is_open = |listener: &Listener| listener.protection.protocol() == Protocol::Plaintext;
-    if properties.is_some() && listeners.iter().all(is_open) {
+    if properties.is_some() && !has_effect {
         let text = "--listener-config has no effect, because no listener is secured: use --listen SASL_SSL://IP:PORT, or define \
                     the protocol of its name in listener.security.protocol.map";
         return Err(Usage(text.to_owned()));
     }
     Ok(())
+}
+
+/// Returns the error for a listener that other machines can reach, although it has no explicit protocol.
+fn without_protocol(listener: &Listener) -> Usage {
+    let (name, address) = (listener.name(), listener.address);
+    let remedy = match listener.name {
+        None => format!("use SASL_SSL://{address} with --listener-config, or PLAINTEXT://{address}"),
+        Some(_) => format!(
+            "set listener.security.protocol.map={name}:SASL_SSL in --listener-config, or {name}:PLAINTEXT"
+        ),
+    };
+    Usage(format!(
+        "--listen must have a protocol if other machines can reach it: {remedy} in a trusted network, listen=`{listener}`"
+    ))
+}
+
+/// Logs one warning for all listeners that other machines can reach without encryption.
+pub(super) fn warn_of_plaintext(listeners: &[Listener]) {
+    let is_open = |one: &&Listener| is_exposed(one.address) && !one.protection.protocol().is_encrypted();
+    let open: Vec<String> = listeners.iter().filter(is_open).map(ToString::to_string).collect();
+    if !open.is_empty() {
+        tracing::warn!(
+            listen = %open.join(","),
+            "other machines can connect without encryption: use SASL_SSL unless the network is trusted"
+        );
+    }
 }
 
 fn listener(text: &str) -> Result<Listener, Usage> {

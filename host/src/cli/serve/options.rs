@@ -7,15 +7,16 @@ use std::time::Duration;
 
 use clap::Args;
 use serde::Deserialize;
-use verbatim::broker::{Authorizer, Config, FlushPolicy, Join, Limits};
+use verbatim::broker::{Authorizer, Config, FlushPolicy, Limits};
 use verbatim::wire::server::ListenerProperties;
 
 use super::super::Usage;
 use super::super::client::ClientProperties;
-use super::super::connect::host_port;
 use super::super::control::server::{Remote, token};
+use super::super::exposure::{is_exposed, metrics_protection};
 use super::super::mirror::MirrorOptions;
-use super::super::values::{ip_port, missing, texts};
+use super::super::values::{ip_port, missing, texts, wrong};
+use super::join::joined;
 use super::listeners::{DEFAULT, parse_listeners, protect};
 
 /// The options of `verbatim serve`, which are also the fields of the table `[serve]`.
@@ -29,7 +30,8 @@ pub(in super::super) struct ServeOptions {
     /// 127.0.0.1:9092]
     ///
     /// Several addresses need names, as in Kafka's `listeners`. A host in a cluster needs all names that the other
-    /// brokers have.
+    /// brokers have. An address that other machines can reach needs a protocol, as in SASL_SSL://0.0.0.0:9093 or
+    /// PLAINTEXT://0.0.0.0:9092.
     #[arg(long, env = "VERBATIM_LISTEN", value_delimiter = ',', value_name = "[NAME://]IP:PORT")]
     #[serde(deserialize_with = "texts")]
     pub(in super::super) listen: Vec<String>,
@@ -42,6 +44,10 @@ pub(in super::super) struct ServeOptions {
     /// Address to serve a status page, /metrics, /healthz and /readyz on; port 0 selects a free port [default: none]
     #[arg(long, env = "VERBATIM_METRICS_LISTEN", value_parser = ip_port, value_name = "IP:PORT")]
     pub(in super::super) metrics_listen: Option<SocketAddr>,
+    /// File with a certificate for TLS at that address, in the format of Kafka's server.properties; required unless it is
+    /// a loopback address [default: none]
+    #[arg(long, env = "VERBATIM_METRICS_CONFIG", value_name = "FILE")]
+    pub(in super::super) metrics_config: Option<PathBuf>,
     /// Host and port that clients connect to, as in Kafka's advertised.listeners; can be repeated for other names
     /// [default: the listening address]
     #[arg(long, env = "VERBATIM_ADVERTISE", value_delimiter = ',', value_name = "[NAME://]HOST:PORT")]
@@ -170,15 +176,15 @@ pub(in super::super) struct ServeOptions {
     /// Maximum size of the metadata that a client can store with a committed offset [default: 4096]
     #[arg(long, env = "VERBATIM_GROUP_OFFSET_METADATA_BYTES_MAX", value_name = "BYTES")]
     group_offset_metadata_bytes_max: Option<usize>,
-    /// Address for managing modules with `verbatim module swap` and related commands, in addition to the socket in
+    /// Loopback address for managing modules with `verbatim module swap` and related commands, in addition to the socket in
     /// the data folder [default: none]
     #[arg(long, env = "VERBATIM_CONTROL_LISTEN", value_parser = ip_port, value_name = "IP:PORT")]
     control_listen: Option<SocketAddr>,
     /// File with the token that clients must send to that address, with at least 16 characters
     #[arg(long, env = "VERBATIM_CONTROL_TOKEN_FILE", value_name = "FILE")]
     control_token_file: Option<PathBuf>,
-    /// Allow addresses that other machines can reach, although their connections are not encrypted
-    #[arg(long, env = "VERBATIM_ALLOW_PLAINTEXT")]
+    /// A former option. Old files may still disable it, and enabling it is answered with a remedy.
+    #[arg(long, env = "VERBATIM_ALLOW_PLAINTEXT", hide = true)]
     pub(super) allow_plaintext: bool,
     /// The table `[serve.module]`. The flag has another format.
     #[arg(skip)]
@@ -196,6 +202,7 @@ impl ServeOptions {
             listen: if self.listen.is_empty() { file.listen } else { self.listen },
             listener_config: self.listener_config.or(file.listener_config),
             metrics_listen: self.metrics_listen.or(file.metrics_listen),
+            metrics_config: self.metrics_config.or(file.metrics_config),
             advertise: if self.advertise.is_empty() { file.advertise } else { self.advertise },
             node_id: self.node_id.or(file.node_id),
             join: if self.join.is_empty() { file.join } else { self.join },
@@ -258,6 +265,11 @@ impl ServeOptions {
     /// Returns the TCP address for managing modules with its token, if an address is configured.
     pub(super) fn remote(&self) -> Result<Option<Remote>, Usage> {
         let Some(listen) = self.control_listen else { return Ok(None) };
+        if is_exposed(listen) {
+            let expected = "a loopback address, because its connections are not encrypted: forward the port to other \
+                            machines, for example with ssh -L";
+            return Err(wrong("serve", "control-listen", &listen.to_string(), expected));
+        }
         let path = self.control_token_file.as_ref().ok_or_else(|| {
             missing(
                 "serve",
@@ -289,6 +301,11 @@ impl ServeOptions {
         let config = Config {
             listen,
             metrics_listen: self.metrics_listen,
+            metrics_protection: metrics_protection(
+                "serve",
+                self.metrics_listen,
+                self.metrics_config.as_deref(),
+            )?,
             node_id: self.node_id.unwrap_or(default.node_id),
             flush: self.flush.unwrap_or(default.flush),
             flush_interval: interval("flush-interval-ms", self.flush_interval_ms, default.flush_interval)?,
@@ -361,40 +378,6 @@ impl ServeOptions {
     }
 }
 
-/// Returns the cluster to join, if one is configured.
-fn joined(
-    brokers: Vec<String>,
-    controllers: Vec<String>,
-    config: Option<&ClientProperties>,
-    controllers_config: Option<&ClientProperties>,
-) -> Result<Option<Join>, Usage> {
-    if brokers.is_empty() {
-        let given = [
-            ("controllers", !controllers.is_empty()),
-            ("join-config", config.is_some()),
-            ("controllers-config", controllers_config.is_some()),
-        ];
-        return match given.into_iter().find(|(_, is_given)| *is_given) {
-            None => Ok(None),
-            Some((name, _)) => Err(Usage(format!("--{name} requires --join"))),
-        };
-    }
-    let named = |name: &'static str| move |address| (name, address);
-    for (name, address) in
-        brokers.iter().map(named("join")).chain(controllers.iter().map(named("controllers")))
-    {
-        if host_port(address).is_none() {
-            return Err(Usage(format!("--{name} must be HOST:PORT[,...], {name}=`{address}`")));
-        }
-    }
-    let security = ClientProperties::security(config, "join-config")?;
-    let controller_security = match controllers_config {
-        None => security.clone(),
-        given => ClientProperties::security(given, "controllers-config")?,
-    };
-    Ok(Some(Join { brokers, controllers, security, controller_security }))
-}
-
 /// Returns the settings of the authorizer if it is enabled.
 fn authorizer(
     is_enabled: bool,
@@ -434,77 +417,4 @@ fn interval(flag: &str, given_ms: Option<u64>, default: Duration) -> Result<Dura
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::super::super::values::tests::parsed;
-    use super::*;
-
-    #[test]
-    fn each_option_is_read_from_the_file_unless_a_flag_is_given() {
-        let file = parsed(
-            "data = 'd'\nflush = 'never'\nauto-create-topics = true\nconnections-max = 1\n\
-             group-initial-rebalance-delay-ms = 0\ngroup-offsets-retention-ms = 2\ngroups-max = 3\n\
-             group-members-max = 4\ngroup-session-ms-min = 5\ngroup-session-ms-max = 6\n\
-             group-members-bytes-max = 7\ngroup-offsets-bytes-max = 8\ngroup-offset-metadata-bytes-max = 9\n",
-        );
-        let flags = ServeOptions {
-            groups_max: Some(30),
-            group_session_ms_max: Some(60),
-            flush: Some(FlushPolicy::Interval),
-            ..ServeOptions::default()
-        };
-        let config = flags.or(file).config().unwrap();
-        assert_eq!((config.flush, config.auto_create_topics), (FlushPolicy::Interval, true));
-        assert_eq!(config.group_initial_rebalance_delay, Duration::ZERO);
-        assert_eq!(config.group_offsets_retention, Duration::from_millis(2));
-        let expected = Limits {
-            connections_max: 1,
-            groups_max: 30,
-            group_members_max: 4,
-            group_session_ms_min: 5,
-            group_session_ms_max: 60,
-            group_members_bytes_max: 7,
-            group_offsets_bytes_max: 8,
-            group_offset_metadata_bytes_max: 9,
-            ..Limits::default()
-        };
-        assert_eq!(config.limits, expected);
-    }
-
-    #[test]
-    fn missing_options_have_their_defaults() {
-        let config = parsed::<ServeOptions>("data = 'd'").config().unwrap();
-        // These values are documented in the help.
-        assert_eq!(config.group_initial_rebalance_delay, Duration::from_millis(3_000));
-        assert_eq!(config.group_offsets_retention, Duration::from_millis(604_800_000));
-        assert_eq!(config.limits, Limits::default());
-    }
-
-    #[test]
-    fn listeners_are_a_text_or_a_list() {
-        for table in ["listen = 'A://[::1]:1,B://[::1]:2'", "listen = ['A://[::1]:1', 'B://[::1]:2']"] {
-            let options: ServeOptions = parsed(&format!("data = 'd'\nadvertise = 'b://host:3'\n{table}"));
-            let found = options.config().unwrap().listen.into_iter();
-            let found: Vec<_> = found.map(|one| (one.to_string(), one.advertise)).collect();
-            let advertised = Some(("host".to_owned(), 3));
-            assert_eq!(found, [("A://[::1]:1".to_owned(), None), ("B://[::1]:2".to_owned(), advertised)]);
-        }
-    }
-
-    #[test]
-    fn the_authorizer_is_enabled_explicitly() {
-        let parse = |more: &str| parsed::<ServeOptions>(&format!("data = 'd'\n{more}")).config();
-        assert_eq!(parse("").unwrap().authorizer, None);
-        let config = parse("authorizer = true\nsuper-users = ['User:a', 'User:b']").unwrap();
-        let super_users = vec!["User:a".to_owned(), "User:b".to_owned()];
-        let expected = Authorizer { super_users, allow_everyone_if_no_acl_found: false };
-        assert_eq!(config.authorizer, Some(expected));
-        for wrong in [
-            "super-users = ['User:a']",
-            "allow-everyone-if-no-acl-found = true",
-            "authorizer = true\nsuper-users = ['a']",
-            "authorizer = true\njoin = ['kafka.example:9092']\nnode-id = 5",
-        ] {
-            assert!(parse(wrong).is_err(), "{wrong}");
-        }
-    }
-}
+mod tests;

@@ -4,9 +4,12 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::error::ClientError;
 use super::sasl::Sasl;
 use super::tls::Tls;
+use super::transport;
 use crate::properties::{Properties, PropertyError};
+use crate::transport::{Reader, Writer};
 
 /// The security settings for connections to a cluster. By default, connections are neither encrypted nor
 /// authenticated.
@@ -60,6 +63,23 @@ impl Security {
         let sasl = is_authenticated.then(|| Sasl::new(properties)).transpose()?;
         properties.warn_of_unused();
         Ok(Self { tls: tls.map(Arc::new), sasl: sasl.map(Arc::new) })
+    }
+
+    /// Returns settings with TLS that accept any server, for health checks that send no secret. They keep only the client
+    /// certificate.
+    ///
+    /// # Errors
+    /// The client certificate cannot be read.
+    pub fn unverified(&self) -> Result<Self, PropertyError> {
+        Ok(Self { tls: Some(Arc::new(Tls::unverified(self.tls.as_deref())?)), sasl: None })
+    }
+
+    /// Connects to HOST:PORT for another protocol than Kafka's: with TLS if it is configured, but without SASL.
+    ///
+    /// # Errors
+    /// The connection or the TLS handshake fails.
+    pub async fn open(&self, address: &str) -> Result<(Reader, Writer), ClientError> {
+        transport::open(address, self.tls.as_deref()).await
     }
 
     /// Returns the value of `security.protocol`.

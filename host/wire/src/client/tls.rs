@@ -49,6 +49,12 @@ impl Tls {
         Self::new(Stores { trusted, trusts_system: true, identity: Vec::new(), checks: Checks::All })
     }
 
+    /// Creates settings that accept any server, with the client certificate of other settings.
+    pub(super) fn unverified(other: Option<&Self>) -> Result<Self, PropertyError> {
+        let identity = other.map(|other| other.stores.identity.clone()).unwrap_or_default();
+        Self::new(Stores { trusted: Vec::new(), trusts_system: false, identity, checks: Checks::Nothing })
+    }
+
     fn new(stores: Stores) -> Result<Self, PropertyError> {
         let config = Reloaded::new(stores.all(), || stores.load())?;
         Ok(Self { stores, config })

@@ -3,6 +3,8 @@
 //! The first [`FREE_BYTES`] of a connection are free of charge. Additional memory comes from one shared
 //! budget. A connection gets no more of it than remains for the others. So one greedy connection gets at most
 //! half of the budget, two get a third each, and there is always some left for the next one.
+//!
+//! Clients that have yet to authenticate share a separate, small budget, so that they cannot exhaust that of the others.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,6 +16,8 @@ use super::pace::after;
 
 /// Number of bytes per connection that do not count towards the budget.
 pub(super) const FREE_BYTES: usize = 16 * 1024;
+/// The budget of all clients that have yet to authenticate. An ordinary login needs less than [`FREE_BYTES`].
+pub(super) const LOGIN_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The first and the longest pause between two attempts to reserve memory. Waking many waiting connections
 /// whenever memory is released would be more expensive.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(32));
@@ -76,14 +80,14 @@ impl Budget {
 /// The memory of one connection. Dropping it releases everything.
 #[derive(Debug)]
 pub(super) struct Account {
-    budget: Arc<Budget>,
     own_max: usize,
     holding: Mutex<Holding>,
     given: Notify,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Holding {
+    budget: Arc<Budget>,
     own: usize,
     drawn: usize,
 }
@@ -91,7 +95,14 @@ struct Holding {
 impl Account {
     pub(super) fn new(budget: Arc<Budget>, own_max: usize) -> Self {
         let own_max = own_max.saturating_add(FREE_BYTES);
-        Self { budget, own_max, holding: Mutex::default(), given: Notify::new() }
+        Self { own_max, holding: Mutex::new(Holding { budget, own: 0, drawn: 0 }), given: Notify::new() }
+    }
+
+    /// Uses another budget from now on. The next reservation also charges it for the memory that is still held.
+    pub(super) fn move_to(&self, budget: &Arc<Budget>) {
+        let mut holding = self.holding();
+        holding.budget.give(holding.drawn);
+        (holding.budget, holding.drawn) = (Arc::clone(budget), 0);
     }
 
     /// Reserves `bytes` for a request that already holds `already`. If the connection holds other memory, its
@@ -112,7 +123,8 @@ impl Account {
         if self.try_draw(bytes) {
             return Ok(());
         }
-        let _waiting = self.budget.waiting.try_acquire().map_err(|_| NoRoom::Crowded(bytes))?;
+        let budget = Arc::clone(&self.holding().budget);
+        let _waiting = budget.waiting.try_acquire().map_err(|_| NoRoom::Crowded(bytes))?;
         self.draw(bytes, usize::MAX, wait).await
     }
 
@@ -135,7 +147,7 @@ impl Account {
         let mut holding = self.holding();
         let own = holding.own.saturating_add(bytes);
         let more = own.saturating_sub(FREE_BYTES).saturating_sub(holding.drawn);
-        if more > 0 && !self.budget.take(holding.drawn, more) {
+        if more > 0 && !holding.budget.take(holding.drawn, more) {
             return false;
         }
         holding.own = own;
@@ -148,7 +160,7 @@ impl Account {
         holding.own = holding.own.saturating_sub(bytes);
         let spare = holding.drawn.saturating_sub(holding.own.saturating_sub(FREE_BYTES));
         holding.drawn = holding.drawn.saturating_sub(spare);
-        self.budget.give(spare);
+        holding.budget.give(spare);
         drop(holding);
         self.given.notify_one();
     }
@@ -164,8 +176,8 @@ impl Account {
 
 impl Drop for Account {
     fn drop(&mut self) {
-        let drawn = self.holding().drawn;
-        self.budget.give(drawn);
+        let holding = self.holding();
+        holding.budget.give(holding.drawn);
     }
 }
 

@@ -15,7 +15,7 @@ use super::ended::Ended;
 use super::event::{Event, RefusedBy};
 use super::pace::after;
 use super::secured::Login;
-use super::{Client, Principal, Protection, ReplyFuture, Service, Shared};
+use super::{Client, ReplyFuture, Service, Shared};
 use crate::api::ApiKey;
 use crate::request::RequestHead;
 use crate::server::{reading, writing};
@@ -111,17 +111,10 @@ struct Opened {
 async fn open<S>(link: &Link<'_, S>, stream: TcpStream, due: Instant) -> Result<Opened, Ended> {
     let config = &link.shared.config;
     let protection = link.shared.protections.get(link.client.listener).cloned().unwrap_or_default();
-    let Protection { tls, sasl } = protection;
-    let Some(tls) = tls else {
-        let (reader, writer) = stream.into_split();
-        let login = Login::new(sasl, Principal::anonymous());
-        return Ok(Opened { reader: Box::new(reader), writer: Box::new(writer), login });
-    };
-    let accepted = timeout_at(due, tls.accept(stream)).await;
-    let (stream, principal) =
+    let accepted = timeout_at(due, protection.accept(stream)).await;
+    let (reader, writer, principal) =
         accepted.map_err(|_| Ended::NoHandshake(config.handshake_max))?.map_err(Ended::Tls)?;
-    let (reader, writer) = tokio::io::split(stream);
-    Ok(Opened { reader: Box::new(reader), writer: Box::new(writer), login: Login::new(sasl, principal) })
+    Ok(Opened { reader, writer, login: Login::new(protection.sasl, principal) })
 }
 
 /// Reports the end of a connection to the service when it is dropped.

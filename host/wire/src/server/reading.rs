@@ -39,17 +39,28 @@ pub(super) async fn read_requests<S: Service>(
     (mut login, handshake): (Login, Instant),
 ) -> Result<(), Ended> {
     let mut handshake = Some(handshake);
+    if !login.is_complete() {
+        link.account.move_to(&link.shared.login_budget);
+    }
     loop {
+        let is_known = login.is_complete();
+        // A read does not time out while requests keep arriving.
+        if !is_known && handshake.is_some_and(|handshake| handshake <= Instant::now()) {
+            return Err(Ended::NoHandshake(link.shared.config.handshake_max));
+        }
         let taken = tokio::select! {
             biased;
             _ = stopped.wait_for(|stop| *stop) => return Ok(()),
-            taken = take_frame(link, &mut reader, handshake) => taken?,
+            taken = take_frame(link, &mut reader, handshake, is_known) => taken?,
         };
         let Some(taken) = taken else { return Ok(()) };
         // Boxed, because the service's future may be large, and most connections are idle.
         let (pending, refusal) = Box::pin(admit(link, &mut login, taken)).await?;
         if login.is_complete() && handshake.take().is_some() {
             link.ticket.spoke();
+        }
+        if login.is_complete() && !is_known {
+            link.account.move_to(&link.shared.budget);
         }
         link.pulse.begin();
         if queue.send(Box::new(pending)).await.is_err() {
@@ -61,13 +72,15 @@ pub(super) async fn read_requests<S: Service>(
     }
 }
 
-/// Reads one frame. Returns `None` if the peer closed the connection between frames.
+/// Reads one frame. Returns `None` if the peer closed the connection between frames. A client is known if it is
+/// authenticated, or need not be.
 async fn take_frame<S>(
     link: &Link<'_, S>,
     reader: &mut (impl AsyncRead + Unpin),
     handshake: Option<Instant>,
+    is_known: bool,
 ) -> Result<Option<Taken>, Ended> {
-    let Some(length) = read_length(link, reader, handshake).await? else { return Ok(None) };
+    let Some(length) = read_length(link, reader, handshake, is_known).await? else { return Ok(None) };
     link.mute.over().await;
     let taken = Box::pin(read_body(link, reader, length, handshake)).await?;
     // The connection may have been muted while the frame was received.
@@ -79,10 +92,10 @@ async fn read_length<S>(
     link: &Link<'_, S>,
     reader: &mut (impl AsyncRead + Unpin),
     handshake: Option<Instant>,
+    is_known: bool,
 ) -> Result<Option<usize>, Ended> {
     let config = &link.shared.config;
-    let is_new = handshake.is_some();
-    let bytes_max = config.request_bytes_max.min(if is_new { REQUEST_BYTES_MAX } else { usize::MAX });
+    let bytes_max = config.request_bytes_max.min(if is_known { usize::MAX } else { REQUEST_BYTES_MAX });
     let mut length = Length::default();
     let mut due = after(link.pulse.idle_left(config.idle_max));
     loop {

@@ -11,15 +11,20 @@ mod tokens;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+
+use tokio::net::TcpStream;
 
 pub(super) use self::login::{Answered, Login, REQUEST_BYTES_MAX};
 pub use self::scram::{ScramKeys, ScramMechanism};
 pub(super) use self::tls::Tls;
 use self::tokens::Tokens;
+use super::Principal;
 use crate::properties::{Properties, PropertyError, Secret};
+use crate::transport::{Reader, Writer};
 
 /// The protocol of a listener, as in Kafka's `security.protocol`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -143,6 +148,21 @@ pub struct Protection {
 }
 
 impl Protection {
+    /// Encrypts a new connection if the protocol requires it. Returns its halves, and the client's identity according to its
+    /// certificate. The caller limits the time, and is responsible for SASL.
+    ///
+    /// # Errors
+    /// The TLS handshake fails.
+    pub async fn accept(&self, stream: TcpStream) -> io::Result<(Reader, Writer, Principal)> {
+        let Some(tls) = &self.tls else {
+            let (reader, writer) = stream.into_split();
+            return Ok((Box::new(reader), Box::new(writer), Principal::anonymous()));
+        };
+        let (stream, principal) = tls.accept(stream).await?;
+        let (reader, writer) = tokio::io::split(stream);
+        Ok((Box::new(reader), Box::new(writer), principal))
+    }
+
     /// Returns the protocol that clients must use.
     #[must_use]
     pub fn protocol(&self) -> Protocol {

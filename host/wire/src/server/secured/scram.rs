@@ -100,6 +100,9 @@ impl fmt::Debug for ScramKeys {
     }
 }
 
+/// The maximum size of a client's first message, which the exchange keeps up to three times.
+const FIRST_BYTES_MAX: usize = 4_096;
+
 /// An exchange after the client's first message.
 pub(super) struct Exchange {
     mechanism: ScramMechanism,
@@ -119,6 +122,9 @@ impl Exchange {
         message: &[u8],
         keys: impl FnOnce(&str) -> Option<ScramKeys>,
     ) -> Result<(Self, String), &'static str> {
+        if message.len() > FIRST_BYTES_MAX {
+            return Err("its first message is longer than 4096 bytes");
+        }
         let message = std::str::from_utf8(message).map_err(|_| "its first message is not UTF-8")?;
         // Channel binding, which `p=` requests, is not supported, as in Kafka.
         let bare = message.strip_prefix("n,").or_else(|| message.strip_prefix("y,"));
@@ -151,8 +157,12 @@ impl Exchange {
         let message = std::str::from_utf8(message).map_err(|_| "its last message is not UTF-8")?;
         let (signed, proof) = message.rsplit_once(",p=").ok_or("its last message has no proof")?;
         let mut parts = signed.split(',');
+        // librdkafka before 2.6.1 repeats its own part before the nonce, which Kafka also accepts.
         let is_same = parts.next().and_then(|part| part.strip_prefix("c=")) == Some(&self.header)
-            && parts.next().and_then(|part| part.strip_prefix("r=")) == Some(&self.nonce);
+            && parts
+                .next()
+                .and_then(|part| part.strip_prefix("r="))
+                .is_some_and(|nonce| nonce.ends_with(&self.nonce));
         let proof = BASE64_STANDARD.decode(proof).unwrap_or_default();
         let messages = format!("{},{signed}", self.messages);
         let signature = self.mechanism.sign(&self.keys.stored_key, messages.as_bytes());
