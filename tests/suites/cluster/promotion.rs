@@ -2,12 +2,15 @@
 
 mod interrupted;
 
+use super::clients::{each_reads, each_writes};
 use super::{NODE, PATIENCE, Trial, verbatim};
 use anyhow::{Context, ensure};
 use std::collections::BTreeSet;
+use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::answers::leader;
 use verbatim_tests::client::Client;
+use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::sources::{self, EveryKind};
 use verbatim_tests::kafka::{Kafka, LIVELY};
@@ -17,6 +20,10 @@ use verbatim_wire::messages::{DescribeClusterRequest, InitProducerIdRequest};
 
 /// The topics of the source to which a promotion adds nothing.
 const UNCHANGED: &str = "codecs|compacted|idempotent|stamped|large|huge|empty|retained|trimmed|emptied";
+/// The host must not lose its session on a busy machine, because producers would then reach a copy at a stock broker.
+const PATIENT: &str = "broker.session.timeout.ms=6000";
+/// A producer id of a source that has been running for years.
+const HIGH_ID: i64 = 5_000_000;
 /// The options for a source that is lost.
 const FORCED: [&str; 3] = ["--force", "--open-transactions", "abort"];
 
@@ -24,7 +31,7 @@ const FORCED: [&str; 3] = ["--force", "--open-transactions", "abort"];
 fn copies_become_ordinary_topics() -> anyhow::Result<()> {
     let Some(source) = EveryKind::shared()? else { return Ok(()) };
     // With the cluster's own retention, brokers would delete everything.
-    let settings = [LIVELY, &["default.replication.factor=3", "log.retention.ms=1000"]].concat();
+    let settings = [LIVELY, &["default.replication.factor=3", "log.retention.ms=1000"], &[PATIENT]].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let Some(mut trial) = Trial::start(kafka, &[])? else { return Ok(()) };
     let done = trial
@@ -32,6 +39,7 @@ fn copies_become_ordinary_topics() -> anyhow::Result<()> {
         .and_then(|()| trial.producer_ids_are_new(source))
         .and_then(|()| trial.producers_continue(source))
         .and_then(|()| trial.stock_brokers_compact())
+        .and_then(|()| trial.every_client_continues())
         .and_then(|()| trial.interrupted_promotions_are_completed())
         .and_then(|()| trial.the_host_leaves_no_trace());
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
@@ -169,6 +177,31 @@ impl Trial {
             .success()?;
         self.promote("promoted-keys", &FORCED)?.success()?;
         self.is_verified(source, &["--topics", "promoted-keys"], "compacted-equal")
+    }
+
+    /// Runs every client family before, during and after a promotion, with the host as its only bootstrap server.
+    fn every_client_continues(&self) -> anyhow::Result<()> {
+        let (bootstrap, place @ (topic, _)) = (self.host.bootstrap(), ("busy", 0));
+        self.host.create_topic(topic, 1, &[EXACT, "retention.ms=-1"])?;
+        self.write(topic, &order((0, -1), (0, 1), 1), &batch(0, 1, &["a"])?)?;
+        let before = each_reads(&bootstrap, place, 1)?;
+        // Reserving so many ids prolongs the promotion until the clients have started.
+        let record = NewRecord::new(0, 0).value(b"b");
+        let last = BatchBuilder::new(1).leader_epoch(1).producer(HIGH_ID, 0, 0).record(record).build()?;
+        self.write(topic, &order((1, 1), (0, 2), 1), &last)?;
+        let (host, command) = (&self.host, ["promote", topic]);
+        let during = std::thread::scope(|scope| {
+            let promotion = scope.spawn(|| host.verbatim(&command, b"")?.success());
+            wait_for("promotion", PATIENCE, || {
+                Ok(host.log().contains("has begun topic=\"busy\"").then_some(()))
+            })?;
+            let written = each_writes(&bootstrap, place)?;
+            promotion.join().ok().context("the promotion has failed")?.map(|_| written)
+        })?;
+        let all = [before, vec![(1, b"b".to_vec())], during, each_writes(&bootstrap, place)?].concat();
+        ensure!(each_reads(&bootstrap, place, all.len())? == all, "{all:?}");
+        ensure!(self.producer_ids(1)?.first() > Some(&HIGH_ID));
+        Ok(())
     }
 
     /// Checks that neither a registration nor the topic of the hosts remains.
