@@ -88,6 +88,8 @@ struct Trial {
     home: Home,
     host: Host,
     maker: Maker,
+    /// The number of stock brokers that have each copy.
+    replicas: usize,
 }
 
 impl Trial {
@@ -105,7 +107,7 @@ impl Trial {
         ));
         let host = home.start()?;
         let Some(maker) = Maker::start(&host.bootstrap(), 1)? else { return Ok(None) };
-        Ok(Some(Self { captures: captures::all()?, kafka, home, host, maker }))
+        Ok(Some(Self { captures: captures::all()?, kafka, home, host, maker, replicas: 3 }))
     }
 
     /// Checks that an admin client can use the host like any broker, and that the host keeps no partitions that it has not
@@ -251,7 +253,9 @@ impl Trial {
         let replicated = verbatim_tests::wait_for("identical replicas", PATIENCE, || {
             let partitions = self.partitions(topic)?;
             let partition = partitions.get(place).context("no such partition")?;
-            let folders = (1..=3).map(|broker| self.kafka.data_of(broker)).chain([self.home.data()]);
+            let brokers =
+                (1..=3).zip(1..).filter(|(_, node)| partition.replica_nodes.contains(&BrokerId(*node)));
+            let folders = brokers.map(|(broker, _)| self.kafka.data_of(broker)).chain([self.home.data()]);
             let is_same = |data: PathBuf| {
                 // The last batch may be incomplete while it is written.
                 let log = segments::log_bytes(&data, topic, index).unwrap_or_default();
@@ -259,7 +263,7 @@ impl Trial {
             };
             let same: Vec<bool> = folders.map(is_same).collect();
             state = format!("{partition:?}, {same:?}");
-            let is_led = partition.leader_id == NODE && partition.isr_nodes.len() == 4;
+            let is_led = partition.leader_id == NODE && partition.isr_nodes.len() == self.replicas + 1;
             Ok((is_led && same.iter().all(|same| *same)).then_some(()))
         });
         replicated.with_context(|| format!("{topic}-{index}: {state}"))

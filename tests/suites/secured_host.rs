@@ -60,6 +60,7 @@ fn clients_are_identified_by_every_method() -> anyhow::Result<()> {
     for (name, wrong) in [
         ("expired", secured.token("by-token", -600, None)?),
         ("foreign", secured.token("by-token", 60, Some("https://other.example"))?),
+        ("anonymous", secured.token("by-token", 60, Some(""))?),
         ("none", "e30.e30.".to_owned()),
     ] {
         ensure!(secured.connect("SASL_SSL", token(name, wrong)?).is_err(), "a token is accepted: {name}");

@@ -173,7 +173,10 @@ impl SecuredHost {
     pub fn token(&self, user: &str, seconds: i64, issuer: Option<&str>) -> anyhow::Result<String> {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs();
         let expires = i64::try_from(now)?.saturating_add(seconds);
-        let claims = json!({ "sub": user, "exp": expires, "iss": issuer.unwrap_or(ISSUER), "aud": "kafka" });
+        let mut claims =
+            json!({ "sub": user, "exp": expires, "iss": issuer.unwrap_or(ISSUER), "aud": "kafka" });
+        // An empty issuer stands for a token without one.
+        claims.as_object_mut().into_iter().for_each(|claims| claims.retain(|_, value| *value != ""));
         let header = Header { kid: Some("one".to_owned()), ..Header::new(Algorithm::ES256) };
         Ok(jsonwebtoken::encode(&header, &claims, &EncodingKey::from_ec_der(&self.tokens))?)
     }
@@ -200,7 +203,7 @@ fn properties(folder: &Path) -> String {
          plain.sasl.jaas.config={module} user_{ADMIN}=\"{PASSWORD}\";\n\
          listener.name.internal.connections.max.reauth.ms={SESSION_MS}\n\
          sasl.oauthbearer.jwks.endpoint.url=file://{}\n\
-         sasl.oauthbearer.expected.issuer={ISSUER}\n\
+         listener.name.sasl_ssl.oauthbearer.sasl.oauthbearer.expected.issuer={ISSUER}\n\
          sasl.oauthbearer.expected.audience=kafka\n",
         file("server.pem"),
         file("ca.pem"),

@@ -7,11 +7,11 @@
 //! - `Alter` to promote an exact topic
 //! - `AlterConfigs` to select a topic's module and to change its keys
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Principal, RequestContext};
+use verbatim_wire::server::Principal;
 
 use crate::acls::{Acl, Acls, CLUSTER, Client, Operation, Resource};
 use crate::config::Authorizer;
@@ -34,13 +34,18 @@ impl Access {
     pub(crate) const FULL: Self = Self(None);
 
     /// Returns the permissions of a client according to these ACLs.
-    pub(crate) fn new(authorizer: &Authorizer, acls: Arc<Acls>, context: &RequestContext) -> Self {
-        let principal = context.principal.clone();
+    pub(crate) fn new(
+        authorizer: &Authorizer,
+        acls: Arc<Acls>,
+        principal: &Principal,
+        peer: SocketAddr,
+    ) -> Self {
+        let principal = principal.clone();
         if authorizer.super_users.iter().any(|user| user == principal.as_str()) {
             return Self::FULL;
         }
         // A listener for IPv6 also reports IPv4 addresses, in another form.
-        let address = context.peer.ip().to_canonical();
+        let address = peer.ip().to_canonical();
         let without_acls = authorizer.allow_everyone_if_no_acl_found;
         Self(Some(Limited { principal, address, acls, without_acls }))
     }

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Bound;
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 /// The only resource of the type [`Resource::Cluster`].
@@ -126,7 +127,9 @@ impl Entry {
 
     fn is_about(&self, client: Client<'_>) -> bool {
         (self.principal == EVERYONE || self.principal == client.principal)
-            && (self.host == ALL || self.host.parse() == Ok(client.address))
+            && (self.host == ALL
+                || self.host.parse() == Ok(client.address)
+                || self.host.parse().is_ok_and(|range: IpNet| range.contains(&client.address)))
     }
 
     /// Returns true if the entry applies to this operation. A permission includes weaker operations, and a denial does

@@ -80,9 +80,9 @@ pub(crate) struct Snapshot {
     ids: HashMap<Uuid, String>,
     /// Client quotas.
     pub(crate) quotas: Rates,
-    /// The ACLs of a standalone host.
+    /// The ACLs of this host or its cluster.
     pub(crate) acls: Arc<Acls>,
-    /// The users of a standalone host.
+    /// The users of this host or its cluster.
     pub(crate) users: Arc<Users>,
     /// The partitions that lack data which other replicas may have. This host must not lead them.
     pub(crate) incomplete: BTreeSet<PartitionId>,
@@ -198,6 +198,18 @@ impl Catalogue {
     ) -> Result<T, ApiError> {
         let _guard = self.write.lock().unwrap_or_else(PoisonError::into_inner);
         self.change(change)
+    }
+
+    /// Applies the ACLs, users and quotas of a cluster. They are not stored, so a failed disk cannot keep revoked rights in force.
+    pub(crate) fn adopt(&self, acls: Acls, users: Users, quotas: Rates) {
+        let _guard = self.write.lock().unwrap_or_else(PoisonError::into_inner);
+        let (acls, users) = (Arc::new(acls), Arc::new(users));
+        self.current.store(Arc::new(Snapshot {
+            acls,
+            users,
+            quotas,
+            ..Snapshot::clone(&self.current.load())
+        }));
     }
 
     /// Records the identity of this host in a cluster, and the cluster's id if it is known.

@@ -39,7 +39,7 @@ use crate::errors::ApiError;
 
 pub(crate) use self::copy::{CopyRecord, Stage};
 pub(crate) use self::follow::Follower;
-pub(crate) use self::forward::{ask, create_topics, forward, is_passed_on, pass_on, passed_on};
+pub(crate) use self::forward::{change, create_topics, is_passed_on, pass_on, passed_on};
 pub(crate) use self::isr::{propose, release};
 pub use self::join::MembershipError;
 pub(crate) use self::join::{hand_over, join};

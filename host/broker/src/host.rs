@@ -2,6 +2,7 @@
 //!
 //! Only `api`, `metrics` and `broker` use [`Host`]. Other modules receive the parts that they need.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use kafka_protocol::messages::BrokerId;
@@ -9,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use verbatim_metadata::Endpoint;
 use verbatim_wire::ApiKey;
-use verbatim_wire::server::RequestContext;
+use verbatim_wire::server::Principal;
 
 use crate::access::Access;
 use crate::acls::Operation;
@@ -60,9 +61,10 @@ impl Host {
     }
 
     /// Returns the permissions of a request's client.
-    pub(crate) fn access(&self, context: &RequestContext) -> Access {
-        let limited =
-            |authorizer| Access::new(authorizer, Arc::clone(&self.catalogue.snapshot().acls), context);
+    pub(crate) fn access(&self, principal: &Principal, peer: SocketAddr) -> Access {
+        let limited = |authorizer| {
+            Access::new(authorizer, Arc::clone(&self.catalogue.snapshot().acls), principal, peer)
+        };
         self.config.authorizer.as_ref().map_or(Access::FULL, limited)
     }
 

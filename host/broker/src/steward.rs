@@ -78,6 +78,9 @@ impl Steward {
         if !self.cluster.member.is_current() {
             return Ok(());
         }
+        let snapshot = self.catalogue.snapshot();
+        let copies: Vec<_> = snapshot.visible().map(|topic| (topic.id, topic.name.as_str())).collect();
+        let protected = self.cluster.protect(&copies, &snapshot.acls).await;
         self.move_strangers(image).await?;
         if self.cluster.is_leaving() {
             return Ok(());
@@ -86,10 +89,7 @@ impl Steward {
         self.take_leadership(image).await?;
         self.raise_epochs(image).await?;
         self.add_replicas(image).await?;
-        self.stand_by(image).await?;
-        let snapshot = self.catalogue.snapshot();
-        let copies: Vec<_> = snapshot.visible().map(|topic| (topic.id, topic.name.as_str())).collect();
-        self.cluster.protect(&copies, &snapshot.acls).await
+        self.stand_by(image).await.and(protected)
     }
 
     /// Returns the partitions that this host leads.

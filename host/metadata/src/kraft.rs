@@ -303,7 +303,8 @@ async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
         (false, true) => return Err(JoinError::NoAuthorizer),
         _ => {}
     }
-    if config.cluster_id.is_none() && cluster.is_used(node, &endpoints) {
+    let is_new = config.cluster_id.is_none();
+    if is_new && cluster.is_used(node, &endpoints) {
         return Err(JoinError::NodeInUse { node });
     }
     if let Some(expected) = config.cluster_id.filter(|expected| *expected != cluster.id) {
@@ -320,7 +321,7 @@ async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
         .catch_up()
         .await
         .map_err(|error| JoinError::Metadata { address: controllers.active(), problem: error.to_string() })?;
-    check(&images.borrow(), &mut endpoints, config.adopts_name)?;
+    check(&images.borrow(), &mut endpoints, config.adopts_name, is_new)?;
     admit(&images.borrow()).map_err(JoinError::Unsuitable)?;
     let wishes = Wishes { fenced: true, shut_down: false, cordoned: true, failed: false };
     let (session_publisher, session) =
@@ -349,7 +350,12 @@ async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
 }
 
 /// Checks whether a host with these listeners can be a broker of the cluster.
-fn check(image: &Image, endpoints: &mut [Endpoint], adopts_name: bool) -> Result<(), JoinError> {
+fn check(
+    image: &Image,
+    endpoints: &mut [Endpoint],
+    adopts_name: bool,
+    is_new: bool,
+) -> Result<(), JoinError> {
     if let Some((name, level)) = features::unsupported(&image.features) {
         return Err(JoinError::Feature { name: name.to_owned(), level });
     }
@@ -357,7 +363,11 @@ fn check(image: &Image, endpoints: &mut [Endpoint], adopts_name: bool) -> Result
         listeners::adopt_name(endpoints, image);
     }
     if !image.security.tokens.is_empty() {
-        return Err(JoinError::Tokens);
+        // Any user can create a token, which must not keep a member from starting.
+        if is_new && !image.brokers.values().any(|broker| broker.is_host) {
+            return Err(JoinError::Tokens);
+        }
+        tracing::warn!("the cluster has delegation tokens, with which clients cannot log in to this host");
     }
     listeners::check(endpoints, image)
 }

@@ -8,8 +8,10 @@
 
 pub mod image;
 mod kraft;
+mod pool;
 pub mod rules;
 pub mod security;
 
 pub use image::Image;
 pub use kraft::{Admit, Client, Endpoint, JoinConfig, JoinError, Member, MemberError, Session};
+pub use pool::Pool;

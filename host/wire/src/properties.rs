@@ -13,6 +13,8 @@ const OWN: [&str; 4] = ["security.", "ssl.", "sasl.", "enable.ssl."];
 
 /// The property with the login module and its options.
 pub(crate) const JAAS: &str = "sasl.jaas.config";
+/// The beginning of the properties of single listeners.
+const LISTENERS: &str = "listener.name.";
 /// The only property for which an empty value is meaningful.
 pub(crate) const MAY_BE_EMPTY: &str = "ssl.endpoint.identification.algorithm";
 
@@ -114,8 +116,12 @@ impl Properties {
 
     /// Returns the properties for a broker's listener. Those that begin with its name replace the general ones.
     pub(crate) fn of_listener(&self, listener: &str) -> Result<Self, PropertyError> {
-        const LISTENERS: &str = "listener.name.";
-        let prefix = format!("{LISTENERS}{}.", listener.to_lowercase());
+        self.within(&format!("{LISTENERS}{listener}"))
+    }
+
+    /// Returns the properties for a listener or a SASL mechanism. Those that begin with `scope` and a dot replace the general ones.
+    pub(crate) fn within(&self, scope: &str) -> Result<Self, PropertyError> {
+        let prefix = format!("{}.", scope.to_lowercase());
         let general = self.given.iter().filter(|(name, _)| !name.starts_with(LISTENERS)).cloned();
         let own = self
             .given

@@ -335,7 +335,7 @@ fn admit_connection<S: Service>(
     stopped: watch::Receiver<bool>,
 ) {
     let peer = client.peer;
-    let ticket = match shared.doors.enter(peer.ip()) {
+    let ticket = match shared.doors.enter(peer.ip(), client.listener) {
         Ok(ticket) => ticket,
         Err(error) => {
             shared.service.observe(Event::Refused(RefusedBy::from(&error)));

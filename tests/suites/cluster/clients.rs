@@ -57,7 +57,7 @@ pub(super) fn each_reads(
     Ok(expected)
 }
 
-/// Lets each family write its name to a partition, with its default retries. Returns the records in the order of their offsets.
+/// Lets each family write its name to a partition, with retries. Returns the records in the order of their offsets.
 pub(super) fn each_writes(bootstrap: &str, (topic, index): (&str, i32)) -> anyhow::Result<Vec<Record>> {
     let all = each(|family| format!("{bootstrap} {topic} {index} write {family}"))?;
     ensure!(all.iter().all(|(_, records)| records.len() == 1), "{all:?}");

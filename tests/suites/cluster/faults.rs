@@ -62,35 +62,49 @@ enum Fault {
 
 #[test]
 fn no_fault_loses_acknowledged_data() -> anyhow::Result<()> {
-    let mut random = Random::announced("no_fault_loses_acknowledged_data")?;
-    let with = |settings: &[&'static str]| [LIVELY, &["controllers=all"], settings].concat();
-    if !verbatim_tests::soak() {
-        return rounds(5, &with(&["default.replication.factor=3", "min.insync.replicas=2"]), &mut random);
-    }
-    // Until release 4.0, new clusters have no eligible leader replicas (KIP-966).
-    for settings in [
-        with(&["default.replication.factor=3"]),
-        with(&["default.replication.factor=3", "min.insync.replicas=2"]),
-        with(&["default.replication.factor=3", "min.insync.replicas=2", "release.version=4.0"]),
-    ] {
-        rounds(50, &settings, &mut random)?;
-    }
-    Ok(())
+    rounds(5, 3, &["min.insync.replicas=2"])
 }
 
-fn rounds(count: u64, settings: &[&str], random: &mut Random) -> anyhow::Result<()> {
-    let Some(kafka) = Kafka::start_with(3, settings)? else { return Ok(()) };
+/// Repeats the rounds with release 4.0, in which new clusters have no eligible leader replicas (KIP-966).
+#[test]
+fn no_fault_loses_data_without_eligible_replicas() -> anyhow::Result<()> {
+    rounds(0, 3, &["release.version=4.0"])
+}
+
+/// Repeats the rounds with one stock replica, so that a single replica remains in sync during faults.
+#[test]
+fn no_fault_loses_data_with_one_replica_in_sync() -> anyhow::Result<()> {
+    rounds(0, 1, &[])
+}
+
+/// Causes `short` faults, or 50 in long runs, for copies with this number of stock replicas.
+fn rounds(short: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()> {
+    let count = if verbatim_tests::soak() { 50 } else { short };
+    if count == 0 {
+        return Ok(());
+    }
+    let random = &mut Random::announced("faults in a cluster")?;
+    let settings = [LIVELY, &["controllers=all", "default.replication.factor=3"], settings].concat();
+    let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let Some(trial) = Trial::start(kafka, &[])? else { return Ok(()) };
+    let trial = Trial { replicas, ..trial };
     let home = Home::new()?;
     let source = home.start()?;
     source.create_topic(LIVE, 1, &["retention.ms=-1"])?;
     let writer = Writer::start(source.address());
-    let mirror = Copying::start(&source, &trial.host)?;
+    let mirror = Copying::start(&source, &trial)?;
     let Some(member) = Member::start(&trial.kafka.bootstrap(), LIVE)? else { return Ok(()) };
     let mut rounds = Rounds { trial, home, source, mirror, away: None, seen: BTreeSet::new() };
-    let done = (0..count).try_for_each(|round| {
-        rounds.one(round, random).with_context(|| format!("round {round}, {:#?}", rounds.mirror.0.snapshot()))
-    });
+    let done =
+        PHASES.iter().cycle().take(count + 4 * PHASES.len()).enumerate().try_for_each(|(round, phase)| {
+            // Additional rounds repeat phases that were too short to be hit.
+            if round >= count && rounds.seen.contains(phase) {
+                return Ok(());
+            }
+            rounds
+                .one(round, *phase, random)
+                .with_context(|| format!("round {round}, {:#?}", rounds.mirror.0.snapshot()))
+        });
     done.beside("Kafka", || rounds.trial.kafka.log()).beside("the host", || rounds.trial.home.log())?;
     ensure!(rounds.seen.len() == PHASES.len(), "no fault hit the other phases: {:?}", rounds.seen);
     writer.stop()?;
@@ -108,11 +122,12 @@ fn rounds(count: u64, settings: &[&str], random: &mut Random) -> anyhow::Result<
 struct Copying(Mirror, Option<Runtime>);
 
 impl Copying {
-    fn start(source: &Host, target: &Host) -> anyhow::Result<Self> {
+    fn start(source: &Host, trial: &Trial) -> anyhow::Result<Self> {
         let runtime = Runtime::new()?;
-        let target = ClusterConfig::new([target.bootstrap()]);
+        let target = ClusterConfig::new([trial.host.bootstrap()]);
         let mut config = MirrorConfig::new(ClusterConfig::new([source.bootstrap()]), target);
         config.topics.push(Regex::new(".*")?);
+        config.replication_factor = Some(i16::try_from(trial.replicas)?);
         config.refresh = Duration::from_millis(500);
         let mirror = runtime.block_on(async { Mirror::start(config) });
         Ok(Self(mirror, Some(runtime)))
@@ -145,8 +160,7 @@ struct Rounds {
 }
 
 impl Rounds {
-    fn one(&mut self, round: u64, random: &mut Random) -> anyhow::Result<()> {
-        let phase = *PHASES.iter().cycle().nth(usize::try_from(round)?).context("no phase")?;
+    fn one(&mut self, round: usize, phase: Phase, random: &mut Random) -> anyhow::Result<()> {
         let topic = format!("new-{round}");
         let observed = self.enter(phase, &topic, random)?;
         let victim = self.victim(random)?;
@@ -181,10 +195,11 @@ impl Rounds {
 
     /// Waits for a phase, some of which need a new topic. Returns the topic that is in this phase.
     fn enter<'a>(&mut self, phase: Phase, topic: &'a str, random: &mut Random) -> anyhow::Result<&'a str> {
+        let all = self.trial.replicas + 1;
         let is_entered = |partition: &MetadataResponsePartition| match phase {
             Phase::Raising => partition.replica_nodes.iter().any(|node| node.0 >= SPARE),
-            Phase::Adding => partition.replica_nodes.len() == 4 && partition.isr_nodes.len() < 4,
-            Phase::Reduced => partition.isr_nodes.len() == 3,
+            Phase::Adding => partition.replica_nodes.len() == all && partition.isr_nodes.len() < all,
+            Phase::Reduced => partition.isr_nodes.len() < all,
             Phase::Steady => true,
         };
         let observed = match phase {
@@ -195,7 +210,11 @@ impl Rounds {
                 topic
             }
             Phase::Reduced => {
-                let frozen = usize::try_from(random.below(3))?.saturating_add(1);
+                let replicas = self.observe(LIVE)?.into_iter().flat_map(|partition| partition.replica_nodes);
+                let place = usize::try_from(random.below(3))? % self.trial.replicas;
+                let frozen = usize::try_from(
+                    replicas.filter(|node| *node != NODE).nth(place).context("no replica")?.0,
+                )?;
                 self.trial.kafka.freeze(frozen, true)?;
                 self.away = Some(frozen);
                 LIVE
@@ -257,7 +276,7 @@ impl Rounds {
                 thread::sleep(time);
                 trial.kafka.start_again(id)?;
             }
-            (Victim::Mirror, _) => self.mirror = Copying::start(&self.source, &trial.host)?,
+            (Victim::Mirror, _) => self.mirror = Copying::start(&self.source, trial)?,
         }
         Ok(())
     }
@@ -286,7 +305,7 @@ impl Rounds {
         verbatim_tests::wait_for("progress with all replicas", PATIENCE, || {
             let partitions = self.observe(LIVE)?;
             let partition = partitions.first().context("no partition")?;
-            let is_complete = partition.leader_id == NODE && partition.isr_nodes.len() == 4;
+            let is_complete = partition.leader_id == NODE && partition.isr_nodes.len() > self.trial.replicas;
             Ok((is_complete && self.mirror.acknowledged() > before).then_some(()))
         })
     }
@@ -301,7 +320,9 @@ impl Rounds {
             let answer = self.broker()?.call(&request);
             let partitions =
                 answer.into_iter().flat_map(|answer| answer.topics).flat_map(|topic| topic.partitions);
-            Ok(partitions.map(|partition| partition.leader_id.0).find(|leader| *leader > 0))
+            Ok(partitions
+                .map(|partition| partition.leader_id.0)
+                .find(|leader| *leader > 0 && usize::try_from(*leader).ok() != self.away))
         })?;
         Ok(usize::try_from(leader)?)
     }

@@ -22,7 +22,8 @@ async function create() {
 }
 
 async function write() {
-  const producer = kafka.producer()
+  // The default of five attempts is too short for a promotion on a busy machine.
+  const producer = kafka.producer({ retry: { retries: 60, maxRetryTime: 1000 } })
   await producer.connect()
   const [written] = await producer.send({ topic, messages: [{ partition, value: argument }] })
   show(written.baseOffset, argument)

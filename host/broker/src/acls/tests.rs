@@ -184,3 +184,21 @@ proptest! {
         prop_assert_eq!(Acls::from_iter(all.iter()), all);
     }
 }
+
+#[test]
+fn a_host_can_be_a_range_of_addresses() {
+    for (host, applies) in [("127.0.0.0/8", true), ("127.0.0.2/31", false), ("::/0", false)] {
+        let mut allowed = acl(Allow, Read, (Resource::Topic, Literal, "orders"));
+        allowed.entry.host = host.to_owned();
+        assert_eq!(may(&[allowed], Read, "orders"), applies, "{host}");
+    }
+}
+
+#[test]
+fn only_the_named_denial_is_ignored() {
+    let denial = |pattern| acl(Deny, Write, (Resource::Topic, pattern, "orders"));
+    let mut acls = Acls::from_iter([denial(Literal), acl(Allow, All, (Resource::Topic, Literal, "*"))]);
+    assert!(acls.permit_without(ALICE, &denial(Literal), false));
+    acls.add(denial(Prefixed));
+    assert!(!acls.permit_without(ALICE, &denial(Literal), false));
+}

@@ -1,4 +1,4 @@
-//! Questions that only stock brokers can answer, limited to the permissions of the client.
+//! Requests that only the controller or stock brokers can answer, limited to the permissions of the client.
 //!
 //! A host in a cluster asks stock brokers with its own identity. It therefore first removes everything from a request that the
 //! client may not see, and answers that part itself with the error of a stock broker. The controller checks changes by itself.
@@ -8,74 +8,152 @@
 
 mod groups;
 
+use std::ops::ControlFlow;
+use std::pin::Pin;
+use std::sync::Arc;
+
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use kafka_protocol::messages::{
-    DescribeClientQuotasResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, InitProducerIdRequest, InitProducerIdResponse, ListConfigResourcesResponse,
-    TopicName,
+    AlterConfigsRequest, DescribeClientQuotasRequest, DescribeClientQuotasResponse, DescribeConfigsRequest,
+    DescribeConfigsResponse, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
+    FindCoordinatorRequest, FindCoordinatorResponse, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+    InitProducerIdResponse, ListConfigResourcesRequest, ListConfigResourcesResponse, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use verbatim_metadata::Image;
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::server::RequestContext;
-use verbatim_wire::{Request, Response};
+use verbatim_wire::{Request, RequestBody, Response};
 
 use super::k10_find_coordinator::BATCHED_FROM;
-use super::{configs, k10_find_coordinator, k22_init_producer_id, k75_describe_topic_partitions, operations};
+use super::{
+    configs, k10_find_coordinator, k22_init_producer_id, k75_describe_topic_partitions, names, operations,
+};
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
-use crate::cluster::{Cluster, ask, forward};
+use crate::cluster::{Cluster, change};
 use crate::errors::ApiError;
 
-/// Asks the controller or another broker, as far as the client's permissions allow. Returns the request if only this host can answer
-/// it.
-///
-/// # Errors
-/// The other node cannot be reached or does not support the request.
-pub(super) async fn forward_allowed(
-    cluster: &Cluster,
+/// The answer of another node. The request is sent when the future is awaited.
+pub(super) type Forwarded = Pin<Box<dyn Future<Output = Result<Response, ApiError>> + Send>>;
+
+/// Prepares to ask the controller or another broker, as far as the client's permissions allow. Returns the request if only this host
+/// can answer it.
+pub(super) fn forward_allowed(
+    cluster: &Arc<Cluster>,
     access: &Access,
     context: &RequestContext,
     request: Request,
-) -> Result<Result<Response, ApiError>, Request> {
-    let asker = Asker { cluster, access, version: context.head.version };
-    Ok(match request {
-        Request::DescribeTopicPartitions(request) => asker.topics(request).await.map(Response::from),
-        Request::FindCoordinator(request) => asker.coordinator(request).await.map(Response::from),
-        Request::InitProducerId(request) => asker.producer(request).await.map(Response::from),
-        Request::DescribeConfigs(request) => asker.configs(request).await.map(Response::from),
-        Request::DescribeClientQuotas(request) => match access.cluster(Operation::DescribeConfigs) {
-            Ok(()) => return forward(cluster, context, request.into()).await,
-            Err(error) => {
-                let (code, text) = error.fields();
-                let answer = DescribeClientQuotasResponse::default().with_entries(None);
-                Ok(answer.with_error_code(code).with_error_message(text).into())
+) -> ControlFlow<Forwarded, Request> {
+    macro_rules! forwarded {
+        ($($api:ident => $method:ident,)*) => {
+            match request {
+                $(Request::$api(request) => {
+                    let (cluster, access, context) = (Arc::clone(cluster), access.clone(), context.clone());
+                    let asker = Asker { cluster, access, version: context.head.version, context };
+                    ControlFlow::Break(Box::pin(async move { asker.$method(request).await.map(Response::from) }))
+                })*
+                own => match groups::refuse(cluster, access, context.head.version, &own) {
+                    Some(answer) => ControlFlow::Break(Box::pin(std::future::ready(Ok(answer)))),
+                    None => ControlFlow::Continue(own),
+                },
             }
-        },
-        Request::ListConfigResources(request) => match access.cluster(Operation::DescribeConfigs) {
-            Ok(()) => return forward(cluster, context, request.into()).await,
-            Err(error) => {
-                Ok(ListConfigResourcesResponse::default().with_error_code(error.code.number()).into())
+        };
+    }
+    forwarded! {
+        CreateTopics => change,
+        DeleteTopics => change,
+        CreatePartitions => change,
+        AlterConfigs => replace_configs,
+        IncrementalAlterConfigs => alter_configs,
+        DescribeTopicPartitions => topics,
+        FindCoordinator => coordinator,
+        InitProducerId => producer,
+        DescribeConfigs => configs,
+        DescribeClientQuotas => quotas,
+        ListConfigResources => resources,
+    }
+}
+
+/// Defines a method that changes settings. Only stock brokers can validate their own, so these are asked before the controller.
+macro_rules! validated_change {
+    ($name:ident, $request:ty) => {
+        async fn $name(
+            &self,
+            mut request: $request,
+        ) -> Result<<$request as RequestBody>::Response, ApiError> {
+            let may_alter = self.access.cluster(Operation::AlterConfigs).is_ok();
+            let (mut valid, mut refused) = (Vec::new(), Vec::new());
+            for resource in std::mem::take(&mut request.resources) {
+                if may_alter && resource.resource_type == configs::BROKER {
+                    let node = resource
+                        .resource_name
+                        .parse()
+                        .ok()
+                        .filter(|node| self.cluster.peers.nodes().contains(node));
+                    let trial =
+                        request.clone().with_validate_only(true).with_resources(vec![resource.clone()]);
+                    let answer = self.cluster.peers.send(node, self.version, &trial).await?;
+                    if answer.responses.iter().any(|one| one.error_code != 0) {
+                        refused.extend(answer.responses);
+                        continue;
+                    }
+                }
+                valid.push(resource);
             }
-        },
-        request => match groups::refuse(cluster, access, context.head.version, &request) {
-            Some(answer) => Ok(answer),
-            None => return forward(cluster, context, request).await,
-        },
-    })
+            let mut answer = self.change(request.with_resources(valid)).await?;
+            answer.responses.extend(refused);
+            Ok(answer)
+        }
+    };
 }
 
 /// Asks another broker on behalf of a client.
-struct Asker<'a> {
-    cluster: &'a Cluster,
-    access: &'a Access,
+struct Asker {
+    cluster: Arc<Cluster>,
+    access: Access,
+    context: RequestContext,
     version: i16,
 }
 
-impl Asker<'_> {
+impl Asker {
+    validated_change!(replace_configs, AlterConfigsRequest);
+    validated_change!(alter_configs, IncrementalAlterConfigsRequest);
+
+    async fn change<R: RequestBody + Into<Request>>(&self, request: R) -> Result<R::Response, ApiError> {
+        change(&self.cluster, &self.context, self.version, request).await
+    }
+
+    async fn ask<R: RequestBody>(&self, request: &R) -> Result<R::Response, ApiError> {
+        self.cluster.peers.send(None, self.version, request).await
+    }
+
+    async fn quotas(
+        &self,
+        request: DescribeClientQuotasRequest,
+    ) -> Result<DescribeClientQuotasResponse, ApiError> {
+        let Err(error) = self.access.cluster(Operation::DescribeConfigs) else {
+            return self.ask(&request).await;
+        };
+        let (code, text) = error.fields();
+        Ok(DescribeClientQuotasResponse::default()
+            .with_entries(None)
+            .with_error_code(code)
+            .with_error_message(text))
+    }
+
+    async fn resources(
+        &self,
+        request: ListConfigResourcesRequest,
+    ) -> Result<ListConfigResourcesResponse, ApiError> {
+        let Err(error) = self.access.cluster(Operation::DescribeConfigs) else {
+            return self.ask(&request).await;
+        };
+        Ok(ListConfigResourcesResponse::default().with_error_code(error.code.number()))
+    }
+
     /// Returns the names of all topics that the client may see.
     fn visible(&self, image: &Image) -> Vec<TopicName> {
         let may = |name: &str| self.access.may(Operation::Describe, Resource::Topic, name);
@@ -98,11 +176,11 @@ impl Asker<'_> {
         let mut answer = if allowed.is_empty() {
             DescribeTopicPartitionsResponse::default().with_next_cursor(None)
         } else {
-            ask(&self.cluster.peers, self.version, &request.with_topics(allowed)).await?
+            self.ask(&request.with_topics(allowed)).await?
         };
         for topic in &mut answer.topics {
             let name = topic.name.as_ref().map(|name| name.as_str()).unwrap_or_default();
-            topic.topic_authorized_operations = operations::on(self.access, Resource::Topic, name);
+            topic.topic_authorized_operations = operations::on(&self.access, Resource::Topic, name);
         }
         let denied = denied.into_iter().map(|topic| k75_describe_topic_partitions::denied(topic.name));
         answer.topics.extend(denied);
@@ -115,10 +193,10 @@ impl Asker<'_> {
         mut request: FindCoordinatorRequest,
     ) -> Result<FindCoordinatorResponse, ApiError> {
         let kind = request.key_type;
-        let check = |key: &str| k10_find_coordinator::check_access(self.access, kind, key);
+        let check = |key: &str| k10_find_coordinator::check_access(&self.access, kind, key);
         if self.version < BATCHED_FROM {
             return match check(&request.key) {
-                Ok(()) => ask(&self.cluster.peers, self.version, &request).await,
+                Ok(()) => self.ask(&request).await,
                 Err(error) => {
                     let one = k10_find_coordinator::refused(request.key, &error);
                     Ok(k10_find_coordinator::single(one))
@@ -133,17 +211,17 @@ impl Asker<'_> {
                 false
             }
         });
-        let mut answer = ask(&self.cluster.peers, self.version, &request).await?;
+        let mut answer = self.ask(&request).await?;
         answer.coordinators.extend(refused);
         Ok(answer)
     }
 
     async fn producer(&self, request: InitProducerIdRequest) -> Result<InitProducerIdResponse, ApiError> {
-        match k22_init_producer_id::check_access(self.access, &request) {
+        match k22_init_producer_id::check_access(&self.access, &request) {
             Ok(()) if request.transactional_id.as_ref().is_some_and(|id| !id.is_empty()) => {
                 Ok(k22_init_producer_id::refused(ErrorCode::NotCoordinator))
             }
-            Ok(()) => ask(&self.cluster.peers, self.version, &request).await,
+            Ok(()) => self.ask(&request).await,
             Err(error) => Ok(k22_init_producer_id::refused(error.code)),
         }
     }
@@ -153,9 +231,11 @@ impl Asker<'_> {
         mut request: DescribeConfigsRequest,
     ) -> Result<DescribeConfigsResponse, ApiError> {
         let mut refused = Vec::new();
+        request.resources =
+            names::once(request.resources, |one| (one.resource_type, one.resource_name.clone())).collect();
         request.resources.retain(|resource: &DescribeConfigsResource| {
             let (kind, name) = (resource.resource_type, &resource.resource_name);
-            let Err(error) = configs::check_access(self.access, Operation::DescribeConfigs, (kind, name))
+            let Err(error) = configs::check_access(&self.access, Operation::DescribeConfigs, (kind, name))
             else {
                 return true;
             };
@@ -164,7 +244,7 @@ impl Asker<'_> {
             refused.push(result.with_resource_type(kind).with_resource_name(name.clone()));
             false
         });
-        let mut answer = ask(&self.cluster.peers, self.version, &request).await?;
+        let mut answer = self.ask(&request).await?;
         answer.results.extend(refused);
         Ok(answer)
     }

@@ -5,6 +5,7 @@
 //! changes here: stock brokers do not know the properties of copies.
 
 use std::future::ready;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,21 +52,24 @@ pub(super) async fn admit(
         (None, None) => return Ok(close("an empty request")),
     };
     let key = other.key();
-    let answer = match forward_allowed(cluster, access, context, other).await {
-        Err(own) => return Err(own),
-        Ok(Err(error)) => return Ok(close(&format!("{}: {error}", key.name()))),
-        Ok(Ok(answer)) => answer,
+    let forwarded = match forward_allowed(cluster, access, context, other) {
+        ControlFlow::Continue(own) => return Err(own),
+        ControlFlow::Break(forwarded) => forwarded,
     };
-    if let Response::DeleteTopics(answer) = &answer {
-        wait_for_deletion(host, answer).await;
-    }
-    let Some(own) = own else { return Ok(Box::pin(ready(Reply::Answer(answer)))) };
-    let (host, rest) = (Arc::clone(host), answer);
-    let own = Box::pin(super::admit_own(host, access.clone(), context.head.version, own)).await;
+    let (host, access, version) = (Arc::clone(host), access.clone(), context.head.version);
+    // The request is sent when its answer is due, which limits the number of answers in memory.
     Ok(Box::pin(async move {
-        match own.await {
-            Reply::Answer(answer) => Reply::Answer(combined(answer, rest)),
-            other => other,
+        let other = match forwarded.await {
+            Ok(answer) => answer,
+            Err(error) => return Reply::Close { reason: format!("{}: {error}", key.name()) },
+        };
+        if let Response::DeleteTopics(answer) = &other {
+            wait_for_deletion(&host, answer).await;
+        }
+        let Some(own) = own else { return Reply::Answer(other) };
+        match super::admit_own(host, access, version, own).await.await {
+            Reply::Answer(answer) => Reply::Answer(combined(answer, other)),
+            failed => failed,
         }
     }))
 }

@@ -68,6 +68,7 @@ use verbatim_wire::{ApiKey, Request, Response};
 use self::addresses::Asked;
 use self::size::TooLarge;
 use crate::access::Access;
+use crate::acls::Operation;
 use crate::cluster::pass_on;
 use crate::counters::Watch;
 use crate::errors::ApiError;
@@ -93,7 +94,8 @@ impl Service for Apis {
 
     async fn pass_on(&self, request: Unserved) -> Option<Bytes> {
         let cluster = self.0.cluster.as_ref()?;
-        pass_on(cluster, request).await
+        let may_alter = self.0.access(&request.principal, request.peer).cluster(Operation::Alter).is_ok();
+        pass_on(cluster, request, may_alter).await
     }
 
     fn observe(&self, event: Event) {
@@ -102,7 +104,7 @@ impl Service for Apis {
 }
 
 async fn admit(host: Arc<Host>, context: RequestContext, request: Request) -> ReplyFuture {
-    let (version, access) = (context.head.version, host.access(&context));
+    let (version, access) = (context.head.version, host.access(&context.principal, context.peer));
     let request = match &host.cluster {
         None => request,
         Some(cluster) => match member::admit(&host, cluster, &access, &context, request).await {

@@ -55,15 +55,17 @@ pub(super) fn store(io: &dyn Io, path: &Path, snapshot: &Snapshot) -> Result<(),
 }
 
 pub(super) fn encode(path: &Path, snapshot: &Snapshot) -> Result<Vec<u8>, CatalogueError> {
+    // A member reads these from its cluster.
+    let own = Some(snapshot).filter(|snapshot| snapshot.membership.is_none());
     let stored = Stored {
         cluster_id: snapshot.cluster_id.clone(),
         membership: snapshot.membership.clone(),
         producer_id_prefix: snapshot.producer_prefix,
         producer_id_next: snapshot.producer_next,
         topics: snapshot.topics.values().map(|topic| stored_topic(topic)).collect(),
-        client_quotas: snapshot.quotas.to_stored(),
-        acls: snapshot.acls.iter().collect(),
-        users: snapshot.users.to_stored(),
+        client_quotas: own.map(|own| own.quotas.to_stored()).unwrap_or_default(),
+        acls: own.map(|own| own.acls.iter().collect()).unwrap_or_default(),
+        users: own.map(|own| own.users.to_stored()).unwrap_or_default(),
         incomplete: snapshot
             .incomplete
             .iter()

@@ -7,13 +7,12 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use verbatim_metadata::Client;
-use verbatim_wire::client::Connection;
 use verbatim_wire::frame::{LENGTH_BYTES, seal};
 use verbatim_wire::messages::create_topics_request::CreatableTopic;
 use verbatim_wire::messages::{CreateTopicsRequest, TopicName};
 use verbatim_wire::server::{RequestContext, Unserved};
 use verbatim_wire::shape::Limits;
-use verbatim_wire::{Request, RequestBody, Response, request, response};
+use verbatim_wire::{Request, RequestBody, request, response};
 
 use super::Cluster;
 use super::peers::Peers;
@@ -48,8 +47,9 @@ pub(crate) fn passed_on(peers: &Peers) -> impl Iterator<Item = (i16, (i16, i16))
     PASSED_ON.into_iter().filter_map(|api| Some((api, peers.range_of(api)?)))
 }
 
-/// Passes a request on to the controller, and returns the frame of its answer.
-pub(crate) async fn pass_on(cluster: &Cluster, request: Unserved) -> Option<Bytes> {
+/// Passes a request on to the controller, and returns the frame of its answer. `may_alter` is true if the client has this
+/// permission for the cluster.
+pub(crate) async fn pass_on(cluster: &Cluster, request: Unserved, may_alter: bool) -> Option<Bytes> {
     let Unserved { key, frame, peer, principal } = request;
     if !is_passed_on(key) {
         return None;
@@ -58,46 +58,18 @@ pub(crate) async fn pass_on(cluster: &Cluster, request: Unserved) -> Option<Byte
     let answer = cluster.member.forward(client, frame);
     let answered = match key {
         // The new replicas of a copy include hosts.
-        ALTER_PARTITION_REASSIGNMENTS => {
+        ALTER_PARTITION_REASSIGNMENTS if may_alter => {
             cluster.placement.let_others_accept().await;
             cluster.member.accept_partitions(answer).await
         }
         _ => answer.await,
     };
     let answer = answered
-        .inspect_err(|error| tracing::warn!(api = key, %error, "a request cannot be passed on"))
+        .inspect_err(|error| tracing::debug!(api = key, %error, "a request cannot be passed on"))
         .ok()?;
     let mut whole = BytesMut::zeroed(LENGTH_BYTES);
     whole.put_slice(&answer);
     seal(whole)
-}
-
-/// Sends the request to the controller or another broker, and returns its answer. Returns the request if only this host can answer
-/// it.
-///
-/// # Errors
-/// The other node cannot be reached or does not support the request.
-pub(crate) async fn forward(
-    cluster: &Cluster,
-    context: &RequestContext,
-    request: Request,
-) -> Result<Result<Response, ApiError>, Request> {
-    let version = context.head.version;
-    macro_rules! forwarded {
-        (changes { $($change:ident)* } questions { $($question:ident)* }) => {
-            match request {
-                $(Request::$change(request) => Ok(change(cluster, context, version, request).await.map(Response::$change)),)*
-                $(Request::$question(request) => {
-                    Ok(ask(&cluster.peers, version, &request).await.map(Response::$question))
-                })*
-                own => Err(own),
-            }
-        };
-    }
-    forwarded! {
-        changes { CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs }
-        questions { DescribeClientQuotas ListConfigResources }
-    }
 }
 
 /// Creates topics with the defaults of the brokers and the identity of the client, as a broker does for Metadata.
@@ -118,7 +90,7 @@ pub(crate) async fn create_topics(
 }
 
 /// Sends a change to the controller with the identity of the client.
-async fn change<R>(
+pub(crate) async fn change<R>(
     cluster: &Cluster,
     context: &RequestContext,
     version: i16,
@@ -138,24 +110,4 @@ where
     let answer = cluster.member.forward(client, request).await;
     let answer = answer.map_err(|error| invalid(error.to_string()))?;
     response::decode::<R>(version, answer, Limits::RESPONSE).map_err(|error| invalid(error.to_string()))
-}
-
-/// Sends a question to any stock broker with the identity of this host.
-///
-/// # Errors
-/// No broker can be reached, or it does not support the request.
-pub(crate) async fn ask<R: RequestBody>(
-    peers: &Peers,
-    version: i16,
-    request: &R,
-) -> Result<R::Response, ApiError> {
-    peers.ask_any(async |connection| send(&connection, version, request).await).await
-}
-
-async fn send<R: RequestBody>(
-    connection: &Connection,
-    version: i16,
-    request: &R,
-) -> Result<R::Response, verbatim_wire::client::ClientError> {
-    connection.send(connection.version_of(R::KEY)?.min(version), request).await
 }

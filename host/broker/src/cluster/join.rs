@@ -107,7 +107,7 @@ pub(crate) async fn join(
     let member = register(config, join, endpoints, (&membership, start), cluster_id, admit).await?;
     let cluster_id = member.cluster_id().to_owned();
     tracing::info!(cluster = cluster_id, node, "registered as a broker of the cluster");
-    security::adopt(&member.image().security, catalogue)?;
+    security::adopt(&member.image().security, catalogue);
     let member = Arc::new(member);
     let opened = Cluster::open(Arc::clone(&member), client(&join.security), config.authorizer.clone()).await;
     // A registration that is left behind would delay upgrades of the cluster.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::OnceCell;
 use verbatim_metadata::image::{Broker, Listener};
-use verbatim_metadata::{Image, Member};
+use verbatim_metadata::{Image, Member, Pool};
 use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection};
 use verbatim_wire::error::ErrorCode;
@@ -38,6 +38,7 @@ pub(crate) struct Peers {
     /// The name of the listener through which brokers connect to each other, once a broker has reported it.
     listener: OnceCell<String>,
     client: ClientConfig,
+    for_clients: Pool,
     open: Mutex<HashMap<i32, Peer>>,
     /// Selects the broker for the next request that any broker can answer.
     turn: AtomicUsize,
@@ -51,7 +52,7 @@ struct Peer {
 impl Peers {
     pub(super) fn new(member: Arc<Member>, client: ClientConfig) -> Self {
         let (listener, open, turn) = (OnceCell::new(), Mutex::default(), AtomicUsize::new(0));
-        Self { member, listener, client, open, turn }
+        Self { member, listener, for_clients: Pool::new(client.clone()), client, open, turn }
     }
 
     /// Returns the connection to a broker.
@@ -134,16 +135,25 @@ impl Peers {
         Err(last)
     }
 
-    /// Sends a request to any stock broker that can be reached. `send` sends it on the connection.
+    /// Sends a request with the identity of this host to a certain stock broker, or to any that can be reached. The request may
+    /// come from a client.
     ///
     /// # Errors
     /// Returns a retriable error if there is no answer.
-    pub(super) async fn ask_any<T, F>(&self, send: impl FnOnce(Arc<Connection>) -> F) -> Result<T, ApiError>
-    where
-        F: Future<Output = Result<T, ClientError>>,
-    {
-        let (node, connection) = self.any().await?;
-        self.while_running(node, async { send(connection).await.map_err(|error| failed(&error)) }).await
+    pub(crate) async fn send<R: RequestBody>(
+        &self,
+        node: Option<i32>,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, ApiError> {
+        let node = match node {
+            Some(node) => node,
+            None => self.any().await?.0,
+        };
+        let address = self.address(node).await?;
+        let answer =
+            async { self.for_clients.send(&address, version, request).await.map_err(|error| failed(&error)) };
+        self.while_running(node, answer).await
     }
 
     /// Waits for the answer of a broker, but not after it has lost its session. A paused broker keeps its connections open.

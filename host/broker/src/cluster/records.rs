@@ -75,6 +75,14 @@ impl CopyRecords {
             // A cluster that has just started may lack brokers for the replicas.
             repeated(|| records.create()).await?;
         }
+        let image = records.member.image();
+        let policy = image.topic_setting(TOPIC, "cleanup.policy").unwrap_or_default();
+        if policy != "compact" {
+            return Err(ApiError::config(format!(
+                "the topic {TOPIC} must have cleanup.policy=compact, or brokers delete the records about copies; delete the topic if no \
+                 host has created it, cleanup.policy=`{policy}`"
+            )));
+        }
         while records.known.borrow().as_of.is_none() {
             repeated(|| records.at_leader(async { records.read(&records.leader().await?.1, 0).await }))
                 .await?;
@@ -171,7 +179,7 @@ impl CopyRecords {
             ]);
         let request = CreateTopicsRequest::default().with_timeout_ms(WRITE_MS).with_topics(vec![topic]);
         // Any broker forwards the request to the controller.
-        let answer = self.peers.ask_any(async |broker| broker.call(&request).await).await?;
+        let answer = self.peers.send(None, i16::MAX, &request).await?;
         let code = answer.topics.first().map_or(0, |topic| topic.error_code);
         if code != 0 && code != ErrorCode::TopicAlreadyExists.number() {
             let remedy = if code == ErrorCode::InvalidReplicationFactor.number() {

@@ -8,7 +8,6 @@ use verbatim_wire::server::{ScramKeys, ScramMechanism};
 
 use crate::acls::{Acl, Acls, Entry, Operation, Pattern, Permission, Resource};
 use crate::catalogue::Catalogue;
-use crate::errors::ApiError;
 use crate::quotas::rates::{Direction, Entity, Rates};
 use crate::users::Users;
 
@@ -23,13 +22,8 @@ pub(crate) async fn follow(member: Arc<Member>, catalogue: Arc<Catalogue>) {
     loop {
         let current = Arc::clone(&images.borrow_and_update().security);
         if !Arc::ptr_eq(&current, &adopted) {
-            match adopt(&current, &catalogue) {
-                Ok(()) => adopted = current,
-                // The next image repeats the attempt. There are at least two per second.
-                Err(error) => {
-                    tracing::error!(%error, "changed users and ACLs of the cluster cannot be stored")
-                }
-            }
+            adopt(&current, &catalogue);
+            adopted = current;
         }
         if images.changed().await.is_err() {
             return;
@@ -38,10 +32,7 @@ pub(crate) async fn follow(member: Arc<Member>, catalogue: Arc<Catalogue>) {
 }
 
 /// Replaces the host's users, ACLs and quotas by those of the cluster.
-///
-/// # Errors
-/// They cannot be stored.
-pub(super) fn adopt(security: &Security, catalogue: &Catalogue) -> Result<(), ApiError> {
+pub(super) fn adopt(security: &Security, catalogue: &Catalogue) {
     let acls: Acls = security.acls.values().filter_map(acl).collect();
     let mut users = Users::default();
     for ((user, mechanism), credential) in &security.credentials {
@@ -49,15 +40,7 @@ pub(super) fn adopt(security: &Security, catalogue: &Catalogue) -> Result<(), Ap
             users.set(user, mechanism, keys(credential));
         }
     }
-    let quotas = rates(security);
-    let known = catalogue.snapshot();
-    if *known.acls == acls && *known.users == users && known.quotas == quotas {
-        return Ok(());
-    }
-    catalogue.update(|draft| {
-        (draft.acls, draft.users, draft.quotas) = (Arc::new(acls), Arc::new(users), quotas);
-        Ok(())
-    })
+    catalogue.adopt(acls, users, rates(security));
 }
 
 /// Converts an ACL. One with an unknown number is about operations or resources that this host does not have.

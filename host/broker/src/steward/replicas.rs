@@ -8,7 +8,7 @@ use verbatim_metadata::{Image, rules};
 
 use super::{Steward, id_of, place};
 use crate::catalogue::Topic;
-use crate::cluster::{CopyRecord, Problem};
+use crate::cluster::{CopyRecord, Problem, has_settings_of_copies};
 use crate::errors::ApiError;
 use crate::partition::Leadership;
 
@@ -167,8 +167,11 @@ impl Steward {
             let (Some(topic), Some(copy)) = (image.topic_by_id(id), self.cluster.copy(id)) else { continue };
             for (index, partition) in topic.partitions.iter().enumerate() {
                 let (mut hosts, stock) = replicas(image, partition);
-                // A copy whose hosts have left or failed needs another one to be continued or promoted.
-                let is_orphan = partition.leader >= 0 && hosts.iter().all(|host| !running.contains(host));
+                // A copy whose hosts have left or failed needs another one to be continued or promoted. With other
+                // settings, it may have accepted records, which a host would remove.
+                let is_orphan = partition.leader >= 0
+                    && hosts.iter().all(|host| !running.contains(host))
+                    && has_settings_of_copies(image, &topic.name);
                 let is_raised = partition.leader_epoch >= copy.epoch_boundary;
                 // The leading host first adds stock brokers.
                 let is_ready = hosts.contains(&partition.leader)

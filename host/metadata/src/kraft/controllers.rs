@@ -8,7 +8,11 @@ use std::time::Duration;
 use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection, Peer};
 use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
+use verbatim_wire::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, EnvelopeRequest, EnvelopeResponse,
+};
+
+use crate::Pool;
 
 /// The pause before a request is repeated.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -23,6 +27,7 @@ pub(super) struct Controllers {
     requests: Line,
     /// A controller answers the requests of a connection in order, so heartbeats need their own one.
     heartbeats: Line,
+    for_clients: Pool,
 }
 
 /// A connection to the active controller, which is opened when it is needed.
@@ -56,7 +61,12 @@ impl Controllers {
         let quick = ClientConfig { connect_max: QUICK_MAX, answer_max: QUICK_MAX, ..client.clone() };
         let line = |client| Line { client, open: tokio::sync::Mutex::default() };
         let known = Mutex::new(Known { addresses, active: 0 });
-        Self { known, requests: line(client), heartbeats: line(quick) }
+        Self {
+            known,
+            for_clients: Pool::new(client.clone()),
+            requests: line(client),
+            heartbeats: line(quick),
+        }
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -120,6 +130,31 @@ impl Controllers {
         patience: Duration,
     ) -> Answer<'a, BrokerHeartbeatResponse> {
         self.call_on(&self.heartbeats, request, patience, |answer| answer.error_code)
+    }
+
+    /// Sends the request of a client. It is repeated only if no controller has processed it. Its failure may be the client's fault, so
+    /// only heartbeats search for the active controller.
+    pub(super) async fn forward(
+        &self,
+        request: &EnvelopeRequest,
+        patience: Duration,
+    ) -> Result<EnvelopeResponse, ClientError> {
+        let deadline = tokio::time::Instant::now() + patience;
+        loop {
+            let address = self.active();
+            let answer = tokio::select! {
+                answer = self.for_clients.send(&address, 0, request) => answer,
+                error = self.replaced(&address) => Err(error),
+            };
+            let is_unprocessed = match &answer {
+                Ok(answer) => answer.error_code == ErrorCode::NotController.number(),
+                Err(error) => matches!(error, ClientError::Connect { .. }),
+            };
+            if !is_unprocessed || tokio::time::Instant::now() >= deadline {
+                return answer;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
     }
 
     fn call_on<'a, R: RequestBody + Sync>(

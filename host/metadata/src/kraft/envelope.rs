@@ -6,8 +6,10 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::EnvelopeRequest;
 
-use super::{Member, MemberError};
+use super::{Member, MemberError, PATIENCE};
 
+/// The maximum size of a request in bytes. Controllers cannot store a larger change.
+const REQUEST_BYTES_MAX: usize = 8 << 20;
 /// The version of an encoded principal.
 const PRINCIPAL_VERSION: i16 = 0;
 
@@ -52,6 +54,9 @@ impl Member {
     /// The controller cannot be reached, or does not accept requests of clients from this host.
     pub async fn forward(&self, client: Client<'_>, request: Bytes) -> Result<Bytes, MemberError> {
         let refused = |code| MemberError::Refused { what: "to accept the request of a client", code };
+        if request.len() > REQUEST_BYTES_MAX {
+            return Err(refused(ErrorCode::MessageTooLarge.number()));
+        }
         let principal = client.encode().ok_or_else(|| refused(ErrorCode::InvalidRequest.number()))?;
         let address = match client.address.to_canonical() {
             IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
@@ -61,7 +66,7 @@ impl Member {
             .with_request_data(request)
             .with_request_principal(Some(principal))
             .with_client_host_address(address);
-        let answer = self.call(&envelope, |answer| answer.error_code).await?;
+        let answer = self.pulse.controllers.forward(&envelope, PATIENCE).await?;
         match (answer.error_code, answer.response_data) {
             (0, Some(data)) => Ok(data),
             (code, _) => Err(refused(code)),

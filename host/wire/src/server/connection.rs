@@ -227,7 +227,7 @@ mod tests {
         let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (budget, (_stop, stopped)) = (Arc::new(Budget::new(0)), watch::channel(false));
         let shared = Arc::new(Shared::new(Config::default(), budget, Vec::new(), Arc::new(Large)));
-        let ticket = shared.doors.enter([127, 0, 0, 1].into()).unwrap();
+        let ticket = shared.doors.enter([127, 0, 0, 1].into(), 0).unwrap();
         let client = Client { peer: stream.local_addr().unwrap(), listener: 0 };
         let bytes = size_of_val(&serve(shared, stream, client, ticket, stopped));
         assert!(bytes <= 3_072, "{bytes} bytes");

@@ -1,7 +1,8 @@
 //! Limits the number of connections in total and per IP address.
 //!
 //! If a limit is reached, a new connection replaces the oldest one that has not sent a request yet. Normal
-//! clients send a request immediately, so this affects clients that only occupy connections.
+//! clients send a request immediately, so this affects clients that only occupy connections. Each listener can always
+//! have a tenth of the total, so that clients cannot keep other brokers out.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -31,6 +32,7 @@ pub(super) struct Doors {
 struct Inside {
     all: usize,
     by_ip: HashMap<IpAddr, usize>,
+    by_listener: HashMap<usize, usize>,
     /// Connections that have not sent a request yet, in the order of their arrival.
     silent: BTreeMap<u64, Arc<Place>>,
     next: u64,
@@ -39,6 +41,7 @@ struct Inside {
 #[derive(Debug)]
 struct Place {
     ip: IpAddr,
+    listener: usize,
     number: u64,
     lost: AtomicBool,
     replaced: Notify,
@@ -57,18 +60,20 @@ impl Doors {
     }
 
     /// Admits a connection. Replaces another one without a request if necessary.
-    pub(super) fn enter(self: &Arc<Self>, ip: IpAddr) -> Result<Ticket, Refused> {
+    pub(super) fn enter(self: &Arc<Self>, ip: IpAddr, listener: usize) -> Result<Ticket, Refused> {
         // An IPv4 client may have an IPv4-mapped IPv6 address on a dual-stack socket.
         let ip = ip.to_canonical();
         let mut inside = self.inside();
         if inside.by_ip.get(&ip).is_some_and(|count| *count >= self.per_ip_max) {
             inside.replace_one(|place| place.ip == ip).ok_or(Refused::FromAddress(self.per_ip_max))?;
         }
-        if inside.all >= self.all_max {
+        let has_share = inside.by_listener.get(&listener).copied().unwrap_or(0) >= self.all_max / 10;
+        if inside.all >= self.all_max && has_share {
             inside.replace_one(|_| true).ok_or(Refused::All(self.all_max))?;
         }
         let place = Arc::new(Place {
             ip,
+            listener,
             number: inside.next,
             lost: AtomicBool::new(false),
             replaced: Notify::new(),
@@ -76,6 +81,8 @@ impl Doors {
         inside.next = inside.next.wrapping_add(1);
         inside.all = inside.all.saturating_add(1);
         let count = inside.by_ip.entry(ip).or_default();
+        *count = count.saturating_add(1);
+        let count = inside.by_listener.entry(listener).or_default();
         *count = count.saturating_add(1);
         inside.silent.insert(place.number, Arc::clone(&place));
         drop(inside);
@@ -102,6 +109,7 @@ impl Inside {
         }
         self.silent.remove(&place.number);
         self.all = self.all.saturating_sub(1);
+        self.by_listener.entry(place.listener).and_modify(|count| *count = count.saturating_sub(1));
         if let Some(count) = self.by_ip.get_mut(&place.ip) {
             *count = count.saturating_sub(1);
             if *count == 0 {
@@ -141,30 +149,38 @@ mod tests {
     #[tokio::test]
     async fn the_oldest_idle_connection_is_replaced_but_no_active_one() {
         let doors = Arc::new(Doors::new(3, 9));
-        let [spoken, old, young] = [1, 2, 3].map(|last| doors.enter(ip(last)).unwrap());
+        let [spoken, old, young] = [1, 2, 3].map(|last| doors.enter(ip(last), 0).unwrap());
         spoken.spoke();
-        let new = doors.enter(ip(4)).unwrap();
+        let new = doors.enter(ip(4), 0).unwrap();
         old.lost().await;
         drop(old);
         assert_eq!(doors.inside().all, 3, "a place is given up once");
         young.spoke();
         new.spoke();
-        assert_eq!(doors.enter(ip(5)).unwrap_err(), Refused::All(3));
+        assert_eq!(doors.enter(ip(5), 0).unwrap_err(), Refused::All(3));
         drop(young);
-        assert!(doors.enter(ip(5)).is_ok());
+        assert!(doors.enter(ip(5), 0).is_ok());
+    }
+
+    #[test]
+    fn each_listener_keeps_a_share() {
+        let doors = Arc::new(Doors::new(10, 99));
+        let enter = |listener| doors.enter(ip(1), listener).inspect(Ticket::spoke).ok();
+        let all = [0, 1].map(|listener| std::iter::from_fn(|| enter(listener)).collect::<Vec<_>>());
+        assert_eq!(all.map(|tickets| tickets.len()), [10, 1]);
     }
 
     #[test]
     fn an_address_only_replaces_its_own_connections_and_is_forgotten() {
         let doors = Arc::new(Doors::new(9, 2));
-        let others = [1, 1].map(|last| doors.enter(ip(last)).unwrap());
+        let others = [1, 1].map(|last| doors.enter(ip(last), 0).unwrap());
         for ticket in &others {
             ticket.spoke();
         }
-        let silent = doors.enter(ip(2)).unwrap();
-        assert_eq!(doors.enter(ip(1)).unwrap_err(), Refused::FromAddress(2));
+        let silent = doors.enter(ip(2), 0).unwrap();
+        assert_eq!(doors.enter(ip(1), 0).unwrap_err(), Refused::FromAddress(2));
         let mapped = "::ffff:10.0.0.1".parse().unwrap();
-        assert_eq!(doors.enter(mapped).unwrap_err(), Refused::FromAddress(2));
+        assert_eq!(doors.enter(mapped, 0).unwrap_err(), Refused::FromAddress(2));
         drop((others, silent));
         let inside = doors.inside();
         assert_eq!((inside.all, inside.by_ip.len(), inside.silent.len()), (0, 0, 0));

@@ -168,6 +168,7 @@ async fn admit<S: Service>(
             return Ok((Pending::Ready { key: Some(ApiKey::ApiVersions), answer, held }, None));
         }
         Err(error @ RequestError::UnknownApi { key, .. }) => {
+            login.check_time()?;
             let unserved = Unserved { key, frame, peer, principal: login.principal().clone() };
             let passed_on = if login.is_complete() { shared.service.pass_on(unserved).await } else { None };
             return match passed_on {

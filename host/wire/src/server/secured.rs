@@ -212,7 +212,7 @@ pub(super) struct Sasl {
     /// The passwords for PLAIN.
     users: BTreeMap<String, Secret>,
     tokens: Option<Tokens>,
-    /// The time after which clients must authenticate again.
+    /// The time after which clients must authenticate again; the shortest one of all mechanisms.
     session_max: Option<Duration>,
 }
 
@@ -236,16 +236,36 @@ impl Sasl {
             false => BTreeMap::new(),
         };
         let has_tokens = mechanisms.contains(&Mechanism::OAuthBearer);
-        let tokens = has_tokens.then(|| Tokens::new(properties)).transpose()?;
-        const SESSION: &str = "connections.max.reauth.ms";
-        let session_max = match properties.text(&[SESSION]).map(str::parse) {
-            None | Some(Ok(0)) => None,
-            Some(Ok(ms)) => Some(Duration::from_millis(ms)),
-            Some(Err(_)) => {
-                return Err(properties.wrong(SESSION, "a number of milliseconds, or 0 for no limit"));
-            }
-        };
-        Ok(Self { mechanisms, users, tokens, session_max })
+        let tokens = has_tokens
+            .then(|| Tokens::new(&properties.within(Mechanism::OAuthBearer.name())?))
+            .transpose()?;
+        let mut sessions = Vec::new();
+        for mechanism in &mechanisms {
+            let own = properties.within(mechanism.name())?;
+            check_handler(&own)?;
+            sessions.extend(session_max(&own)?);
+        }
+        Ok(Self { mechanisms, users, tokens, session_max: sessions.into_iter().min() })
+    }
+}
+
+fn session_max(properties: &Properties) -> Result<Option<Duration>, PropertyError> {
+    const SESSION: &str = "connections.max.reauth.ms";
+    match properties.text(&[SESSION]).map(str::parse) {
+        None | Some(Ok(0)) => Ok(None),
+        Some(Ok(ms)) => Ok(Some(Duration::from_millis(ms))),
+        Some(Err(_)) => Err(properties.wrong(SESSION, "a number of milliseconds, or 0 for no limit")),
+    }
+}
+
+/// Refuses a class that would check logins by other rules than Kafka's own.
+fn check_handler(properties: &Properties) -> Result<(), PropertyError> {
+    const HANDLER: &str = "sasl.server.callback.handler.class";
+    match properties.text(&[HANDLER]) {
+        Some(class) if !class.starts_with("org.apache.kafka.") => {
+            Err(properties.wrong(HANDLER, "removed, because a host cannot run Java classes"))
+        }
+        _ => Ok(()),
     }
 }
 

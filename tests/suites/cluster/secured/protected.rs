@@ -15,7 +15,7 @@ const DENIED: i16 = 29;
 const COPY: (&str, i32) = ("orders", 0);
 
 impl Trial {
-    /// `stock` and `host` are connections of the user, and `options` let a command connect to the host as this user.
+    /// Tries to change copies with the user's connections. `options` let a command connect to the host as this user.
     pub(super) fn copies_are_protected(
         &self,
         [stock, host]: &[Client; 2],

@@ -97,6 +97,11 @@ impl Login {
             );
             return Err(Ended::Unauthenticated(text));
         }
+        self.check_time()
+    }
+
+    /// Checks that the authentication has not expired.
+    pub(crate) fn check_time(&self) -> Result<(), Ended> {
         match self.ends.filter(|ends| *ends <= Instant::now()) {
             Some(_) => {
                 Err(Ended::Unauthenticated("the client did not authenticate again in time".to_owned()))

@@ -31,7 +31,10 @@ pub(super) struct Tokens {
     /// The claim with the user's name.
     subject: String,
     skew_seconds: u64,
+    /// The keys, and the time at which they were read.
     keys: Mutex<Option<(JwkSet, Instant)>>,
+    /// The time of the last attempt to read them. Locked during an attempt.
+    asked: Mutex<Option<Instant>>,
 }
 
 enum Source {
@@ -73,6 +76,7 @@ impl Tokens {
             subject: properties.text(&["sasl.oauthbearer.sub.claim.name"]).unwrap_or("sub").to_owned(),
             skew_seconds: skew_seconds.map_err(|_| properties.wrong(SKEW, "a number of seconds"))?,
             keys: Mutex::new(None),
+            asked: Mutex::new(None),
         })
     }
 
@@ -92,10 +96,14 @@ impl Tokens {
         let mut validation = Validation::new(header.alg);
         validation.leeway = self.skew_seconds;
         validation.validate_nbf = true;
-        validation.validate_aud = !self.audience.is_empty();
-        validation.set_audience(&self.audience);
+        // The library compares only the claims that a token has. Like Kafka, it refuses any audience if none is expected.
+        if !self.audience.is_empty() {
+            validation.set_audience(&self.audience);
+            validation.required_spec_claims.insert("aud".to_owned());
+        }
         if let Some(issuer) = &self.issuer {
             validation.set_issuer(&[issuer]);
+            validation.required_spec_claims.insert("iss".to_owned());
         }
         let decoded = jsonwebtoken::decode::<Map<String, Value>>(token, &key, &validation);
         let claims = decoded.map_err(|error| format!("its token is refused: {error}"))?.claims;
@@ -110,26 +118,28 @@ impl Tokens {
 
     /// Returns the issuer's key with this id, or its only key.
     async fn key(&self, id: Option<&str>) -> Result<DecodingKey, String> {
-        let mut keys = self.keys.lock().await;
-        loop {
-            let age = keys.as_ref().map(|(_, read)| read.elapsed());
-            let found = keys.as_ref().filter(|_| age.is_some_and(|age| age < REFRESH)).and_then(
-                |(set, _)| match id {
-                    Some(id) => set.find(id),
-                    None => set.keys.first().filter(|_| set.keys.len() == 1),
-                },
-            );
-            if let Some(found) = found {
-                return DecodingKey::from_jwk(found).map_err(|error| error.to_string());
-            }
-            if age.is_some_and(|age| age < REFRESH_MIN) {
-                return Err("its token is signed with an unknown key".to_owned());
-            }
+        if let Some(known) = self.known(id).await {
+            return known;
+        }
+        let mut asked = self.asked.lock().await;
+        if asked.is_none_or(|asked| asked.elapsed() >= REFRESH_MIN) {
+            *asked = Some(Instant::now());
             let read = self.read().await.inspect_err(|error| {
                 tracing::warn!(error, "the keys that verify tokens cannot be read");
             })?;
-            *keys = Some((read, Instant::now()));
+            *self.keys.lock().await = Some((read, Instant::now()));
         }
+        self.known(id).await.ok_or("its token is signed with an unknown key")?
+    }
+
+    async fn known(&self, id: Option<&str>) -> Option<Result<DecodingKey, String>> {
+        let keys = self.keys.lock().await;
+        let (set, _) = keys.as_ref().filter(|(_, read)| read.elapsed() < REFRESH)?;
+        let found = match id {
+            Some(id) => set.find(id),
+            None => set.keys.first().filter(|_| set.keys.len() == 1),
+        };
+        Some(DecodingKey::from_jwk(found?).map_err(|error| error.to_string()))
     }
 
     async fn read(&self) -> Result<JwkSet, String> {

@@ -1,0 +1,58 @@
+//! Connections for requests on behalf of clients.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tokio::sync::Semaphore;
+use verbatim_wire::RequestBody;
+use verbatim_wire::client::{ClientConfig, ClientError, Connection};
+
+/// The maximum number of concurrent requests, and of idle connections.
+const CONNECTIONS_MAX: usize = 8;
+/// The maximum size of an answer in bytes.
+const ANSWER_BYTES_MAX: usize = 32 << 20;
+
+/// Connections that carry one request at a time. A node closes a connection after an invalid request, which must affect neither
+/// other clients nor the host's own requests.
+#[derive(Debug)]
+pub struct Pool {
+    client: ClientConfig,
+    turns: Semaphore,
+    idle: Mutex<Vec<(String, Connection)>>,
+}
+
+impl Pool {
+    /// Creates an empty pool.
+    #[must_use]
+    pub fn new(client: ClientConfig) -> Self {
+        let client = ClientConfig { answer_bytes_max: ANSWER_BYTES_MAX, ..client };
+        Self { client, turns: Semaphore::new(CONNECTIONS_MAX), idle: Mutex::default() }
+    }
+
+    /// Sends a request in this version, or in the node's highest one if that is lower.
+    ///
+    /// # Errors
+    /// The node cannot be reached, or does not answer.
+    pub async fn send<R: RequestBody>(
+        &self,
+        address: &str,
+        version: i16,
+        request: &R,
+    ) -> Result<R::Response, ClientError> {
+        let _turn = self.turns.acquire().await;
+        let idle =
+            self.idle().extract_if(.., |(to, connection)| to == address && !connection.is_closed()).next();
+        let connection = match idle {
+            Some((_, connection)) => connection,
+            None => Connection::connect(address, self.client.clone()).await?,
+        };
+        let answer = connection.send(connection.version_of(R::KEY)?.min(version), request).await?;
+        let mut idle = self.idle();
+        idle.insert(0, (address.to_owned(), connection));
+        idle.truncate(CONNECTIONS_MAX);
+        Ok(answer)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<(String, Connection)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
