@@ -44,7 +44,7 @@ pub(crate) use self::isr::{propose, release};
 pub use self::join::MembershipError;
 pub(crate) use self::join::{hand_over, join};
 pub use self::leave::{Departure, LeaveError};
-pub(crate) use self::placement::Place;
+pub(crate) use self::placement::{Place, spare_of};
 pub(crate) use self::security::follow as follow_security;
 pub(crate) use self::settings::has_settings_of_copies;
 
@@ -95,6 +95,8 @@ pub(crate) enum Problem {
     Incomplete,
     /// The properties are invalid, or the disk refuses the data.
     Unusable,
+    /// Followers lack the permission to fetch any copy.
+    Denied,
 }
 
 impl Cluster {
@@ -107,7 +109,7 @@ impl Cluster {
         let peers = Arc::new(Peers::new(Arc::clone(&member), client));
         let records = CopyRecords::open(Arc::clone(&member), Arc::clone(&peers)).await?;
         let placement = Placement::new(Arc::clone(&member), Arc::clone(&peers));
-        placement.remove_spare().await;
+        placement.remove_spare(placement.spare()).await;
         let lag_max = Duration::from_millis(peers.setting("replica.lag.time.max.ms").await?);
         let min_insync = peers.setting("min.insync.replicas").await?;
         let auto_creates_topics = peers.setting("auto.create.topics.enable").await?;

@@ -85,6 +85,7 @@ impl Steward {
         if self.cluster.is_leaving() {
             return Ok(());
         }
+        self.remove_spares(image).await?;
         self.promote(image).await;
         self.take_leadership(image).await?;
         self.raise_epochs(image).await?;

@@ -322,6 +322,10 @@ async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
         .await
         .map_err(|error| JoinError::Metadata { address: controllers.active(), problem: error.to_string() })?;
     check(&images.borrow(), &mut endpoints, config.adopts_name, is_new)?;
+    // The host would move away all partitions of a broker that has only been stopped.
+    if images.borrow().brokers.get(&node).is_some_and(|broker| !broker.is_host) {
+        return Err(JoinError::NodeOfBroker { node });
+    }
     admit(&images.borrow()).map_err(JoinError::Unsuitable)?;
     let wishes = Wishes { fenced: true, shut_down: false, cordoned: true, failed: false };
     let (session_publisher, session) =

@@ -63,6 +63,7 @@ pub mod state;
 mod supervisor;
 mod target;
 mod trouble;
+mod writers;
 
 use std::sync::Arc;
 

@@ -28,7 +28,7 @@ pub(super) enum Cluster {
     /// Take a running host out of its cluster
     ///
     /// The command moves all partitions to their other replicas, stops the host, and removes its registration. It refuses
-    /// while the host has the only in-sync replica of a partition.
+    /// while the host has the only in-sync replica of a partition. Copies that were not promoted remain read-only.
     Leave(Leave),
 }
 

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use verbatim::client::cluster::ClusterConfig;
 use verbatim::wire::client::{ClientConfig, ClientError, Connection, Security};
-use verbatim::wire::error::describe;
+use verbatim::wire::error::{ErrorCode, describe};
 use verbatim::wire::messages::DescribeConfigsRequest;
 use verbatim::wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim::wire::protocol::StrBytes;
@@ -71,15 +71,19 @@ async fn connect_any(
     }
 }
 
-/// Returns true if the connected broker is the Verbatim host with this node id.
-pub(super) async fn is_host(broker: &Connection, id: i32) -> Result<bool, ClientError> {
+/// Returns true if the connected broker is the Verbatim host with this node id, or `None` if the user may not ask.
+pub(super) async fn is_host(broker: &Connection, id: i32) -> Result<Option<bool>, ClientError> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name(StrBytes::from_string(id.to_string()))
         .with_configuration_keys(Some(vec![OWN_SETTING]));
     let described = broker.call(&DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
     let mut settings = described.results.iter().flat_map(|result| &result.configs);
-    Ok(settings.any(|config| config.name == OWN_SETTING && config.value.is_some()))
+    let is_allowed = described
+        .results
+        .iter()
+        .all(|result| result.error_code != ErrorCode::ClusterAuthorizationFailed.number());
+    Ok(is_allowed.then(|| settings.any(|config| config.name == OWN_SETTING && config.value.is_some())))
 }
 
 /// Describes why a broker cannot be used, with its address and a remedy.

@@ -110,7 +110,9 @@ impl Promote {
         let node =
             broker.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await?.controller_id;
         anyhow::ensure!(
-            is_host(&broker, node.0).await?,
+            is_host(&broker, node.0)
+                .await?
+                .context("a promotion needs the permissions Alter and DescribeConfigs for the cluster")?,
             "{} is not a Verbatim host; use the address of a host as --bootstrap-server",
             bootstrap.address
         );
@@ -255,7 +257,7 @@ async fn matching(
 /// Connects to a broker if it is a host.
 async fn other_host(address: &Bootstrap, node: i32) -> Option<Connection> {
     let broker = connect(address).await.ok()?;
-    is_host(&broker, node).await.ok()?.then_some(broker)
+    is_host(&broker, node).await.ok()??.then_some(broker)
 }
 
 /// Reports the result for each partition.

@@ -113,8 +113,11 @@ impl ExactProducer {
         let lane = self.shared.lanes.fetch_add(1, Ordering::Relaxed);
         let (reply, found) = oneshot::channel();
         self.shared.send(Command::Open { lane, target, reply })?;
-        let found = found.await.map_err(|_| ExactError::Ended)??;
-        Ok(ExactPartition { shared: Arc::clone(&self.shared), lane, found })
+        // If the caller is cancelled, dropping the handle closes the partition.
+        let unknown = Found { end: 0, shown_epoch: -1, last_epoch: -1 };
+        let mut partition = ExactPartition { shared: Arc::clone(&self.shared), lane, found: unknown };
+        partition.found = found.await.map_err(|_| ExactError::Ended)??;
+        Ok(partition)
     }
 }
 

@@ -44,6 +44,7 @@ use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
 
 use crate::access::Access;
 use crate::acls::Operation;
+use crate::cluster::Problem;
 use crate::errors::ApiError;
 use crate::fetch::find::Finder;
 use crate::fetch::memory::{self, Reservation};
@@ -75,6 +76,15 @@ pub(super) fn admit(
     memory::held(async move {
         // Quotas do not apply to followers.
         let client = replica(&host, context.head.version, &request).is_none().then(|| Identity::of(&context));
+        if let Some(cluster) = host.cluster.as_ref().filter(|_| client.is_none())
+            && let Err(error) = access.replication()
+            && cluster.is_first_report(uuid::Uuid::nil(), Problem::Denied)
+        {
+            tracing::error!(
+                reason = error.text,
+                "a follower may not replicate copies; if it is a broker, add its user to --super-users"
+            );
+        }
         let (answer, reservation) = handle(&host, &access, (context.head.version, client), &request).await;
         let mute = throttle::mute(answer.throttle_time_ms);
         (Reply::Answer(answer.into()).muted(mute), reservation)

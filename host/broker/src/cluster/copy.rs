@@ -48,6 +48,8 @@ pub(crate) enum Stage {
     Released,
     /// The stock brokers apply the settings of the source.
     Restored,
+    /// The topic is an ordinary one. The record remains, so that a host that was paused cannot record an earlier stage.
+    Done,
 }
 
 impl CopyRecord {

@@ -133,7 +133,7 @@ impl Departure {
 impl Cluster {
     /// Deletes the topic with the records and all protective ACLs, unless a host or a copy remains.
     async fn remove_records(&self) -> Result<(), ApiError> {
-        self.placement.remove_spare().await;
+        self.placement.remove_spare(self.placement.spare()).await;
         let (image, own) = (self.member.image(), [self.member.node(), self.placement.spare()]);
         let has_hosts = image.brokers.iter().any(|(node, broker)| broker.is_host && !own.contains(node));
         if has_hosts || image.topics().any(|topic| self.is_copy(topic.id)) {

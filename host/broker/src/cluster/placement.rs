@@ -73,7 +73,7 @@ impl Placement {
 
     /// Returns the node id of the spare broker, which exists only while leader epochs are raised.
     pub(crate) fn spare(&self) -> i32 {
-        i32::MAX.saturating_sub(self.member.node())
+        spare_of(self.member.node())
     }
 
     /// Sends a request that assigns partitions to this host. The controller refuses this while the host accepts none, which
@@ -305,8 +305,7 @@ impl Placement {
     }
 
     /// Removes a spare broker that a crash has left behind.
-    pub(super) async fn remove_spare(&self) {
-        let spare = self.spare();
+    pub(crate) async fn remove_spare(&self, spare: i32) {
         if self.member.image().brokers.contains_key(&spare)
             && let Err(error) = self.member.unregister(spare).await
         {
@@ -363,4 +362,9 @@ pub(super) fn confirmed(what: &str, code: i16) -> Result<(), ApiError> {
         0 => Ok(()),
         code => Err(refused(code, Some(&format!("the cluster refuses {what}: {}", describe(code))))),
     }
+}
+
+/// Returns the node id of a host's spare broker.
+pub(crate) fn spare_of(host: i32) -> i32 {
+    i32::MAX.saturating_sub(host)
 }

@@ -3,12 +3,13 @@
 //! A new producer with such an id would inherit the sequence numbers of the source's producer. The controller gives ids to
 //! brokers in ascending blocks. This host requests blocks that it never uses, and uses up the blocks that brokers already have.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
-use verbatim_metadata::Member;
+use verbatim_metadata::{Image, Member};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::{AllocateProducerIdsRequest, BrokerId, InitProducerIdRequest};
 
@@ -31,22 +32,45 @@ const BROKER_MAX: Duration = Duration::from_secs(30);
 /// The pause while a broker waits for its next block.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The producer id below which the cluster is known to assign none.
+/// The producer ids below which the cluster is known to assign none.
 #[derive(Debug, Default)]
-pub(crate) struct Reserved(AtomicI64);
+pub(crate) struct Reserved {
+    /// The id for the controller, and for the brokers that were running at the time.
+    all: AtomicI64,
+    /// The id for each broker.
+    brokers: Mutex<BTreeMap<i32, i64>>,
+}
 
 impl Reserved {
     pub(crate) fn get(&self) -> i64 {
-        self.0.load(Ordering::Acquire)
+        self.all.load(Ordering::Acquire)
+    }
+
+    /// Returns the id below which a broker is known to assign none.
+    pub(crate) fn at(&self, node: i32) -> i64 {
+        self.brokers().get(&node).copied().unwrap_or(0)
+    }
+
+    fn brokers(&self) -> MutexGuard<'_, BTreeMap<i32, i64>> {
+        self.brokers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Cluster {
     /// Reserves the producer ids of all copies until the task is cancelled.
     pub(crate) async fn reserve_producer_ids(self: Arc<Self>, partitions: Arc<Partitions>) {
-        let mut reported = false;
+        let (mut reported, mut images) = (false, self.member.images());
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            // A broker that returns after a pause still has its block.
+            let running = self.peers.nodes();
+            let has_returned = |image: &Arc<Image>| {
+                image.brokers.iter().any(|(node, broker)| {
+                    !(broker.is_host || broker.fenced || broker.shutting_down || running.contains(node))
+                })
+            };
+            if let Ok(Err(_)) = tokio::time::timeout(INTERVAL, images.wait_for(has_returned)).await {
+                return;
+            }
             let reserved = self.reserve_once(&partitions).await;
             if let (Err(error), false) = (&reserved, reported) {
                 tracing::warn!(%error, "the producer ids of copies cannot be reserved at the moment");
@@ -56,6 +80,7 @@ impl Cluster {
     }
 
     async fn reserve_once(&self, partitions: &Partitions) -> Result<(), ApiError> {
+        self.use_up_producer_ids(self.reserved.get()).await?;
         let mut highest = None;
         for appender in &partitions.appenders {
             highest = highest.max(appender.call(|worker| worker.highest_producer_id()).await?);
@@ -71,16 +96,15 @@ impl Cluster {
         tasks.join_all().await.into_iter().try_for_each(|allocated| allocated.map(drop))?;
         self.use_up_producer_ids(first).await?;
         tracing::info!(first, "new producers receive higher ids than those in copies");
-        self.reserved.0.store(first, Ordering::Release);
+        self.reserved.all.store(first, Ordering::Release);
         self.hurry.notify_one();
         Ok(())
     }
 
-    /// Requests producer ids from each running broker until it assigns none below `first`. Other brokers lose their blocks when they
-    /// are restarted.
+    /// Requests producer ids from each running broker until it assigns none below `first`.
     pub(crate) async fn use_up_producer_ids(&self, first: i64) -> Result<(), ApiError> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        for node in self.peers.nodes() {
+        for node in self.peers.nodes().into_iter().filter(|node| self.reserved.at(*node) < first) {
             let began = Instant::now();
             loop {
                 let answer = self.peers.ask(node, &request).await?;
@@ -91,6 +115,7 @@ impl Cluster {
                 }
                 confirmed("to assign a producer id", answer.error_code)?;
                 if answer.producer_id.0 >= first {
+                    self.reserved.brokers().insert(node, first);
                     break;
                 }
             }

@@ -20,7 +20,7 @@ use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduc
 use verbatim_wire::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
-use super::copy::{CopyRecord, VERSION};
+use super::copy::{CopyRecord, Stage, VERSION};
 use super::peers::{Peers, failed};
 use crate::clock::now_ms;
 use crate::errors::ApiError;
@@ -119,7 +119,8 @@ impl CopyRecords {
         let outdated = self.read(&connection.insert((node, open)).1, WAIT_MS).await?;
         let Some(outdated) = outdated else { return Ok(false) };
         for topic in outdated {
-            for batch in batches(&[(topic, self.copy(topic))])? {
+            let record = self.known.borrow().copies.get(&topic).cloned();
+            for batch in batches(&[(topic, record)])? {
                 self.write_once(&batch).await?;
             }
         }
@@ -128,17 +129,18 @@ impl CopyRecords {
 
     /// Returns the record of a copy.
     pub(super) fn copy(&self, topic: Uuid) -> Option<CopyRecord> {
-        self.known.borrow().copies.get(&topic).cloned()
+        self.get(topic, CopyRecord::clone)
     }
 
-    /// Returns a part of the record of a copy.
+    /// Returns a part of the record of a copy. A promoted topic is not a copy.
     pub(super) fn get<T>(&self, topic: Uuid, part: impl FnOnce(&CopyRecord) -> T) -> Option<T> {
-        self.known.borrow().copies.get(&topic).map(part)
+        self.known.borrow().copies.get(&topic).filter(|copy| copy.stage() != Some(Stage::Done)).map(part)
     }
 
     /// Returns the ids of all copies in the cluster.
     pub(super) fn ids(&self) -> Vec<Uuid> {
-        self.known.borrow().copies.keys().copied().collect()
+        let known = self.known.borrow();
+        known.copies.iter().filter(|(_, copy)| copy.stage() != Some(Stage::Done)).map(|(id, _)| *id).collect()
     }
 
     /// Waits until this host knows everything that had been recorded when this function was called.

@@ -53,6 +53,8 @@ fn of_promoted(values: &Values) -> Changes<'_> {
     let copied = values.keys().map(String::as_str);
     let copied = copied.filter(|name| !properties::is_own(name) && !SHARED.contains(name));
     let names = copied.chain(OF_COPIES.map(|(name, _)| name));
+    let is_compacted = settings::text(values, "cleanup.policy").contains("compact");
+    let names = names.chain(is_compacted.then_some("delete.retention.ms"));
     let is_set = |name: &str| name != MAX_MESSAGE_BYTES || values.contains_key(name);
     names.map(|name| (name, is_set(name).then(|| settings::text(values, name)))).collect()
 }

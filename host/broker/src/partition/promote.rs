@@ -25,6 +25,8 @@ pub(crate) struct Obstacles {
     pub(crate) open: Vec<(i64, i64)>,
     /// The mirrored producer ids with this host's prefix.
     pub(crate) own_ids: Vec<i64>,
+    /// The highest producer id that a Kafka cluster could assign.
+    pub(crate) highest_producer_id: Option<i64>,
     /// The highest leader epoch.
     pub(crate) epoch: i32,
     /// The end of the log.
@@ -58,7 +60,15 @@ impl Worker {
         let is_member = partition.reader().leadership().is_some();
         let behind = behind.filter(|_| !is_member || partition.reader().is_source_known());
         let gap = if is_member { position.end.saturating_sub(log.view().batches_end) } else { 0 };
-        Ok(Obstacles { open, own_ids, epoch: position.shown_epoch, end: position.end, gap, behind })
+        Ok(Obstacles {
+            open,
+            own_ids,
+            highest_producer_id: highest_producer_id(log),
+            epoch: position.shown_epoch,
+            end: position.end,
+            gap,
+            behind,
+        })
     }
 
     /// Writes the last batches of a copy in a cluster, so that stock brokers can continue it: empty ones up to its end, which is

@@ -38,6 +38,7 @@ impl Steward {
                     Stage::Sealed => self.release(image, due).await,
                     Stage::Released => self.restore(due).await,
                     Stage::Restored => self.hand_over(image, due).await,
+                    Stage::Done => Ok(()),
                 };
                 if let Err(error) = advanced {
                     due.iter().for_each(|one| self.cluster.report_progress(one.topic.id, &error.text));
@@ -65,7 +66,7 @@ impl Steward {
         // A broker may have been paused while the ids were reserved.
         let checked = self.cluster.use_up_producer_ids(self.cluster.reserved.get());
         step("check producer ids", ready.len(), checked).await?;
-        step("record release", ready.len(), self.record(&ready, Some(Stage::Released))).await
+        step("record release", ready.len(), self.record(&ready, Stage::Released)).await
     }
 
     /// Writes the last batches of a copy. Returns the reason if the copy cannot be released yet.
@@ -102,8 +103,15 @@ impl Steward {
     /// Lets stock brokers accept writes, and records the topics for which all of them confirm this.
     async fn restore(&self, due: &[Promoted]) -> Result<(), ApiError> {
         let copies: Vec<&CopyRecord> = due.iter().map(|one| &one.copy).collect();
-        let mut waiting =
-            step("restore settings", due.len(), self.cluster.restore_settings(&copies, false)).await?;
+        let restoring = async {
+            // If another host has completed the promotion, an operator may have changed the settings since.
+            self.cluster.refresh().await?;
+            if due.iter().any(|one| self.cluster.stage(one.topic.id) != Some(Stage::Released)) {
+                return Err(ApiError::storage("another host has restored the settings"));
+            }
+            self.cluster.restore_settings(&copies, false).await
+        };
+        let mut waiting = step("restore settings", due.len(), restoring).await?;
         let restored = copies.iter().filter(|copy| !waiting.contains_key(&copy.name));
         let acls: Vec<_> = restored.map(|copy| protection::of_copy(&copy.name)).collect();
         self.cluster.remove_acls(&acls).await?;
@@ -122,10 +130,10 @@ impl Steward {
                 Some(reason) => self.cluster.report_progress(one.topic.id, &reason.text),
             }
         }
-        step("record settings", ready.len(), self.record(&ready, Some(Stage::Restored))).await
+        step("record settings", ready.len(), self.record(&ready, Stage::Restored)).await
     }
 
-    /// Moves partitions to stock brokers, and removes the records of topics that have arrived there.
+    /// Moves partitions to stock brokers, and records the topics that have arrived there.
     async fn hand_over(&self, image: &Image, due: &[Promoted]) -> Result<(), ApiError> {
         let (mut moves, mut done, snapshot) = (Vec::new(), Vec::new(), self.catalogue.snapshot());
         for one in due {
@@ -141,15 +149,15 @@ impl Steward {
             done.extend(is_done.then_some(one));
         }
         step("move partitions", moves.len(), self.request(&moves)).await?;
-        step("remove record", done.len(), self.record(&done, None)).await?;
+        step("record end", done.len(), self.record(&done, Stage::Done)).await?;
         done.iter()
             .for_each(|one| tracing::info!(topic = one.topic.name, "topic promoted; stock brokers lead it"));
         Ok(())
     }
 
-    /// Records the next stage of these topics, or with `None` that they are ordinary ones.
-    async fn record(&self, topics: &[&Promoted], stage: Option<Stage>) -> Result<(), ApiError> {
-        let change = |one: &&Promoted| (one.topic.id, stage.map(|stage| one.copy.clone().at(stage)));
+    /// Records the next stage of these topics.
+    async fn record(&self, topics: &[&Promoted], stage: Stage) -> Result<(), ApiError> {
+        let change = |one: &&Promoted| (one.topic.id, Some(one.copy.clone().at(stage)));
         self.cluster.store(&topics.iter().map(change).collect::<Vec<_>>()).await
     }
 }

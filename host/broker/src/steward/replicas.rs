@@ -8,7 +8,7 @@ use verbatim_metadata::{Image, rules};
 
 use super::{Steward, id_of, place};
 use crate::catalogue::Topic;
-use crate::cluster::{CopyRecord, Problem, has_settings_of_copies};
+use crate::cluster::{CopyRecord, Problem, has_settings_of_copies, spare_of};
 use crate::errors::ApiError;
 use crate::partition::Leadership;
 
@@ -25,7 +25,7 @@ impl Steward {
     }
 
     /// Asks for the leadership of copies that this host has completely, because only a host accepts writes of a mirror. If several hosts
-    /// have a copy, the first one in sync leads it.
+    /// have a copy, the first one in sync leads its partition 0, and then all others.
     pub(super) async fn take_leadership(&self, image: &Image) -> Result<(), ApiError> {
         if self.cluster.member.session().is_leaving() {
             return Ok(());
@@ -33,15 +33,19 @@ impl Steward {
         let node = self.cluster.member.node();
         let (mut due, mut ids, mut first) = (Vec::new(), Vec::new(), Vec::new());
         for (topic, partitions) in self.unreleased(image) {
+            let is_host = |node: &i32| image.brokers.get(node).is_some_and(|broker| broker.is_host);
+            let chief = partitions.first().map(|first| first.leader).filter(is_host);
             for (index, partition) in partitions.iter().enumerate() {
+                let chief = chief.filter(|chief| index > 0 && partition.isr.contains(chief));
                 let is_led = partition.leader == node || partition.leader < 0;
-                if is_led || !partition.isr.contains(&node) {
+                if is_led || chief.is_some_and(|chief| chief != node) || !partition.isr.contains(&node) {
                     continue;
                 }
                 if partition.replicas.first() == Some(&node) {
                     due.push(place(&topic.name, index));
                     ids.push(id_of(topic.id, index));
-                } else if is_settled(partition) && is_substitute(image, partition, node) {
+                } else if is_settled(partition) && (chief.is_some() || is_substitute(image, partition, node))
+                {
                     // The controller only elects the preferred leader on request.
                     let others = partition.replicas.iter().copied().filter(|replica| *replica != node);
                     first.push((
@@ -159,6 +163,25 @@ impl Steward {
         self.request(&changes).await
     }
 
+    /// Removes the spare brokers of hosts that have failed while they raised leader epochs.
+    pub(super) async fn remove_spares(&self, image: &Image) -> Result<(), ApiError> {
+        let failed = image
+            .brokers
+            .iter()
+            .filter(|(node, broker)| broker.is_host && broker.fenced && **node < spare_of(**node));
+        let is_registered =
+            |spare: &i32| image.brokers.get(spare).is_some_and(|broker| broker.is_host && broker.fenced);
+        for spare in failed.map(|(node, _)| spare_of(*node)).filter(is_registered) {
+            let added =
+                image.partitions_of(spare).filter(|(_, _, partition)| partition.adding.contains(&spare));
+            let cancelled: Vec<_> =
+                added.map(|(topic, index, _)| (place(&topic.name, index), None)).collect();
+            self.request(&cancelled).await?;
+            self.cluster.placement.remove_spare(spare).await;
+        }
+        Ok(())
+    }
+
     /// Adds this host to copies of other hosts that have too few of them.
     pub(super) async fn stand_by(&self, image: &Image) -> Result<(), ApiError> {
         let (node, running) = (self.cluster.member.node(), self.cluster.peers.hosts());
@@ -169,7 +192,7 @@ impl Steward {
                 let (mut hosts, stock) = replicas(image, partition);
                 // A copy whose hosts have left or failed needs another one to be continued or promoted. With other
                 // settings, it may have accepted records, which a host would remove.
-                let is_orphan = partition.leader >= 0
+                let is_orphan = stock.contains(&partition.leader)
                     && hosts.iter().all(|host| !running.contains(host))
                     && has_settings_of_copies(image, &topic.name);
                 let is_raised = partition.leader_epoch >= copy.epoch_boundary;
@@ -178,7 +201,7 @@ impl Steward {
                     && is_raised
                     && stock.len() >= copy.replicas
                     && copy.promotion.is_none();
-                if hosts.len() >= HOSTS || !is_settled(partition) || !(is_ready || is_orphan) {
+                if !is_settled(partition) || !(is_ready && hosts.len() < HOSTS || is_orphan) {
                     continue;
                 }
                 let free: Vec<i32> = running.iter().copied().filter(|host| !hosts.contains(host)).collect();
@@ -186,6 +209,7 @@ impl Steward {
                 let next =
                     usize::from(id.as_bytes()[0]).checked_rem(free.len()).and_then(|turn| free.get(turn));
                 if next == Some(&node) {
+                    hosts.truncate(HOSTS - 1);
                     hosts.push(node);
                     changes.push((place(&topic.name, index), Some([hosts, stock].concat())));
                 }

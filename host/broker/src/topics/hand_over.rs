@@ -3,8 +3,8 @@
 use verbatim_wire::error::ErrorCode;
 
 use super::{Change, Topics};
-use crate::catalogue::Topic;
-use crate::catalogue::properties::PROMOTION;
+use crate::catalogue::properties::{PROMOTION, items};
+use crate::catalogue::{Topic, settings};
 use crate::cluster::{Cluster, CopyRecord, has_settings_of_copies};
 use crate::errors::ApiError;
 
@@ -68,6 +68,11 @@ impl Topics {
             )));
         }
         let partitions = self.check_all(topic, !validate_only).await?;
+        check_stopped_brokers(
+            cluster,
+            topic,
+            partitions.iter().filter_map(|one| one.highest_producer_id).max(),
+        )?;
         if validate_only {
             return Ok(());
         }
@@ -85,6 +90,21 @@ impl Topics {
         tracing::info!(topic = topic.name, epoch, "a promotion has begun");
         Ok(())
     }
+}
+
+/// Checks that no broker can return from a pause with a block that contains copied producer ids.
+fn check_stopped_brokers(cluster: &Cluster, topic: &Topic, highest: Option<i64>) -> Result<(), ApiError> {
+    let image = cluster.member.image();
+    let mut silent =
+        image.brokers.iter().filter(|(_, broker)| !broker.is_host && broker.fenced && !broker.shutting_down);
+    let unchecked = silent.find(|(node, _)| highest >= Some(cluster.reserved.at(**node)));
+    let is_forced = items(settings::text(&topic.values, PROMOTION)).any(|word| word == "behind");
+    let Some((node, _)) = unchecked.filter(|_| !is_forced) else { return Ok(()) };
+    Err(ApiError::policy(format!(
+        "broker {node} does not answer, and could give copied producer ids to new producers if it returns without a restart; wait for \
+         it, or end its process and continue with {PROMOTION}=behind, topic=`{}`",
+        topic.name
+    )))
 }
 
 fn not_led(topic: &str) -> ApiError {

@@ -29,11 +29,15 @@ const SET_BY_TOPIC: i8 = 1;
 /// The sources of settings that a broker's configuration defines for all topics.
 const SET_BY_BROKER: std::ops::RangeInclusive<i8> = 2..=4;
 
-/// Returns true if a setting removes other data than Kafka's default. Topics in a cluster with other defaults
+/// Returns true if a setting accepts or removes other data than Kafka's default. Topics in a cluster with other defaults
 /// would keep less data after a promotion, or more.
-fn removes_other_data(name: &str, value: Option<&str>) -> bool {
+fn keeps_other_data(name: &str, value: Option<&str>) -> bool {
     let default = match name {
         "cleanup.policy" => "delete",
+        "delete.retention.ms" => "86400000",
+        "max.message.bytes" => "1048588",
+        "message.timestamp.type" => "CreateTime",
+        "min.compaction.lag.ms" => "0",
         "retention.bytes" => "-1",
         "retention.ms" => "604800000",
         _ => return false,
@@ -140,7 +144,7 @@ pub(super) fn described(answer: DescribeConfigsResponse) -> BTreeMap<String, Top
     let configs = answer.results.into_iter().flat_map(|result| result.configs);
     let config = |name: &str, value: Option<StrBytes>, source| TopicConfig {
         is_set: source == SET_BY_TOPIC
-            || SET_BY_BROKER.contains(&source) && removes_other_data(name, value.as_deref()),
+            || SET_BY_BROKER.contains(&source) && keeps_other_data(name, value.as_deref()),
         value: value.map(|value| value.to_string()),
     };
     configs.map(|one| (one.name.to_string(), config(&one.name, one.value, one.config_source))).collect()

@@ -158,7 +158,8 @@ const UNAUTHORIZED: [ErrorCode; 3] = [
 ];
 
 /// The remedy for these errors.
-const PERMISSIONS: &str = "grant this user Read, Describe and DescribeConfigs on the topics there";
+const PERMISSIONS: &str = "grant this user Read, Describe and DescribeConfigs on the topics there; \
+    at its destination, a mirror also needs Create, Write, Alter and AlterConfigs on them, and ClusterAction on the cluster";
 
 /// The reason why a request to a cluster failed.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -202,7 +203,7 @@ impl ClusterError {
         match self {
             Self::Unavailable { attempts, last, .. } => format!("{last} ({attempts} attempts)"),
             Self::Refused { code, .. } if let Some(name) = unauthorized(*code) => {
-                format!("this user is not authorized to read there: {name} ({code})")
+                format!("this user is not authorized there: {name} ({code})")
             }
             error => error.to_string(),
         }

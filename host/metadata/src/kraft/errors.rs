@@ -13,7 +13,9 @@ pub enum JoinError {
     #[error("join must name at least one broker of the cluster, as HOST:PORT")]
     NoBootstrap,
     /// The broker cannot be reached or refuses a request.
-    #[error("cannot ask broker {address} about its cluster: {error}")]
+    #[error(
+        "cannot ask broker {address} about its cluster: {error} (this connection uses --join and --join-config)"
+    )]
     Broker {
         /// The broker's address.
         address: String,
@@ -83,7 +85,9 @@ pub enum JoinError {
         error: ClientError,
     },
     /// The metadata log cannot be read.
-    #[error("cannot read the cluster's metadata from controller {address}: {problem}")]
+    #[error(
+        "cannot read the cluster's metadata from controller {address}: {problem} (--controllers-config sets the login at controllers)"
+    )]
     Metadata {
         /// The controller's address.
         address: String,
@@ -133,6 +137,14 @@ pub enum JoinError {
     /// Another broker uses the node id.
     #[error("node id {node} is used by another running broker; choose another --node-id")]
     NodeInUse {
+        /// The node id.
+        node: i32,
+    },
+    /// A stock broker is registered with the node id.
+    #[error(
+        "node id {node} belongs to a registered Kafka broker, even if it is stopped; choose another --node-id"
+    )]
+    NodeOfBroker {
         /// The node id.
         node: i32,
     },

@@ -2,6 +2,7 @@
 //! tag](verbatim_wire::tag).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Mutex;
 use uuid::Uuid;
@@ -10,9 +11,11 @@ use verbatim_wire::client::{ClientError, Connection};
 use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use verbatim_wire::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest, TopicName,
+    CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+    TopicName,
 };
 use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::tag::Marked;
@@ -56,11 +59,13 @@ pub(super) type Change = (String, Option<String>);
 pub(super) struct Admin {
     config: ClusterConfig,
     connection: Mutex<Option<Arc<Connection>>>,
+    /// The number of the address that is tried first.
+    first: AtomicUsize,
 }
 
 impl Admin {
     pub(super) fn new(config: ClusterConfig) -> Self {
-        Self { config, connection: Mutex::new(None) }
+        Self { config, connection: Mutex::new(None), first: AtomicUsize::new(0) }
     }
 
     /// Creates an exact topic as the copy of another one, with these additional properties and the default
@@ -89,7 +94,7 @@ impl Admin {
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(vec![topic])
             .with_validate_only(only_check);
-        let answer = self.call(&request, 2).await?;
+        let answer = self.call(&*self.connection().await?, &request, 2).await?;
         let topic = answer.topics.into_iter().next().ok_or_else(incomplete)?;
         if topic.error_code == ErrorCode::TopicAlreadyExists.number() {
             return Ok(false);
@@ -104,7 +109,9 @@ impl Admin {
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(vec![topic.with_assignments(None)]);
         request.set_mark();
-        let answer = self.call(&request, CreatePartitionsRequest::MARK_VERSION_MIN).await?;
+        let answer = self
+            .call(&*self.host_of(name).await?, &request, CreatePartitionsRequest::MARK_VERSION_MIN)
+            .await?;
         let result = answer.results.into_iter().next().ok_or_else(incomplete)?;
         judge(result.error_code, result.error_message)
     }
@@ -123,13 +130,47 @@ impl Admin {
             .with_configs(changes.iter().map(config).collect());
         let mut request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         request.set_mark();
-        let answer = self.call(&request, IncrementalAlterConfigsRequest::MARK_VERSION_MIN).await?;
+        let answer = self
+            .call(&*self.host_of(name).await?, &request, IncrementalAlterConfigsRequest::MARK_VERSION_MIN)
+            .await?;
         let result = answer.responses.into_iter().next().ok_or_else(incomplete)?;
         judge(result.error_code, result.error_message)
     }
 
-    async fn call<R: RequestBody>(&self, request: &R, version_min: i16) -> Result<R::Response, Denied> {
-        let connection = self.connection().await?;
+    /// Returns a connection to a broker at which the topic is a copy. Any other one would apply the mirror's changes to a promoted
+    /// topic, or remove the protection of a copy.
+    async fn host_of(&self, name: &str) -> Result<Arc<Connection>, Denied> {
+        let resource = DescribeConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(text(name))
+            .with_configuration_keys(Some(vec![text(EXACT)]));
+        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+        for _ in &self.config.bootstrap {
+            let connection = self.connection().await?;
+            let result = self.call(&connection, &request, 1).await?.results.pop().ok_or_else(incomplete)?;
+            judge(result.error_code, result.error_message)?;
+            if result
+                .configs
+                .iter()
+                .any(|one| one.name.as_str() == EXACT && one.value.as_deref() == Some("true"))
+            {
+                return Ok(connection);
+            }
+            self.connection.lock().await.take();
+            self.first.fetch_add(1, Ordering::Relaxed);
+        }
+        self.first.store(0, Ordering::Relaxed);
+        Err(Denied::Passing(format!(
+            "topic {name} is not changed, because it was promoted or its host is not running"
+        )))
+    }
+
+    async fn call<R: RequestBody>(
+        &self,
+        connection: &Connection,
+        request: &R,
+        version_min: i16,
+    ) -> Result<R::Response, Denied> {
         let version = connection.versions().highest(R::KEY, version_min, R::KEY.api().max);
         let version = version.map_err(|error| Denied::Unsupported(error.to_string()))?;
         match connection.send(version, request).await {
@@ -147,7 +188,9 @@ impl Admin {
             return Ok(Arc::clone(connection));
         }
         let mut last = Denied::Passing("there is no bootstrap address".to_owned());
-        for address in &self.config.bootstrap {
+        let addresses = &self.config.bootstrap;
+        for address in addresses.iter().cycle().skip(self.first.load(Ordering::Relaxed)).take(addresses.len())
+        {
             match Connection::connect(address.as_str(), self.config.client.clone()).await {
                 Ok(connection) => {
                     let connection = Arc::new(connection);

@@ -55,7 +55,7 @@ pub(super) async fn align(task: &Task, again: bool) -> Result<Option<Aligned>, T
         partition: task.copy.index,
         source_topic_id: task.topic.id.into_bytes(),
     };
-    let writer = task.producer.open(target).await?;
+    let writer = task.writers.open(target).await?;
     let found = writer.found();
     let mut source = source_state(task, again).await?;
     if source.epoch < 0 && source.end > 0 {

@@ -6,13 +6,14 @@ use std::time::Duration;
 use tokio::sync::{Mutex, Notify, Semaphore, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
-use verbatim_wire::exact_producer::{Config, ExactProducer};
+use verbatim_wire::exact_producer::Config;
 
 use super::admin::Admin;
 use super::config::MirrorConfig;
 use super::progress::Board;
 use super::target::{Copies, Keeper};
 use super::trouble::Halt;
+use super::writers::Writers;
 use crate::cluster::Cluster;
 use crate::fetch::{FetchConfig, Fetcher};
 
@@ -35,7 +36,7 @@ pub(super) struct Links {
     /// Reads from the source.
     pub(super) from: Fetcher,
     /// Writes to the copies.
-    pub(super) to: Vec<ExactProducer>,
+    pub(super) to: Vec<Writers>,
     pub(super) board: Board,
     copies: Copies,
     pub(super) aligning: Semaphore,
@@ -74,7 +75,7 @@ impl Links {
         };
         let connections = config.connections.max(1);
         let producer = || {
-            ExactProducer::start(Config {
+            Writers::start(Config {
                 bootstrap: config.target.bootstrap.clone(),
                 in_flight_bytes_max: (config.buffered_bytes_max / connections).max(1),
                 client: config.target.client.clone(),

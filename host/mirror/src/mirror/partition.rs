@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
-use verbatim_wire::exact_producer::ExactProducer;
 
 use super::aligning::{self, Aligned};
 use super::backoff::Backoff;
@@ -26,6 +25,7 @@ use super::links::{Links, Topic};
 use super::progress::Cell;
 use super::state::State;
 use super::trouble::{Halt, Pass, Side, Trouble};
+use super::writers::Writers;
 use crate::cluster::{Partition, Topics};
 
 /// Number of consecutive failures after which a mirror with `once` gives up a partition or topic.
@@ -43,7 +43,7 @@ pub(super) struct Task {
     /// The destination's partition, whose topic may have another name.
     pub(super) copy: Partition,
     pub(super) cell: Arc<Cell>,
-    pub(super) producer: ExactProducer,
+    pub(super) writers: Writers,
     pub(super) stop: CancellationToken,
 }
 

@@ -314,7 +314,7 @@ impl Supervisor {
     fn begin(&mut self, topic: &Arc<Topic>, index: i32) {
         let to = self.dealt.checked_rem(self.links.to.len()).and_then(|at| self.links.to.get(at)).cloned();
         // There is always at least one connection.
-        let Some(producer) = to else { return };
+        let Some(writers) = to else { return };
         self.dealt = self.dealt.saturating_add(1);
         let task = Task {
             links: Arc::clone(&self.links),
@@ -322,7 +322,7 @@ impl Supervisor {
             partition: Partition { topic: topic.name.clone(), index },
             copy: Partition { topic: topic.copy.clone(), index },
             cell: self.cell(&topic.name, index),
-            producer,
+            writers,
             stop: self.stop.clone(),
         };
         self.tasks.spawn(task.run());

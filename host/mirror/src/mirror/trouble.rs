@@ -180,11 +180,11 @@ impl Halt {
     /// Describes an ordinary topic of Apache Kafka. The destination may still be a host, in a cluster with ordinary topics.
     pub(super) fn ordinary_topic(topic: &str, property: &str) -> Self {
         Self {
-            remedy: "Use the address of a host as --target, not that of another broker of its cluster. If it is one, another \
-                client has created an ordinary topic of this name in the cluster, for example a consumer that came too \
-                early: delete the topic if it is empty, and the mirror creates the copy.",
+            remedy: "If the topic was promoted, exclude it (--exclude). Otherwise, use the address of a host as --target, not \
+                that of another broker. If a client has created the topic too early, and kafka-get-offsets.sh shows that it \
+                is empty, delete it.",
             ..Self::not_exact(format!(
-                "the destination is not a Verbatim host, or does not lead the topic: {topic} has no property {property}"
+                "the destination is not a Verbatim host, or has an ordinary topic: {topic} has no property {property}"
             ))
         }
     }

@@ -10,6 +10,7 @@ use verbatim::batch::{Batch, frames};
 use verbatim::broker::format_topic_id;
 use verbatim::client::cluster::{Cluster, ClusterConfig, Partition};
 use verbatim::client::fetch::{FetchOnce, Place, Stop};
+use verbatim::wire::ApiKey;
 use verbatim::wire::client::{ClientConfig, ClientError, Connection, Security};
 use verbatim::wire::error::ErrorCode;
 use verbatim::wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -19,6 +20,7 @@ use verbatim::wire::messages::{
 };
 use verbatim::wire::protocol::StrBytes;
 
+use super::super::Usage;
 use super::super::client::Bootstrap;
 use super::super::connect::{CONNECT_MAX, connect, is_host};
 use super::RECORDS;
@@ -38,6 +40,8 @@ const LATEST: i64 = -1;
 struct Recorded {
     /// The number of replicas on stock brokers.
     replicas: usize,
+    #[serde(default)]
+    promotion: serde_json::Value,
 }
 
 /// A partition by topic name and number.
@@ -56,7 +60,9 @@ struct Answered {
 pub(super) async fn survey(bootstrap: &Bootstrap) -> anyhow::Result<Status> {
     let first = connect(bootstrap).await?;
     let metadata = first.call(&MetadataRequest::default().with_topics(None)).await?;
-    let recorded = match has_records(&first).await? {
+    // A standalone host has no records, and its users need no permission for them.
+    let is_cluster = first.version_of(ApiKey::DescribeQuorum).is_ok();
+    let recorded = match is_cluster && has_records(&first).await? {
         true => read_records(bootstrap).await.with_context(|| format!("cannot read topic {RECORDS}"))?,
         false => BTreeMap::new(),
     };
@@ -72,6 +78,9 @@ pub(super) async fn survey(bootstrap: &Bootstrap) -> anyhow::Result<Status> {
     let mut answers = BTreeMap::new();
     while let Some(answered) = asked.join_next().await {
         let (id, answer) = answered?;
+        // A host would be counted as one of the stock replicas.
+        let is_denied = answer.as_ref().is_ok_and(|answer| matches!(answer.kind, Kind::Unknown));
+        ensure!(!is_denied || copies.is_empty(), denied("DescribeConfigs for the cluster"));
         answers.insert(id, answer);
     }
     for copy in &mut copies {
@@ -108,9 +117,15 @@ async fn has_records(broker: &Connection) -> anyhow::Result<bool> {
     let code = broker.call(&request).await?.topics.first().map(|topic| topic.error_code);
     ensure!(
         code != Some(ErrorCode::TopicAuthorizationFailed.number()),
-        "this command needs the permission Read for the topic {RECORDS}; use an administrator's --command-config"
+        denied(&format!("Read for the topic {RECORDS}"))
     );
     Ok(code == Some(0))
+}
+
+fn denied(permission: &str) -> Usage {
+    Usage(format!(
+        "checking the replicas needs the permission {permission}; grant it to the user of --command-config"
+    ))
 }
 
 fn named(name: Option<&TopicName>) -> &str {
@@ -122,6 +137,9 @@ fn copies(metadata: &MetadataResponse, recorded: &Records) -> Vec<CopyStatus> {
     let mut copies = Vec::new();
     for topic in &metadata.topics {
         let Some(record) = recorded.get(&format_topic_id(topic.topic_id)) else { continue };
+        if record.promotion.get("stage").is_some_and(|stage| stage == "done") {
+            continue;
+        }
         for partition in &topic.partitions {
             let replica = |broker: &BrokerId| ReplicaStatus {
                 broker: broker.0,
@@ -210,7 +228,10 @@ async fn ask(
         let found = topic.partitions.iter().filter(|partition| partition.error_code == 0);
         found.map(|partition| ((topic.name.to_string(), partition.partition_index), partition.offset))
     });
-    Ok(Answered { kind: if is_host { Kind::Verbatim } else { Kind::Kafka }, ends: ends.collect() })
+    Ok(Answered {
+        kind: is_host.map_or(Kind::Unknown, |is_host| if is_host { Kind::Verbatim } else { Kind::Kafka }),
+        ends: ends.collect(),
+    })
 }
 
 /// Returns the brokers that are registered but do not run, as far as the cluster reports them.

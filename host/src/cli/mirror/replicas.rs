@@ -7,6 +7,7 @@ use anyhow::ensure;
 use tokio::time::sleep;
 use verbatim::mirror::mirror::state::Snapshot;
 
+use super::super::Usage;
 use super::super::client::Bootstrap;
 use super::super::cluster::missing_replicas;
 
@@ -24,8 +25,11 @@ pub(super) async fn in_sync(target: &Bootstrap, snapshot: &Snapshot) -> anyhow::
         snapshot.partitions.iter().map(|status| status.target_topic.as_str()).collect();
     let (mut before, mut progressed) = (Vec::new(), Instant::now());
     loop {
-        let missing = missing_replicas(target, &topics).await;
-        let missing = missing.unwrap_or_else(|error| vec![format!("cannot check the replicas: {error:#}")]);
+        let missing = match missing_replicas(target, &topics).await {
+            Ok(missing) => missing,
+            Err(error) if error.is::<Usage>() => anyhow::bail!("everything is copied, but {error}"),
+            Err(error) => vec![format!("cannot check the replicas: {error:#}")],
+        };
         let Some(first) = missing.first() else { return Ok(()) };
         if missing != before {
             if before.is_empty() {

@@ -53,7 +53,7 @@ pub(in super::super) struct ServeOptions {
     #[arg(long, env = "VERBATIM_ADVERTISE", value_delimiter = ',', value_name = "[NAME://]HOST:PORT")]
     #[serde(deserialize_with = "texts")]
     advertise: Vec<String>,
-    /// Node id of this host [default: 1]
+    /// Node id of this host; required with --join [default: 1]
     #[arg(long, env = "VERBATIM_NODE_ID", value_name = "N")]
     node_id: Option<i32>,
     /// Kafka cluster to join as an additional broker: addresses of any of its brokers
@@ -137,7 +137,7 @@ pub(in super::super) struct ServeOptions {
     /// Maximum number of partitions in all fetch sessions [default: 200000]
     #[arg(long, env = "VERBATIM_FETCH_SESSION_PARTITIONS_MAX", value_name = "N")]
     fetch_session_partitions_max: Option<usize>,
-    /// Time limit for the first request of a new connection [default: 10000]
+    /// Time limit for the login and first request of a new connection [default: 10000]
     #[arg(long, env = "VERBATIM_HANDSHAKE_MS_MAX", value_name = "MS")]
     handshake_ms_max: Option<u64>,
     /// Time after which an idle connection is closed [default: 600000]

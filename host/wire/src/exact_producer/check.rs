@@ -23,7 +23,7 @@ use super::failure::{Class, class};
 use super::write::{Found, Target};
 use crate::api::{ApiKey, RequestBody};
 use crate::client::{ClientError, Connection};
-use crate::error::describe;
+use crate::error::{ErrorCode, describe};
 use crate::tag::{AnswerTag, PRODUCE_VERSION_MIN, RequestTag, answer_tag, set_request_tag};
 
 pub(super) use topics::Topics;
@@ -142,6 +142,9 @@ async fn probe(
         (Class::Fatal(error), Some(_)) => Err(fatal(error)),
         // If a topic was deleted or is no longer exact, a Verbatim host answers without a tag.
         (Class::Fatal(error @ ExactError::UnknownPartition { .. }), None) => Err(fatal(error)),
+        (Class::Fatal(error), None) if verdict.code == ErrorCode::TopicAuthorizationFailed.number() => {
+            Err(fatal(error))
+        }
         (_, tag) => {
             let with = if tag.is_some() { "with" } else { "without" };
             let said = describe(verdict.code);

@@ -1,5 +1,6 @@
 //! The host is killed during promotions, while a client writes to whichever broker leads.
 
+use super::super::refused::is_refused;
 use super::super::{NODE, NOT_LEADER, PATIENCE, Trial, partitions};
 use super::FORCED;
 use anyhow::{Context, ensure};
@@ -12,6 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order, transactional};
+use verbatim_tests::host::Home;
 use verbatim_tests::{announce, segments, wait_for};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::tag::RequestTag;
@@ -31,8 +33,8 @@ const MOMENTS: [(&str, bool); 15] = [
     ("ends step=\"record settings\"", false),
     ("begins step=\"move partitions\"", false),
     ("ends step=\"move partitions\"", false),
-    ("begins step=\"remove record\"", false),
-    ("ends step=\"remove record\"", false),
+    ("begins step=\"record end\"", false),
+    ("ends step=\"record end\"", false),
 ];
 /// The moment from which stock brokers accept writes without the host.
 const RESTORED: &str = "ends step=\"restore settings\"";
@@ -107,6 +109,13 @@ impl Trial {
             Ok(self.promote("paused", &FORCED)?.status.success().then_some(()))
         })?;
         writer.is_accepted()?;
+        let first = self.kafka.listener(1, "PLAINTEXT")?.to_string();
+        is_refused(
+            &self.kafka,
+            &Home::new()?,
+            &["--node-id=3", "--join", &first],
+            "belongs to a registered Kafka broker",
+        )?;
         self.kafka.freeze(3, false)?;
         let answers = writer.stop()?;
         let since_sealed = answers.iter().skip_while(|(code, _)| *code != NOT_LEADER);
