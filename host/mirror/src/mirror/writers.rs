@@ -32,8 +32,8 @@ impl Writers {
     /// No host accepts it. The error is temporary if that of any host is.
     pub(super) async fn open(&self, target: Target) -> Result<ExactPartition, ExactError> {
         let mut asked = JoinSet::new();
-        for producer in self.0.iter().cloned() {
-            let target = target.clone();
+        for producer in &self.0 {
+            let (producer, target) = (producer.clone(), target.clone());
             asked.spawn(async move { producer.open(target).await });
         }
         let mut errors = Vec::new();
