@@ -1,4 +1,4 @@
-//! What an ordinary user cannot do to copies, even with all permissions for all topics.
+//! An ordinary user cannot change copies, even with all permissions for all topics.
 
 use super::super::{PATIENCE, Trial};
 use super::USER;
