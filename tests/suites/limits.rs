@@ -39,9 +39,10 @@ const STALL_MS: usize = 500;
 const BATCH_BYTES: usize = 256 * KIB;
 /// Memory that is not covered by the limits: fragmentation, code that is used for the first time, and the log.
 const MARGIN: usize = 12 * MIB;
-/// Use a single heap instead of one for each thread, because each heap keeps the memory that it once used. This makes
-/// the measurement precise.
-const ONE_HEAP: (&str, &str) = ("MALLOC_ARENA_MAX", "1");
+/// Use a single heap and return large blocks immediately, as docs/operate/limits.md advises. Otherwise the measurement would
+/// include a varying amount of freed memory.
+const ONE_HEAP: (&str, &str) =
+    ("GLIBC_TUNABLES", "glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=131072");
 
 /// The number of connections in each flood. All floods and the correct client fit within the connection limit.
 const FLOOD_CONNECTIONS: usize = 50;

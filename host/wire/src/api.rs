@@ -364,7 +364,8 @@ pub(crate) fn encode<T: Encodable + Message>(
     version: i16,
     out: &mut BytesMut,
 ) -> Result<(), EncodeError> {
-    let (before, known) = (out.len(), version.min(T::VERSIONS.max));
+    let known = if version <= api.api().max { version.min(T::VERSIONS.max) } else { version };
+    let before = out.len();
     let size = message.compute_size(known);
     let done = size.and_then(|size| {
         out.reserve(size);
@@ -401,11 +402,11 @@ mod tests {
         for api in [APIS, SENT_APIS].concat() {
             let theirs = TheirKey::iter().find(|key| *key as i16 == api.key.number()).unwrap();
             assert_eq!(format!("{theirs:?}"), api.key.name());
-            for version in api.min..=api.max.min(if api.key.is_served() {
-                i16::MAX
-            } else {
-                theirs.valid_versions().max
-            }) {
+            // Version 11 of ListOffsets only adds a value of the timestamp.
+            let is_ahead = !api.key.is_served() || (api.key, api.max) == (ApiKey::ListOffsets, 11);
+            for version in
+                api.min..=api.max.min(if is_ahead { theirs.valid_versions().max } else { i16::MAX })
+            {
                 assert!(theirs.valid_versions().min <= version && version <= theirs.valid_versions().max);
                 assert_eq!(
                     theirs.request_header_version(version),

@@ -5,7 +5,7 @@ a topic before its first record.
 
 If a consumer subscribes while it receives the answer to its first Metadata request, it ignores the topic until the next
 refresh, five minutes later. With a broker that answers within a fraction of a millisecond, this affects one of five
-consumers. Therefore, the plugin waits for the first answer.
+consumers. Therefore, the plugin waits for the first answer, also for topics that are passed to the constructor.
 """
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer
@@ -14,6 +14,7 @@ from kafka.errors import TopicAlreadyExistsError
 created = set()
 send = KafkaProducer.send
 subscribe = KafkaConsumer.subscribe
+initialize = KafkaConsumer.__init__
 
 
 def send_to_a_topic_that_exists(producer, topic, *arguments, **options):
@@ -33,5 +34,12 @@ def subscribe_after_the_first_answer(consumer, *arguments, **options):
     return subscribe(consumer, *arguments, **options)
 
 
+def initialize_and_subscribe(consumer, *topics, **options):
+    initialize(consumer, **options)
+    if topics:
+        consumer.subscribe(topics)
+
+
+KafkaConsumer.__init__ = initialize_and_subscribe
 KafkaProducer.send = send_to_a_topic_that_exists
 KafkaConsumer.subscribe = subscribe_after_the_first_answer
