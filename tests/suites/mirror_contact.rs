@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::maker::Maker;
@@ -49,10 +49,13 @@ fn a_frozen_and_a_dead_source_are_reported_once() -> anyhow::Result<()> {
     kafka.freeze(1, true)?;
     unreachable(&programs.until("source-unreachable")?, &kafka.bootstrap())?;
     people.until_lines(1, 0)?;
+    programs.until_events(&["problem"], &kafka.bootstrap())?;
     commands_do_not_wait_for(&kafka.bootstrap(), &host)?;
     kafka.freeze(1, false)?;
     programs.until("caught-up")?;
     people.until_lines(1, 1)?;
+    // A mirror looks for problems once per second. If the next outage began earlier, both would be reported as one.
+    programs.until_events(&["problem", "solved"], &kafka.bootstrap())?;
     verify.until_logged(&[" has not answered since 20", "source: all brokers answer again"])?;
     drop(verify);
     kafka.kill(1)?;
@@ -104,13 +107,18 @@ impl Mirror {
         Ok(Self { child, lines, log: log.to_owned(), events, has_caught_up: false })
     }
 
+    /// Returns the next line. The time limit applies to the whole wait, because snapshots keep arriving.
+    fn next_line(&self, began: Instant) -> anyhow::Result<Value> {
+        let left = PATIENCE.checked_sub(began.elapsed()).context("the time limit has passed")?;
+        let line = self.lines.recv_timeout(left)?;
+        serde_json::from_str(&line).context(line)
+    }
+
     /// Waits for a snapshot in which all partitions are in this state.
     fn until(&mut self, state: &str) -> anyhow::Result<Value> {
-        let mut last = Value::Null;
+        let (mut last, began) = (Value::Null, Instant::now());
         loop {
-            let line = self.lines.recv_timeout(PATIENCE);
-            let line = line.with_context(|| format!("never {state}, at last {last}"))?;
-            let line: Value = serde_json::from_str(&line).with_context(|| line.clone())?;
+            let line = self.next_line(began).with_context(|| format!("never {state}, at last {last}"))?;
             if line["event"] != "snapshot" {
                 self.events.extend(self.has_caught_up.then_some(line));
                 continue;
@@ -128,8 +136,10 @@ impl Mirror {
 
     /// Waits for these events, each of which must apply to all partitions.
     fn until_events(&mut self, expected: &[&str], address: &str) -> anyhow::Result<()> {
+        let began = Instant::now();
         while self.events.len() < expected.len() {
-            let line: Value = serde_json::from_str(&self.lines.recv_timeout(PATIENCE)?)?;
+            let line =
+                self.next_line(began).with_context(|| format!("not {expected:?}: {:#?}", self.events))?;
             self.events.extend((line["event"] != "snapshot").then_some(line));
         }
         let kinds: Vec<&str> = self.events.iter().filter_map(|event| event["event"].as_str()).collect();

@@ -72,7 +72,7 @@ impl Trial {
         let removed =
             self.maker.run("alter orders produce.at.offset=false").err().context("a property promotes")?;
         ensure!(
-            removed.to_string().contains("produce.at.offset")
+            removed.to_string().contains("Unknown topic config")
                 || removed.to_string().contains("`verbatim promote`"),
             "{removed}"
         );
@@ -88,7 +88,10 @@ impl Trial {
         count(self.promote(".*", &[])?, "already normal")?;
         self.is_verified(source, &["--topics", UNCHANGED], "identical")?;
         let late = verbatim(&mirror)?;
-        ensure!(!late.status.success(), "a mirror accepts promoted topics: {late}");
+        ensure!(
+            !late.status.success() && late.stdout.contains("If the topic was promoted"),
+            "a mirror accepts promoted topics: {late}"
+        );
         Ok(())
     }
 
