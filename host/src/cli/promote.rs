@@ -34,8 +34,10 @@ const PASSING: [&str; 3] =
     ["transactions are open", "offsets of its source", "the end of its source is unknown"];
 /// The maximum length of a broker's reason.
 const REASON_CHARS_MAX: usize = 4_000;
-/// The interval between attempts.
-const PAUSE: Duration = Duration::from_millis(250);
+/// The interval between attempts. In a cluster, each one briefly interrupts the mirror.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The interval between requests for the progress of promotions.
+const PROGRESS_PAUSE: Duration = Duration::from_millis(250);
 /// The time after which the steps of promotions are shown.
 const QUIET: Duration = Duration::from_secs(5);
 
@@ -166,7 +168,8 @@ impl Promote {
             if self.dry_run || !outcomes.values().any(is_open) {
                 return Ok(());
             }
-            sleep(PAUSE).await;
+            let waits = outcomes.values().any(|outcome| matches!(outcome, Outcome::Waits(_)));
+            sleep(if waits { PAUSE } else { PROGRESS_PAUSE }).await;
         }
     }
 

@@ -166,13 +166,12 @@ async fn queue_topic(
 
 /// Checks whether the client may write to a topic of this host.
 fn check_write(host: &Host, access: &Access, topic: &Topic) -> Result<(), ApiError> {
-    let allowed = access.topic(Operation::Write, &topic.name);
-    match &host.cluster {
-        // The ACL that protects a copy is meant for stock brokers.
-        Some(cluster) if allowed.is_ok() || access.may_without(&protection::of_copy(&topic.name)) => {
-            cluster.check_unsealed(topic)?
-        }
-        _ => allowed?,
+    // The ACL that protects a copy is meant for stock brokers.
+    if host.cluster.is_none() || !access.may_without(&protection::of_copy(&topic.name)) {
+        access.topic(Operation::Write, &topic.name)?;
+    }
+    if let Some(cluster) = &host.cluster {
+        cluster.check_unsealed(topic)?;
     }
     if topic.settings.exact { access.replication() } else { Ok(()) }
 }

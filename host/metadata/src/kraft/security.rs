@@ -63,11 +63,13 @@ pub(super) fn read(kind: u32, mut fields: Fields<'_>) -> Read<Option<Change>> {
 }
 
 fn quota(mut fields: Fields<'_>) -> Read<Change> {
-    let entity = fields.array(|fields| {
+    let mut entity = fields.array(|fields| {
         let part = (fields.string()?, fields.nullable_string()?);
         fields.tags()?;
         Ok(part)
     })?;
+    // Kafka treats the parts as a map, so their order must not distinguish entities.
+    entity.sort();
     let (key, value, is_removed) = (fields.string()?, fields.f64()?, fields.bool()?);
     // A rate below 1 still permits something. One that no client can reach is no limit.
     let whole = format!("{:.0}", value.max(1.0)).parse().ok();
@@ -96,6 +98,18 @@ impl Security {
 #[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_order_of_an_entity_does_not_matter() {
+        let (user, client): (&[u8], &[u8]) = (b"\x05user\x00\x00", b"\x0aclient-id\x00\x00");
+        let mut security = Security::default();
+        for (first, second, is_removed) in [(user, client, false), (client, user, true)] {
+            let bytes =
+                [b"\x03", first, second, b"\x02k", &1_f64.to_be_bytes(), &[is_removed.into()]].concat();
+            security.apply(read(QUOTA, Fields::new(&bytes)).unwrap().unwrap());
+            assert_eq!(security.quotas.is_empty(), is_removed);
+        }
+    }
 
     #[test]
     fn rates_are_whole_numbers() {
