@@ -194,12 +194,14 @@ impl Peer {
         Ok((answer.error_code, answer.error_message.unwrap_or_default().to_string()))
     }
 
-    pub(crate) async fn alter(&self, name: &str, property: &str, value: &str) -> Told<i16> {
-        let change = AlterableConfig::default().with_name(text(property)).with_value(Some(text(value)));
+    pub(crate) async fn alter(&self, name: &str, values: &[(&str, &str)]) -> Told<i16> {
+        let change = |(property, value): &(&str, &str)| {
+            AlterableConfig::default().with_name(text(property)).with_value(Some(text(value)))
+        };
         let resource = AlterConfigsResource::default()
             .with_resource_type(2)
             .with_resource_name(text(name))
-            .with_configs(vec![change]);
+            .with_configs(values.iter().map(change).collect());
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         Ok(self.0.call(&request).await?.responses.remove(0).error_code)
     }

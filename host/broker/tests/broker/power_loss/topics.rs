@@ -12,6 +12,7 @@ use crate::support::{batch, order};
 const NAMES: u64 = 5;
 const PROPERTY: &str = "max.message.bytes";
 const EXACT: &str = "produce.at.offset";
+const PROMOTION: &str = "produce.at.offset.promotion";
 const SOURCE_EPOCH: i32 = 3;
 
 /// The possible states of each topic by name. After an unacknowledged change, there are two.
@@ -113,12 +114,13 @@ async fn change(
         2 if before.exact => {
             let shown = if before.written == 0 { 0 } else { SOURCE_EPOCH + 1 };
             let after = announced(Some(Topic { exact: false, shown, ..before.clone() }));
-            (after, peer.alter(name, EXACT, "false").await.ok())
+            // A copy may have lost batches, but kept the end of its source that was declared with them.
+            (after, peer.alter(name, &[(EXACT, "false"), (PROMOTION, "behind")]).await.ok())
         }
         3 if !before.exact => {
             let property = number(random);
             let after = announced(Some(Topic { property, ..before.clone() }));
-            (after, peer.alter(name, PROPERTY, &property.to_string()).await.ok())
+            (after, peer.alter(name, &[(PROPERTY, &property.to_string())]).await.ok())
         }
         _ => {
             let end = before.written;
