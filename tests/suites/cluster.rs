@@ -10,6 +10,7 @@ pub(crate) mod refused;
 mod returned;
 mod second;
 mod secured;
+mod strangers;
 mod takeover;
 mod versions;
 
@@ -62,6 +63,7 @@ fn stock_brokers_replicate_copies_and_take_over() -> anyhow::Result<()> {
     trial.each_listener_has_its_own_addresses(internal)?;
     let steps = [
         Trial::ordinary_topics_stay_on_stock_brokers,
+        Trial::ordinary_topics_do_not_wait_for_a_stopped_broker,
         Trial::every_client_works_through_the_host,
         Trial::copies_of_every_kind_are_replicated,
         Trial::features_are_upgraded,
@@ -108,29 +110,6 @@ impl Trial {
         let host = home.start()?;
         let Some(maker) = Maker::start(&host.bootstrap(), 1)? else { return Ok(None) };
         Ok(Some(Self { captures: captures::all()?, kafka, home, host, maker, replicas: 3 }))
-    }
-
-    /// Checks that an admin client can use the host like any broker, and that the host keeps no partitions that it has not
-    /// requested.
-    fn ordinary_topics_stay_on_stock_brokers(&mut self) -> anyhow::Result<()> {
-        self.maker.run_all(
-            "create single 8 1
-             create triple 4 3
-             alter triple retention.ms=-1",
-        )?;
-        for (topic, partitions) in [("single", 8), ("triple", 4)] {
-            for index in 0..partitions {
-                self.maker.run(&format!("write {topic} {index} 1 1 5"))?;
-            }
-            let placed = self.partitions(topic)?;
-            let kept = placed.iter().filter(|one| one.replica_nodes.contains(&NODE.into()));
-            ensure!(placed.len() == partitions && kept.count() == 0, "{topic}: {placed:#?}");
-        }
-        self.maker.run_all(
-            "lead single 0 1
-             lead single 0 3
-             delete triple",
-        )
     }
 
     fn copies_of_every_kind_are_replicated(&mut self) -> anyhow::Result<()> {

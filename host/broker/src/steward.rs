@@ -1,11 +1,12 @@
 //! Compares the cluster's metadata with the partitions of this host, and acts on differences.
 //!
 //! [`topics`] adds, changes and removes the topics of this host. [`replicas`] requests changes from the controller: leaders, leader
-//! epochs and replicas. [`promotion`] hands copies over to the stock brokers.
+//! epochs and replicas. [`promotion`] hands copies over to the stock brokers. [`strangers`] moves other topics away.
 
 mod incomplete;
 mod promotion;
 mod replicas;
+mod strangers;
 mod topics;
 
 use std::sync::Arc;

@@ -75,18 +75,18 @@ pub(crate) async fn propose(
     }
 }
 
-/// Reports all replicas of these partitions as in sync. This host leads them without a request and accepts no data for them,
+/// Reports these replicas of partitions as in sync. This host leads the partitions without a request and accepts no data for them,
 /// so they are empty. Only then can the controller complete their move to other brokers.
 pub(crate) async fn release(
     member: &Member,
-    empty: impl Iterator<Item = (PartitionId, &Partition)>,
+    empty: Vec<(PartitionId, &Partition, Vec<i32>)>,
 ) -> Result<(), ApiError> {
-    let complete = |(id, partition): (PartitionId, &Partition)| {
+    let complete = |(id, partition, isr): (PartitionId, &Partition, Vec<i32>)| {
         let Partition { leader_epoch, partition_epoch, .. } = *partition;
-        let isr = partition.replicas.iter().map(|node| (*node, -1)).collect();
+        let isr = isr.into_iter().map(|node| (node, -1)).collect();
         (id, Proposal { isr, leader_epoch, partition_epoch })
     };
-    let due: Vec<(PartitionId, Proposal)> = empty.map(complete).collect();
+    let due: Vec<(PartitionId, Proposal)> = empty.into_iter().map(complete).collect();
     if due.is_empty() {
         return Ok(());
     }

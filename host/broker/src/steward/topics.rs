@@ -1,15 +1,14 @@
 //! Adds, changes and removes the topics of this host, so that they are those that the cluster has assigned to it.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use verbatim_metadata::Image;
 use verbatim_metadata::image::{Partition, Topic as Assigned};
 
-use super::{Steward, id_of, place};
+use super::{Steward, id_of};
 use crate::catalogue::settings::Settings;
 use crate::catalogue::{PartitionId, State, Topic};
-use crate::cluster::{CopyRecord, Problem, has_settings_of_copies, release};
+use crate::cluster::{CopyRecord, Problem};
 use crate::errors::ApiError;
 
 impl Steward {
@@ -136,92 +135,5 @@ impl Steward {
                 tracing::error!(topic, partition, %error, "a damaged partition cannot be replaced");
             }
         }
-    }
-
-    /// Moves partitions away that the controller has placed on this host without a request.
-    pub(super) async fn move_strangers(&self, image: &Image) -> Result<(), ApiError> {
-        let (node, peers) = (self.cluster.member.node(), self.cluster.peers.nodes());
-        // The controller may also use the spare broker, which does not run.
-        let own = [node, self.cluster.placement.spare()];
-        let placed = || {
-            let also_here = |partition: &Partition| partition.replicas.contains(&node);
-            let on_spare = image.partitions_of(own[1]).filter(move |(_, _, partition)| !also_here(partition));
-            image.partitions_of(node).chain(on_spare)
-        };
-        let is_stranger =
-            |topic: &Assigned| !self.cluster.is_copy(topic.id) && !self.cluster.is_new(&topic.name);
-        // Another host may have recorded a copy a moment ago. If this is unknown, nothing is moved.
-        let has_strangers = placed().any(|(topic, ..)| is_stranger(topic));
-        if !has_strangers || self.cluster.refresh().await.is_err() {
-            return Ok(());
-        }
-        let (mut moves, mut empty, mut unfinished) = (Vec::new(), Vec::new(), BTreeSet::new());
-        // Another host may also have completed a promotion.
-        let current = self.cluster.member.image();
-        let is_due = |topic: &Assigned, index: usize| {
-            let now = current.topic_by_id(topic.id).and_then(|now| now.partitions.get(index));
-            is_stranger(topic) && now == topic.partitions.get(index)
-        };
-        for (topic, index, partition) in placed().filter(|(topic, index, _)| is_due(topic, *index)) {
-            if self.is_unfinished(image, topic) {
-                unfinished.insert(topic.id);
-                continue;
-            }
-            if partition.removing.contains(&node) {
-                if partition.leader == node && self.catalogue.snapshot().topic_by_id(topic.id).is_none() {
-                    empty.push((id_of(topic.id, index), &**partition));
-                }
-                continue;
-            }
-            let to = replaced(&partition.replicas, own, &peers, index);
-            if !to.is_empty() {
-                tracing::warn!(
-                    topic = topic.name,
-                    partition = index,
-                    ?to,
-                    "the controller has placed a partition on this host, which is moved away"
-                );
-                moves.push((place(&topic.name, index), Some(to)));
-            }
-        }
-        for id in unfinished {
-            self.cluster.delete_unfinished(id).await?;
-        }
-        release(&self.cluster.member, empty.into_iter()).await?;
-        self.request(&moves).await
-    }
-
-    /// Returns true if a host created this topic as a copy, but crashed before it recorded the copy. No client has written to it yet: it is
-    /// only on this host, which has never opened it.
-    fn is_unfinished(&self, image: &Image, topic: &Assigned) -> bool {
-        let node = self.cluster.member.node();
-        let is_only_here = topic.partitions.iter().all(|partition| partition.replicas == [node]);
-        is_only_here
-            && self.catalogue.snapshot().topic_by_id(topic.id).is_none()
-            && has_settings_of_copies(image, &topic.name)
-    }
-}
-
-/// Returns the replicas of a partition with other brokers instead of `own`. Begins with another broker for each partition.
-fn replaced(replicas: &[i32], own: [i32; 2], peers: &[i32], index: usize) -> Vec<i32> {
-    let others: Vec<i32> = replicas.iter().copied().filter(|replica| !own.contains(replica)).collect();
-    let free =
-        peers.iter().copied().cycle().skip(index).take(peers.len()).filter(|peer| !others.contains(peer));
-    let missing = replicas.len().saturating_sub(others.len());
-    let free: Vec<i32> = free.take(missing).collect();
-    [others, free].concat()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::replaced;
-
-    #[test]
-    fn partitions_move_to_running_brokers() {
-        let own = [100, 900];
-        assert_eq!(replaced(&[100], own, &[1, 2], 1), [2]);
-        assert_eq!(replaced(&[2, 100, 1], own, &[1, 2, 3], 0), [2, 1, 3]);
-        assert_eq!(replaced(&[100, 900, 1], own, &[1, 2, 3], 1), [1, 2, 3]);
-        assert_eq!(replaced(&[100, 900, 1], own, &[1, 2], 0), [1, 2], "there is no third one");
     }
 }

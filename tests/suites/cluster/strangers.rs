@@ -1,0 +1,84 @@
+//! Partitions of ordinary topics that the controller places on the host.
+
+use super::{NODE, PATIENCE, Trial};
+use anyhow::{Context, ensure};
+use verbatim_tests::answers::leader;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::batch;
+use verbatim_tests::wait_for;
+use verbatim_wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use verbatim_wire::messages::{BrokerId, CreateTopicsRequest, TopicName};
+use verbatim_wire::protocol::StrBytes;
+
+const TOPIC: &str = "stranger";
+const STOPPED: usize = 3;
+/// The replicas of each partition. The stopped broker has one, or must get one.
+const PLACED: [[i32; 3]; 3] = [[NODE, 3, 1], [NODE, 1, 2], [1, NODE, 2]];
+
+impl Trial {
+    /// Checks that an admin client can use the host like any broker, and that the host keeps no partitions that it has not
+    /// requested.
+    pub(super) fn ordinary_topics_stay_on_stock_brokers(&mut self) -> anyhow::Result<()> {
+        self.maker.run_all(
+            "create single 8 1
+             create triple 4 3
+             alter triple retention.ms=-1",
+        )?;
+        for (topic, partitions) in [("single", 8), ("triple", 4)] {
+            for index in 0..partitions {
+                self.maker.run(&format!("write {topic} {index} 1 1 5"))?;
+            }
+            let placed = self.partitions(topic)?;
+            let kept = placed.iter().filter(|one| one.replica_nodes.contains(&NODE.into()));
+            ensure!(placed.len() == partitions && kept.count() == 0, "{topic}: {placed:#?}");
+        }
+        self.maker.run_all(
+            "lead single 0 1
+             lead single 0 3
+             delete triple",
+        )
+    }
+
+    /// Checks that such partitions accept writes while a broker is stopped, and have all their replicas after its return.
+    pub(super) fn ordinary_topics_do_not_wait_for_a_stopped_broker(&mut self) -> anyhow::Result<()> {
+        self.kafka.freeze(STOPPED, true)?;
+        let broker = self.stock_broker()?;
+        wait_for("fenced broker", PATIENCE, || Ok((broker.brokers()? == 3).then_some(())))?;
+        create(&broker)?;
+        let (addresses, written) = (self.kafka.addresses(), batch(0, -1, &["a"])?);
+        let running = addresses.get(..STOPPED - 1).context("no brokers")?;
+        for (index, replicas) in (0..).zip(PLACED) {
+            wait_for(&format!("write to a partition on {replicas:?}"), PATIENCE, || {
+                let client = leader(running, (TOPIC, index)).and_then(|(leader, _)| Client::connect(leader));
+                let answer = client.and_then(|client| client.produce((TOPIC, index), None, &written));
+                Ok(answer.is_ok_and(|answer| answer.error_code == 0).then_some(()))
+            })?;
+        }
+        self.kafka.freeze(STOPPED, false)?;
+        let is_stock = |nodes: &[BrokerId]| nodes.len() == 3 && !nodes.contains(&BrokerId(NODE));
+        wait_for("three stock replicas", PATIENCE, || {
+            let partitions = self.partitions(TOPIC)?;
+            Ok(partitions
+                .iter()
+                .all(|one| is_stock(&one.replica_nodes) && is_stock(&one.isr_nodes))
+                .then_some(()))
+        })
+    }
+}
+
+fn create(broker: &Client) -> anyhow::Result<()> {
+    let assignment = |(index, replicas): (i32, [i32; 3])| {
+        CreatableReplicaAssignment::default()
+            .with_partition_index(index)
+            .with_broker_ids(replicas.map(BrokerId).into())
+    };
+    let topic = CreatableTopic::default()
+        .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
+        .with_num_partitions(-1)
+        .with_replication_factor(-1)
+        .with_assignments((0..).zip(PLACED).map(assignment).collect());
+    let answer =
+        broker.call(&CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
+    ensure!(answer.topics.iter().all(|topic| topic.error_code == 0), "{answer:?}");
+    Ok(())
+}
