@@ -5,9 +5,10 @@ use crate::run::{self, Output};
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
@@ -242,10 +243,21 @@ fn read_log(path: &Path) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
-/// Returns an unused loopback address.
+/// Returns an unused loopback address, a different one with each call.
+///
+/// The port is below those that the system assigns. Otherwise any connection could take it while its server is not running.
 ///
 /// # Errors
 /// Fails if there is none.
 pub fn free_address() -> anyhow::Result<SocketAddr> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
+    const FIRST: u32 = 20_000;
+    const COUNT: u32 = 9_000;
+    static USED: AtomicU32 = AtomicU32::new(0);
+    // Test programs that run at the same time begin at different ports.
+    let start = std::process::id().wrapping_mul(3_433);
+    let ports = (0..COUNT).map(|_| FIRST + start.wrapping_add(USED.fetch_add(1, Ordering::Relaxed)) % COUNT);
+    let mut addresses =
+        ports.filter_map(|port| Some(SocketAddr::from(([127, 0, 0, 1], u16::try_from(port).ok()?))));
+    // A listener as a probe could be inherited by a process that another test is starting.
+    addresses.find(|address| TcpStream::connect(address).is_err()).context("no free port")
 }
