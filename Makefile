@@ -31,7 +31,7 @@ demo-kafka: build ## migrate a topic between two Apache Kafka clusters on this m
 	@bash docs/examples/demo-kafka.sh
 
 test: build tools ## run all tests, including those with real clients
-	RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --release --workspace
+	RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --release --workspace --no-fail-fast
 
 check: ## check formatting, run clippy and the fast tests; for use during development
 	$(CARGO) fmt --all --check

@@ -1,6 +1,7 @@
 //! Determines the actions of a mirror without changing anything.
 
 use std::collections::{BTreeMap, HashMap};
+use std::pin::Pin;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -118,7 +119,13 @@ pub struct OpenTransaction {
 ///
 /// # Errors
 /// One of the clusters does not answer, no topic matches, or the security settings are not accessible.
-pub async fn plan(config: &MirrorConfig) -> Result<Plan, MirrorError> {
+#[inline(never)]
+pub fn plan(config: &MirrorConfig) -> Pin<Box<dyn Future<Output = Result<Plan, MirrorError>> + Send + '_>> {
+    // A boxed future is not compiled again by each caller.
+    Box::pin(compare(config))
+}
+
+async fn compare(config: &MirrorConfig) -> Result<Plan, MirrorError> {
     let (source, target) = config.clusters();
     let selection = Selection::new(config);
     let all = source.topics(Topics::All).await.map_err(MirrorError::Source)?;
