@@ -120,7 +120,9 @@ impl Mirror {
         loop {
             let line = self.next_line(began).with_context(|| format!("never {state}, at last {last}"))?;
             if line["event"] != "snapshot" {
-                self.events.extend(self.has_caught_up.then_some(line));
+                // A snapshot can overtake the events about the states in it.
+                let is_late = self.events.is_empty() && line["state"] == "caught-up";
+                self.events.extend((self.has_caught_up && !is_late).then_some(line));
                 continue;
             }
             let partitions = line["partitions"].as_array().context("no partitions")?;
@@ -177,6 +179,8 @@ impl Mirror {
         let is_summary = |line: &&str| line.starts_with(&format!("{PARTITIONS} partitions: "));
         let last = text.lines().position(|line| line.contains(&format!(" {PARTITIONS} caught-up")));
         let after = text.lines().skip(last.unwrap_or(0)).filter(|line| !is_summary(line));
+        // The first summary can overtake the lines about single partitions.
+        let after = after.skip_while(|line| line.contains(" is caught-up at "));
         ensure!(after.clone().count() == begun + ended, "{:#?}", after.collect::<Vec<_>>());
         Ok(())
     }
