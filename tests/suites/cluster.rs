@@ -64,6 +64,7 @@ fn stock_brokers_replicate_copies_and_take_over() -> anyhow::Result<()> {
     let steps = [
         Trial::ordinary_topics_stay_on_stock_brokers,
         Trial::ordinary_topics_do_not_wait_for_a_stopped_broker,
+        Trial::moves_to_the_host_are_cancelled,
         Trial::every_client_works_through_the_host,
         Trial::copies_of_every_kind_are_replicated,
         Trial::features_are_upgraded,
@@ -147,13 +148,8 @@ impl Trial {
         let before = settled(&|_| true)?;
         let new = (1..=3).map(BrokerId).find(|node| !before.replica_nodes.contains(node));
         let replicas = vec![BrokerId(NODE), new.context("no other broker")?];
-        let partition = ReassignablePartition::default().with_replicas(Some(replicas.clone()));
-        let name = TopicName(StrBytes::from_static_str("moved"));
-        let topic = ReassignableTopic::default().with_name(name).with_partitions(vec![partition]);
-        let request =
-            AlterPartitionReassignmentsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]);
-        let answer = Client::connect(self.host.address())?.call(&request)?;
-        settled(&|partition| partition.replica_nodes == replicas).with_context(|| format!("{answer:?}"))?;
+        reassign(&Client::connect(self.host.address())?, "moved", &replicas)?;
+        settled(&|partition| partition.replica_nodes == replicas)?;
         Ok(())
     }
 
@@ -267,6 +263,19 @@ fn partitions(broker: &Client, topic: &str) -> anyhow::Result<Vec<MetadataRespon
     let mut partitions = topic.context("no topic in the answer")?.partitions;
     partitions.sort_by_key(|partition| partition.partition_index);
     Ok(partitions)
+}
+
+/// Assigns replicas to the first partition of a topic.
+fn reassign(broker: &Client, topic: &'static str, replicas: &[BrokerId]) -> anyhow::Result<()> {
+    let partition = ReassignablePartition::default().with_replicas(Some(replicas.to_vec()));
+    let name = TopicName(StrBytes::from_static_str(topic));
+    let topic = ReassignableTopic::default().with_name(name).with_partitions(vec![partition]);
+    let request =
+        AlterPartitionReassignmentsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]);
+    let answer = broker.call(&request)?;
+    let mut results = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    ensure!(answer.error_code == 0 && results.all(|one| one.error_code == 0), "{answer:?}");
+    Ok(())
 }
 
 /// Writes like a mirror. Such writes are refused while the cluster's leader epochs are raised.

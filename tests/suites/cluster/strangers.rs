@@ -1,6 +1,6 @@
 //! Partitions of ordinary topics that the controller places on the host.
 
-use super::{NODE, PATIENCE, Trial};
+use super::{NODE, PATIENCE, Trial, reassign};
 use anyhow::{Context, ensure};
 use verbatim_tests::answers::leader;
 use verbatim_tests::client::Client;
@@ -63,6 +63,20 @@ impl Trial {
                 .all(|one| is_stock(&one.replica_nodes) && is_stock(&one.isr_nodes))
                 .then_some(()))
         })
+    }
+
+    /// Checks that a partition keeps its brokers if an administrator moves a replica to the host.
+    pub(super) fn moves_to_the_host_are_cancelled(&mut self) -> anyhow::Result<()> {
+        let first = || self.partitions(TOPIC)?.into_iter().next().context("no partition");
+        let before = first()?;
+        reassign(&self.stock_broker()?, TOPIC, &[1, 2, NODE].map(BrokerId))?;
+        wait_for("cancellation", PATIENCE, || {
+            let now = first()?;
+            // The leader epoch distinguishes the result from the state before the move.
+            Ok((now.leader_epoch > before.leader_epoch && now.replica_nodes == [1, 2, 3].map(BrokerId))
+                .then_some(()))
+        })
+        .with_context(|| format!("{:?}", first()))
     }
 }
 

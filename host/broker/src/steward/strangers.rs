@@ -1,7 +1,7 @@
 //! Moves strangers to stock brokers: partitions of ordinary topics that the controller has placed on this host.
 //!
-//! A stranger keeps its number of replicas, even if a stopped broker must get one. Its move then lasts until this broker returns,
-//! so the host passes the leadership on without waiting for the move.
+//! A stranger keeps its number of replicas if there are enough stock brokers, even if a stopped one must get a replica. Its move
+//! then lasts until this broker returns, so the host passes the leadership on without waiting for the move.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,8 @@ use crate::errors::ApiError;
 /// The next request to the controller about a stranger.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
+    /// Cancels the current move.
+    Cancel,
     /// Assigns these replicas.
     Move(Vec<i32>),
     /// Reports these replicas as in sync.
@@ -35,19 +37,22 @@ struct Nodes {
 impl Steward {
     /// Performs the next step for each stranger.
     pub(super) async fn move_strangers(&self, image: &Image) -> Result<(), ApiError> {
-        let strangers = self.strangers(image).await;
         let stock =
             image.brokers.iter().filter(|(_, broker)| !broker.is_host).map(|(node, _)| *node).collect();
         let nodes = Nodes { own: self.cluster.member.node(), stock, running: self.cluster.peers.nodes() };
         let (mut moves, mut released, mut elected) = (Vec::new(), Vec::new(), Vec::new());
         let mut unfinished = BTreeSet::new();
-        for (topic, index, partition) in strangers {
-            if self.is_unfinished(image, topic) {
+        for (topic, index, partition) in self.strangers(image, &nodes).await {
+            if unfinished.contains(&topic.id) || self.is_unfinished(image, topic) {
                 unfinished.insert(topic.id);
                 continue;
             }
             let is_empty = self.catalogue.snapshot().topic_by_id(topic.id).is_none();
             match nodes.next_step(partition, index) {
+                Some(Step::Cancel) => {
+                    tracing::warn!(topic = topic.name, partition = index, to = ?partition.adding, "a move to a host or to a removed broker is cancelled");
+                    moves.push((place(&topic.name, index), None));
+                }
                 Some(Step::Move(to)) => {
                     tracing::warn!(
                         topic = topic.name,
@@ -74,8 +79,8 @@ impl Steward {
         self.request(&moves).await
     }
 
-    /// Returns the strangers on this host and on its spare broker.
-    async fn strangers<'a>(&self, image: &'a Image) -> Vec<(&'a Topic, usize, &'a Partition)> {
+    /// Returns the strangers on this host and on its spare broker for which a step is due.
+    async fn strangers<'a>(&self, image: &'a Image, nodes: &Nodes) -> Vec<(&'a Topic, usize, &'a Partition)> {
         let node = self.cluster.member.node();
         let on_spare = image.partitions_of(self.cluster.placement.spare());
         let only_on_spare = on_spare.filter(|(_, _, partition)| !partition.replicas.contains(&node));
@@ -84,6 +89,7 @@ impl Steward {
         let placed = image.partitions_of(node).chain(only_on_spare).filter(|(topic, ..)| is_stranger(topic));
         let mut found: Vec<(&Topic, usize, &Partition)> =
             placed.map(|(topic, index, partition)| (&**topic, index, &**partition)).collect();
+        found.retain(|(_, index, partition)| nodes.next_step(partition, *index).is_some());
         // Another host may have recorded a copy a moment ago. If this is unknown, nothing is moved.
         if found.is_empty() || self.cluster.refresh().await.is_err() {
             return Vec::new();
@@ -101,16 +107,19 @@ impl Steward {
     /// only on this host, which has never opened it.
     fn is_unfinished(&self, image: &Image, topic: &Topic) -> bool {
         let node = self.cluster.member.node();
-        let is_only_here = topic.partitions.iter().all(|partition| partition.replicas == [node]);
-        is_only_here
+        has_settings_of_copies(image, &topic.name)
             && self.catalogue.snapshot().topic_by_id(topic.id).is_none()
-            && has_settings_of_copies(image, &topic.name)
+            && topic.partitions.iter().all(|partition| partition.replicas == [node])
     }
 }
 
 impl Nodes {
     /// Returns the next step for a stranger, or `None` if only other brokers can continue.
     fn next_step(&self, partition: &Partition, index: usize) -> Option<Step> {
+        // Even after another move, the controller would wait for this replica to be in sync.
+        if partition.adding.iter().any(|node| !self.stock.contains(node)) {
+            return Some(Step::Cancel);
+        }
         let mut target = partition.replicas.clone();
         target.retain(|node| !partition.removing.contains(node));
         let wanted = self.replaced(&target, index);

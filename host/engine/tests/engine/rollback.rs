@@ -170,11 +170,16 @@ fn requests_without_batches_all_count_as_one() {
 fn failures_of_both_generations_are_no_evidence_and_cost_little() {
     let other = relabelled(verbatim_artifact::hostile().unwrap(), 1);
     let mut swapped = Swapped::new(hostile(), &other);
-    // Behaviours that succeed just within their deadline could fail in only one generation.
     let endless = [Behaviour::Spins, Behaviour::AsksForEver, Behaviour::GrowsMemory];
+    // Behaviours that succeed just within their deadline could fail in only one generation.
+    let close = [Behaviour::FloodsLog, Behaviour::RefusesAtLength];
     for round in 0..20 {
-        for behaviour in FAILING.into_iter().chain(endless) {
-            swapped.ask(behaviour, &[&format!("{round} {behaviour:?}")]).unwrap_err();
+        for behaviour in Behaviour::ALL.into_iter().filter(|behaviour| !close.contains(behaviour)) {
+            let answer = swapped.ask(behaviour, &[&format!("{round} {behaviour:?}")]);
+            assert!(
+                answer.is_err() || !(FAILING.contains(&behaviour) || endless.contains(&behaviour)),
+                "{behaviour:?}"
+            );
         }
     }
     assert_eq!(swapped.outcome(), (0, 0, u64::try_from(MAX_PROBES).unwrap()));
