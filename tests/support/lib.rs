@@ -40,8 +40,8 @@ pub fn announce(line: &str) {
     let _ = writeln!(std::io::stderr(), "{line}");
 }
 
-/// Adds a log to the output of a failed test. The log is printed before the error, because the end of long output is
-/// more visible.
+/// Adds a log to the output of a failed test. The cause is printed before and after the log, because reports often show
+/// only one end of long output.
 pub trait BesideLog<T> {
     /// Returns the same result. If it is an error, prints the last lines of this log first.
     ///
@@ -52,7 +52,8 @@ pub trait BesideLog<T> {
 
 impl<T> BesideLog<T> for anyhow::Result<T> {
     fn beside(self, whose: &str, log: impl FnOnce() -> String) -> Self {
-        if self.is_err() {
+        if let Err(error) = &self {
+            eprintln!("failed: {:.2000}", format!("{error:#}"));
             let log = log();
             let lines: Vec<&str> = log.lines().collect();
             let shown = lines.len().saturating_sub(LOG_LINES);

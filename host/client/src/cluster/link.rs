@@ -83,6 +83,7 @@ impl Link {
             ClientError::Connect(error) => {
                 ClientError::Connect(io::Error::new(error.kind(), format!("{address}: {error}")))
             }
+            ClientError::Closed { reason } => ClientError::Closed { reason: format!("{address}: {reason}") },
             other => ClientError::Closed { reason: format!("{address}: {other}") },
         }
     }

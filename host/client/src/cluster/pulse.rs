@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use verbatim_wire::client::ClientError;
 use verbatim_wire::messages::ApiVersionsRequest;
 
@@ -60,10 +60,18 @@ impl Pulses {
             let link = Arc::clone(link.or_insert_with(|| Arc::new(Link::new(address.clone()))));
             let cluster = self.cluster.clone();
             asking.spawn(async move {
-                let asked = async {
+                let ask = async || {
                     // Version 0 has no fields that a broker could refuse.
                     let connection = link.connection(cluster.config()).await?;
                     connection.send(0, &ApiVersionsRequest::default()).await
+                };
+                let asked = async {
+                    match ask().await {
+                        // A single lost connection is not an outage.
+                        Err(ClientError::Closed { .. }) => sleep(cluster.config().pause_min).await,
+                        answered => return answered,
+                    }
+                    ask().await
                 };
                 let error = match timeout(answer_max, asked).await {
                     Ok(answered) => answered.err(),

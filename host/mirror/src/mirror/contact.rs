@@ -57,7 +57,7 @@ pub(super) async fn watch(links: Arc<Links>) {
             let copy = links.config.rename.target(partition);
             source.silence(partition, now).or_else(|| target.silence(&copy, now))
         };
-        links.board.set_silence(silence, links.config.once);
+        links.board.set_silence(silence);
         links.board.set_brokers(source.statuses().chain(target.statuses()).collect());
     }
 }

@@ -123,7 +123,7 @@ impl<'a> Copying<'a> {
                 () = sleep_until(heartbeat_due(self.task.links.begun, self.reported_at)) => self.send_heartbeat().await?,
             }
         }
-        self.task.cell.enter(State::CaughtUp, None);
+        self.task.cell.complete();
         Ok(())
     }
 

@@ -115,10 +115,11 @@ impl Task {
             if aligned.is_some() {
                 return Ok(aligned);
             }
-            self.cell.enter(State::CaughtUp, None);
             if self.links.config.once {
+                self.cell.complete();
                 return Ok(None);
             }
+            self.cell.enter(State::CaughtUp, None);
             tries.again = true;
             sleep(pauses.fail()).await;
         }

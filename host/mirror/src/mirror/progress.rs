@@ -56,6 +56,8 @@ struct Inner {
     sizes: Sizes,
     /// True if the state changed while it was hidden.
     changed: bool,
+    /// True if a mirror with `once` has copied the partition, which then needs no broker any more.
+    is_complete: bool,
 }
 
 /// The amount of data in an acknowledged write.
@@ -97,6 +99,7 @@ impl Board {
                 has_reached: false,
                 copied_ms: None,
                 changed: false,
+                is_complete: false,
                 sizes: Sizes::default(),
             };
             Arc::new(Cell { inner: Mutex::new(inner), events: Arc::clone(&self.events) })
@@ -214,11 +217,10 @@ impl Board {
         *lock(&self.groups) = groups;
     }
 
-    /// Updates the partitions whose brokers do not answer. With `once`, partitions that have caught up do not
-    /// need their brokers any more.
-    pub(super) fn set_silence(&self, mut of: impl FnMut(&Partition) -> Option<Silence>, once: bool) {
+    /// Updates the partitions whose brokers do not answer.
+    pub(super) fn set_silence(&self, mut of: impl FnMut(&Partition) -> Option<Silence>) {
         for (partition, cell) in self.cells() {
-            cell.set_silence(of(&partition), once);
+            cell.set_silence(of(&partition));
         }
     }
 
@@ -274,6 +276,13 @@ impl Cell {
         self.change(state, reason, remedy_of(state));
     }
 
+    /// Records that a mirror with `once` has copied the partition.
+    pub(super) fn complete(&self) {
+        self.enter(State::CaughtUp, None);
+        lock(&self.inner).is_complete = true;
+        self.set_silence(None);
+    }
+
     /// Records a temporary failure.
     pub(super) fn wait(&self, pass: Pass) {
         let remedy = pass.remedy.or_else(|| remedy_of(State::Waiting));
@@ -284,10 +293,9 @@ impl Cell {
         self.change(halt.state, Some(halt.reason), Some(halt.remedy.to_owned()));
     }
 
-    fn set_silence(&self, silence: Option<Silence>, once: bool) {
+    fn set_silence(&self, silence: Option<Silence>) {
         let mut inner = lock(&self.inner);
-        let is_done = once && inner.status.state == State::CaughtUp;
-        inner.silence = silence.filter(|_| !is_done);
+        inner.silence = silence.filter(|_| !inner.is_complete);
         if inner.shown_silence().is_none() && std::mem::take(&mut inner.changed) {
             drop(inner);
             self.tell();

@@ -50,26 +50,38 @@ fn a_copy_has_caught_up_once_it_ends_where_its_source_does() {
     assert_eq!(states, [State::Mirroring, State::CaughtUp]);
 }
 
+fn silent(_: &Partition) -> Option<Silence> {
+    let reason = "the source s:1 has not answered".to_owned();
+    let (state, since) = (State::SourceUnreachable, tokio::time::Instant::now());
+    Some(Silence { state, reason, remedy: remedy_of(state), since })
+}
+
+#[test]
+fn a_complete_copy_has_caught_up_regardless_of_earlier_and_later_outages() {
+    let (board, mut events, cell) = place();
+    board.set_silence(silent);
+    cell.complete();
+    assert_eq!(cell.status().state, State::CaughtUp);
+    board.set_silence(silent);
+    assert_eq!(cell.status().state, State::CaughtUp);
+    assert_eq!(states(&board, &mut events), [State::CaughtUp]);
+}
+
 #[test]
 fn an_unreachable_source_hides_the_last_state_but_not_a_stop() {
     let (board, mut events, cell) = place();
     cell.end(9);
     cell.enter(State::Mirroring, None);
     cell.source(at(9));
-    let silent = |_: &Partition| {
-        let reason = "the source s:1 has not answered".to_owned();
-        let (state, since) = (State::SourceUnreachable, tokio::time::Instant::now());
-        Some(Silence { state, reason, remedy: remedy_of(state), since })
-    };
-    board.set_silence(silent, false);
-    board.set_silence(silent, false);
+    board.set_silence(silent);
+    board.set_silence(silent);
     cell.enter(State::Aligning, None);
     let status = cell.status();
     assert_eq!((status.state, status.lag_records), (State::SourceUnreachable, -1));
     assert!(status.remedy.is_some());
-    board.set_silence(|_| None, false);
+    board.set_silence(|_| None);
     assert_eq!((cell.status().state, cell.status().lag_records), (State::Aligning, -1));
-    board.set_silence(silent, false);
+    board.set_silence(silent);
     cell.enter(State::Diverged, None);
     assert_eq!(cell.status().state, State::Diverged);
     let states = states(&board, &mut events);
