@@ -30,7 +30,9 @@ demo-kafka: build ## migrate a topic between two Apache Kafka clusters on this m
 	@sh tests/tools/kafka.sh
 	@bash docs/examples/demo-kafka.sh
 
-test: build tools ## run all tests, including those with real clients
+# The tools are installed during the compilation, because they mostly wait for downloads.
+test: build ## run all tests, including those with real clients
+	@$(MAKE) --no-print-directory tools & $(CARGO) test --release --workspace --no-run; status=$$?; wait; exit $$status
 	RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --release --workspace --no-fail-fast
 
 check: ## check formatting, run clippy and the fast tests; for use during development

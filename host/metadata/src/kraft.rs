@@ -16,6 +16,7 @@ mod security;
 mod session;
 
 use std::future::Future;
+use std::pin::Pin;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -126,8 +127,11 @@ impl Member {
     ///
     /// # Errors
     /// See [`JoinError`]. Nothing has changed in the cluster then.
-    pub async fn join(config: JoinConfig, admit: Admit) -> Result<Self, JoinError> {
-        Box::pin(join(config, admit)).await
+    pub fn join(
+        config: JoinConfig,
+        admit: Admit,
+    ) -> Pin<Box<dyn Future<Output = Result<Self, JoinError>> + Send>> {
+        Box::pin(join(config, admit))
     }
 
     /// Returns the current metadata of the cluster.

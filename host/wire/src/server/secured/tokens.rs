@@ -1,6 +1,7 @@
 //! Verifies the tokens of OAUTHBEARER clients.
 
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use hyper::{Request, Uri};
@@ -80,8 +81,15 @@ impl Tokens {
         })
     }
 
-    /// Verifies the client's message, which contains a token.
-    pub(super) async fn verify(&self, message: &[u8]) -> Result<Valid, String> {
+    /// Verifies the client's message, which contains a token. Boxed so that servers do not compile the HTTP client again.
+    pub(super) fn verify<'a>(
+        &'a self,
+        message: &'a [u8],
+    ) -> Pin<Box<dyn Future<Output = Result<Valid, String>> + Send + 'a>> {
+        Box::pin(self.validate(message))
+    }
+
+    async fn validate(&self, message: &[u8]) -> Result<Valid, String> {
         let token = std::str::from_utf8(message).ok().and_then(|message| {
             message.split('\u{1}').find_map(|part| part.strip_prefix("auth=")?.split_once(' '))
         });
