@@ -10,6 +10,7 @@ tests:
       - { series: 'up{job="verbatim", instance="a"}', values: 1x30 }
       - { series: 'verbatim_problems{instance="a"}', values: 0 1 1 1 0x27 }
       - { series: 'verbatim_partitions_offline{instance="a"}', values: 0x30 }
+      - { series: 'verbatim_partitions_under_replicated{instance="a"}', values: 0 3x5 0x24 }
       - { series: 'verbatim_mirror_partitions{instance="a", mirror="eu", state="caught-up"}', values: 4x30 }
       - { series: 'verbatim_mirror_partitions{instance="a", mirror="eu", state="diverged"}', values: 0x30 }
       - { series: 'verbatim_mirror_partitions{instance="a", mirror="eu", state="paused"}', values: 1x30 }
@@ -30,6 +31,7 @@ tests:
       - { series: 'up{job="verbatim", instance="a"}', values: 0x30 }
       - { series: 'verbatim_problems{instance="a"}', values: 1x30 }
       - { series: 'verbatim_partitions_offline{instance="a"}', values: 2x30 }
+      - { series: 'verbatim_partitions_under_replicated{instance="a"}', values: 2x30 }
       - { series: 'verbatim_mirror_partitions{instance="a", mirror="eu", state="diverged"}', values: 3x30 }
       - { series: 'verbatim_mirror_broker_reachable{instance="a", mirror="eu", cluster="source", broker="b:1"}', values: 0x30 }
       - { series: 'verbatim_mirror_lag_seconds{instance="a", mirror="eu", topic="t", partition="0"}', values: 90x30 }
@@ -48,6 +50,7 @@ tests:
           - { labels: '{alertname="ModuleFails"}', value: 1 }
           - { labels: '{alertname="ModuleRolledBack"}', value: 1 }
           - { labels: '{alertname="PartitionOffline"}', value: 1 }
+          - { labels: '{alertname="PartitionUnderReplicated"}', value: 1 }
           - { labels: '{alertname="ProblemsReported"}', value: 1 }
           - { labels: '{alertname="VerbatimDown"}', value: 1 }
     alert_rule_test:

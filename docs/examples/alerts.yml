@@ -27,6 +27,14 @@ groups:
           summary: "{{ $value }} partitions of {{ $labels.instance }} cannot be read or written"
           remedy: The status page lists them with reason and remedy.
 
+      - alert: PartitionUnderReplicated
+        expr: verbatim_partitions_under_replicated > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.instance }} have a replica that is not in sync"
+          remedy: "`verbatim cluster status` shows the brokers and their lag."
+
       - alert: MirrorStopped
         expr: >-
           sum by (instance, mirror, state) (verbatim_mirror_partitions{state!~"aligning|mirroring|caught-up|paused|waiting|source-unreachable|target-unreachable"}) > 0

@@ -10,6 +10,7 @@ pub(crate) mod refused;
 mod returned;
 mod second;
 mod secured;
+mod spread;
 mod strangers;
 mod takeover;
 mod versions;
@@ -54,21 +55,26 @@ const NEW_LEVEL: u16 = 33;
 
 #[test]
 fn stock_brokers_replicate_copies_and_take_over() -> anyhow::Result<()> {
-    let settings = [LIVELY, &listeners::SETTINGS, &[OLD_LEVEL, "default.replication.factor=3"]].concat();
+    let settings =
+        [LIVELY, &listeners::SETTINGS, &spread::RACKS, &[OLD_LEVEL, "default.replication.factor=3"]].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     refused::check(&kafka)?;
     let internal = free_address()?;
-    let listen = ["--listen", &format!("internal://{internal}")];
+    let listen = ["--listen", &format!("internal://{internal}"), "--metrics-listen", "127.0.0.1:0"];
     let Some(mut trial) = Trial::start(kafka, &listen)? else { return Ok(()) };
     trial.each_listener_has_its_own_addresses(internal)?;
     let steps = [
         Trial::ordinary_topics_stay_on_stock_brokers,
         Trial::ordinary_topics_do_not_wait_for_a_stopped_broker,
+        Trial::ordinary_topics_keep_their_data,
         Trial::moves_to_the_host_are_cancelled,
         Trial::every_client_works_through_the_host,
         Trial::copies_of_every_kind_are_replicated,
+        Trial::metrics_show_a_stopped_replica,
         Trial::features_are_upgraded,
         Trial::replicas_are_moved,
+        Trial::replicas_are_spread_over_racks,
+        Trial::cordoned_brokers_get_no_replicas,
         Trial::replicas_follow_a_truncation,
         Trial::every_client_reads_a_copy,
         Trial::stock_brokers_take_over,
@@ -127,6 +133,18 @@ impl Trial {
             anyhow::Ok(())
         })?;
         self.copies_are_identical()
+    }
+
+    fn metrics_show_a_stopped_replica(&mut self) -> anyhow::Result<()> {
+        for (is_stopped, count) in [(true, self.captures.len()), (false, 0)] {
+            self.kafka.freeze(3, is_stopped)?;
+            let expected = format!("verbatim_partitions_under_replicated {count}\n");
+            verbatim_tests::wait_for(&expected, PATIENCE, || {
+                let text = crate::metrics::get(self.host.metrics_address()?, "/metrics")?;
+                Ok(text.contains(&expected).then_some(()))
+            })?;
+        }
+        Ok(())
     }
 
     /// Upgrades the cluster while the host leads partitions.

@@ -285,7 +285,11 @@ impl Kafka {
         let more = more.collect::<anyhow::Result<String>>()?;
         let own = ["listeners=", "release.version=", "version=", "controllers="];
         let is_own = |setting: &str| own.iter().any(|own| setting.starts_with(own));
-        let settings: Vec<_> = settings.iter().filter(|setting| !is_own(setting)).copied().collect();
+        // A setting such as `2:broker.rack=a` applies to one broker.
+        let settings =
+            settings.iter().map(|setting| setting.strip_prefix(&format!("{id}:")).unwrap_or(setting));
+        let settings: Vec<_> =
+            settings.filter(|setting| !is_own(setting) && !setting.starts_with(char::is_numeric)).collect();
         Ok(format!(
             "process.roles={role}\n\
              node.id={id}\n\

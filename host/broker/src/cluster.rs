@@ -84,7 +84,7 @@ struct State {
     leaving: bool,
 }
 
-/// A problem that is logged once for each copy.
+/// A problem that is logged once for each topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Problem {
     /// This host has lost the only in-sync replica.
@@ -208,12 +208,13 @@ impl Cluster {
             let text = "this host is leaving the cluster; create the copy at another host";
             return Err(ApiError::new(ErrorCode::NotController, text));
         }
-        let running = self.peers.nodes().len();
+        let image = self.member.image();
+        let running =
+            image.brokers.values().filter(|broker| broker.is_active() && broker.accepts_replicas()).count();
         let replicas = match asked {
             -1 => {
                 let default: usize = self.peers.setting("default.replication.factor").await?;
                 // The setting may exist on the controllers only, which applied it to the topic with the records.
-                let image = self.member.image();
                 let records = image.topic(TOPIC).and_then(|topic| topic.partitions.first());
                 let applied = records.map_or(0, |one| one.replicas.len().saturating_sub(one.adding.len()));
                 if default == 1 { applied.max(1) } else { default }.min(running)
@@ -222,7 +223,7 @@ impl Cluster {
         };
         if !(1..=running).contains(&replicas) {
             let text = format!(
-                "replication_factor must be 1 to {running}, the number of running stock brokers, \
+                "replication_factor must be 1 to {running}, the number of running stock brokers that are not cordoned, \
                  replication_factor=`{asked}`"
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));

@@ -2,10 +2,12 @@
 //!
 //! [`topics`] adds, changes and removes the topics of this host. [`replicas`] requests changes from the controller: leaders, leader
 //! epochs and replicas. [`promotion`] hands copies over to the stock brokers. [`strangers`] moves other topics away.
+//! [`spread`] selects the brokers for all of them.
 
 mod incomplete;
 mod promotion;
 mod replicas;
+mod spread;
 mod strangers;
 mod topics;
 

@@ -36,7 +36,7 @@ pub(crate) const TOPIC: i8 = 2;
 pub(crate) const BROKER: i8 = 4;
 
 /// A registered broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Broker {
     /// The number of its registration. It increases with every start.
     pub epoch: i64,
@@ -52,6 +52,25 @@ pub struct Broker {
     pub fenced: bool,
     /// Whether it is shutting down in order.
     pub shutting_down: bool,
+    /// The ids of its working log directories.
+    pub directories: Vec<Uuid>,
+    /// The log directories that accept no new partitions.
+    pub cordoned: Vec<Uuid>,
+}
+
+impl Broker {
+    /// Returns true if the controller accepts the broker as a leader or in-sync replica.
+    #[must_use]
+    pub fn is_active(&self) -> bool {
+        !self.fenced && !self.shutting_down
+    }
+
+    /// Returns true for a stock broker that is not cordoned.
+    #[must_use]
+    pub fn accepts_replicas(&self) -> bool {
+        let is_open = |directory| !self.cordoned.contains(directory);
+        !self.is_host && (self.directories.is_empty() || self.directories.iter().any(is_open))
+    }
 }
 
 /// A listener of a broker.

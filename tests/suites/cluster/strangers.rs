@@ -2,11 +2,14 @@
 
 use super::{NODE, PATIENCE, Trial, reassign};
 use anyhow::{Context, ensure};
+use rustix::process::Signal;
 use verbatim_tests::answers::leader;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
-use verbatim_tests::wait_for;
-use verbatim_wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use verbatim_tests::{segments, wait_for};
+use verbatim_wire::messages::create_topics_request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use verbatim_wire::messages::{BrokerId, CreateTopicsRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
@@ -44,7 +47,7 @@ impl Trial {
         self.kafka.freeze(STOPPED, true)?;
         let broker = self.stock_broker()?;
         wait_for("fenced broker", PATIENCE, || Ok((broker.brokers()? == 3).then_some(())))?;
-        create(&broker)?;
+        create(&broker, TOPIC, &PLACED, false)?;
         let (addresses, written) = (self.kafka.addresses(), batch(0, -1, &["a"])?);
         let running = addresses.get(..STOPPED - 1).context("no brokers")?;
         for (index, replicas) in (0..).zip(PLACED) {
@@ -65,6 +68,37 @@ impl Trial {
         })
     }
 
+    /// Lets the host lead a partition whose only data is on a stopped broker, and checks that no empty replica replaces this data.
+    pub(super) fn ordinary_topics_keep_their_data(&mut self) -> anyhow::Result<()> {
+        let (name, broker) = (("written", 0), self.stock_broker()?);
+        let stopped = *self.kafka.addresses().last().context("no broker")?;
+        let running =
+            |count| wait_for("fenced broker", PATIENCE, || Ok((broker.brokers()? == count).then_some(())));
+        self.host.signal(Signal::STOP)?;
+        running(3)?;
+        create(&broker, name.0, &[[3, NODE]], true)?;
+        wait_for("write", PATIENCE, || {
+            let answer = Client::connect(stopped)?.produce(name, None, &batch(0, -1, &["a"])?)?;
+            Ok((answer.error_code == 0).then_some(()))
+        })?;
+        let written = segments::log_bytes(&self.kafka.data_of(STOPPED), name.0, 0)?;
+        self.kafka.freeze(STOPPED, true)?;
+        running(2)?;
+        self.host.signal(Signal::CONT)?;
+        wait_for("warning", PATIENCE, || {
+            let leader = self.partitions(name.0)?.first().context("no partition")?.leader_id.0;
+            ensure!(![1, 2].contains(&leader), "the empty broker {leader} leads");
+            Ok(self.home.log().contains("may have its only data").then_some(()))
+        })?;
+        self.kafka.freeze(STOPPED, false)?;
+        wait_for("two replicas with the data", PATIENCE, || {
+            let replicas = self.partitions(name.0)?.pop().context("no partition")?.replica_nodes;
+            let log = |broker| segments::log_bytes(&self.kafka.data_of(broker), name.0, 0).ok();
+            let complete = (1..=3).filter_map(log).filter(|log| *log == written).count();
+            Ok((complete == 2 && !replicas.contains(&BrokerId(NODE))).then_some(()))
+        })
+    }
+
     /// Checks that a partition keeps its brokers if an administrator moves a replica to the host.
     pub(super) fn moves_to_the_host_are_cancelled(&mut self) -> anyhow::Result<()> {
         let first = || self.partitions(TOPIC)?.into_iter().next().context("no partition");
@@ -80,17 +114,29 @@ impl Trial {
     }
 }
 
-fn create(broker: &Client) -> anyhow::Result<()> {
-    let assignment = |(index, replicas): (i32, [i32; 3])| {
+fn create<const N: usize>(
+    broker: &Client,
+    topic: &'static str,
+    placed: &[[i32; N]],
+    elects_unclean: bool,
+) -> anyhow::Result<()> {
+    let assignment = |(index, replicas): (i32, &[i32; N])| {
         CreatableReplicaAssignment::default()
             .with_partition_index(index)
             .with_broker_ids(replicas.map(BrokerId).into())
     };
+    let config = |name, value: String| {
+        CreatableTopicConfig::default()
+            .with_name(StrBytes::from_static_str(name))
+            .with_value(Some(value.into()))
+    };
+    let unclean = config("unclean.leader.election.enable", elects_unclean.to_string());
     let topic = CreatableTopic::default()
-        .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
+        .with_configs(vec![unclean, config("retention.ms", "-1".to_owned())])
+        .with_name(TopicName(StrBytes::from_static_str(topic)))
         .with_num_partitions(-1)
         .with_replication_factor(-1)
-        .with_assignments((0..).zip(PLACED).map(assignment).collect());
+        .with_assignments((0..).zip(placed).map(assignment).collect());
     let answer =
         broker.call(&CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
     ensure!(answer.topics.iter().all(|topic| topic.error_code == 0), "{answer:?}");

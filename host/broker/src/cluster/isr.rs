@@ -11,7 +11,7 @@ use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use verbatim_wire::messages::{AlterPartitionRequest, BrokerId};
 
-use super::placement::unavailable;
+use super::placement::{CHANGES_MAX, confirmed, unavailable};
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
 use crate::partition::{Leadership, Proposal};
@@ -75,25 +75,24 @@ pub(crate) async fn propose(
     }
 }
 
-/// Reports these replicas of partitions as in sync. This host leads the partitions without a request and accepts no data for them,
-/// so they are empty. Only then can the controller complete their move to other brokers.
+/// Reports another replica of each partition as in sync, so that it can become the leader. This host leads the partitions but has
+/// no data for them.
 pub(crate) async fn release(
     member: &Member,
-    empty: Vec<(PartitionId, &Partition, Vec<i32>)>,
+    empty: Vec<(PartitionId, &Partition, i32)>,
 ) -> Result<(), ApiError> {
-    let complete = |(id, partition, isr): (PartitionId, &Partition, Vec<i32>)| {
+    let proposal = |(id, partition, successor): (PartitionId, &Partition, i32)| {
         let Partition { leader_epoch, partition_epoch, .. } = *partition;
-        let isr = isr.into_iter().map(|node| (node, -1)).collect();
-        (id, Proposal { isr, leader_epoch, partition_epoch })
+        (id, Proposal { isr: vec![(successor, -1), (member.node(), -1)], leader_epoch, partition_epoch })
     };
-    let due: Vec<(PartitionId, Proposal)> = empty.into_iter().map(complete).collect();
-    if due.is_empty() {
-        return Ok(());
+    let due: Vec<(PartitionId, Proposal)> = empty.into_iter().map(proposal).collect();
+    for due in due.chunks(CHANGES_MAX) {
+        let request = request(member, due.iter().map(|(id, proposal)| (*id, proposal)));
+        let answer = member.call(&request, |answer| answer.error_code).await;
+        // A single partition that is refused is tried again later.
+        confirmed("in-sync replicas", answer.map_err(|error| unavailable(&error))?.error_code)?;
     }
-    let request = request(member, due.iter().map(|(id, proposal)| (*id, proposal)));
-    // A partition that is refused is tried again later.
-    let answer = member.call(&request, |answer| answer.error_code).await;
-    answer.map(drop).map_err(|error| unavailable(&error))
+    Ok(())
 }
 
 fn request<'a>(

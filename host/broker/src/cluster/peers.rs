@@ -204,7 +204,7 @@ impl Peers {
 
     fn running(&self, hosts: bool) -> Vec<i32> {
         let image = self.member.image();
-        let is_running = |broker: &Broker| !broker.fenced && !broker.shutting_down && broker.is_host == hosts;
+        let is_running = |broker: &Broker| broker.is_active() && broker.is_host == hosts;
         image.brokers.iter().filter(|(_, broker)| is_running(broker)).map(|(node, _)| *node).collect()
     }
 

@@ -39,7 +39,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The number of attempts to change partitions that other hosts have as well.
 const ATTEMPTS: usize = 5;
 /// The maximum number of changes in a request.
-const CHANGES_MAX: usize = 10_000;
+pub(super) const CHANGES_MAX: usize = 10_000;
 
 /// A partition by topic name and number.
 pub(crate) type Place = (String, i32);
@@ -210,7 +210,15 @@ impl Placement {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(WAIT_MS)
             .with_topics(grouped(changes));
-        let answer = self.place(&request, |answer| answer.error_code).await?;
+        let omits_host = |replicas: &Vec<i32>| !replicas.contains(&self.member.node());
+        let answer = if changes.iter().all(|(_, replicas)| replicas.as_ref().is_some_and(omits_host)) {
+            self.member
+                .call(&request, |answer| answer.error_code)
+                .await
+                .map_err(|error| unavailable(&error))?
+        } else {
+            self.place(&request, |answer| answer.error_code).await?
+        };
         if answer.error_code != 0 {
             return Err(refused(answer.error_code, answer.error_message.as_deref()));
         }
@@ -291,17 +299,20 @@ impl Placement {
 
     /// Asks the controller to make the first replica of these partitions their leader.
     pub(crate) async fn prefer(&self, partitions: &[Place]) -> Result<(), ApiError> {
-        let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-        partitions.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
-        let topic = |(topic, partitions)| {
-            TopicPartitions::default().with_topic(TopicName(text(topic))).with_partitions(partitions)
-        };
-        let request = ElectLeadersRequest::default()
-            .with_timeout_ms(WAIT_MS)
-            .with_topic_partitions(Some(topics.into_iter().map(topic).collect()));
-        let answer = self.member.call(&request, |answer| answer.error_code).await;
-        // A partition that cannot be elected is tried again later.
-        answer.map(drop).map_err(|error| unavailable(&error))
+        for partitions in partitions.chunks(CHANGES_MAX) {
+            let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+            partitions.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
+            let topic = |(topic, partitions)| {
+                TopicPartitions::default().with_topic(TopicName(text(topic))).with_partitions(partitions)
+            };
+            let request = ElectLeadersRequest::default()
+                .with_timeout_ms(WAIT_MS)
+                .with_topic_partitions(Some(topics.into_iter().map(topic).collect()));
+            let answer = self.member.call(&request, |answer| answer.error_code).await;
+            // A single partition that cannot be elected is tried again later.
+            confirmed("elections", answer.map_err(|error| unavailable(&error))?.error_code)?;
+        }
+        Ok(())
     }
 
     /// Removes a spare broker that a crash has left behind.

@@ -217,6 +217,9 @@ fn partitions(out: &mut Out<'_>, host: &Host) -> fmt::Result {
     let offline = all.iter().filter(|partition| partition.offline().is_some()).count();
     out.one(&families::PARTITIONS, Some(wide(all.len())))?;
     out.one(&families::PARTITIONS_OFFLINE, Some(wide(offline)))?;
+    let led = all.iter().filter_map(|partition| partition.slot.as_ref().ok()?.assignment());
+    let under_replicated = led.filter(|assignment| assignment.isr.len() < assignment.replicas.len()).count();
+    out.one(&families::PARTITIONS_UNDER_REPLICATED, Some(wide(under_replicated)))?;
     out.one(&families::PARTITIONS_LEFT_OUT, Some(wide(all.len().saturating_sub(shown))))?;
     let row = |partition: PartitionView| Row {
         label: partition.index.to_string(),

@@ -118,6 +118,8 @@ families! {
         "Number of problems that the status page reports, also for a mirror in a program of its own.";
     PARTITIONS = Gauge "verbatim_partitions" [] "Number of partitions.";
     PARTITIONS_OFFLINE = Gauge "verbatim_partitions_offline" [] "Partitions that cannot be read or written.";
+    PARTITIONS_UNDER_REPLICATED = Gauge "verbatim_partitions_under_replicated" []
+        "Partitions that this host leads in a cluster and that have a replica which is not in sync.";
     PARTITIONS_LEFT_OUT = Gauge "verbatim_partitions_left_out" []
         "Partitions without metrics of their own, because there are too many.";
     PARTITION_ONLINE = Gauge "verbatim_partition_online" ["topic", "partition"]

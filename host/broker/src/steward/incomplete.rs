@@ -106,7 +106,7 @@ impl Steward {
     }
 
     /// Asks the other replicas of these partitions where their logs end. Those that do not answer are missing.
-    async fn ends_of_others<'a>(
+    pub(super) async fn ends_of_others<'a>(
         &self,
         image: &Image,
         partitions: impl Iterator<Item = (&'a Place, &'a Partition)>,

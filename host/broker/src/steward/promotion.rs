@@ -10,7 +10,8 @@ use verbatim_metadata::Image;
 use verbatim_metadata::image::{Partition, Topic};
 
 use super::replicas::{is_running, replicas};
-use super::{Steward, id_of, place};
+use super::{Steward, id_of, place, spread};
+use crate::catalogue::PartitionId;
 use crate::cluster::{CopyRecord, Stage, protection};
 use crate::errors::ApiError;
 
@@ -139,7 +140,8 @@ impl Steward {
         for one in due {
             let mut is_done = snapshot.topic_by_id(one.topic.id).is_none();
             for (index, partition) in one.topic.partitions.iter().enumerate() {
-                let Some(next) = next_replicas(image, partition, one.copy.replicas, index) else { continue };
+                let id = id_of(one.topic.id, index);
+                let Some(next) = next_replicas(image, partition, one.copy.replicas, id) else { continue };
                 is_done = false;
                 if !next.is_empty() {
                     moves.push((place(&one.topic.name, index), Some(next)));
@@ -186,19 +188,13 @@ fn running_replicas(image: &Image, partition: &Partition) -> Vec<i32> {
 /// broker is in sync.
 ///
 /// The controller removes a host only if all remaining replicas are in sync. Others are therefore added afterwards.
-fn next_replicas(image: &Image, partition: &Partition, wanted: usize, index: usize) -> Option<Vec<i32>> {
-    let (hosts, mut stock) = replicas(image, partition);
+fn next_replicas(image: &Image, partition: &Partition, wanted: usize, id: PartitionId) -> Option<Vec<i32>> {
+    let (hosts, stock) = replicas(image, partition);
     if !hosts.is_empty() {
         let running = running_replicas(image, partition);
         let has_data = running.iter().any(|node| partition.isr.contains(node));
         return Some(if has_data { running } else { Vec::new() });
     }
-    let free = image.brokers.iter().filter(|(node, broker)| !broker.is_host && !stock.contains(node));
-    let mut free: Vec<i32> = free.map(|(node, _)| *node).collect();
-    let first = index.checked_rem(free.len())?;
-    free.rotate_left(first);
-    free.sort_by_key(|node| !is_running(image, *node));
-    let missing = wanted.saturating_sub(stock.len());
-    stock.extend(free.into_iter().take(missing));
-    (missing > 0).then_some(stock)
+    let present = stock.len();
+    Some(spread::filled(image, id, stock, wanted)).filter(|next| next.len() > present)
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use verbatim_metadata::image::Partition;
 use verbatim_metadata::{Image, rules};
 
-use super::{Steward, id_of, place};
+use super::{Steward, id_of, place, spread};
 use crate::catalogue::Topic;
 use crate::cluster::{CopyRecord, Problem, has_settings_of_copies, spare_of};
 use crate::errors::ApiError;
@@ -142,21 +142,17 @@ impl Steward {
         for (topic, partitions) in self.unreleased(image) {
             let Some(copy) = self.cluster.copy(topic.id) else { continue };
             for (index, partition) in partitions.iter().enumerate() {
-                let (hosts, mut stock) = replicas(image, partition);
+                let (hosts, stock) = replicas(image, partition);
                 let is_complete = stock.len() >= copy.replicas;
                 let is_raised = partition.leader_epoch >= copy.epoch_boundary;
                 let leads = partition.leader == self.cluster.member.node();
                 if !leads || !is_raised || !is_settled(partition) || is_complete {
                     continue;
                 }
-                let present = stock.len();
-                // Begin with another broker for each topic and partition, so that they share the load.
-                let first = usize::from(topic.id.as_fields().0.to_le_bytes()[0]).saturating_add(index);
-                let candidates = peers.iter().copied().cycle().skip(first).take(peers.len());
-                let added: Vec<i32> = candidates.filter(|peer| !stock.contains(peer)).collect();
-                stock.extend(added.into_iter().take(copy.replicas.saturating_sub(present)));
-                if stock.len() > present {
-                    changes.push((place(&topic.name, index), Some([hosts, stock].concat())));
+                let mut wanted = spread::filled(image, id_of(topic.id, index), stock.clone(), copy.replicas);
+                wanted.retain(|node| stock.contains(node) || peers.contains(node));
+                if wanted.len() > stock.len() {
+                    changes.push((place(&topic.name, index), Some([hosts, wanted].concat())));
                 }
             }
         }
@@ -245,18 +241,13 @@ pub(super) fn replicas(image: &Image, partition: &Partition) -> (Vec<i32>, Vec<i
 
 #[cfg(test)]
 mod tests {
-    use uuid::Uuid;
     use verbatim_metadata::image::Broker;
 
     use super::*;
 
     #[test]
     fn the_first_host_in_sync_replaces_a_stock_leader() {
-        let broker = |is_host| {
-            let (epoch, incarnation, listeners) = (1, Uuid::nil(), Vec::new());
-            let (rack, fenced, shutting_down) = (None, false, false);
-            Arc::new(Broker { epoch, incarnation, listeners, is_host, rack, fenced, shutting_down })
-        };
+        let broker = |is_host| Arc::new(Broker { is_host, ..Broker::default() });
         let brokers = [(1, false), (2, false), (100, true), (101, true)];
         let mut image = Image::default();
         image.brokers = brokers.into_iter().map(|(node, is_host)| (node, broker(is_host))).collect();

@@ -3,13 +3,15 @@
 //! A stranger keeps its number of replicas if there are enough stock brokers, even if a stopped one must get a replica. Its move
 //! then lasts until this broker returns, so the host passes the leadership on without waiting for the move.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use verbatim_metadata::Image;
 use verbatim_metadata::image::{Partition, Topic};
 
-use super::{Steward, id_of, place};
-use crate::cluster::{has_settings_of_copies, release};
+use super::{Steward, id_of, place, spread};
+use crate::catalogue::PartitionId;
+use crate::cluster::{Place, Problem, has_settings_of_copies, release};
 use crate::errors::ApiError;
 
 /// The next request to the controller about a stranger.
@@ -19,27 +21,22 @@ enum Step {
     Cancel,
     /// Assigns these replicas.
     Move(Vec<i32>),
-    /// Reports these replicas as in sync.
-    Release(Vec<i32>),
+    /// Reports a stock replica as in sync, because none is.
+    Release,
     /// Makes the first replica the leader.
     Elect,
 }
 
-/// The node ids of a cluster.
-struct Nodes {
+/// The brokers of a cluster, and the node id of this host.
+struct Nodes<'a> {
     own: i32,
-    /// All registered stock brokers.
-    stock: Vec<i32>,
-    /// The stock brokers that the controller accepts as in-sync replicas.
-    running: Vec<i32>,
+    image: &'a Image,
 }
 
 impl Steward {
     /// Performs the next step for each stranger.
     pub(super) async fn move_strangers(&self, image: &Image) -> Result<(), ApiError> {
-        let stock =
-            image.brokers.iter().filter(|(_, broker)| !broker.is_host).map(|(node, _)| *node).collect();
-        let nodes = Nodes { own: self.cluster.member.node(), stock, running: self.cluster.peers.nodes() };
+        let nodes = Nodes { own: self.cluster.member.node(), image };
         let (mut moves, mut released, mut elected) = (Vec::new(), Vec::new(), Vec::new());
         let mut unfinished = BTreeSet::new();
         for (topic, index, partition) in self.strangers(image, &nodes).await {
@@ -47,40 +44,79 @@ impl Steward {
                 unfinished.insert(topic.id);
                 continue;
             }
+            let (id, place) = (id_of(topic.id, index), place(&topic.name, index));
             let is_empty = self.catalogue.snapshot().topic_by_id(topic.id).is_none();
-            match nodes.next_step(partition, index) {
+            match nodes.next_step(partition, id) {
                 Some(Step::Cancel) => {
-                    tracing::warn!(topic = topic.name, partition = index, to = ?partition.adding, "a move to a host or to a removed broker is cancelled");
-                    moves.push((place(&topic.name, index), None));
+                    tracing::warn!(
+                        topic = topic.name, partition = index, to = ?partition.adding,
+                        "a move to a host or to an unavailable broker is cancelled"
+                    );
+                    moves.push((place, None));
                 }
                 Some(Step::Move(to)) => {
+                    let loss = if to.len() < target(partition).len() {
+                        " with a lower replication factor, because too few stock brokers accept replicas"
+                    } else {
+                        ""
+                    };
                     tracing::warn!(
                         topic = topic.name,
                         partition = index,
                         ?to,
-                        "the controller has placed a partition on this host, which is moved away"
+                        "the controller has placed a partition on this host, which is moved away{loss}"
                     );
-                    moves.push((place(&topic.name, index), Some(to)));
+                    moves.push((place, Some(to)));
                 }
-                Some(Step::Release(isr)) if is_empty => {
-                    released.push((id_of(topic.id, index), partition, isr))
-                }
-                Some(Step::Elect) => elected.push(place(&topic.name, index)),
-                Some(Step::Release(_)) | None => {}
+                Some(Step::Release) if is_empty => released.push((id, place, partition)),
+                Some(Step::Elect) => elected.push(place),
+                Some(Step::Release) | None => {}
             }
         }
         for id in unfinished {
             self.cluster.delete_unfinished(id).await?;
         }
-        release(&self.cluster.member, released).await?;
-        if !elected.is_empty() {
-            self.cluster.placement.prefer(&elected).await?;
+        self.request(&moves).await?;
+        self.cluster.placement.prefer(&elected).await?;
+        self.release_strangers(&nodes, &released).await
+    }
+
+    /// Reports the replica with the most data as in sync. It becomes the leader, and the others remove what it lacks.
+    async fn release_strangers(
+        &self,
+        nodes: &Nodes<'_>,
+        due: &[(PartitionId, Place, &Partition)],
+    ) -> Result<(), ApiError> {
+        let asked: Vec<_> =
+            due.iter().filter(|one| may_have_data(one.2)).map(|one| (&one.1, one.2)).collect();
+        let ends = self.ends_of_others(nodes.image, asked.into_iter()).await;
+        let mut released = Vec::new();
+        for (id, place, partition) in due {
+            if let Some(successor) =
+                nodes.successor(partition, |node| ends.get(&(node, place.clone())).copied())
+            {
+                released.push((*id, *partition, successor));
+                continue;
+            }
+            let stopped: Vec<i32> =
+                nodes.stock(&partition.replicas).filter(|node| !nodes.is_active(*node)).collect();
+            if !stopped.is_empty() && self.cluster.is_first_report(id.topic, Problem::Incomplete) {
+                tracing::warn!(
+                    topic = place.0, partition = place.1, brokers = ?stopped,
+                    "a partition is unavailable because these brokers may have its only data; start them, or unregister them to \
+                     continue without this data"
+                );
+            }
         }
-        self.request(&moves).await
+        release(&self.cluster.member, released).await
     }
 
     /// Returns the strangers on this host and on its spare broker for which a step is due.
-    async fn strangers<'a>(&self, image: &'a Image, nodes: &Nodes) -> Vec<(&'a Topic, usize, &'a Partition)> {
+    async fn strangers<'a>(
+        &self,
+        image: &'a Image,
+        nodes: &Nodes<'_>,
+    ) -> Vec<(&'a Topic, usize, &'a Partition)> {
         let node = self.cluster.member.node();
         let on_spare = image.partitions_of(self.cluster.placement.spare());
         let only_on_spare = on_spare.filter(|(_, _, partition)| !partition.replicas.contains(&node));
@@ -89,7 +125,9 @@ impl Steward {
         let placed = image.partitions_of(node).chain(only_on_spare).filter(|(topic, ..)| is_stranger(topic));
         let mut found: Vec<(&Topic, usize, &Partition)> =
             placed.map(|(topic, index, partition)| (&**topic, index, &**partition)).collect();
-        found.retain(|(_, index, partition)| nodes.next_step(partition, *index).is_some());
+        found.retain(|(topic, index, partition)| {
+            nodes.next_step(partition, id_of(topic.id, *index)).is_some()
+        });
         // Another host may have recorded a copy a moment ago. If this is unknown, nothing is moved.
         if found.is_empty() || self.cluster.refresh().await.is_err() {
             return Vec::new();
@@ -113,60 +151,105 @@ impl Steward {
     }
 }
 
-impl Nodes {
+impl Nodes<'_> {
     /// Returns the next step for a stranger, or `None` if only other brokers can continue.
-    fn next_step(&self, partition: &Partition, index: usize) -> Option<Step> {
-        // Even after another move, the controller would wait for this replica to be in sync.
-        if partition.adding.iter().any(|node| !self.stock.contains(node)) {
+    fn next_step(&self, partition: &Partition, id: PartitionId) -> Option<Step> {
+        // Even after another move, the controller would wait for the added replicas to be in sync.
+        if partition.adding.iter().any(|node| !self.is_stock(*node)) || self.has_better_target(partition, id)
+        {
             return Some(Step::Cancel);
         }
-        let mut target = partition.replicas.clone();
-        target.retain(|node| !partition.removing.contains(node));
-        let wanted = self.replaced(&target, index);
-        let first = wanted.first()?;
-        let can_pass_on = partition.leader == self.own && self.running.contains(first);
-        let is_moving = target.iter().all(|node| self.stock.contains(node));
-        if !is_moving || can_pass_on && target.first() != Some(first) {
-            return Some(Step::Move(wanted));
+        let target = target(partition);
+        let mut wanted = spread::filled(self.image, id, self.stock(&target).collect(), target.len());
+        wanted.sort_by_key(|node| (!self.is_active(*node), !partition.isr.contains(node)));
+        let first = *wanted.first()?;
+        if target.iter().any(|node| !self.is_stock(*node)) {
+            Some(Step::Move(wanted))
+        } else if partition.leader != self.own || !self.is_active(first) {
+            None
+        } else if !partition.isr.contains(&first) {
+            Some(Step::Release)
+        } else if target.first() == Some(&first) {
+            Some(Step::Elect)
+        } else {
+            Some(Step::Move(wanted))
         }
-        if !can_pass_on {
-            return None;
-        }
-        // The controller refuses the whole list if it contains a broker that does not run.
-        target.retain(|node| self.running.contains(node));
-        if target.iter().all(|node| partition.isr.contains(node)) {
-            return Some(Step::Elect);
-        }
-        target.push(self.own);
-        Some(Step::Release(target))
     }
 
-    /// Returns these replicas with stock brokers instead of all others, running ones first. Begins with another free broker for each
-    /// partition.
-    fn replaced(&self, replicas: &[i32], index: usize) -> Vec<i32> {
-        let is_stopped = |node: &i32| !self.running.contains(node);
-        let in_turn = self.stock.iter().copied().cycle().skip(index).take(self.stock.len());
-        let mut free: Vec<i32> = in_turn.filter(|node| !replicas.contains(node)).collect();
-        free.sort_by_key(is_stopped);
-        let kept = replicas.iter().copied().filter(|node| self.stock.contains(node));
-        let mut replaced: Vec<i32> = kept.chain(free).take(replicas.len()).collect();
-        replaced.sort_by_key(is_stopped);
-        replaced
+    /// Returns true if a move waits for a stopped broker although another one is free, and a cancellation loses no data.
+    fn has_better_target(&self, partition: &Partition, id: PartitionId) -> bool {
+        let Partition { replicas, adding, leader, .. } = partition;
+        // A single new replica has never led, because its move ends when it is in sync.
+        let is_unused = *leader == self.own && replicas.len() == 2;
+        let keeps_leader = self.is_stock(*leader) && !adding.contains(leader);
+        let is_free = || {
+            let more = spread::filled(self.image, id, replicas.clone(), replicas.len().saturating_add(1));
+            more.get(replicas.len()).is_some_and(|node| self.is_active(*node))
+        };
+        (is_unused || keeps_leader) && adding.iter().any(|node| !self.is_active(*node)) && is_free()
     }
+
+    /// Returns an active stock replica with all data of a partition, or `None` if another one may have more. `end` returns the log
+    /// end that a broker has reported.
+    fn successor(&self, partition: &Partition, end: impl Fn(i32) -> Option<i64>) -> Option<i32> {
+        let end = |node| if may_have_data(partition) { end(node) } else { Some(0) };
+        let ends: Option<Vec<_>> =
+            self.stock(&partition.replicas).map(|node| Some((node, end(node)?))).collect();
+        let (node, _) =
+            ends?.into_iter().min_by_key(|(node, end)| (Reverse(*end), !self.is_active(*node)))?;
+        self.is_active(node).then_some(node)
+    }
+
+    fn stock(&self, nodes: &[i32]) -> impl Iterator<Item = i32> {
+        nodes.iter().copied().filter(|node| self.is_stock(*node))
+    }
+
+    fn is_stock(&self, node: i32) -> bool {
+        self.image.brokers.get(&node).is_some_and(|broker| !broker.is_host)
+    }
+
+    fn is_active(&self, node: i32) -> bool {
+        self.image.brokers.get(&node).is_some_and(|broker| broker.is_active())
+    }
+}
+
+/// Returns the replicas that a partition has after its current move.
+fn target(partition: &Partition) -> Vec<i32> {
+    partition.replicas.iter().copied().filter(|node| !partition.removing.contains(node)).collect()
+}
+
+/// Returns true if a stock broker may have led a partition before this host.
+fn may_have_data(partition: &Partition) -> bool {
+    partition.leader_epoch > 0
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use uuid::Uuid;
+    use verbatim_metadata::image::Broker;
+
     use super::*;
 
     const HOST: i32 = 100;
     const SPARE: i32 = 900;
 
-    /// Returns the next step in a cluster whose broker 3 has stopped. The first in-sync replica is the leader.
-    fn step(replicas: &[i32], removing: &[i32], isr: &[i32]) -> Option<Step> {
-        let (replicas, removing, leader) = (replicas.to_vec(), removing.to_vec(), *isr.first()?);
-        let partition = Partition { replicas, removing, isr: isr.to_vec(), leader, ..Partition::default() };
-        Nodes { own: HOST, stock: vec![1, 2, 3], running: vec![1, 2] }.next_step(&partition, 2)
+    /// Returns a cluster whose broker 3 has stopped.
+    fn cluster() -> Image {
+        let broker = |node| Broker { is_host: node == HOST, fenced: node == 3, ..Broker::default() };
+        let mut image = Image::default();
+        image.brokers = [1, 2, 3, HOST].map(|node| (node, Arc::new(broker(node)))).into();
+        image
+    }
+
+    /// Returns the next step. The first in-sync replica is the leader, and added replicas replace the hosts.
+    fn step(replicas: &[i32], adding: &[i32], isr: &[i32]) -> Option<Step> {
+        let removing = replicas.iter().copied().filter(|node| *node >= HOST && !adding.is_empty()).collect();
+        let (replicas, adding, leader) = (replicas.to_vec(), adding.to_vec(), *isr.first()?);
+        let partition =
+            Partition { replicas, adding, removing, isr: isr.to_vec(), leader, ..Partition::default() };
+        Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0))
     }
 
     #[test]
@@ -183,10 +266,32 @@ mod tests {
 
     #[test]
     fn stopped_brokers_do_not_keep_the_leadership_on_the_host() {
-        let (replicas, removing) = ([1, 2, 3, HOST, SPARE], [HOST, SPARE]);
-        assert_eq!(step(&replicas, &removing, &[HOST]), Some(Step::Release(vec![1, 2, HOST])));
-        assert_eq!(step(&replicas, &removing, &[HOST, 1, 2]), Some(Step::Elect));
-        assert_eq!(step(&replicas, &removing, &[1, 2, HOST]), None);
-        assert_eq!(step(&[3, 1, HOST], &[HOST], &[HOST, 1]), Some(Step::Move(vec![1, 3])));
+        let (replicas, adding) = ([1, 2, 3, HOST, SPARE], [1, 2]);
+        assert_eq!(step(&replicas, &adding, &[HOST]), Some(Step::Release));
+        assert_eq!(step(&replicas, &adding, &[HOST, 1]), Some(Step::Elect));
+        assert_eq!(step(&replicas, &adding, &[HOST, 2]), Some(Step::Move(vec![2, 1, 3])));
+        assert_eq!(step(&replicas, &adding, &[1, 2, HOST]), None);
+    }
+
+    #[test]
+    fn a_stopped_target_is_replaced_unless_it_may_have_the_only_data() {
+        assert_eq!(step(&[3, HOST], &[3], &[HOST]), Some(Step::Cancel));
+        assert_eq!(step(&[1, 3, HOST], &[3], &[1]), Some(Step::Cancel));
+        assert_eq!(step(&[1, 2, 3, HOST], &[3], &[1]), None, "no other broker is free");
+        assert_eq!(step(&[1, 3, HOST], &[3], &[HOST]), Some(Step::Release));
+        assert_eq!(step(&[1, 3, HOST, SPARE], &[1, 3], &[1, HOST]), None);
+    }
+
+    #[test]
+    fn the_replica_with_the_most_data_succeeds_the_host() {
+        let successor = |leader_epoch, ends: &[(i32, i64)]| {
+            let partition = Partition { replicas: vec![3, 1, 2, HOST], leader_epoch, ..Partition::default() };
+            let end = |node| ends.iter().find(|one| one.0 == node).map(|one| one.1);
+            Nodes { own: HOST, image: &cluster() }.successor(&partition, end)
+        };
+        assert_eq!(successor(0, &[]), Some(1));
+        assert_eq!(successor(2, &[(1, 0), (2, 5)]), None);
+        assert_eq!(successor(2, &[(1, 0), (2, 5), (3, 5)]), Some(2));
+        assert_eq!(successor(2, &[(1, 0), (2, 5), (3, 6)]), None);
     }
 }

@@ -19,11 +19,13 @@ impl Image {
         match record {
             Record::Broker { node, broker } => drop(self.brokers.insert(node, broker)),
             Record::BrokerRemoved { node } => drop(self.brokers.remove(&node)),
-            Record::BrokerChanged { node, fenced, shutting_down } => {
+            Record::BrokerChanged { node, change } => {
                 let broker = self.brokers.get_mut(&node).ok_or_else(|| Dangling(format!("broker {node}")))?;
                 let broker = Arc::make_mut(broker);
-                broker.fenced = fenced.unwrap_or(broker.fenced);
-                broker.shutting_down = shutting_down.unwrap_or(broker.shutting_down);
+                broker.fenced = change.fenced.unwrap_or(broker.fenced);
+                broker.shutting_down = change.shutting_down.unwrap_or(broker.shutting_down);
+                replace(&mut broker.directories, change.directories);
+                replace(&mut broker.cordoned, change.cordoned);
             }
             Record::Topic { name, id } => {
                 self.names.insert(id, name.clone());
@@ -110,15 +112,16 @@ impl Partition {
             // Every election has its own epoch, even if it confirms the leader.
             self.leader_epoch = self.leader_epoch.saturating_add(1);
         }
-        let replace = |old: &mut Vec<i32>, new: Option<Vec<i32>>| {
-            if let Some(new) = new {
-                *old = new;
-            }
-        };
         replace(&mut self.isr, isr);
         replace(&mut self.replicas, replicas);
         replace(&mut self.removing, removing);
         replace(&mut self.adding, adding);
         self.partition_epoch = self.partition_epoch.saturating_add(1);
+    }
+}
+
+fn replace<T>(old: &mut T, new: Option<T>) {
+    if let Some(new) = new {
+        *old = new;
     }
 }

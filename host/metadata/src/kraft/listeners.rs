@@ -68,8 +68,6 @@ fn of_brokers(image: &Image) -> impl Iterator<Item = &Listener> {
 mod tests {
     use std::sync::Arc;
 
-    use uuid::Uuid;
-
     use super::*;
     use crate::image::Broker;
 
@@ -82,13 +80,9 @@ mod tests {
         };
         let broker = |(is_host, listeners): &(bool, &[(&str, i16)])| {
             Arc::new(Broker {
-                epoch: 1,
-                incarnation: Uuid::nil(),
                 listeners: listeners.iter().map(listener).collect(),
                 is_host: *is_host,
-                rack: None,
-                fenced: false,
-                shutting_down: false,
+                ..Broker::default()
             })
         };
         Image { brokers: (1..).zip(brokers.iter().map(broker)).collect(), ..Image::default() }

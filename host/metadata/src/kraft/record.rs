@@ -25,8 +25,7 @@ pub(super) enum Record {
     },
     BrokerChanged {
         node: i32,
-        fenced: Option<bool>,
-        shutting_down: Option<bool>,
+        change: BrokerChange,
     },
     Topic {
         name: String,
@@ -61,6 +60,15 @@ pub(super) enum Record {
     TransactionAborted,
     /// A record about something that does not concern a broker, such as controllers.
     Other,
+}
+
+/// The changed fields of a broker.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct BrokerChange {
+    pub(super) fenced: Option<bool>,
+    pub(super) shutting_down: Option<bool>,
+    pub(super) directories: Option<Vec<Uuid>>,
+    pub(super) cordoned: Option<Vec<Uuid>>,
 }
 
 /// The changed fields of a partition.
@@ -164,11 +172,9 @@ fn read(kind: u32, version: u32, mut fields: Fields<'_>) -> Read<Record> {
             value: fields.nullable_string()?,
         },
         PARTITION_CHANGE => partition_change(fields)?,
-        FENCE_BROKER => {
-            Record::BrokerChanged { node: fields.i32()?, fenced: Some(true), shutting_down: None }
-        }
-        UNFENCE_BROKER => {
-            Record::BrokerChanged { node: fields.i32()?, fenced: Some(false), shutting_down: None }
+        FENCE_BROKER | UNFENCE_BROKER => {
+            let change = BrokerChange { fenced: Some(kind == FENCE_BROKER), ..BrokerChange::default() };
+            Record::BrokerChanged { node: fields.i32()?, change }
         }
         REMOVE_TOPIC => Record::TopicRemoved { id: fields.uuid()? },
         FEATURE_LEVEL => Record::Feature { name: fields.string()?, level: fields.i16()? },
@@ -199,23 +205,32 @@ fn broker(version: u32, mut fields: Fields<'_>) -> Read<Record> {
     let is_host = features.iter().any(|name| name == HOST);
     let (rack, fenced) = (fields.nullable_string()?, fields.bool()?);
     let shutting_down = version >= 1 && fields.bool()?;
-    let broker = Broker { epoch, incarnation, listeners, is_host, rack, fenced, shutting_down };
+    let mut broker =
+        Broker { epoch, incarnation, listeners, is_host, rack, fenced, shutting_down, ..Broker::default() };
+    for (tag, mut field) in fields.tags()? {
+        match tag {
+            0 => broker.directories = field.array(Fields::uuid)?,
+            1 => broker.cordoned = field.array(Fields::uuid)?,
+            _ => {}
+        }
+    }
     Ok(Record::Broker { node, broker: Arc::new(broker) })
 }
 
 /// Reads a change of a broker's state. A value of 1 sets a state, -1 ends it, and 0 does not change it.
 fn broker_change(mut fields: Fields<'_>) -> Read<Record> {
     let (node, _epoch) = (fields.i32()?, fields.i64()?);
-    let (mut fenced, mut shutting_down) = (None, None);
+    let mut change = BrokerChange::default();
     for (tag, mut field) in fields.tags()? {
         match tag {
-            0 => fenced = state(field.i8()?)?,
-            1 => shutting_down = state(field.i8()?)?,
-            // The log directories.
+            0 => change.fenced = state(field.i8()?)?,
+            1 => change.shutting_down = state(field.i8()?)?,
+            2 => change.directories = Some(field.array(Fields::uuid)?),
+            3 => change.cordoned = Some(field.array(Fields::uuid)?),
             _ => {}
         }
     }
-    Ok(Record::BrokerChanged { node, fenced, shutting_down })
+    Ok(Record::BrokerChanged { node, change })
 }
 
 fn state(value: i8) -> Read<Option<bool>> {
