@@ -32,7 +32,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} partitions of {{ $labels.instance }} have a replica that is not in sync"
+          summary: "{{ $value }} partitions of {{ $labels.instance }} have a replica that is missing or not in sync"
           remedy: "`verbatim cluster status` shows the brokers and their lag."
 
       - alert: MirrorStopped

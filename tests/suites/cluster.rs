@@ -5,6 +5,7 @@ mod clients;
 mod faults;
 mod listeners;
 mod load;
+mod misuse;
 mod promotion;
 pub(crate) mod refused;
 mod returned;
@@ -73,6 +74,7 @@ fn stock_brokers_replicate_copies_and_take_over() -> anyhow::Result<()> {
         Trial::metrics_show_a_stopped_replica,
         Trial::features_are_upgraded,
         Trial::replicas_are_moved,
+        Trial::misuse_is_refused_or_reported,
         Trial::replicas_are_spread_over_racks,
         Trial::cordoned_brokers_get_no_replicas,
         Trial::replicas_follow_a_truncation,

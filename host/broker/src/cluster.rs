@@ -28,7 +28,7 @@ use verbatim_metadata::{Member, rules};
 use verbatim_wire::client::ClientConfig;
 use verbatim_wire::error::ErrorCode;
 
-use self::copy::EPOCH_MARGIN;
+use self::copy::{EPOCH_MARGIN, SOURCE_EPOCH_MAX};
 use self::peers::Peers;
 use self::placement::Placement;
 use self::producer_ids::Reserved;
@@ -44,7 +44,7 @@ pub(crate) use self::isr::{propose, release};
 pub use self::join::MembershipError;
 pub(crate) use self::join::{hand_over, join};
 pub use self::leave::{Departure, LeaveError};
-pub(crate) use self::placement::{Place, spare_of};
+pub(crate) use self::placement::{Place, check_uncordoned, spare_of};
 pub(crate) use self::security::follow as follow_security;
 pub(crate) use self::settings::has_settings_of_copies;
 
@@ -97,6 +97,10 @@ pub(crate) enum Problem {
     Unusable,
     /// Followers lack the permission to fetch any copy.
     Denied,
+    /// A replica is on a cordoned broker, which prevents changes.
+    Cordoned,
+    /// The settings that protect the copy on stock brokers were changed.
+    Unprotected,
 }
 
 impl Cluster {
@@ -162,6 +166,13 @@ impl Cluster {
     /// Returns true if the topic has a record.
     pub(crate) fn is_copy(&self, topic: Uuid) -> bool {
         self.records.get(topic, |_| ()).is_some()
+    }
+
+    /// Returns true if a replica of a copy's partition is not in sync, or if it has fewer stock replicas than requested.
+    pub(crate) fn is_under_replicated(&self, topic: Uuid, replicas: &[i32], isr: &[i32]) -> bool {
+        let image = self.member.image();
+        let stock = isr.iter().filter(|node| image.brokers.get(node).is_some_and(|broker| !broker.is_host));
+        isr.len() < replicas.len() || Some(stock.count()) < self.records.get(topic, |copy| copy.replicas)
     }
 
     /// Returns the stage of a copy's promotion, if one has begun.
@@ -353,7 +364,7 @@ impl Cluster {
     /// whose epoch is above it, so the leader epochs are raised first if necessary.
     ///
     /// # Errors
-    /// Returns a retriable error until they have been raised.
+    /// Returns a retriable error until they have been raised, and a permanent one if the epoch is too high.
     pub(crate) fn check_source_epoch(
         &self,
         topic: Uuid,
@@ -363,6 +374,13 @@ impl Cluster {
         let boundary = self.records.get(topic, |copy| copy.epoch_boundary).unwrap_or(0);
         if epoch < boundary && rules::may_append(&epoch, &leader_epoch) {
             return Ok(());
+        }
+        if epoch > SOURCE_EPOCH_MAX {
+            let text = format!(
+                "the leader epoch of a copy in a cluster must be at most {SOURCE_EPOCH_MAX}; copy this topic to a standalone host, \
+                 epoch=`{epoch}`"
+            );
+            return Err(ApiError::new(ErrorCode::InvalidRecord, text));
         }
         let mut state = self.state();
         let named = state.named.entry(topic).or_insert(epoch);

@@ -17,9 +17,10 @@ use std::time::Duration;
 use uuid::Uuid;
 use verbatim_metadata::Image;
 use verbatim_metadata::image::Partition;
+use verbatim_wire::error::ErrorCode;
 
 use crate::catalogue::{Catalogue, PartitionId, Topic};
-use crate::cluster::{Cluster, Place, propose};
+use crate::cluster::{Cluster, Place, Problem, has_settings_of_copies, propose};
 use crate::errors::ApiError;
 use crate::partition::{Assignment, Leadership, PartitionView, Partitions, Worker};
 use crate::topics::Topics;
@@ -41,9 +42,10 @@ impl Steward {
     /// Acts on every change of the metadata until the task is cancelled.
     pub(crate) async fn run(self) {
         let mut images = self.cluster.member.images();
+        let mut reduced = strangers::Reduced::new();
         loop {
             let image = Arc::clone(&images.borrow_and_update());
-            if let Err(error) = self.act(&image).await {
+            if let Err(error) = self.act(&image, &mut reduced).await {
                 tracing::warn!(%error, "the copies of this host cannot be updated in the cluster at the moment");
                 tokio::time::sleep(PAUSE).await;
             }
@@ -56,7 +58,7 @@ impl Steward {
     }
 
     /// Assigns the current roles to all partitions, then requests changes from the controller.
-    async fn act(&self, image: &Image) -> Result<(), ApiError> {
+    async fn act(&self, image: &Image, reduced: &mut strangers::Reduced) -> Result<(), ApiError> {
         // Until the metadata contains this start of the host, it may still count its replicas as in sync.
         let member = &self.cluster.member;
         if image.brokers.get(&member.node()).is_none_or(|own| own.epoch != member.session().epoch) {
@@ -84,16 +86,21 @@ impl Steward {
         let snapshot = self.catalogue.snapshot();
         let copies: Vec<_> = snapshot.visible().map(|topic| (topic.id, topic.name.as_str())).collect();
         let protected = self.cluster.protect(&copies, &snapshot.acls).await;
-        self.move_strangers(image).await?;
+        self.report_changed_settings(image);
+        self.move_strangers(image, reduced).await?;
         if self.cluster.is_leaving() {
             return Ok(());
         }
         self.remove_spares(image).await?;
         self.promote(image).await;
         self.take_leadership(image).await?;
-        self.raise_epochs(image).await?;
+        // A refusal for one copy must not keep the others from getting their replicas.
+        let raised = self.raise_epochs(image).await;
+        if raised.as_ref().is_err_and(|error| error.code == ErrorCode::RequestTimedOut) {
+            return raised;
+        }
         self.add_replicas(image).await?;
-        self.stand_by(image).await.and(protected)
+        self.stand_by(image).await.and(raised).and(protected)
     }
 
     /// Returns the partitions that this host leads.
@@ -173,6 +180,24 @@ impl Steward {
         }
     }
 
+    /// Logs copies whose protective settings were changed through a stock broker. Restoring them could undo another host's promotion.
+    fn report_changed_settings(&self, image: &Image) {
+        for topic in self.catalogue.snapshot().visible() {
+            let is_changed =
+                image.topic_by_id(topic.id).is_some() && !has_settings_of_copies(image, &topic.name);
+            if is_changed
+                && self.cluster.check_unsealed(topic).is_ok()
+                && self.cluster.is_first_report(topic.id, Problem::Unprotected)
+            {
+                tracing::error!(
+                    topic = topic.name,
+                    "the settings of a copy were changed, so stock brokers may delete its data or accept writes; set cleanup.policy=delete, \
+                     retention.bytes=-1, retention.ms=-1 and max.message.bytes=78 through a stock broker"
+                );
+            }
+        }
+    }
+
     /// Requests changes of replicas, and logs refusals.
     async fn request(&self, changes: &[(Place, Option<Vec<i32>>)]) -> Result<(), ApiError> {
         if changes.is_empty() {
@@ -224,7 +249,7 @@ fn assignment(image: &Image, topic: &str, partition: &Partition, limits: Limits)
         isr: partition.isr.clone(),
         offline: partition.replicas.iter().copied().filter(is_offline).collect(),
         min_insync: minimum
-            .and_then(|value| value.parse().ok())
+            .and_then(|value| value.trim().parse().ok())
             .unwrap_or(limits.min_insync)
             .min(partition.replicas.len()),
     }

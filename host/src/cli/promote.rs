@@ -158,7 +158,7 @@ impl Promote {
                         ));
                     }
                     (Outcome::Runs(step), _) if began.elapsed() > QUIET && shown.insert(step.clone()) => {
-                        print_error(&anyhow::anyhow!("promoting {topic}: {step}"));
+                        super::terminal::print_message(&format!("promoting {topic}: {step}"));
                     }
                     (Outcome::Done(_), Some(_)) => outcome = Outcome::Done("promoted"),
                     _ => {}

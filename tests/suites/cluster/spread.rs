@@ -2,7 +2,8 @@
 
 use super::{PATIENCE, Trial};
 use anyhow::ensure;
-use verbatim_tests::exact::EXACT;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::{tools, wait_for};
 use verbatim_wire::messages::BrokerId;
 
@@ -38,9 +39,19 @@ impl Trial {
             })
         };
         alter(["--add-config", "cordoned.log.dirs=*"], 2)?;
+        // This copy now waits for higher leader epochs, which the controller refuses.
+        let (client, batch) = (Client::connect(self.host.address())?, batch(0, 500, &["a"])?);
+        client.produce(("racks", 0), Some(&order((0, -1), (0, 1), 500)), &batch)?;
         let count = self.replicas_on_third_broker("cordoned")?;
         ensure!(count == 0, "the cordoned broker has {count} replicas");
-        alter(["--delete-config", "cordoned.log.dirs"], 3)
+        let promotion = self.host.verbatim(&["promote", "racks", "--force"], b"")?;
+        let departure =
+            super::verbatim(&["cluster", "leave", "--data", &self.home.data().display().to_string()])?;
+        for refused in [promotion, departure] {
+            ensure!(!refused.status.success() && refused.to_string().contains("-0 on broker 3"), "{refused}");
+        }
+        alter(["--delete-config", "cordoned.log.dirs"], 3)?;
+        self.write("racks", &order((0, -1), (0, 1), 500), &batch)
     }
 
     /// Counts the replicas on broker 3 of a new copy with three partitions and two stock replicas.

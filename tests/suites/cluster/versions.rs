@@ -35,7 +35,12 @@ fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
     let Some(mut trial) = Trial::start(kafka, if needs_controllers { &controllers } else { &[] })? else {
         return Ok(());
     };
-    let done = trial.copies_survive_a_kill().and_then(|()| trial.all_copies_are_promoted());
+    // The conditions for the end of a move differ between versions. From 4.3 on, the host refuses ordinary topics.
+    let moves =
+        [Trial::ordinary_topics_do_not_wait_for_a_stopped_broker, Trial::ordinary_topics_keep_their_data];
+    let moves = moves.iter().filter(|_| verbatim_tests::soak() && !version.starts_with("version=4.3"));
+    let copies = [Trial::copies_survive_a_kill, |trial: &mut Trial| trial.all_copies_are_promoted()];
+    let done = moves.chain(&copies).try_for_each(|step| step(&mut trial));
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
 }
 

@@ -44,6 +44,12 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
+/// The settings that `kafka-reassign-partitions --verify` removes from all brokers of a cluster. A host never has them.
+const THROTTLES: [&str; 3] = [
+    "leader.replication.throttled.rate",
+    "follower.replication.throttled.rate",
+    "replica.alter.log.dirs.io.max.bytes.per.second",
+];
 
 pub(super) async fn handle(
     host: &Host,
@@ -80,6 +86,13 @@ async fn alter(
 ) -> Result<(), ApiError> {
     let target = (resource.resource_type, resource.resource_name.as_str());
     configs::check_access(access, Operation::AlterConfigs, target)?;
+    let removes_throttle = |config: &AlterableConfig| {
+        config.config_operation == DELETE && THROTTLES.contains(&config.name.as_str())
+    };
+    if host.cluster.is_some() && target.0 == configs::BROKER && resource.configs.iter().all(removes_throttle)
+    {
+        return Ok(());
+    }
     super::only_topics(resource.resource_type, resource.configs.iter().map(|config| config.name.as_str()))?;
     let repeated = Repeated::count(resource.configs.iter().map(|config| config.name.as_str()));
     resource.configs.iter().try_for_each(|config| repeated.check(&config.name.as_str(), "property"))?;

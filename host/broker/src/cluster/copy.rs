@@ -10,6 +10,8 @@ use crate::catalogue::settings::Values;
 pub(super) const VERSION: u32 = 2;
 /// The number of leader epochs that a source can use before the cluster's are raised again.
 pub(super) const EPOCH_MARGIN: i32 = 100;
+/// The highest leader epoch of a source. Each epoch costs a record in the cluster's metadata log, for each partition.
+pub(super) const SOURCE_EPOCH_MAX: i32 = 1_000_000;
 
 /// A copy in the cluster, as recorded in the topic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -31,6 +31,8 @@ pub(crate) async fn propose(
             let proposal = leadership.propose(now, lag_max)?;
             Some((id, leadership, proposal))
         })
+        // The others follow with the next change of the metadata.
+        .take(CHANGES_MAX)
         .collect();
     if due.is_empty() {
         return;

@@ -9,7 +9,7 @@ use verbatim_metadata::{Image, MemberError};
 use verbatim_wire::names::first_of;
 
 use super::records::TOPIC;
-use super::{Cluster, Place, protection};
+use super::{Cluster, Place, check_uncordoned, protection};
 use crate::errors::ApiError;
 
 /// The interval at which moves are requested again, for example after the controller has changed.
@@ -181,9 +181,13 @@ impl Cluster {
     async fn move_copies(&self, image: &Image) -> Result<(), LeaveError> {
         let node = self.member.node();
         let answering = self.answering(image).await;
-        let copies = image.partitions_of(node).filter(|(topic, ..)| self.is_copy(topic.id));
+        let copies = || image.partitions_of(node).filter(|(topic, ..)| self.is_copy(topic.id));
+        check_uncordoned(
+            image,
+            copies().map(|(topic, index, partition)| (topic.name.as_str(), index, &**partition)),
+        )?;
         let (mut moves, mut only) = (Vec::new(), Vec::new());
-        for (topic, index, partition) in copies {
+        for (topic, index, partition) in copies() {
             match others(node, partition, &answering) {
                 None => only.push(format!("{}-{index}", topic.name)),
                 Some(_) if partition.removing.contains(&node) => {}

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
-use verbatim_metadata::{Member, MemberError};
+use verbatim_metadata::image::Partition;
+use verbatim_metadata::{Image, Member, MemberError};
 use verbatim_wire::RequestBody;
 use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::messages::alter_partition_reassignments_request::{
@@ -23,6 +24,7 @@ use verbatim_wire::messages::{
     CreatePartitionsResponse, CreateTopicsRequest, DeleteTopicsRequest, DeleteTopicsResponse,
     ElectLeadersRequest, TopicName,
 };
+use verbatim_wire::names::first_of;
 use verbatim_wire::protocol::StrBytes;
 
 use super::peers::Peers;
@@ -323,6 +325,31 @@ impl Placement {
             tracing::warn!(%error, node = spare, "the registration of a spare broker cannot be removed");
         }
     }
+}
+
+/// Checks that these partitions have no replica on a cordoned stock broker. The controller refuses every change that keeps one.
+pub(crate) fn check_uncordoned<'a>(
+    image: &Image,
+    partitions: impl IntoIterator<Item = (&'a str, usize, &'a Partition)>,
+) -> Result<(), ApiError> {
+    let is_cordoned = |node: &&i32| {
+        image.brokers.get(node).is_some_and(|broker| !broker.is_host && !broker.accepts_replicas())
+    };
+    let found = partitions.into_iter().flat_map(|(topic, index, partition)| {
+        partition
+            .replicas
+            .iter()
+            .filter(is_cordoned)
+            .map(move |node| format!("{topic}-{index} on broker {node}"))
+    });
+    let found: Vec<String> = found.collect();
+    if found.is_empty() {
+        return Ok(());
+    }
+    Err(ApiError::policy(format!(
+        "replicas are on cordoned brokers: {}; move them with kafka-reassign-partitions, or remove cordoned.log.dirs",
+        first_of(&found, found.len())
+    )))
 }
 
 /// Returns true if the controller refuses a change for now, because another host with a replica has just told it that it accepts no

@@ -369,8 +369,8 @@ fn parse(records: &[u8], mut offset: i64) -> Result<(Vec<Change>, i64), ApiError
         for record in records.filter(|_| !batch.header().attributes.is_control()) {
             let record = record.map_err(|error| unreadable(offset, &error.to_string()))?;
             let key = record.key.and_then(|key| std::str::from_utf8(key).ok());
-            let id =
-                key.and_then(crate::topic_id::parse).ok_or_else(|| unreadable(offset, "an invalid key"))?;
+            // Without an authorizer, any client can write to the topic.
+            let Some(id) = key.and_then(crate::topic_id::parse) else { continue };
             changes.push((id, record.value.map(|value| copy(value, offset)).transpose()?));
         }
         offset = batch.header().next_offset().unwrap_or(offset).max(offset);
@@ -397,6 +397,12 @@ fn unreadable(offset: i64, problem: &str) -> ApiError {
 mod tests {
     use super::*;
     use crate::catalogue::settings::Values;
+
+    #[test]
+    fn records_whose_key_is_not_a_topic_id_are_skipped() {
+        let batch = BatchBuilder::new(0).record(NewRecord::new(0, 0).key(b"x").value(b"y")).build();
+        assert_eq!(batch.ok().and_then(|batch| parse(&batch, 0).ok()), Some((Vec::new(), 1)));
+    }
 
     #[test]
     fn a_boundary_never_sinks() {

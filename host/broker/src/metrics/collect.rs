@@ -217,8 +217,14 @@ fn partitions(out: &mut Out<'_>, host: &Host) -> fmt::Result {
     let offline = all.iter().filter(|partition| partition.offline().is_some()).count();
     out.one(&families::PARTITIONS, Some(wide(all.len())))?;
     out.one(&families::PARTITIONS_OFFLINE, Some(wide(offline)))?;
-    let led = all.iter().filter_map(|partition| partition.slot.as_ref().ok()?.assignment());
-    let under_replicated = led.filter(|assignment| assignment.isr.len() < assignment.replicas.len()).count();
+    let is_under_replicated = |partition: &&PartitionView| {
+        let led =
+            partition.slot.as_ref().ok().and_then(|reader| reader.assignment()).zip(host.cluster.as_ref());
+        led.is_some_and(|(led, cluster)| {
+            cluster.is_under_replicated(partition.topic.id, &led.replicas, &led.isr)
+        })
+    };
+    let under_replicated = all.iter().filter(is_under_replicated).count();
     out.one(&families::PARTITIONS_UNDER_REPLICATED, Some(wide(under_replicated)))?;
     out.one(&families::PARTITIONS_LEFT_OUT, Some(wide(all.len().saturating_sub(shown))))?;
     let row = |partition: PartitionView| Row {

@@ -119,7 +119,7 @@ families! {
     PARTITIONS = Gauge "verbatim_partitions" [] "Number of partitions.";
     PARTITIONS_OFFLINE = Gauge "verbatim_partitions_offline" [] "Partitions that cannot be read or written.";
     PARTITIONS_UNDER_REPLICATED = Gauge "verbatim_partitions_under_replicated" []
-        "Partitions that this host leads in a cluster and that have a replica which is not in sync.";
+        "Partitions that this host leads in a cluster and that have a replica which is missing or not in sync.";
     PARTITIONS_LEFT_OUT = Gauge "verbatim_partitions_left_out" []
         "Partitions without metrics of their own, because there are too many.";
     PARTITION_ONLINE = Gauge "verbatim_partition_online" ["topic", "partition"]

@@ -8,13 +8,15 @@ use verbatim_metadata::{Image, rules};
 
 use super::{Steward, id_of, place, spread};
 use crate::catalogue::Topic;
-use crate::cluster::{CopyRecord, Problem, has_settings_of_copies, spare_of};
+use crate::cluster::{CopyRecord, Place, Problem, check_uncordoned, has_settings_of_copies, spare_of};
 use crate::errors::ApiError;
 use crate::partition::Leadership;
 
 /// The number of hosts that have a replica of each copy, if so many are running. The second one takes over when the first one fails, so
 /// that mirrors can continue.
 const HOSTS: usize = 2;
+/// The maximum sum by which leader epochs are raised before the steward continues with its other work. This takes a few seconds.
+const RAISES_MAX: i32 = 100_000;
 
 impl Steward {
     /// Returns the copies of this host, except those that a promotion has given to the stock brokers.
@@ -81,8 +83,15 @@ impl Steward {
                 let is_growing = partition.adding.iter().any(|node| is_running(image, *node));
                 let wanted = promoted.filter(|_| !is_growing).unwrap_or(boundary);
                 let missing = wanted.saturating_sub(partition.leader_epoch).max(i32::from(truncates));
-                if partition.leader == self.cluster.member.node() && missing > 0 {
+                if partition.leader != self.cluster.member.node() || missing == 0 {
+                    continue;
+                }
+                let Err(error) = check_uncordoned(image, [(topic.name.as_str(), index, &**partition)]) else {
                     due.push((place(&topic.name, index), partition.replicas.clone(), missing));
+                    continue;
+                };
+                if self.cluster.is_first_report(topic.id, Problem::Cordoned) {
+                    tracing::warn!(reason = error.text, "the leader epoch of a copy cannot be raised");
                 }
             }
         }
@@ -93,7 +102,7 @@ impl Steward {
             partitions = due.len(),
             "raising the leader epochs of copies above those of their sources"
         );
-        self.cluster.placement.raise(&due).await
+        self.cluster.placement.raise(&limited(due)).await
     }
 
     /// Returns the boundary between the epochs of source and cluster, after raising it if a write requires this.
@@ -215,6 +224,18 @@ impl Steward {
     }
 }
 
+/// Limits raises of leader epochs to [`RAISES_MAX`] in total. Small ones do not wait for large ones.
+fn limited(mut raises: Vec<(Place, Vec<i32>, i32)>) -> Vec<(Place, Vec<i32>, i32)> {
+    raises.sort_by_key(|(_, _, by)| *by);
+    let mut left = RAISES_MAX;
+    raises.retain_mut(|(_, _, by)| {
+        *by = left.min(*by);
+        left = left.saturating_sub(*by);
+        *by > 0
+    });
+    raises
+}
+
 /// Returns true if a broker is registered and not fenced.
 pub(super) fn is_running(image: &Image, node: i32) -> bool {
     image.brokers.get(&node).is_some_and(|broker| !broker.fenced)
@@ -244,6 +265,12 @@ mod tests {
     use verbatim_metadata::image::Broker;
 
     use super::*;
+
+    #[test]
+    fn large_raises_are_divided_and_come_last() {
+        let raise = |by| (place("t", 0), Vec::new(), by);
+        assert_eq!(limited([i32::MAX, i32::MAX, 7].map(raise).into()), [7, RAISES_MAX - 7].map(raise));
+    }
 
     #[test]
     fn the_first_host_in_sync_replaces_a_stock_leader() {

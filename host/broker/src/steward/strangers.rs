@@ -1,10 +1,10 @@
 //! Moves strangers to stock brokers: partitions of ordinary topics that the controller has placed on this host.
 //!
-//! A stranger keeps its number of replicas if there are enough stock brokers, even if a stopped one must get a replica. Its move
-//! then lasts until this broker returns, so the host passes the leadership on without waiting for the move.
+//! The host has no data, but the controller may count it as in sync. A move must therefore end quickly, and adds only active brokers. If
+//! the replication factor requires a stopped one, a second move adds it afterwards.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use verbatim_metadata::Image;
 use verbatim_metadata::image::{Partition, Topic};
@@ -13,6 +13,9 @@ use super::{Steward, id_of, place, spread};
 use crate::catalogue::PartitionId;
 use crate::cluster::{Place, Problem, has_settings_of_copies, release};
 use crate::errors::ApiError;
+
+/// The original replication factors of strangers that are being moved to fewer brokers.
+pub(super) type Reduced = BTreeMap<PartitionId, usize>;
 
 /// The next request to the controller about a stranger.
 #[derive(Debug, PartialEq, Eq)]
@@ -35,13 +38,13 @@ struct Nodes<'a> {
 
 impl Steward {
     /// Performs the next step for each stranger.
-    pub(super) async fn move_strangers(&self, image: &Image) -> Result<(), ApiError> {
+    pub(super) async fn move_strangers(&self, image: &Image, reduced: &mut Reduced) -> Result<(), ApiError> {
         let nodes = Nodes { own: self.cluster.member.node(), image };
+        self.restore_replicas(&nodes, reduced).await?;
         let (mut moves, mut released, mut elected) = (Vec::new(), Vec::new(), Vec::new());
-        let mut unfinished = BTreeSet::new();
+        let mut unfinished = BTreeMap::new();
         for (topic, index, partition) in self.strangers(image, &nodes).await {
-            if unfinished.contains(&topic.id) || self.is_unfinished(image, topic) {
-                unfinished.insert(topic.id);
+            if *unfinished.entry(topic.id).or_insert_with(|| self.is_unfinished(image, topic)) {
                 continue;
             }
             let (id, place) = (id_of(topic.id, index), place(&topic.name, index));
@@ -55,16 +58,16 @@ impl Steward {
                     moves.push((place, None));
                 }
                 Some(Step::Move(to)) => {
-                    let loss = if to.len() < target(partition).len() {
-                        " with a lower replication factor, because too few stock brokers accept replicas"
-                    } else {
-                        ""
-                    };
+                    let replication_factor = target(partition).len();
+                    if to.len() < replication_factor {
+                        reduced.entry(id).or_insert(replication_factor);
+                    }
                     tracing::warn!(
                         topic = topic.name,
                         partition = index,
                         ?to,
-                        "the controller has placed a partition on this host, which is moved away{loss}"
+                        replication_factor,
+                        "the controller has placed a partition on this host, which is moved away"
                     );
                     moves.push((place, Some(to)));
                 }
@@ -73,12 +76,42 @@ impl Steward {
                 Some(Step::Release) | None => {}
             }
         }
-        for id in unfinished {
+        for (id, _) in unfinished.into_iter().filter(|(_, is_unfinished)| *is_unfinished) {
             self.cluster.delete_unfinished(id).await?;
         }
         self.request(&moves).await?;
         self.cluster.placement.prefer(&elected).await?;
         self.release_strangers(&nodes, &released).await
+    }
+
+    /// Adds the missing replicas to strangers that have left this host.
+    async fn restore_replicas(&self, nodes: &Nodes<'_>, reduced: &mut Reduced) -> Result<(), ApiError> {
+        let (mut moves, mut waiting) = (Vec::new(), Reduced::new());
+        for (&id, &replication_factor) in &*reduced {
+            let index = usize::try_from(id.index).unwrap_or(usize::MAX);
+            let Some(topic) = nodes.image.topic_by_id(id.topic) else { continue };
+            let Some(partition) = topic.partitions.get(index) else { continue };
+            if partition.replicas.iter().any(|node| !nodes.is_stock(*node)) {
+                waiting.insert(id, replication_factor);
+                continue;
+            }
+            let replicas = spread::filled(nodes.image, id, target(partition), replication_factor);
+            if replicas.len() < replication_factor {
+                tracing::warn!(
+                    topic = topic.name,
+                    partition = index,
+                    ?replicas,
+                    replication_factor,
+                    "a partition has fewer replicas than requested, because too few stock brokers accept replicas"
+                );
+            }
+            if replicas != target(partition) {
+                moves.push((place(&topic.name, index), Some(replicas)));
+            }
+        }
+        self.request(&moves).await?;
+        *reduced = waiting;
+        Ok(())
     }
 
     /// Reports the replica with the most data as in sync. It becomes the leader, and the others remove what it lacks.
@@ -155,38 +188,40 @@ impl Nodes<'_> {
     /// Returns the next step for a stranger, or `None` if only other brokers can continue.
     fn next_step(&self, partition: &Partition, id: PartitionId) -> Option<Step> {
         // Even after another move, the controller would wait for the added replicas to be in sync.
-        if partition.adding.iter().any(|node| !self.is_stock(*node)) || self.has_better_target(partition, id)
-        {
+        let is_stuck = partition.adding.iter().any(|node| !self.is_stock(*node) || !self.is_active(*node));
+        if is_stuck && self.may_cancel(partition) {
             return Some(Step::Cancel);
         }
         let target = target(partition);
-        let mut wanted = spread::filled(self.image, id, self.stock(&target).collect(), target.len());
-        wanted.sort_by_key(|node| (!self.is_active(*node), !partition.isr.contains(node)));
-        let first = *wanted.first()?;
-        if target.iter().any(|node| !self.is_stock(*node)) {
-            Some(Step::Move(wanted))
-        } else if partition.leader != self.own || !self.is_active(first) {
-            None
-        } else if !partition.isr.contains(&first) {
-            Some(Step::Release)
-        } else if target.first() == Some(&first) {
-            Some(Step::Elect)
-        } else {
-            Some(Step::Move(wanted))
+        let accepts =
+            |node: &i32| self.image.brokers.get(node).is_some_and(|broker| broker.accepts_replicas());
+        if !target.iter().all(accepts) {
+            let kept = target.iter().copied().filter(accepts).collect();
+            let mut wanted = spread::filled(self.image, id, kept, target.len());
+            wanted.retain(|node| target.contains(node) || self.is_active(*node));
+            wanted.sort_by_key(|node| (!self.is_active(*node), !partition.isr.contains(node)));
+            return (!wanted.is_empty()).then_some(Step::Move(wanted));
         }
+        if partition.leader != self.own {
+            return None;
+        }
+        let can_lead = |node: &i32| self.is_active(*node) && partition.isr.contains(node);
+        Some(match self.stock(&partition.replicas).find(can_lead) {
+            None => Step::Release,
+            Some(next) if target.first() == Some(&next) => Step::Elect,
+            Some(next) => Step::Move(
+                [next].into_iter().chain(target.into_iter().filter(|node| *node != next)).collect(),
+            ),
+        })
     }
 
-    /// Returns true if a move waits for a stopped broker although another one is free, and a cancellation loses no data.
-    fn has_better_target(&self, partition: &Partition, id: PartitionId) -> bool {
+    /// Returns true if no data is lost when the replicas that a move has added are deleted.
+    fn may_cancel(&self, partition: &Partition) -> bool {
         let Partition { replicas, adding, leader, .. } = partition;
         // A single new replica has never led, because its move ends when it is in sync.
-        let is_unused = *leader == self.own && replicas.len() == 2;
+        let is_unused = *leader == self.own && (replicas.len() == 2 || !may_have_data(partition));
         let keeps_leader = self.is_stock(*leader) && !adding.contains(leader);
-        let is_free = || {
-            let more = spread::filled(self.image, id, replicas.clone(), replicas.len().saturating_add(1));
-            more.get(replicas.len()).is_some_and(|node| self.is_active(*node))
-        };
-        (is_unused || keeps_leader) && adding.iter().any(|node| !self.is_active(*node)) && is_free()
+        is_unused || keeps_leader || self.stock(adding).next().is_none()
     }
 
     /// Returns an active stock replica with all data of a partition, or `None` if another one may have more. `end` returns the log
@@ -232,6 +267,8 @@ mod tests {
 
     use super::*;
 
+    const CORDONED: i32 = 4;
+    const UNREGISTERED: i32 = 5;
     const HOST: i32 = 100;
     const SPARE: i32 = 900;
 
@@ -240,6 +277,9 @@ mod tests {
         let broker = |node| Broker { is_host: node == HOST, fenced: node == 3, ..Broker::default() };
         let mut image = Image::default();
         image.brokers = [1, 2, 3, HOST].map(|node| (node, Arc::new(broker(node)))).into();
+        let cordoned =
+            Broker { directories: vec![Uuid::max()], cordoned: vec![Uuid::max()], ..Broker::default() };
+        image.brokers.insert(CORDONED, Arc::new(cordoned));
         image
     }
 
@@ -247,21 +287,32 @@ mod tests {
     fn step(replicas: &[i32], adding: &[i32], isr: &[i32]) -> Option<Step> {
         let removing = replicas.iter().copied().filter(|node| *node >= HOST && !adding.is_empty()).collect();
         let (replicas, adding, leader) = (replicas.to_vec(), adding.to_vec(), *isr.first()?);
-        let partition =
-            Partition { replicas, adding, removing, isr: isr.to_vec(), leader, ..Partition::default() };
+        let partition = Partition {
+            replicas,
+            adding,
+            removing,
+            isr: isr.to_vec(),
+            leader,
+            leader_epoch: 1,
+            ..Partition::default()
+        };
         Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0))
     }
 
     #[test]
-    fn strangers_keep_their_number_of_replicas() {
+    fn strangers_keep_their_stock_replicas_and_get_only_active_ones() {
         assert_eq!(step(&[HOST], &[], &[HOST]), Some(Step::Move(vec![1])));
-        assert_eq!(step(&[2, HOST, 1], &[], &[2]), Some(Step::Move(vec![2, 1, 3])));
+        assert_eq!(step(&[2, HOST, 1], &[], &[2]), Some(Step::Move(vec![2, 1])));
         assert_eq!(step(&[HOST, SPARE, 3], &[], &[HOST]), Some(Step::Move(vec![1, 2, 3])));
-        assert_eq!(
-            step(&[HOST, 1, 2, 3], &[], &[HOST]),
-            Some(Step::Move(vec![1, 2, 3])),
-            "there is no fourth one"
-        );
+        assert_eq!(step(&[HOST, CORDONED], &[], &[HOST]), Some(Step::Move(vec![1, 2])));
+    }
+
+    #[test]
+    fn a_replica_with_the_only_data_is_not_removed() {
+        let (replicas, removing, isr) = (vec![1, 2, HOST], vec![2, HOST], vec![2, HOST]);
+        let partition = Partition { replicas, removing, isr, leader: HOST, ..Partition::default() };
+        let step = Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0));
+        assert_eq!(step, Some(Step::Move(vec![2, 1])));
     }
 
     #[test]
@@ -277,7 +328,8 @@ mod tests {
     fn a_stopped_target_is_replaced_unless_it_may_have_the_only_data() {
         assert_eq!(step(&[3, HOST], &[3], &[HOST]), Some(Step::Cancel));
         assert_eq!(step(&[1, 3, HOST], &[3], &[1]), Some(Step::Cancel));
-        assert_eq!(step(&[1, 2, 3, HOST], &[3], &[1]), None, "no other broker is free");
+        let (replicas, adding) = ([1, UNREGISTERED, HOST, SPARE], [1, UNREGISTERED]);
+        assert_eq!(step(&replicas, &adding, &[1, HOST]), Some(Step::Move(vec![1, 2])));
         assert_eq!(step(&[1, 3, HOST], &[3], &[HOST]), Some(Step::Release));
         assert_eq!(step(&[1, 3, HOST, SPARE], &[1, 3], &[1, HOST]), None);
     }

@@ -5,7 +5,7 @@ use verbatim_wire::error::ErrorCode;
 use super::{Change, Topics};
 use crate::catalogue::properties::{PROMOTION, items};
 use crate::catalogue::{Topic, settings};
-use crate::cluster::{Cluster, CopyRecord, has_settings_of_copies};
+use crate::cluster::{Cluster, CopyRecord, check_uncordoned, has_settings_of_copies};
 use crate::errors::ApiError;
 
 /// The distance between the last leader epoch of the source and the first one of the promoted topic. The source may continue to raise
@@ -40,6 +40,8 @@ impl Topics {
             let leads = known.partitions.iter().all(|partition| partition.leader == cluster.member.node());
             let topic = snapshot.topic_by_id(known.id).filter(|_| leads && !cluster.is_leaving());
             let mut topic = Topic::clone(topic.ok_or_else(|| not_led(name))?);
+            let partitions = known.partitions.iter().enumerate();
+            check_uncordoned(&image, partitions.map(|(index, partition)| (name, index, &**partition)))?;
             topic.values.insert(PROMOTION.to_owned(), accepted.to_owned());
             let sealed = self.seal(cluster, &topic, copy, change.validate_only).await;
             if change.validate_only {
