@@ -386,8 +386,9 @@ impl Cluster {
         let named = state.named.entry(topic).or_insert(epoch);
         *named = epoch.max(*named);
         self.hurry.notify_one();
-        let text =
-            format!("the leader epochs of the copy are being raised above the source's, epoch=`{epoch}`");
+        let text = format!(
+            "the leader epochs of the copy are being raised above the source's, try again, epoch=`{epoch}`"
+        );
         Err(ApiError::new(ErrorCode::NotLeaderOrFollower, text))
     }
 }

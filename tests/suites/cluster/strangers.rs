@@ -57,6 +57,11 @@ impl Trial {
                 Ok(answer.is_ok_and(|answer| answer.error_code == 0).then_some(()))
             })?;
         }
+        wait_for("end of the moves", PATIENCE, || {
+            let has_left =
+                self.partitions(TOPIC)?.iter().all(|one| !one.replica_nodes.contains(&BrokerId(NODE)));
+            Ok(has_left.then_some(()))
+        })?;
         self.kafka.freeze(STOPPED, false)?;
         let is_stock = |nodes: &[BrokerId]| nodes.len() == 3 && !nodes.contains(&BrokerId(NODE));
         wait_for("three stock replicas", PATIENCE, || {

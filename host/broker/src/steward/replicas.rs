@@ -17,6 +17,8 @@ use crate::partition::Leadership;
 const HOSTS: usize = 2;
 /// The maximum sum by which leader epochs are raised before the steward continues with its other work. This takes a few seconds.
 const RAISES_MAX: i32 = 100_000;
+/// The same limit for one partition, whose cancellations must fit into one request.
+const RAISE_MAX: i32 = 10_000;
 
 impl Steward {
     /// Returns the copies of this host, except those that a promotion has given to the stock brokers.
@@ -229,7 +231,7 @@ fn limited(mut raises: Vec<(Place, Vec<i32>, i32)>) -> Vec<(Place, Vec<i32>, i32
     raises.sort_by_key(|(_, _, by)| *by);
     let mut left = RAISES_MAX;
     raises.retain_mut(|(_, _, by)| {
-        *by = left.min(*by);
+        *by = left.min(*by).min(RAISE_MAX);
         left = left.saturating_sub(*by);
         *by > 0
     });
@@ -269,7 +271,9 @@ mod tests {
     #[test]
     fn large_raises_are_divided_and_come_last() {
         let raise = |by| (place("t", 0), Vec::new(), by);
-        assert_eq!(limited([i32::MAX, i32::MAX, 7].map(raise).into()), [7, RAISES_MAX - 7].map(raise));
+        let raises = limited([i32::MAX; 20].into_iter().chain([7]).map(raise).collect());
+        assert!(raises.starts_with(&[7, RAISE_MAX].map(raise)));
+        assert_eq!(raises.iter().map(|(_, _, by)| by).sum::<i32>(), RAISES_MAX);
     }
 
     #[test]

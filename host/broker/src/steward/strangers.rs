@@ -136,8 +136,7 @@ impl Steward {
             if !stopped.is_empty() && self.cluster.is_first_report(id.topic, Problem::Incomplete) {
                 tracing::warn!(
                     topic = place.0, partition = place.1, brokers = ?stopped,
-                    "a partition is unavailable because these brokers may have its only data; start them, or unregister them to \
-                     continue without this data"
+                    "a partition is unavailable because these brokers may have its only data; start them"
                 );
             }
         }
@@ -198,7 +197,11 @@ impl Nodes<'_> {
         if !target.iter().all(accepts) {
             let kept = target.iter().copied().filter(accepts).collect();
             let mut wanted = spread::filled(self.image, id, kept, target.len());
-            wanted.retain(|node| target.contains(node) || self.is_active(*node));
+            // The first leader of a partition has all its data.
+            let may_be_needed = |node: &i32| {
+                partition.isr.contains(node) || may_have_data(partition) && target.contains(node)
+            };
+            wanted.retain(|node| self.is_active(*node) || may_be_needed(node));
             wanted.sort_by_key(|node| (!self.is_active(*node), !partition.isr.contains(node)));
             return (!wanted.is_empty()).then_some(Step::Move(wanted));
         }
@@ -253,7 +256,7 @@ fn target(partition: &Partition) -> Vec<i32> {
     partition.replicas.iter().copied().filter(|node| !partition.removing.contains(node)).collect()
 }
 
-/// Returns true if a stock broker may have led a partition before this host.
+/// Returns true if a stock broker may have led a partition before its current leader.
 fn may_have_data(partition: &Partition) -> bool {
     partition.leader_epoch > 0
 }
@@ -305,6 +308,14 @@ mod tests {
         assert_eq!(step(&[2, HOST, 1], &[], &[2]), Some(Step::Move(vec![2, 1])));
         assert_eq!(step(&[HOST, SPARE, 3], &[], &[HOST]), Some(Step::Move(vec![1, 2, 3])));
         assert_eq!(step(&[HOST, CORDONED], &[], &[HOST]), Some(Step::Move(vec![1, 2])));
+    }
+
+    #[test]
+    fn a_new_partition_does_not_wait_for_its_stopped_replica() {
+        let (replicas, isr) = (vec![HOST, 3], vec![HOST]);
+        let partition = Partition { replicas, isr, leader: HOST, leader_epoch: 0, ..Partition::default() };
+        let step = Nodes { own: HOST, image: &cluster() }.next_step(&partition, id_of(Uuid::nil(), 0));
+        assert_eq!(step, Some(Step::Move(vec![1])));
     }
 
     #[test]
