@@ -111,7 +111,9 @@ fn rounds(short: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()
     let log = segments::log_bytes(&rounds.home.data(), LIVE, 0)?;
     rounds.trial.is_replicated((LIVE, 0), 0, &log)?;
     let end = segments::headers(&log)?.last().and_then(verbatim_batch::Header::next_offset);
-    member.has_read_everything(end.context("the source is empty")?)?;
+    member
+        .has_read_everything(end.context("the source is empty")?)
+        .beside("the host", || rounds.trial.home.log())?;
     let log = rounds.trial.kafka.log();
     let truncated = log.lines().find(|line| line.contains("below high watermark"));
     ensure!(truncated.is_none(), "a follower lost acknowledged records: {truncated:?}");

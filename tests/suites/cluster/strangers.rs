@@ -44,8 +44,9 @@ impl Trial {
 
     /// Checks that such partitions accept writes while a broker is stopped, and have all their replicas after its return.
     pub(super) fn ordinary_topics_do_not_wait_for_a_stopped_broker(&mut self) -> anyhow::Result<()> {
-        self.kafka.freeze(STOPPED, true)?;
         let broker = self.stock_broker()?;
+        wait_for("running host", PATIENCE, || Ok((broker.brokers()? == 4).then_some(())))?;
+        self.kafka.freeze(STOPPED, true)?;
         wait_for("fenced broker", PATIENCE, || Ok((broker.brokers()? == 3).then_some(())))?;
         create(&broker, TOPIC, &PLACED, false)?;
         let (addresses, written) = (self.kafka.addresses(), batch(0, -1, &["a"])?);

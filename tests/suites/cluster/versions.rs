@@ -25,8 +25,8 @@ fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
 }
 
 fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
-    let version = format!("version={version}");
-    let settings = [LIVELY, &["default.replication.factor=3", &version]].concat();
+    let selected = format!("version={version}");
+    let settings = [LIVELY, &["default.replication.factor=3", &selected]].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let controllers = ["--controllers", &kafka.controllers()];
     if needs_controllers {
@@ -35,16 +35,25 @@ fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
     let Some(mut trial) = Trial::start(kafka, if needs_controllers { &controllers } else { &[] })? else {
         return Ok(());
     };
-    // The conditions for the end of a move differ between versions. From 4.3 on, the host refuses ordinary topics.
-    let moves =
-        [Trial::ordinary_topics_do_not_wait_for_a_stopped_broker, Trial::ordinary_topics_keep_their_data];
-    let moves = moves.iter().filter(|_| verbatim_tests::soak() && !version.starts_with("version=4.3"));
-    let copies = [Trial::copies_survive_a_kill, |trial: &mut Trial| trial.all_copies_are_promoted()];
-    let done = moves.chain(&copies).try_for_each(|step| step(&mut trial));
+    let done = trial
+        .ordinary_topics_are_moved(version)
+        .and_then(|()| trial.copies_survive_a_kill())
+        .and_then(|()| trial.all_copies_are_promoted());
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
 }
 
 impl Trial {
+    /// Repeats moves in long runs, because the conditions for their end differ between versions.
+    fn ordinary_topics_are_moved(&mut self, version: &str) -> anyhow::Result<()> {
+        // From 4.3 on, the host refuses ordinary topics.
+        if !verbatim_tests::soak() || version >= "4.3" {
+            return Ok(());
+        }
+        self.ordinary_topics_do_not_wait_for_a_stopped_broker()?;
+        // Earlier controllers ignore `unclean.leader.election.enable`.
+        if version >= "3.9" { self.ordinary_topics_keep_their_data() } else { Ok(()) }
+    }
+
     fn copies_survive_a_kill(&mut self) -> anyhow::Result<()> {
         self.copies_of_every_kind_are_replicated()?;
         self.host.signal(Signal::KILL)?;

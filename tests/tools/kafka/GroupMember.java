@@ -28,6 +28,9 @@ public final class GroupMember {
             "group.id", arguments[1],
             "group.protocol", "classic",
             "auto.offset.reset", exact ? "none" : "earliest",
+            // Tests of clusters can pause the coordinator for longer than the default limits.
+            "session.timeout.ms", exact ? "240000" : "45000",
+            "default.api.timeout.ms", exact ? "240000" : "60000",
             "enable.auto.commit", "false",
             "max.poll.records", exact ? "500" : "1");
         ByteArrayDeserializer bytes = new ByteArrayDeserializer();

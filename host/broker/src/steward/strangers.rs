@@ -191,6 +191,10 @@ impl Nodes<'_> {
         if is_stuck && self.may_cancel(partition) {
             return Some(Step::Cancel);
         }
+        // A new replica could not fetch anything, but an unclean election could make it the leader.
+        if partition.leader < 0 && self.stock(&partition.replicas).next().is_some() {
+            return None;
+        }
         let target = target(partition);
         let accepts =
             |node: &i32| self.image.brokers.get(node).is_some_and(|broker| broker.accepts_replicas());
@@ -307,6 +311,7 @@ mod tests {
         assert_eq!(step(&[HOST], &[], &[HOST]), Some(Step::Move(vec![1])));
         assert_eq!(step(&[2, HOST, 1], &[], &[2]), Some(Step::Move(vec![2, 1])));
         assert_eq!(step(&[HOST, SPARE, 3], &[], &[HOST]), Some(Step::Move(vec![1, 2, 3])));
+        assert_eq!(step(&[3, HOST], &[], &[-1]), None, "there is no leader");
         assert_eq!(step(&[HOST, CORDONED], &[], &[HOST]), Some(Step::Move(vec![1, 2])));
     }
 
