@@ -33,7 +33,7 @@ def select(consumer, partition_class):
 
 
 def librdkafka():
-    from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+    from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
     from confluent_kafka.admin import AdminClient, NewTopic
 
     def report(error, message):
@@ -51,7 +51,8 @@ def librdkafka():
     if action != "write":
         settings = {name.replace("_", "."): setting for name, setting in CONSUMER.items()}
         consumer = Consumer({**settings, "group.id": topic if is_new else "unused"})
-        select(consumer, TopicPartition)
+        # Without an offset, librdkafka asks the group's coordinator, and gives up if that has not loaded its groups yet.
+        select(consumer, lambda *place: TopicPartition(*place, OFFSET_BEGINNING))
         for _ in range(count):
             message = consumer.poll()
             report(message.error(), message)
