@@ -30,7 +30,7 @@ demo-kafka: build ## migrate a topic between two Apache Kafka clusters on this m
 	@sh tests/tools/kafka.sh
 	@bash docs/examples/demo-kafka.sh
 
-# The tools are installed during the compilation, because they mostly wait for downloads.
+# The tools are installed during the compilation, because their installation does not use all cores.
 test: build ## run all tests, including those with real clients
 	@$(MAKE) --no-print-directory tools & $(CARGO) test --release --workspace --no-run; status=$$?; wait; exit $$status
 	RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --release --workspace --no-fail-fast

@@ -183,9 +183,10 @@ impl Steward {
     /// Logs copies whose protective settings were changed through a stock broker. Restoring them could undo another host's promotion.
     fn report_changed_settings(&self, image: &Image) {
         for topic in self.catalogue.snapshot().visible() {
-            let is_changed =
-                image.topic_by_id(topic.id).is_some() && !has_settings_of_copies(image, &topic.name);
-            if is_changed
+            // Another host may not have read yet that the leading one has promoted the topic.
+            let first = image.topic_by_id(topic.id).and_then(|known| known.partitions.first());
+            if first.is_some_and(|first| first.leader == self.cluster.member.node())
+                && !has_settings_of_copies(image, &topic.name)
                 && self.cluster.check_unsealed(topic).is_ok()
                 && self.cluster.is_first_report(topic.id, Problem::Unprotected)
             {

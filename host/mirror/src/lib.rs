@@ -15,3 +15,6 @@ mod testing;
 
 // The other files refer to these modules as `crate::cluster` and `crate::fetch`.
 use verbatim_client::{cluster, fetch};
+
+/// The topic in which the hosts of a cluster record their copies.
+const HOSTS_TOPIC: &str = "__verbatim";

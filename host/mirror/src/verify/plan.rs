@@ -100,7 +100,7 @@ async fn all(side: Side, cluster: &Cluster) -> Result<TopicsByName, VerifyError>
 
 fn is_asked_for(options: &Options, topic: &TopicInfo) -> bool {
     // Stock brokers do not know that the topic of joined hosts is internal.
-    let is_internal = topic.internal || topic.name == "__verbatim";
+    let is_internal = topic.internal || topic.name == crate::HOSTS_TOPIC;
     options.topics.iter().any(|pattern| {
         if is_internal { as_written(pattern) == topic.name } else { pattern.is_match(&topic.name) }
     })

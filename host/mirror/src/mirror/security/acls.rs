@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{CHANGES_MAX, Names, Round, SecurityAction, SecurityChange, failed};
+use crate::HOSTS_TOPIC;
 use crate::cluster::Acl;
 use crate::mirror::MirrorError;
 use crate::mirror::config::Patterns;
@@ -20,8 +21,6 @@ pub(super) const OPTION: &str = "--acls";
 /// The name of all resources, and the address of all clients.
 const ALL: &str = "*";
 const EVERYONE: &str = "User:*";
-/// The topic in which the hosts of a cluster store their state. Only they manage its ACLs.
-const HOSTS_TOPIC: &str = "__verbatim";
 /// The maximum number of ACLs for all copies and groups together.
 const WANTED_MAX: usize = 200_000;
 
