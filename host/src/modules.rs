@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use verbatim_broker::{Judges, OwnPartition, judge_of, properties::DEFAULT_MODULE};
+use verbatim_broker::{Judges, OwnPartition, properties::DEFAULT_MODULE};
 use verbatim_engine::{
     Before, Cause, Compiler, Digest, Engine, EngineSettings, Failure, Generation, Inspection, Judge,
     LoadError, Misconfigured, Module, ROLLBACK_WINDOW, Slot, SlotSettings,
@@ -256,7 +256,7 @@ impl Judges for Modules {
 
     fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure> {
         match self.named.get(module) {
-            Some(found) => Ok(judge_of(&found.slot)),
+            Some(found) => Ok(Box::new(found.slot.follower())),
             None => Err(Failure::Start {
                 text: format!("there is no module with this name, produce.module=`{module}`"),
             }),

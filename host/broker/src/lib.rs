@@ -41,6 +41,6 @@ pub use cluster::{Departure, LeaveError, MembershipError};
 pub use config::{Authorizer, Config, FlushPolicy, Join, Limits};
 pub use listeners::Listener;
 pub use partition::OwnPartition;
-pub use partition::judges::{Judges, NativeJudges, judge_of};
+pub use partition::judges::{Judges, NativeJudges};
 pub use topic_id::{format as format_topic_id, parse as parse_topic_id};
 pub use topics::{Choosing, MirrorClient, TopicKeys};

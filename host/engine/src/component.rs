@@ -12,6 +12,7 @@ mod limits;
 mod load_error;
 mod machine_code;
 mod module;
+mod sandbox;
 mod state;
 mod ticker;
 

@@ -9,14 +9,14 @@
 use verbatim_batch::Codec;
 use verbatim_contract::{Placement, Reason, Refusal};
 
+use crate::Incoming;
 use crate::rewrite::{NotRewritten, Rewritten};
 use crate::stage::{Settlement, Stage};
-use crate::{Incoming, Partition};
 
 /// Kafka's error code for a request that a topic's policy forbids.
 const POLICY_VIOLATION: u16 = 44;
 
-impl<P: Partition> Stage<P> {
+impl Stage {
     /// Removes the hidden bytes from batches that the module has read completely and appended unchanged.
     ///
     /// # Errors
@@ -31,7 +31,7 @@ impl<P: Partition> Stage<P> {
             if !self.call.policy.may_rewrite {
                 return Err(may_not_compress(index));
             }
-            let rewritten = Rewritten::compressed_again(index, &batch, &mut self.partition);
+            let rewritten = Rewritten::compressed_again(index, &batch, &mut *self.partition);
             let rewritten = rewritten.and_then(|rewritten| {
                 self.count_rewritten(&rewritten)?;
                 Ok(Settlement::Rewrite(placement, Box::new(rewritten)))

@@ -1,5 +1,7 @@
 //! The interface of everything that judges requests.
 
+use std::any::Any;
+
 use verbatim_contract::{Description, Position, Replica};
 
 use crate::{Call, Denied, Failure, Misconfigured, Partition, Plan, Stamp};
@@ -53,6 +55,16 @@ pub struct Judged<P> {
     pub partition: P,
     /// The plan to apply, or the reason why there is none.
     pub verdict: Result<Plan, Denied>,
+}
+
+impl Judged<Box<dyn Partition>> {
+    /// Restores the type that the partition had before the caller boxed it.
+    pub(crate) fn unboxed<P: Partition>(self) -> Judged<P> {
+        let partition: Box<dyn Any> = self.partition;
+        #[expect(clippy::expect_used, reason = "a stage returns the box that it received")]
+        let partition = *partition.downcast().expect("the partition has kept its type");
+        Judged { call: self.call, partition, verdict: self.verdict }
+    }
 }
 
 /// The reason why a replica does not join the in-sync set.

@@ -33,10 +33,10 @@ impl<P: Partition, R: ProducePath + Membership> Judge<P> for Native<R> {
         let entries = call.entries.clone();
         self.facts.clear();
         self.facts.extend(call.batches.iter().map(|batch| batch.facts));
-        let mut stage = Stage::new(call, partition, self.trace);
+        let mut stage = Stage::new(call, Box::new(partition), self.trace);
         let answer = self.policy.produce(&policy, &position, &request, &entries, &self.facts, &mut stage);
         self.trace = stage.trace_budget();
-        stage.finish(Ok(answer))
+        stage.finish(Ok(answer)).unboxed()
     }
 
     fn may_join(

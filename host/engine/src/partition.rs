@@ -1,5 +1,7 @@
 //! The interface that a broker implements: what the engine needs from a partition while it judges a request.
 
+use std::any::Any;
+
 use bytes::Bytes;
 use verbatim_batch::Codec;
 use verbatim_contract::{Comparison, CutPreview, ProducerState, Replica, Unreadable};
@@ -11,7 +13,7 @@ use crate::Incoming;
 /// call.
 ///
 /// The partition is passed by value and always returned with the verdict. Box it if it is large.
-pub trait Partition: Send + 'static {
+pub trait Partition: Any + Send {
     /// Compares a batch with the batches stored in its offset range, assuming that its base offset is
     /// `base_offset`. Returns `Same` only if the stored bytes equal [`Incoming::bytes`]. For `Differs`,
     /// `verbatim_batch::first_difference` finds the offset. Holes store nothing, and a range entirely below

@@ -44,21 +44,21 @@ impl From<Broken> for NotRewritten {
 
 impl Rewritten {
     /// Replaces the records of `batch` with `records`, which are uncompressed.
-    pub(crate) fn new<P: Partition>(
+    pub(crate) fn new(
         index: u32,
         batch: &Incoming,
         records: &[u8],
-        partition: &mut P,
+        partition: &mut dyn Partition,
     ) -> Result<Self, NotRewritten> {
         let plain = received(index, batch, partition)?;
         Self::of(index, batch, &plain, records, partition)
     }
 
     /// Compresses the original records of `batch` again, without hidden bytes.
-    pub(crate) fn compressed_again<P: Partition>(
+    pub(crate) fn compressed_again(
         index: u32,
         batch: &Incoming,
-        partition: &mut P,
+        partition: &mut dyn Partition,
     ) -> Result<Self, NotRewritten> {
         let plain = received(index, batch, partition)?;
         let mut records = Records::new(&plain, batch.facts.header.record_count);
@@ -68,12 +68,12 @@ impl Rewritten {
     }
 
     /// Replaces `plain`, the received records, with `records`.
-    fn of<P: Partition>(
+    fn of(
         index: u32,
         batch: &Incoming,
         plain: &[u8],
         records: &[u8],
-        partition: &mut P,
+        partition: &mut dyn Partition,
     ) -> Result<Self, NotRewritten> {
         let received = batch.facts.header;
         if plain.len().max(records.len()) > MAX_REWRITTEN_LEN {
@@ -112,7 +112,7 @@ impl Rewritten {
 }
 
 /// Returns the received records of a batch, inflated. Control batches are never rewritten.
-fn received<P: Partition>(index: u32, batch: &Incoming, partition: &mut P) -> Result<Bytes, NotRewritten> {
+fn received(index: u32, batch: &Incoming, partition: &mut dyn Partition) -> Result<Bytes, NotRewritten> {
     let attributes = batch.facts.header.attributes;
     if attributes.is_control() {
         let text = format!("control batch {index} cannot be rewritten, attributes=`{}`", attributes.bits());

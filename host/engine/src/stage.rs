@@ -31,10 +31,9 @@ pub(crate) enum Settlement {
 }
 
 /// The state of a call while it is judged: the call, the partition, and the staged results.
-#[derive(Debug)]
-pub(crate) struct Stage<P> {
+pub(crate) struct Stage {
     pub(crate) call: Call,
-    pub(crate) partition: P,
+    pub(crate) partition: Box<dyn Partition>,
     settled: Vec<Option<Settlement>>,
     broken: Option<Broken>,
     /// The refusal of a batch that is too large for the module's request.
@@ -51,8 +50,8 @@ pub(crate) struct Stage<P> {
     trace: TraceBudget,
 }
 
-impl<P: Partition> Stage<P> {
-    pub(crate) fn new(call: Call, partition: P, trace: TraceBudget) -> Self {
+impl Stage {
+    pub(crate) fn new(call: Call, partition: Box<dyn Partition>, trace: TraceBudget) -> Self {
         let settled = vec![None; call.batches.len()];
         let trace = trace.refilled(call.request.now_ms);
         Self {
@@ -99,7 +98,10 @@ impl<P: Partition> Stage<P> {
 
     /// Ends the call. After a refusal or failure, the staged results are discarded; otherwise they are
     /// verified.
-    pub(crate) fn finish(mut self, answer: Result<Result<(), Refusal>, Failure>) -> Judged<P> {
+    pub(crate) fn finish(
+        mut self,
+        answer: Result<Result<(), Refusal>, Failure>,
+    ) -> Judged<Box<dyn Partition>> {
         let verdict = match answer {
             Err(failure) => Err(Denied::Failed(failure)),
             Ok(Err(refusal)) => Err(Denied::Refused(bounded(refusal))),
@@ -107,7 +109,7 @@ impl<P: Partition> Stage<P> {
                 (Some(broken), _) => Err(Denied::Failed(Failure::Invariant(broken))),
                 (None, Some(refusal)) => Err(Denied::Refused(refusal)),
                 (None, None) => self.drop_hidden_bytes().map_err(Denied::Refused).and_then(|()| {
-                    verify::plan(&self.call, &self.settled, &mut self.partition)
+                    verify::plan(&self.call, &self.settled, &mut *self.partition)
                         .map_err(|broken| Denied::Failed(Failure::Invariant(broken)))
                 }),
             },
@@ -176,7 +178,7 @@ impl<P: Partition> Stage<P> {
     }
 }
 
-impl<P: Partition> Callbacks for Stage<P> {
+impl Callbacks for Stage {
     fn append(&mut self, index: u32, placement: Placement) {
         self.settle(index, Settlement::Append(placement));
     }
@@ -201,7 +203,7 @@ impl<P: Partition> Callbacks for Stage<P> {
         if self.broken.is_some() || self.too_large.is_some() {
             return;
         }
-        let rewritten = Rewritten::new(index, &batch, &records, &mut self.partition);
+        let rewritten = Rewritten::new(index, &batch, &records, &mut *self.partition);
         let counted = rewritten.and_then(|rewritten| {
             self.count_rewritten(&rewritten)?;
             Ok(rewritten)

@@ -21,10 +21,10 @@ struct Settled<'a> {
 }
 
 /// Verifies the staged results and returns a plan.
-pub(crate) fn plan<P: Partition>(
+pub(crate) fn plan(
     call: &Call,
     settled: &[Option<Settlement>],
-    partition: &mut P,
+    partition: &mut dyn Partition,
 ) -> Result<Plan, Broken> {
     let settled = all_settled(call, settled)?;
     if call.policy.exact {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use verbatim_contract::{Configuration, Membership, ProducePath};
-use verbatim_engine::{Digest, Failure, Judge, Misconfigured, Native, Slot};
+use verbatim_engine::{Digest, Failure, Judge, Misconfigured, Native};
 
 use super::OwnPartition;
 use crate::catalogue::properties::DEFAULT_MODULE;
@@ -51,16 +51,6 @@ pub trait Judges: Send + Sync + 'static {
     /// # Errors
     /// Fails if there is no such module or if it cannot be instantiated.
     fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure>;
-}
-
-/// Returns a judge that uses the current module of a slot.
-///
-/// Generic code is optimized like the crate that instantiates it. This function keeps the calls of modules in this crate: with
-/// little optimization, records are copied into a module byte by byte.
-#[inline(never)]
-#[must_use]
-pub fn judge_of(slot: &Slot) -> Box<dyn Judge<OwnPartition>> {
-    Box::new(slot.follower::<OwnPartition>())
 }
 
 /// A compiled-in policy under the name of the default module, for tests and for brokers without a sandbox.

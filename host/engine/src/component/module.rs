@@ -1,17 +1,17 @@
 //! Modules that have been checked against the contract.
 
-use std::any::{Any, TypeId};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use verbatim_contract::Description;
 use wasmtime::component::types::ComponentItem;
-use wasmtime::component::{Component, InstancePre, Linker};
+use wasmtime::component::{Component, HasSelf, InstancePre, Linker};
 
 use super::bindings::exports::verbatim::produce::{configuration, membership, produce_path};
 use super::bindings::verbatim::produce::{config, log, trace, types};
-use super::state::{Host, State};
-use super::{Engine, Instance, Limits, LoadError, instance};
-use crate::{Digest, Failure, Memory, Misconfigured, Partition};
+use super::sandbox::{self, Sandbox};
+use super::state::State;
+use super::{Engine, Instance, Limits, LoadError};
+use crate::{Digest, Failure, Misconfigured, Partition};
 
 /// The version of the contract (the package `verbatim:produce` in `wit/`) that this host implements.
 pub const CONTRACT_VERSION: &str = "1.0.0";
@@ -31,10 +31,8 @@ pub struct Module {
 
 struct Shared {
     engine: Engine,
-    component: Component,
     inspection: Inspection,
-    /// The linked components from which instances are created, one for each type of partition.
-    linked: Mutex<Vec<(TypeId, Arc<dyn Any + Send + Sync>)>>,
+    linked: Arc<Linked>,
 }
 
 /// Information about a module that is available without judging a request.
@@ -71,18 +69,17 @@ impl Module {
         let component = engine.compile(bytes, digest)?;
         let (imports, exports) = interfaces(engine, &component);
         names_fit(&imports, &exports)?;
-        let linked = Linked::<Memory>::new(engine, &component)?;
+        let linked = Arc::new(Linked::new(engine, &component)?);
         let inspection = Inspection {
             decides_membership: linked.membership.is_some(),
             checks_configuration: linked.configuration.is_some(),
-            description: described(instance::describe(engine, &linked)?)?,
+            description: described(sandbox::describe(engine, &linked)?)?,
             contract_version: contract_version(&exports),
             imports,
             exports,
             digest,
         };
-        let linked = Mutex::new(Vec::new());
-        Ok(Self { shared: Arc::new(Shared { engine: engine.clone(), component, inspection, linked }) })
+        Ok(Self { shared: Arc::new(Shared { engine: engine.clone(), inspection, linked }) })
     }
 
     /// Returns information about the module.
@@ -103,22 +100,14 @@ impl Module {
         self.shared.engine.limits()
     }
 
-    /// Links the host's functions for this type of partition. This happens once; instances are then created
-    /// in microseconds.
-    ///
-    /// # Errors
-    /// Fails if the module can no longer be linked, although this worked when it was loaded.
-    pub fn prepare<P: Partition>(&self) -> Result<(), Failure> {
-        self.linked::<P>().map(|_| ())
-    }
-
     /// Creates an instance, which is the judge of one append thread for one type of partition.
     ///
     /// # Errors
     /// Fails if the module no longer starts, although it did when it was loaded.
     pub fn instance<P: Partition>(&self) -> Result<Instance<P>, Failure> {
         let description = self.inspect().description.clone();
-        Instance::start(self.shared.engine.clone(), self.linked()?, description)
+        Sandbox::start(self.shared.engine.clone(), Arc::clone(&self.shared.linked), description)
+            .map(Instance::new)
     }
 
     /// Asks the module whether a topic may have these keys. Pass all keys that begin with the name in the
@@ -129,31 +118,7 @@ impl Module {
     /// # Errors
     /// Returns the module's explanation of what is wrong with the keys, or the reason why the module failed.
     pub fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
-        if !self.inspect().checks_configuration {
-            return Ok(());
-        }
-        let linked = self.linked::<Memory>()?;
-        instance::check_configuration(&self.shared.engine, &linked, keys)
-    }
-
-    fn linked<P: Partition>(&self) -> Result<Arc<Linked<P>>, Failure> {
-        let find = |all: &[(TypeId, Arc<dyn Any + Send + Sync>)]| {
-            let found = all.iter().find(|(kind, _)| *kind == TypeId::of::<P>())?;
-            Arc::clone(&found.1).downcast::<Linked<P>>().ok()
-        };
-        let all = || self.shared.linked.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(linked) = find(&all()) {
-            return Ok(linked);
-        }
-        // Links without holding the lock, so that threads which only read do not wait.
-        let linked = Linked::<P>::new(&self.shared.engine, &self.shared.component);
-        let linked = Arc::new(linked.map_err(|error| Failure::Start { text: error.to_string() })?);
-        let mut all = all();
-        if let Some(linked) = find(&all) {
-            return Ok(linked);
-        }
-        all.push((TypeId::of::<P>(), Arc::<Linked<P>>::clone(&linked)));
-        Ok(linked)
+        sandbox::check_configuration(&self.shared.engine, &self.shared.linked, keys)
     }
 }
 
@@ -164,14 +129,14 @@ impl std::fmt::Debug for Module {
 }
 
 /// A component with the host's functions linked in. Creating an instance from it takes a few microseconds.
-pub(super) struct Linked<P: Partition> {
-    pub(super) pre: InstancePre<State<P>>,
+pub(super) struct Linked {
+    pub(super) pre: InstancePre<State>,
     pub(super) produce_path: produce_path::GuestIndices,
     pub(super) membership: Option<membership::GuestIndices>,
     pub(super) configuration: Option<configuration::GuestIndices>,
 }
 
-impl<P: Partition> Linked<P> {
+impl Linked {
     fn new(engine: &Engine, component: &Component) -> Result<Self, LoadError> {
         let pre = linker(engine)
             .and_then(|linker| linker.instantiate_pre(component))
@@ -187,12 +152,12 @@ impl<P: Partition> Linked<P> {
     }
 }
 
-fn linker<P: Partition>(engine: &Engine) -> wasmtime::Result<Linker<State<P>>> {
+fn linker(engine: &Engine) -> wasmtime::Result<Linker<State>> {
     let mut linker = Linker::new(engine.wasmtime());
-    config::add_to_linker::<_, Host<P>>(&mut linker, |state| state)?;
-    log::add_to_linker::<_, Host<P>>(&mut linker, |state| state)?;
-    trace::add_to_linker::<_, Host<P>>(&mut linker, |state| state)?;
-    types::add_to_linker::<_, Host<P>>(&mut linker, |state| state)?;
+    config::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
+    log::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
+    trace::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
+    types::add_to_linker::<_, HasSelf<_>>(&mut linker, |state| state)?;
     Ok(linker)
 }
 

@@ -1,19 +1,17 @@
 //! The data of a store, and the host functions that use it.
 
 use verbatim_contract::Callbacks as _;
-use wasmtime::component::HasData;
 use wasmtime::{StoreContextMut, UpdateDeadline};
 
 use super::bindings::verbatim::produce::{config, log, trace, types};
 use super::convert;
 use super::deadline::{Deadline, Pause};
 use super::limits::Limiter;
-use crate::Partition;
 use crate::stage::{MAX_TRACE_LEN, Stage, cut_text};
 
 /// A store's data. It contains the stage, and thus the partition, only during a call of `produce`.
-pub(super) struct State<P> {
-    pub(super) stage: Option<Stage<P>>,
+pub(super) struct State {
+    pub(super) stage: Option<Stage>,
     pub(super) limiter: Limiter,
     /// See [`super::Limits::handover_bytes`]. Where records may be rewritten, the store allows more.
     pub(super) handover_bytes: usize,
@@ -23,14 +21,7 @@ pub(super) struct State<P> {
     pub(super) last_line: String,
 }
 
-/// Identifies [`State`] to the generated code.
-pub(super) struct Host<P>(std::marker::PhantomData<P>);
-
-impl<P: 'static> HasData for Host<P> {
-    type Data<'a> = &'a mut State<P>;
-}
-
-impl<P: Partition> State<P> {
+impl State {
     /// Handles a tick during a running call.
     pub(super) fn tick(mut store: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
@@ -49,21 +40,21 @@ impl<P: Partition> State<P> {
         Ok(())
     }
 
-    fn stage(&mut self) -> wasmtime::Result<&mut Stage<P>> {
+    fn stage(&mut self) -> wasmtime::Result<&mut Stage> {
         self.stage.as_mut().ok_or_else(|| wasmtime::format_err!("the log is available only during `produce`"))
     }
 }
 
-impl<P: Partition> types::Host for State<P> {}
+impl types::Host for State {}
 
-impl<P: Partition> config::Host for State<P> {
+impl config::Host for State {
     fn get(&mut self, key: String) -> wasmtime::Result<Option<String>> {
         self.check_text(&key)?;
         Ok(self.stage.as_mut().and_then(|stage| stage.config(&key)))
     }
 }
 
-impl<P: Partition> trace::Host for State<P> {
+impl trace::Host for State {
     fn line(&mut self, text: String) -> wasmtime::Result<()> {
         self.check_text(&text)?;
         self.last_line.clear();
@@ -75,7 +66,7 @@ impl<P: Partition> trace::Host for State<P> {
     }
 }
 
-impl<P: Partition> log::Host for State<P> {
+impl log::Host for State {
     fn append(&mut self, index: u32, placement: log::Placement) -> wasmtime::Result<()> {
         self.stage()?.append(index, convert::placement(placement));
         Ok(())

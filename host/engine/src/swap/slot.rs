@@ -1,6 +1,5 @@
 //! Slots: named places for modules.
 
-use std::any::TypeId;
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -9,8 +8,8 @@ use std::time::{Duration, Instant, SystemTime};
 use arc_swap::{ArcSwap, Cache};
 
 use super::shadow::{Bound, Meter, Shadow, ShadowError, Tap};
-use super::{Cause, Follower, Generation, Recorded, Stamp, TakenBack, Witness};
-use crate::{Digest, Failure, Module, Partition};
+use super::{Cause, Follower, Generation, Stamp, TakenBack, Witness};
+use crate::{Digest, Module, Partition};
 
 /// The maximum number of generations that a slot remembers, including the one in service.
 pub const MAX_HISTORY: usize = 16;
@@ -31,7 +30,7 @@ struct Shared {
     settings: SlotSettings,
     service: Arc<ArcSwap<Service>>,
     /// Locked by operations that change the module in service, never by judging threads.
-    kept: Mutex<Kept>,
+    history: Mutex<VecDeque<Arc<Generation>>>,
 }
 
 /// The state that followers see. It is replaced as a whole.
@@ -40,15 +39,6 @@ pub(super) struct Service {
     pub(super) previous: Option<Arc<Generation>>,
     pub(super) tap: Option<Arc<Tap>>,
 }
-
-struct Kept {
-    history: VecDeque<Arc<Generation>>,
-    /// The types of partitions that are judged. A module is linked for each of them before it is put into
-    /// service.
-    kinds: Vec<(TypeId, Prepare)>,
-}
-
-type Prepare = fn(&Module) -> Result<(), Failure>;
 
 /// The initial settings of a slot.
 #[derive(Clone)]
@@ -154,7 +144,7 @@ impl Slot {
                 name: name.into(),
                 settings,
                 service: Arc::new(ArcSwap::from_pointee(service)),
-                kept: Mutex::new(Kept { history, kinds: Vec::new() }),
+                history: Mutex::new(history),
             }),
         }
     }
@@ -180,21 +170,12 @@ impl Slot {
     /// Returns the last [`MAX_HISTORY`] generations, oldest first. The last one is in service.
     #[must_use]
     pub fn history(&self) -> Vec<Arc<Generation>> {
-        self.kept().history.iter().cloned().collect()
+        self.lock().iter().cloned().collect()
     }
 
     /// Creates a judge that always uses the generation in service. Each judging thread needs its own.
     #[must_use]
     pub fn follower<P: Partition>(&self) -> Follower<P> {
-        let prepare: Prepare = Module::prepare::<Recorded<P>>;
-        let mut kept = self.kept();
-        let kind = TypeId::of::<P>();
-        if kept.kinds.iter().all(|(known, _)| *known != kind) {
-            kept.kinds.push((kind, prepare));
-        }
-        drop(kept);
-        // If this fails, the first call fails too and reports the reason.
-        let _ = prepare(self.current().module());
         Follower::new(self.clone())
     }
 
@@ -204,7 +185,6 @@ impl Slot {
     ///
     /// [`Cause::Rollback`] marks the replaced generation as rolled back.
     pub fn switch(&self, module: Module, cause: Cause) -> Arc<Generation> {
-        self.prepare(&module);
         let switched = self.replace(|_| Some((module, cause)));
         // The closure above always returns a module.
         switched.unwrap_or_else(|| self.current())
@@ -263,7 +243,7 @@ impl Slot {
     /// Starts recording live calls and returns the stamp of the generation that judges them. `None` if calls
     /// are already being recorded.
     pub(super) fn set_tap(&self, tap: &Arc<Tap>) -> Option<Stamp> {
-        let _kept = self.kept();
+        let _locked = self.lock();
         let service = self.shared.service.load_full();
         if service.tap.is_some() {
             return None;
@@ -274,7 +254,7 @@ impl Slot {
 
     /// Removes the tap with this meter if it is still installed.
     pub(super) fn take_tap(&self, meter: &Arc<Meter>) {
-        let _kept = self.kept();
+        let _locked = self.lock();
         let service = self.shared.service.load_full();
         if let Some(tap) = service.tap.as_ref().filter(|tap| Arc::ptr_eq(tap.meter(), meter)) {
             tap.close();
@@ -294,19 +274,10 @@ impl Slot {
         WeakSlot(Arc::downgrade(&self.shared))
     }
 
-    /// Links a module for every type of partition in use, so that judging threads do not have to.
-    fn prepare(&self, module: &Module) {
-        let kinds = self.kept().kinds.clone();
-        for (_, prepare) in kinds {
-            // If this fails, the first call fails too and reports the reason.
-            let _ = prepare(module);
-        }
-    }
-
     /// Replaces the generation in service. All changes use this function. `choose` receives the current state
     /// and returns the new module, if there is to be one.
     fn replace(&self, choose: impl FnOnce(&Service) -> Option<(Module, Cause)>) -> Option<Arc<Generation>> {
-        let mut kept = self.kept();
+        let mut history = self.lock();
         let service = self.shared.service.load_full();
         let (module, cause) = choose(&service)?;
         let from = Arc::clone(&service.generation);
@@ -315,12 +286,12 @@ impl Slot {
         }
         let now = self.shared.settings.past(Duration::ZERO);
         let to = Arc::new(Generation::new(from.number().saturating_add(1), module, cause, now));
-        if kept.history.len() >= MAX_HISTORY {
-            kept.history.pop_front();
+        if history.len() >= MAX_HISTORY {
+            history.pop_front();
         }
-        kept.history.push_back(Arc::clone(&to));
+        history.push_back(Arc::clone(&to));
         self.publish(Service { generation: Arc::clone(&to), previous: Some(Arc::clone(&from)), tap: None });
-        drop(kept);
+        drop(history);
         if let Some(tap) = &service.tap {
             tap.close();
         }
@@ -334,12 +305,11 @@ impl Slot {
 
     /// Returns true if a remembered generation of this module was rolled back.
     fn was_rolled_back(&self, digest: Digest) -> bool {
-        let kept = self.kept();
-        kept.history.iter().any(|one| one.digest() == digest && one.rolled_back().is_some())
+        self.lock().iter().any(|one| one.digest() == digest && one.rolled_back().is_some())
     }
 
-    fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.shared.kept.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, VecDeque<Arc<Generation>>> {
+        self.shared.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -15,11 +15,11 @@ pub(super) struct Base {
 
 /// Determines whether the request truncates the log. A repeated request does not, because the log already has
 /// the resulting state.
-pub(super) fn base<P: Partition>(
+pub(super) fn base(
     call: &Call,
     duplicates: &[Duplicate],
     rest: &[Settled<'_>],
-    partition: &mut P,
+    partition: &mut dyn Partition,
 ) -> Result<Base, Broken> {
     let position = &call.position;
     let uncut = Base { cut: None, end: position.end, last: position.last_entry };
@@ -60,12 +60,12 @@ pub(super) fn base<P: Partition>(
 /// Returns true if the log already is in the state that a truncating request without batches asks for: it has
 /// that end and the entries including the latest one, and no batch from `to` on. An entry hides the batches
 /// below it from a preview, but it comes from the source, and so do they.
-fn is_already_truncated<P: Partition>(
+fn is_already_truncated(
     call: &Call,
     to: i64,
     preview: CutPreview,
     uncut: &Base,
-    partition: &mut P,
+    partition: &mut dyn Partition,
 ) -> bool {
     let epoch = |entry: Option<EpochEntry>| entry.map_or(-1, |entry| entry.epoch);
     let position = &call.position;
@@ -92,12 +92,12 @@ impl Base {
     /// results from a source start that moved into its epoch, and the history or a batch of `rest` already
     /// covers that offset with this epoch; or the request contains only stored data, and a later epoch has
     /// replaced the entry since.
-    pub(super) fn knows<P: Partition>(
+    pub(super) fn knows(
         &self,
         entry: EpochEntry,
         call: &Call,
         rest: &[Settled<'_>],
-        partition: &mut P,
+        partition: &mut dyn Partition,
     ) -> bool {
         let held = self.covering(entry.start, partition);
         if held == Some(entry) {
@@ -113,7 +113,7 @@ impl Base {
     }
 
     /// Returns the history's entry that covers `offset`.
-    fn covering<P: Partition>(&self, offset: i64, partition: &mut P) -> Option<EpochEntry> {
+    fn covering(&self, offset: i64, partition: &mut dyn Partition) -> Option<EpochEntry> {
         let last = self.last?;
         if last.start <= offset { Some(last) } else { partition.cut(offset.saturating_add(1)).last_entry }
     }

@@ -8,10 +8,10 @@ use crate::rewrite::sealed;
 use crate::stage::Settlement;
 use crate::{Broken, Call, Duplicate, Invariant, Partition, Placed, Plan};
 
-pub(super) fn plan<P: Partition>(
+pub(super) fn plan(
     call: &Call,
     settled: &[Settled<'_>],
-    partition: &mut P,
+    partition: &mut dyn Partition,
 ) -> Result<Plan, Broken> {
     if !call.request.has_tag {
         return Err(Broken::new(
@@ -39,7 +39,7 @@ pub(super) fn plan<P: Partition>(
 }
 
 /// Checks I8: a duplicate is stored at its own offset with the same bytes.
-fn duplicates<P: Partition>(stored: &[Settled<'_>], partition: &mut P) -> Result<Vec<Duplicate>, Broken> {
+fn duplicates(stored: &[Settled<'_>], partition: &mut dyn Partition) -> Result<Vec<Duplicate>, Broken> {
     let stored = stored.iter().map(|settled| {
         let &Settled { index, batch, settlement: &Settlement::Duplicate(base_offset) } = settled else {
             return Err(Broken::new(Invariant::Settled, "a batch is not settled as a duplicate"));
@@ -75,11 +75,11 @@ struct Walk {
 }
 
 impl Walk {
-    fn new<P: Partition>(
+    fn new(
         call: &Call,
         base: Base,
         rest: &[Settled<'_>],
-        partition: &mut P,
+        partition: &mut dyn Partition,
     ) -> Result<Self, Broken> {
         let first = rest.first().map(|settled| settled.batch.facts.header.base_offset);
         let empty = call.position.start == base.end;

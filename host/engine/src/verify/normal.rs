@@ -9,10 +9,10 @@ use crate::rewrite::{Rewritten, sealed};
 use crate::stage::Settlement;
 use crate::{Broken, Call, Duplicate, Invariant, Partition, Placed, Plan};
 
-pub(super) fn plan<P: Partition>(
+pub(super) fn plan(
     call: &Call,
     settled: &[Settled<'_>],
-    partition: &mut P,
+    partition: &mut dyn Partition,
 ) -> Result<Plan, Broken> {
     if call.request.has_tag {
         return Err(Broken::new(
@@ -110,10 +110,10 @@ fn stamped(
 }
 
 /// Checks I8: the producer's state contains the duplicate with its epoch and its whole sequence range (R33).
-fn duplicate<P: Partition>(
+fn duplicate(
     Settled { index, batch, .. }: Settled<'_>,
     base_offset: i64,
-    partition: &mut P,
+    partition: &mut dyn Partition,
 ) -> Result<Duplicate, Broken> {
     let header = &batch.facts.header;
     let state = if header.has_producer() { partition.producer(header.producer_id) } else { None };
