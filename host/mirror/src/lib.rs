@@ -10,6 +10,20 @@ pub mod rename;
 pub mod verify;
 
 #[cfg(test)]
+#[path = "../../client/tests/simulated/brokers.rs"]
+#[expect(
+    dead_code,
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::panic,
+    reason = "shared with other tests"
+)]
+mod brokers;
+#[cfg(test)]
+#[path = "../../client/tests/simulated/log.rs"]
+#[expect(dead_code, clippy::unwrap_used, reason = "shared with other tests")]
+mod log;
+#[cfg(test)]
 #[path = "../../client/src/testing.rs"]
 mod testing;
 
@@ -18,3 +32,7 @@ use verbatim_client::{cluster, fetch};
 
 /// The topic in which the hosts of a cluster record their copies.
 const HOSTS_TOPIC: &str = "__verbatim";
+
+/// The topic of the simulated brokers.
+#[cfg(test)]
+const TOPIC: &str = "t";

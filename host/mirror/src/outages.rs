@@ -90,6 +90,12 @@ impl Heard {
     }
 }
 
+/// Returns the broker that answered last, if the last request to each of them has failed.
+pub(crate) fn last_to_fail<'a>(brokers: impl Iterator<Item = &'a Heard>) -> Option<&'a Heard> {
+    let failed: Option<Vec<_>> = brokers.map(|heard| heard.error.is_some().then_some(heard)).collect();
+    failed?.into_iter().max_by_key(|heard| heard.last)
+}
+
 pub(crate) fn time(at: SystemTime) -> humantime::Rfc3339Timestamp {
     humantime::format_rfc3339_seconds(at)
 }

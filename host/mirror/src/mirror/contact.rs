@@ -15,7 +15,7 @@ use super::links::Links;
 use super::state::{BrokerStatus, State};
 use super::trouble::remedy_of;
 use crate::cluster::{Cluster, Partition, Topics};
-use crate::outages::{Brokers, LISTEN_INTERVAL, SILENCE_MAX, time};
+use crate::outages::{Brokers, Heard, LISTEN_INTERVAL, SILENCE_MAX, last_to_fail, time};
 
 /// The reason why the last known state of a partition is outdated.
 #[derive(Debug, Clone)]
@@ -95,25 +95,35 @@ impl<'a> SideBrokers<'a> {
             self.leaderless.remove(partition);
             return None;
         };
-        let Some(heard) = self.brokers.get(leader) else {
-            // For example, the cluster has removed the unreachable broker from its metadata.
-            let (since, at) = *self.leaderless.entry(partition.clone()).or_insert(now);
-            let reason = format!("the {} has had no leader for this partition since {}", self.name, time(at));
-            let (state, remedy) = (self.state, remedy_of(self.state));
-            return (since.elapsed() >= SILENCE_MAX).then_some(Silence { state, reason, remedy, since });
-        };
+        let Some(heard) = self.brokers.get(leader) else { return self.without_leader(partition, now) };
         self.leaderless.remove(partition);
-        if heard.is_reachable() {
+        (!heard.is_reachable()).then(|| self.silence_of(heard))
+    }
+
+    /// Does the same for a partition without a leader, for example because the cluster has removed the unreachable broker from
+    /// its metadata.
+    fn without_leader(&mut self, partition: &Partition, now: (Instant, SystemTime)) -> Option<Silence> {
+        let (since, at) = *self.leaderless.entry(partition.clone()).or_insert(now);
+        if since.elapsed() < SILENCE_MAX {
             return None;
         }
+        // If no broker answers, the metadata is outdated. The partition may have a leader again.
+        if let Some(heard) = last_to_fail(self.brokers.iter()) {
+            return Some(Silence { since: since.min(heard.last), ..self.silence_of(heard) });
+        }
+        let reason = format!("the {} has had no leader for this partition since {}", self.name, time(at));
+        Some(Silence { state: self.state, reason, remedy: remedy_of(self.state), since })
+    }
+
+    fn silence_of(&self, heard: &Heard) -> Silence {
         let since = heard.last;
         if let Some(ClientError::Denied { problem, remedy }) = &heard.error {
             // The broker is running, so do not report the source as unreachable.
             let (reason, remedy) = (format!("{}: {problem}", self.name), Some(remedy.clone()));
-            return Some(Silence { state: State::Waiting, reason, remedy, since });
+            return Silence { state: State::Waiting, reason, remedy, since };
         }
         let reason = format!("the {} {}", self.name, heard.silence());
-        Some(Silence { state: self.state, reason, remedy: remedy_of(self.state), since })
+        Silence { state: self.state, reason, remedy: remedy_of(self.state), since }
     }
 
     fn statuses(&self) -> impl Iterator<Item = BrokerStatus> {
@@ -124,5 +134,36 @@ impl<'a> SideBrokers<'a> {
             silent_ms: i64::try_from(heard.last.elapsed().as_millis()).unwrap_or(i64::MAX),
             error: heard.error.as_ref().map(ToString::to_string),
         })
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use crate::cluster::ClusterConfig;
+    use crate::log::Log;
+    use crate::{TOPIC, brokers};
+
+    #[tokio::test]
+    async fn a_missing_leader_is_the_reason_only_while_a_broker_answers() {
+        let mut brokers = brokers::Brokers::start(2, vec![Log::new(-1)]).await;
+        let cluster = Cluster::new(ClusterConfig::new(brokers.addresses()));
+        cluster.topics(Topics::Named(&[TOPIC.to_owned()])).await.unwrap();
+        let mut source = SideBrokers::new(&cluster, "source", State::SourceUnreachable);
+        let partition = Partition { topic: TOPIC.to_owned(), index: 0 };
+        let since = (Instant::now() - SILENCE_MAX, SystemTime::now());
+        let mut reason = async || {
+            source.brokers.listen().await;
+            source.silence(&partition, since).unwrap().reason
+        };
+        let last = brokers.addresses().swap_remove(0);
+        for node in [2, 1] {
+            let reason = reason().await;
+            assert!(reason.starts_with("the source has had no leader"), "{reason}");
+            brokers.kill(node).await;
+        }
+        let reason = reason().await;
+        assert!(reason.starts_with(&format!("the source {last} has not answered since")), "{reason}");
     }
 }
