@@ -16,13 +16,14 @@ use anyhow::{Context as _, ensure};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::secured::{STORE_PASSWORD, Secured};
-use verbatim_tests::{programs, random::Random, run, segments, tools, workspace};
+use verbatim_tests::run::{Cost, measure};
+use verbatim_tests::{programs, random::Random, segments, tools, workspace};
 
 const RECORDS: u32 = 524_288;
 const RECORD_BYTES: usize = 1_024;
@@ -34,13 +35,6 @@ const ROUNDS: usize = 3;
 /// Options for the Java virtual machine that override its command line, because the test tools disable the optimizing
 /// compiler.
 const JAVA: (&str, &str) = ("_JAVA_OPTIONS", "-XX:TieredStopAtLevel=4 -Xms1g -Xmx1g");
-
-/// The measurement of one copy of a topic.
-#[derive(Debug, Clone, Copy)]
-struct Run {
-    seconds: f64,
-    cpu_seconds: f64,
-}
 
 /// The program that copies or reads the topic.
 #[derive(Debug, Clone, Copy)]
@@ -168,21 +162,21 @@ fn texts() -> anyhow::Result<String> {
 }
 
 /// Runs the mirror into an empty host.
-fn mirrored(source: &Secured, topic: &str, way: (&str, &str), bytes: u64) -> anyhow::Result<Run> {
+fn mirrored(source: &Secured, topic: &str, way: (&str, &str), bytes: u64) -> anyhow::Result<Cost> {
     let (protocol, flush) = way;
     let home = Home::new()?.arguments(&["--flush", flush]);
     let host = home.start()?;
     let mut command = Command::new(programs::verbatim()?);
     command.args(["mirror", "--source", &source.address(protocol), "--target", &host.bootstrap()]);
     command.args(["--source-command-config", &properties(source, protocol)?]);
-    let run = run(command.args(["--topics", topic, "--once"]))?.0;
+    let run = measure(command.args(["--topics", topic, "--once"]))?.0;
     ensure!(log_bytes(&home.data(), topic)? == bytes, "the size of the copy differs from its source");
     host.stop()?;
     Ok(run)
 }
 
 /// Runs a consumer that discards the records. Like the pipeline, the program measures its own time.
-fn consumed(source: &Secured, topic: &str, protocol: &str) -> anyhow::Result<Run> {
+fn consumed(source: &Secured, topic: &str, protocol: &str) -> anyhow::Result<Cost> {
     let (partitions, properties) = (PARTITIONS.to_string(), properties(source, protocol)?);
     java(&["Consume", &source.address(protocol), topic, &partitions, &properties])
 }
@@ -204,7 +198,7 @@ fn properties(source: &Secured, protocol: &str) -> anyhow::Result<String> {
 
 /// Runs the pipeline into a new topic. The program measures its own time, which excludes the start of the virtual
 /// machine.
-fn piped(source: &Kafka, target: &Kafka, topic: &str, round: usize) -> anyhow::Result<Run> {
+fn piped(source: &Kafka, target: &Kafka, topic: &str, round: usize) -> anyhow::Result<Cost> {
     // The pipeline keeps the name of the topic, so the copy of the previous round must be deleted.
     let client = client(target)?;
     let partitions = PARTITIONS.to_string();
@@ -220,39 +214,16 @@ fn piped(source: &Kafka, target: &Kafka, topic: &str, round: usize) -> anyhow::R
 }
 
 /// Runs a program of `tests/tools/kafka` that prints its number of records and its time.
-fn java(arguments: &[&str]) -> anyhow::Result<Run> {
+fn java(arguments: &[&str]) -> anyhow::Result<Cost> {
     let kafka = workspace().join("target/tools/kafka");
     let classes = format!("{}/libs/*", kafka.display());
     let mut command = Command::new("java");
-    let (run, output) = run(command.args(["-cp", &classes]).args(arguments))?;
+    let (run, output) = measure(command.args(["-cp", &classes]).args(arguments))?;
     let printed: serde_json::Value = serde_json::from_str(output.trim()).with_context(|| output.clone())?;
     let number = |field| printed.get(field).and_then(serde_json::Value::as_f64);
     ensure!(number("records") == Some(f64::from(RECORDS)), "{output}");
     let millis = number("ms").context("no time")?;
-    Ok(Run { seconds: millis / 1_000.0, ..run })
-}
-
-/// Runs a program to its end and returns its measurement and output.
-fn run(command: &mut Command) -> anyhow::Result<(Run, String)> {
-    let (output, errors) = (tempfile::NamedTempFile::new()?, tempfile::NamedTempFile::new()?);
-    command.stdin(Stdio::null()).stdout(output.reopen()?).stderr(errors.reopen()?);
-    let began = Instant::now();
-    let mut child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
-    let cpu_seconds = wait(&child)?;
-    let seconds = began.elapsed().as_secs_f64();
-    let status = child.wait()?;
-    let output = fs::read_to_string(output.path())?;
-    ensure!(status.success(), "{command:?}: {status}\n{output}\n{}", fs::read_to_string(errors.path())?);
-    Ok((Run { seconds, cpu_seconds }, output))
-}
-
-/// Waits until a process has ended and returns its CPU time, without reaping it.
-fn wait(child: &Child) -> anyhow::Result<f64> {
-    let status = format!("/proc/{}/status", child.id());
-    while !fs::read_to_string(&status)?.contains("State:\tZ") {
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    run::cpu_seconds(child.id())
+    Ok(Cost { seconds: millis / 1_000.0, ..run })
 }
 
 fn client(kafka: &Kafka) -> anyhow::Result<Client> {

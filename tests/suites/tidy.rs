@@ -8,6 +8,7 @@ mod wording;
 use anyhow::{Context, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// All top-level files and folders except dotfiles.
 const TOP_LEVEL: &[&str] = &[
@@ -127,6 +128,27 @@ fn dependencies_point_in_one_direction() -> anyhow::Result<()> {
     })?;
     found.sort();
     assert_eq!(found, KNOWS.iter().map(|(folder, _)| *folder).collect::<Vec<_>>());
+    Ok(())
+}
+
+/// Below level 2, a crate uses generic functions as its dependencies have compiled them, even such as `AtomicU64::load`. A few
+/// unoptimized dependencies made small writes 1.2 times as expensive.
+#[test]
+fn broker_and_mirror_depend_on_no_unoptimized_crate() -> anyhow::Result<()> {
+    let mut tree = Command::new(env!("CARGO"));
+    tree.args(["tree", "--frozen", "--edges", "normal,no-proc-macro", "--prefix", "none"]);
+    tree.args(["--package", "verbatim-broker", "--package", "verbatim-mirror"]);
+    let tree = verbatim_tests::run::run(tree.current_dir(verbatim_tests::workspace()), b"")?.success()?;
+    let used: Vec<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    let manifest = fs::read_to_string(verbatim_tests::workspace().join("Cargo.toml"))?;
+    let mut unoptimized: Vec<&str> =
+        manifest.lines().filter_map(|line| line.strip_suffix(".opt-level = 0")).collect();
+    ensure!(
+        used.contains(&"wasmtime") && unoptimized.contains(&"syn"),
+        "cannot read the crates or their levels"
+    );
+    unoptimized.retain(|name| used.contains(name));
+    ensure!(unoptimized.is_empty(), "remove level 0 of {unoptimized:?} from Cargo.toml");
     Ok(())
 }
 

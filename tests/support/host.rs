@@ -31,17 +31,25 @@ pub struct Home {
     limits: Vec<String>,
     arguments: Vec<String>,
     environment: Option<(&'static str, &'static str)>,
+    program: PathBuf,
 }
 
 impl Home {
     /// Creates an empty data folder and selects a free port, which all hosts in this folder listen on.
     ///
     /// # Errors
-    /// Fails if the folder cannot be created or if there is no free port.
+    /// Fails if the folder cannot be created, if there is no free port, or if the command has not been built.
     pub fn new() -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("verbatim-test-").tempdir()?;
         let address = free_address()?;
-        Ok(Self { folder, address, limits: Vec::new(), arguments: Vec::new(), environment: None })
+        let program = programs::verbatim()?.to_owned();
+        Ok(Self { folder, address, limits: Vec::new(), arguments: Vec::new(), environment: None, program })
+    }
+
+    /// Starts hosts with another build of the command.
+    pub fn program(mut self, program: &Path) -> Self {
+        program.clone_into(&mut self.program);
+        self
     }
 
     /// Limits the address space of hosts, in bytes.
@@ -100,11 +108,11 @@ impl Home {
     pub fn start(&self) -> anyhow::Result<Host> {
         let log = self.log_file();
         let mut command = if self.limits.is_empty() {
-            Command::new(programs::verbatim()?)
+            Command::new(&self.program)
         } else {
             // `prlimit` sets the limits and then executes the host.
             let mut command = Command::new("prlimit");
-            command.args(&self.limits).arg(programs::verbatim()?);
+            command.args(&self.limits).arg(&self.program);
             command
         };
         command.arg("serve").arg("--data").arg(self.data()).envs(self.environment);

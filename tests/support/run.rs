@@ -1,10 +1,11 @@
 //! Runs other programs with given input and a time limit, and returns their output.
 
 use anyhow::{Context, ensure};
+use std::fs;
 use std::io::{Read, Write};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The time limit for a program. A Java tool needs about a second if the machine is otherwise idle.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -43,16 +44,44 @@ impl std::fmt::Display for Output {
 /// The number of ticks per second in `/proc/<pid>/stat`, which is the same on every Linux.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Returns the processor time that a process has used, also if it has ended but was not waited for.
+/// Returns the processor time that a process and its finished children have used, also if it has ended but was not waited
+/// for.
 ///
 /// # Errors
 /// Fails if there is no such process.
 pub fn cpu_seconds(process: u32) -> anyhow::Result<f64> {
-    let text = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
-    // The fields after the name in parentheses begin with the state, followed by ten others and the two times.
+    let text = fs::read_to_string(format!("/proc/{process}/stat"))?;
+    // The fields after the name in parentheses begin with the state, followed by ten others and the four times.
     let fields: Vec<&str> = text.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    let ticks = fields.get(11..13).context("no times")?.iter().map(|ticks| ticks.parse::<f64>());
+    let ticks = fields.get(11..15).context("no times")?.iter().map(|ticks| ticks.parse::<f64>());
     Ok(ticks.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)
+}
+
+/// The time that a program has needed.
+#[derive(Debug, Clone, Copy)]
+pub struct Cost {
+    /// The time from its start to its end.
+    pub seconds: f64,
+    /// The processor time of all its threads.
+    pub cpu_seconds: f64,
+}
+
+/// Runs a program to its end, and returns its cost and its standard output.
+///
+/// # Errors
+/// Fails with the output of the program if it cannot be started or fails.
+pub fn measure(command: &mut Command) -> anyhow::Result<(Cost, String)> {
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let began = Instant::now();
+    let mut child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
+    let (stdout, stderr) = (drain(child.stdout.take()), drain(child.stderr.take()));
+    // The system keeps the processor time only until the process is reaped.
+    while !fs::read_to_string(format!("/proc/{}/status", child.id()))?.contains("State:\tZ") {
+        thread::sleep(Duration::from_millis(5));
+    }
+    let cost = Cost { cpu_seconds: cpu_seconds(child.id())?, seconds: began.elapsed().as_secs_f64() };
+    let (command, status) = (format!("{command:?}"), child.wait()?);
+    Ok((cost, Output { command, status, stdout: text(stdout), stderr: text(stderr) }.success()?))
 }
 
 /// Runs a program to its end, and kills it after four minutes.
