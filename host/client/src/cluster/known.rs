@@ -20,6 +20,10 @@ use super::types::{Partition, PartitionInfo, TopicInfo};
 const LOWER_ANSWERS: u32 = 5;
 const LOWER_AFTER: Duration = Duration::from_secs(4);
 
+/// The maximum length of a host name in DNS. Brokers with longer ones are unreachable, and are treated as not listed. Otherwise
+/// the state of each of their partitions would repeat the name.
+const HOST_LEN_MAX: usize = 255;
+
 /// The known metadata. Requests are numbered, so that a caller can see whether an answer is newer than its
 /// own call.
 #[derive(Debug, Default)]
@@ -53,11 +57,12 @@ struct Topic {
 impl Known {
     /// Updates the metadata with the answer to request number `question`.
     pub(super) fn absorb(&mut self, answer: &MetadataResponse, question: u64, all: bool) {
-        let addresses = answer.brokers.iter().map(|broker| {
-            let host = broker.host.as_str();
-            let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-            (broker.node_id.0, format!("{host}:{}", broker.port))
-        });
+        let addresses =
+            answer.brokers.iter().filter(|broker| broker.host.len() <= HOST_LEN_MAX).map(|broker| {
+                let host = broker.host.as_str();
+                let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
+                (broker.node_id.0, format!("{host}:{}", broker.port))
+            });
         let mut nodes: BTreeMap<i32, Arc<Link>> = BTreeMap::new();
         for (id, address) in addresses {
             let known = self.nodes.get(&id).filter(|link| link.address() == address);
@@ -216,9 +221,21 @@ fn partition_info(
 #[cfg(test)]
 mod tests {
     use verbatim_wire::messages::TopicName;
+    use verbatim_wire::messages::metadata_response::MetadataResponseBroker;
     use verbatim_wire::protocol::StrBytes;
 
     use super::*;
+
+    #[test]
+    fn a_broker_with_an_impossible_host_name_is_not_listed() {
+        let broker = |(id, len): (i32, usize)| {
+            MetadataResponseBroker::default().with_node_id(id.into()).with_host("x".repeat(len).into())
+        };
+        let brokers = [(1, HOST_LEN_MAX), (2, HOST_LEN_MAX + 1)].map(broker);
+        let mut known = Known::default();
+        known.absorb(&MetadataResponse::default().with_brokers(brokers.into()), 1, false);
+        assert_eq!(known.nodes().map(|(id, _)| id).collect::<Vec<_>>(), [1]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_lower_leader_epoch_is_believed_once_it_stays() {

@@ -23,6 +23,8 @@ pub(super) struct Silence {
     /// [`State::SourceUnreachable`], [`State::TargetUnreachable`], or [`State::Waiting`] if the broker
     /// refuses the client.
     pub(super) state: State,
+    /// True if the broker belongs to the source.
+    pub(super) is_source: bool,
     pub(super) reason: String,
     pub(super) remedy: Option<String>,
     /// The time of the broker's last answer.
@@ -109,10 +111,10 @@ impl<'a> SideBrokers<'a> {
         }
         // If no broker answers, the metadata is outdated. The partition may have a leader again.
         if let Some(heard) = last_to_fail(self.brokers.iter()) {
-            return Some(Silence { since: since.min(heard.last), ..self.silence_of(heard) });
+            return Some(self.outage(self.silence_of(heard).reason, since.min(heard.last)));
         }
         let reason = format!("the {} has had no leader for this partition since {}", self.name, time(at));
-        Some(Silence { state: self.state, reason, remedy: remedy_of(self.state), since })
+        Some(self.outage(reason, since))
     }
 
     fn silence_of(&self, heard: &Heard) -> Silence {
@@ -120,10 +122,14 @@ impl<'a> SideBrokers<'a> {
         if let Some(ClientError::Denied { problem, remedy }) = &heard.error {
             // The broker is running, so do not report the source as unreachable.
             let (reason, remedy) = (format!("{}: {problem}", self.name), Some(remedy.clone()));
-            return Silence { state: State::Waiting, reason, remedy, since };
+            return Silence { state: State::Waiting, remedy, ..self.outage(reason, since) };
         }
-        let reason = format!("the {} {}", self.name, heard.silence());
-        Silence { state: self.state, reason, remedy: remedy_of(self.state), since }
+        self.outage(format!("the {} {}", self.name, heard.silence()), since)
+    }
+
+    fn outage(&self, reason: String, since: Instant) -> Silence {
+        let (state, is_source) = (self.state, self.state == State::SourceUnreachable);
+        Silence { state, is_source, reason, remedy: remedy_of(state), since }
     }
 
     fn statuses(&self) -> impl Iterator<Item = BrokerStatus> {
@@ -165,5 +171,16 @@ mod tests {
         }
         let reason = reason().await;
         assert!(reason.starts_with(&format!("the source {last} has not answered since")), "{reason}");
+    }
+
+    #[tokio::test]
+    async fn a_refusal_is_no_outage_but_belongs_to_its_side() {
+        let cluster = Cluster::new(ClusterConfig::new(vec!["x://malformed".to_owned()]));
+        for (state, is_source) in [(State::SourceUnreachable, true), (State::TargetUnreachable, false)] {
+            let mut side = SideBrokers::new(&cluster, "side", state);
+            side.brokers.listen().await;
+            let silence = side.silence_of(side.brokers.iter().next().unwrap());
+            assert_eq!((silence.state, silence.is_source), (State::Waiting, is_source));
+        }
     }
 }

@@ -363,9 +363,9 @@ impl Cell {
         lock(&self.inner).sizes
     }
 
-    /// Returns true if the source does not answer, so that its last known state may be outdated.
+    /// Returns true if the source does not answer or refuses the mirror, so that its last known state may be outdated.
     pub(super) fn is_source_silent(&self) -> bool {
-        lock(&self.inner).silence.as_ref().is_some_and(|silence| silence.state == State::SourceUnreachable)
+        lock(&self.inner).silence.as_ref().is_some_and(|silence| silence.is_source)
     }
 
     pub(super) fn is_behind(&self) -> bool {

@@ -53,7 +53,7 @@ fn a_copy_has_caught_up_once_it_ends_where_its_source_does() {
 fn silent(_: &Partition) -> Option<Silence> {
     let reason = "the source s:1 has not answered".to_owned();
     let (state, since) = (State::SourceUnreachable, tokio::time::Instant::now());
-    Some(Silence { state, reason, remedy: remedy_of(state), since })
+    Some(Silence { state, is_source: true, reason, remedy: remedy_of(state), since })
 }
 
 #[test]
@@ -90,6 +90,17 @@ fn an_unreachable_source_hides_the_last_state_but_not_a_stop() {
         [State::Mirroring, State::CaughtUp, State::Aligning],
         "problems are reported elsewhere"
     );
+}
+
+#[test]
+fn the_position_of_a_source_that_refuses_the_mirror_is_outdated() {
+    let (board, _events, cell) = place();
+    for is_source in [true, false] {
+        board.set_silence(|partition| {
+            Some(Silence { state: State::Waiting, is_source, ..silent(partition)? })
+        });
+        assert_eq!(cell.is_source_silent(), is_source);
+    }
 }
 
 #[test]
