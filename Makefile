@@ -45,10 +45,10 @@ tools: ## install the test tools (Apache Kafka, clients, their test suites, Prom
 	@sh tests/tools/kafka-version.sh 3.7.2 || true
 	@for suite in franz-go kafka-python; do sh tests/compat/$$suite.sh || true; done
 
-soak: build tools ## run the long versions of the whole-system tests
+soak: build tools ## run all tests, those with faults at their full length
 	@sh tests/tools/chromium.sh || true
 	@sh tests/tools/kafka-version.sh 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 || true
-	VERBATIM_SOAK=1 $(CARGO) test --release --test suites -- --nocapture
+	VERBATIM_SOAK=1 $(CARGO) test --release --workspace --no-fail-fast -- --nocapture
 
 bench: build ## run the benchmarks
 	$(CARGO) bench --workspace --benches

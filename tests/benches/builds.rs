@@ -64,6 +64,7 @@ fn main() -> anyhow::Result<()> {
         "expected the absolute path of a program, VERBATIM_BENCH_OTHER=`{}`",
         other.display()
     );
+    programs::check_current(this)?;
     let rounds = load::setting("VERBATIM_BENCH_ROUNDS", 6)?;
     ensure!(rounds > 0, "expected at least one round, VERBATIM_BENCH_ROUNDS=`{rounds}`");
     let folder = tempfile::tempdir()?;
@@ -88,7 +89,9 @@ fn report(workload: &str, pairs: &[(Steps, Steps)]) -> anyhow::Result<()> {
         let median = |value: fn((f64, f64)) -> f64| {
             let mut values: Vec<f64> = pairs.iter().filter_map(seconds).map(value).collect();
             values.sort_by(f64::total_cmp);
-            values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
+            // With an even number of rounds, either of the two middle values alone would favour one build.
+            let value = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
+            (value(values.len().saturating_sub(1) / 2) * value(values.len() / 2)).sqrt()
         };
         let (this, other, ratio) =
             (median(|pair| pair.0), median(|pair| pair.1), median(|pair| pair.0 / pair.1));

@@ -135,16 +135,29 @@ fn dependencies_point_in_one_direction() -> anyhow::Result<()> {
 /// unoptimized dependencies made small writes 1.2 times as expensive.
 #[test]
 fn broker_and_mirror_depend_on_no_unoptimized_crate() -> anyhow::Result<()> {
+    // Only the tree of the whole workspace has the features of the real build.
     let mut tree = Command::new(env!("CARGO"));
-    tree.args(["tree", "--frozen", "--edges", "normal,no-proc-macro", "--prefix", "none"]);
-    tree.args(["--package", "verbatim-broker", "--package", "verbatim-mirror"]);
-    let tree = verbatim_tests::run::run(tree.current_dir(verbatim_tests::workspace()), b"")?.success()?;
-    let used: Vec<&str> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    tree.args([
+        "tree",
+        "--frozen",
+        "--workspace",
+        "--no-dedupe",
+        "--edges",
+        "normal,no-proc-macro",
+        "--prefix",
+        "none",
+    ]);
+    let trees = verbatim_tests::run::run(tree.current_dir(verbatim_tests::workspace()), b"")?.success()?;
+    let is_checked =
+        |tree: &&str| tree.starts_with("verbatim-broker ") || tree.starts_with("verbatim-mirror ");
+    let trees: Vec<&str> = trees.split("\n\n").filter(is_checked).collect();
+    let used: Vec<&str> =
+        trees.iter().flat_map(|tree| tree.lines()).filter_map(|line| line.split(' ').next()).collect();
     let manifest = fs::read_to_string(verbatim_tests::workspace().join("Cargo.toml"))?;
-    let mut unoptimized: Vec<&str> =
-        manifest.lines().filter_map(|line| line.strip_suffix(".opt-level = 0")).collect();
+    let levels = manifest.lines().filter(|line| line.replace(' ', "").contains("opt-level=0"));
+    let mut unoptimized: Vec<&str> = levels.filter_map(|line| line.split(['.', ' ']).next()).collect();
     ensure!(
-        used.contains(&"wasmtime") && unoptimized.contains(&"syn"),
+        trees.len() == 2 && used.contains(&"wasmtime") && unoptimized.contains(&"syn"),
         "cannot read the crates or their levels"
     );
     unoptimized.retain(|name| used.contains(name));

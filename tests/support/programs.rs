@@ -39,6 +39,16 @@ fn find(folder: &Path, file: &str) -> anyhow::Result<PathBuf> {
     Ok(program)
 }
 
+/// Checks that a program of this workspace was built from the current sources and settings.
+///
+/// # Errors
+/// Fails with the name of a newer file.
+pub fn check_current(program: &Path) -> anyhow::Result<()> {
+    let target = program.ancestors().nth(2).unwrap_or(program);
+    let Some(newer) = newer_source(program, target)? else { return Ok(()) };
+    anyhow::bail!("{} is older than {}: run `make build`", program.display(), newer.display())
+}
+
 /// Returns a source file that changed after the program was built, if cargo left a list of its sources. Files in the
 /// target folder are ignored, because they are generated.
 fn newer_source(program: &Path, target: &Path) -> anyhow::Result<Option<PathBuf>> {

@@ -12,7 +12,8 @@ use crate::Incoming;
 /// change nothing visible to readers. The broker writes only what a [`Plan`](crate::Plan) says, after the
 /// call.
 ///
-/// The partition is passed by value and always returned with the verdict. Box it if it is large.
+/// The partition is passed by value and always returned with the verdict. It is moved into a box and back for each call, so
+/// keep large state behind a pointer.
 pub trait Partition: Any + Send {
     /// Compares a batch with the batches stored in its offset range, assuming that its base offset is
     /// `base_offset`. Returns `Same` only if the stored bytes equal [`Incoming::bytes`]. For `Differs`,
