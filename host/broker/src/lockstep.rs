@@ -78,6 +78,10 @@ const LOSS_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlearn no
     fetch node=1 leader=0\npause node=0\nlearn node=1\nunfence node=0\nlearn node=0\nfetch node=0 leader=1\n\
     kill node=0\nfence node=0\nreturn node=0 end=0";
 
+/// A truncation waits for the next leader epoch. Meanwhile, the source deletes the diverged batch, and the copy continues.
+const OVERTAKEN_STEPS: &str = "write node=0\nsource-election kept=0 epoch=2 end=4\nwrite node=0\nflush node=0\n\
+    source-retention\ntrim node=0\nwrite node=0\nflush node=0\nlearn node=0";
+
 const STATES_MAX: usize = 1_000_000;
 const STEPS: usize = 60;
 /// The number of random walks through each scene.
@@ -146,9 +150,18 @@ fn a_host_behaves_like_the_model() {
     let default = if soaks { RandomState::new().hash_one(WALKS) } else { SEED };
     let seed = std::env::var(SEED_VARIABLE).map_or(default, |text| text.parse().unwrap());
     println!("{SEED_VARIABLE}={seed}");
-    for (scene, steps) in [(&LATE_FOLLOWER, LATE_FOLLOWER_STEPS), (&LOSS, LOSS_STEPS)] {
-        let repeated = repeat(scene, &trace::parse(steps).unwrap());
-        repeated.unwrap_or_else(|difference| panic!("{difference}"));
+    for (scene, steps) in
+        [(&LATE_FOLLOWER, LATE_FOLLOWER_STEPS), (&LOSS, LOSS_STEPS), (&MIXED, OVERTAKEN_STEPS)]
+    {
+        let mut pair = Pair::new(scene);
+        for action in trace::parse(steps).unwrap() {
+            assert!(
+                possible(&pair).contains(&action),
+                "{}",
+                explain(&pair, &format!("{action:?} is impossible"))
+            );
+            pair.step(action).unwrap_or_else(|difference| panic!("{}", explain(&pair, &difference)));
+        }
     }
     let (mut random, mut happened) = (Random::new(seed), 0);
     let sound = SOUND.iter().map(|sound| &sound.scene);

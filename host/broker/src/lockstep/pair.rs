@@ -195,8 +195,12 @@ impl<'a> Pair<'a> {
         }
         let known = before.replica(node);
         if known.lead.truncating {
-            // The mirror repeats the refused request, and the source may have changed.
-            self.write(node, before);
+            // The mirror repeats the refused request, unless the source has changed so that the copy agrees with it again.
+            if known.log.common_end(&before.source.log) < known.log.end {
+                self.write(node, before);
+            } else {
+                self.declare_start(node, before);
+            }
             self.host(node).unwrap().flush();
         }
         let (assignment, changes) = (self.assignment(), self.changes);

@@ -205,7 +205,15 @@ impl Worker {
             let error = ApiError::new(ErrorCode::NotLeaderOrFollower, text);
             return Outcome { tag: tag(partition, request, None), ..Outcome::refused(error) };
         }
+        let end = partition.log().end();
         let outcome = apply(partition, id, request, plan);
+        if let Role::Leader(leadership) = partition.role()
+            && partition.log().end() > end
+            && partition.policy().exact
+        {
+            // The copy agrees with its source again. A truncation that was requested earlier would remove this write.
+            leadership.cancel_truncation();
+        }
         if outcome.is_done() {
             self.counters.appended(partition.policy().exact, plan, batches);
         }
