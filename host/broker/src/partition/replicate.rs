@@ -109,7 +109,7 @@ fn truncate(log: &mut Log, to: i64) -> Result<(), ApplyError> {
 fn store(log: &mut Log, records: &[u8], boundary: Boundary) -> Result<Option<Skipped>, ApplyError> {
     let (mut batches, mut skipped) = (Vec::new(), None);
     let end = log.view().batches_end;
-    let mut next = end;
+    let (mut next, mut first_epoch) = (end, None);
     for frame in frames(records) {
         let damaged = |detail: String| ApplyError::Invalid { detail };
         let batch = Batch::parse(frame.bytes()).map_err(|error| damaged(error.to_string()))?;
@@ -123,11 +123,13 @@ fn store(log: &mut Log, records: &[u8], boundary: Boundary) -> Result<Option<Ski
         }
         let (head, payload) = frame.bytes().split_at_checked(HEADER_LEN).unwrap_or_default();
         next = offset;
+        first_epoch.get_or_insert(epoch);
         batches.push(Placed { head, payload, received: None });
     }
-    if !batches.is_empty() {
-        // The leader does not know about offsets without batches at the end of this log.
-        let cut = Some(end).filter(|end| *end < log.end());
+    if let Some(epoch) = first_epoch {
+        // The leader does not know about offsets and epochs without batches at the end of this log.
+        let has_later_epoch = log.epochs().last().is_some_and(|last| last.epoch > epoch && last.start >= end);
+        let cut = (end < log.end() || has_later_epoch).then_some(end);
         log.apply(&Commit { cut, batches: &batches, ..Commit::default() })?;
     }
     Ok(skipped)
