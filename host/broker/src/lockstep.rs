@@ -11,6 +11,8 @@
 //! | it learns a decision while data is not flushed | flushes first |
 //! | it writes an offset without a batch | also flushes |
 //! | it removes what the source has deleted | also does so by itself, as soon as the high watermark permits it |
+//! | it truncates its log below its start | keeps the start with an empty log, which ends the comparison |
+//! | its last epoch ends with its last batch | may include the following offsets without batches |
 //! | it proposes to remove a follower from the ISR | depends on time, so the model decides which one is late |
 //! | a follower fetches one batch | sends several, of which the first one counts |
 //! | it checks the epoch of a batch (rules 8 and 9) | does so in `cluster.rs` and `steward/replicas.rs`, with the same functions |
@@ -82,6 +84,10 @@ const LOSS_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlearn no
 const OVERTAKEN_STEPS: &str = "write node=0\nsource-election kept=0 epoch=2 end=4\nwrite node=0\nflush node=0\n\
     source-retention\ntrim node=0\nwrite node=0\nflush node=0\nlearn node=0";
 
+/// A host knows an epoch of the source without batches, and then follows a leader that still has a batch of an earlier one.
+const EMPTY_EPOCH_STEPS: &str = "pause node=0\nlearn node=1\nwrite node=1\nsource-election kept=0 epoch=2 end=0\nflush node=1\n\
+    learn node=0\nunfence node=0\nfetch node=0 leader=1";
+
 const STATES_MAX: usize = 1_000_000;
 const STEPS: usize = 60;
 /// The number of random walks through each scene.
@@ -150,9 +156,12 @@ fn a_host_behaves_like_the_model() {
     let default = if soaks { RandomState::new().hash_one(WALKS) } else { SEED };
     let seed = std::env::var(SEED_VARIABLE).map_or(default, |text| text.parse().unwrap());
     println!("{SEED_VARIABLE}={seed}");
-    for (scene, steps) in
-        [(&LATE_FOLLOWER, LATE_FOLLOWER_STEPS), (&LOSS, LOSS_STEPS), (&MIXED, OVERTAKEN_STEPS)]
-    {
+    for (scene, steps) in [
+        (&LATE_FOLLOWER, LATE_FOLLOWER_STEPS),
+        (&LOSS, LOSS_STEPS),
+        (&MIXED, OVERTAKEN_STEPS),
+        (&MIXED_READER, EMPTY_EPOCH_STEPS),
+    ] {
         let mut pair = Pair::new(scene);
         for action in trace::parse(steps).unwrap() {
             assert!(

@@ -29,6 +29,8 @@ pub(super) struct Pair<'a> {
     starts: [i64; REPLICAS],
     /// The events so far, one bit each.
     pub(super) events: u32,
+    /// A host that was asked to truncate its log below its start, and this start.
+    ahead: Option<(Node, i64)>,
 }
 
 impl<'a> Pair<'a> {
@@ -36,8 +38,16 @@ impl<'a> Pair<'a> {
         let kinds = (0..).zip(scene.kinds).filter(|(_, kind)| **kind == Kind::Host);
         let hosts = kinds.map(|(node, _)| (node, Host::new(i32::from(node), scene.settings.min_in_sync)));
         let (state, hosts) = (scene.start(), hosts.collect());
-        let mut pair =
-            Self { scene, state, hosts, run: Vec::new(), changes: 0, starts: [0; REPLICAS], events: 0 };
+        let mut pair = Self {
+            scene,
+            state,
+            hosts,
+            run: Vec::new(),
+            changes: 0,
+            starts: [0; REPLICAS],
+            events: 0,
+            ahead: None,
+        };
         let assignment = pair.assignment();
         pair.host(0).unwrap().assign(Some(assignment)).unwrap();
         pair
@@ -47,9 +57,9 @@ impl<'a> Pair<'a> {
         self.hosts.iter_mut().find(|(own, _)| *own == node).map(|(_, host)| host)
     }
 
-    /// Returns true if [`Host::is_ahead`] applies to any host.
+    /// Returns true if the log of any host is empty and starts after the end of its leader's.
     pub(super) fn is_ahead(&self) -> bool {
-        self.hosts.iter().any(|(_, host)| host.is_ahead())
+        self.ahead.is_some() || self.hosts.iter().any(|(_, host)| host.is_ahead())
     }
 
     /// Takes a step on both sides and compares them.
@@ -371,7 +381,12 @@ impl<'a> Pair<'a> {
             }
             (Reply::OutOfRange, _) => return Ok(()),
         };
-        host.receive(received).map_err(|error| error.to_string())
+        let (start, is_diverging) = (host.content().start, matches!(received, Replicated::Diverging(..)));
+        host.receive(received).map_err(|error| error.to_string())?;
+        if is_diverging && i64::from(self.state.replica(follower).log.end) < start {
+            self.ahead = Some((follower, start));
+        }
+        Ok(())
     }
 
     fn alter(&mut self, (leader, follower): (Node, Node), before: &State) -> Result<(), Difference> {
@@ -409,7 +424,15 @@ impl<'a> Pair<'a> {
         if leader_epoch > old.epoch {
             let Some(last) = old.log.batch_before(old.log.end) else { return Ok(()) };
             let end = reader.epoch_end(i32::from(last.epoch())).end.min(i64::from(old.log.end));
-            return same("the position of a consumer", &i64::from(new.log.end), &end);
+            // The position of a host may lie after offsets that have a batch neither for the consumer nor for the leader.
+            let is_empty = |at: &Number| old.log.batch(*at).or(before.replica(node).log.batch(*at)).is_none();
+            let empty =
+                (new.log.end..old.log.end).take_while(is_empty).filter(|at| i64::from(*at) < end).last();
+            return same(
+                "the position of a consumer",
+                &i64::from(empty.map_or(new.log.end, |at| at + 1)),
+                &end,
+            );
         }
         let found = served(host, ask(leader_epoch, old.log.end, -1, None));
         let found = match found {
@@ -426,7 +449,10 @@ impl<'a> Pair<'a> {
             if !replica.running {
                 continue;
             }
-            let content = content(&replica.log, replica.high_watermark);
+            let mut content = content(&replica.log, replica.high_watermark);
+            if let Some((_, start)) = self.ahead.filter(|(ahead, _)| ahead == node) {
+                (content.start, content.end, content.high_watermark) = (start, start, start);
+            }
             same(&format!("the log of host {node}"), &content, &host.content())?;
             host.check_responses()?;
             let leadership = host.leadership();
