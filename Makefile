@@ -7,8 +7,8 @@ CARGO ?= cargo
 # Tests spend half of their time waiting for other programs.
 TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 
-# The tests of guest/, host/compression, host/engine and host/log. They depend on few crates, so that after most changes
-# they need not be compiled again.
+# The tests in the folders `tests` of guest/, host/compression, host/engine and host/log. They depend on few crates, so that
+# after most changes they need not be compiled again.
 FAST_TESTS = bindings codecs engine hostile properties records redact suite vectors
 
 .DEFAULT_GOAL := help
