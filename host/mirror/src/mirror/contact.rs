@@ -111,7 +111,7 @@ impl<'a> SideBrokers<'a> {
         }
         // If no broker answers, the metadata is outdated. The partition may have a leader again.
         if let Some(heard) = last_to_fail(self.brokers.iter()) {
-            return Some(self.outage(self.silence_of(heard).reason, since.min(heard.last)));
+            return Some(Silence { since: since.min(heard.last), ..self.silence_of(heard) });
         }
         let reason = format!("the {} has had no leader for this partition since {}", self.name, time(at));
         Some(self.outage(reason, since))
@@ -179,8 +179,12 @@ mod tests {
         for (state, is_source) in [(State::SourceUnreachable, true), (State::TargetUnreachable, false)] {
             let mut side = SideBrokers::new(&cluster, "side", state);
             side.brokers.listen().await;
-            let silence = side.silence_of(side.brokers.iter().next().unwrap());
-            assert_eq!((silence.state, silence.is_source), (State::Waiting, is_source));
+            let partition = Partition { topic: TOPIC.to_owned(), index: 0 };
+            let leaderless =
+                side.without_leader(&partition, (Instant::now() - SILENCE_MAX, SystemTime::now()));
+            for silence in [side.silence_of(side.brokers.iter().next().unwrap()), leaderless.unwrap()] {
+                assert_eq!((silence.state, silence.is_source), (State::Waiting, is_source));
+            }
         }
     }
 }
