@@ -11,8 +11,7 @@
 //! | it learns a decision while data is not flushed | flushes first |
 //! | it writes an offset without a batch | also flushes |
 //! | it removes what the source has deleted | also does so by itself, as soon as the high watermark permits it |
-//! | it truncates its log below its start | keeps the start with an empty log, which ends the comparison |
-//! | its last epoch ends with its last batch | may include the following offsets without batches |
+//! | its last epoch ends with its last batch | may include the following offsets without batches, and those that the source has reported |
 //! | it proposes to remove a follower from the ISR | depends on time, so the model decides which one is late |
 //! | a follower fetches one batch | sends several, of which the first one counts |
 //! | it checks the epoch of a batch (rules 8 and 9) | does so in `cluster.rs` and `steward/replicas.rs`, with the same functions |
@@ -21,6 +20,7 @@
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 
+mod cases;
 mod convert;
 mod host;
 mod pair;
@@ -80,13 +80,21 @@ const LOSS_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlearn no
     fetch node=1 leader=0\npause node=0\nlearn node=1\nunfence node=0\nlearn node=0\nfetch node=0 leader=1\n\
     kill node=0\nfence node=0\nreturn node=0 end=0";
 
-/// A truncation waits for the next leader epoch. Meanwhile, the source deletes the diverged batch, and the copy continues.
-const OVERTAKEN_STEPS: &str = "write node=0\nsource-election kept=0 epoch=2 end=4\nwrite node=0\nflush node=0\n\
-    source-retention\ntrim node=0\nwrite node=0\nflush node=0\nlearn node=0";
+/// A truncation waits for the next leader epoch. Meanwhile, the source deletes the diverged batch.
+const OVERTAKEN_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlearn node=0\nwrite node=0\nflush node=0\n\
+    source-election kept=0 epoch=2 end=4\nwrite node=0\nsource-retention\nlearn node=0";
 
 /// A host knows an epoch of the source without batches, and then follows a leader that still has a batch of an earlier one.
 const EMPTY_EPOCH_STEPS: &str = "pause node=0\nlearn node=1\nwrite node=1\nsource-election kept=0 epoch=2 end=0\nflush node=1\n\
     learn node=0\nunfence node=0\nfetch node=0 leader=1";
+
+/// A consumer has read batches that the host then removes.
+const TRUNCATED_READER_STEPS: &str = "write node=0\nwrite node=0\nwrite node=0\nflush node=0\nread node=0\nread node=0\n\
+    read node=0\nsource-election kept=1 epoch=2 end=4\nwrite node=0\nlearn node=0\nread node=0";
+
+/// A consumer has read batches that the next leader has yet to copy.
+const EARLY_READER_STEPS: &str = "write node=0\nwrite node=0\nwrite node=0\nflush node=0\nread node=0\nread node=0\n\
+    read node=0\npause node=0\nlearn node=1\nwrite node=1\nflush node=1\nread node=1";
 
 const STATES_MAX: usize = 1_000_000;
 const STEPS: usize = 60;
@@ -98,10 +106,7 @@ const SEED: u64 = 1;
 
 fn possible(pair: &Pair<'_>) -> Vec<Action> {
     let mut actions = Vec::new();
-    // A replica of the model goes back to a leader that ends before its start. A host keeps the start, which the source has too.
-    if !pair.is_ahead() {
-        pair.scene.actions(&pair.state, &mut actions);
-    }
+    pair.scene.actions(&pair.state, &mut actions);
     actions
 }
 
@@ -161,6 +166,8 @@ fn a_host_behaves_like_the_model() {
         (&LOSS, LOSS_STEPS),
         (&MIXED, OVERTAKEN_STEPS),
         (&MIXED_READER, EMPTY_EPOCH_STEPS),
+        (&MIXED_READER, TRUNCATED_READER_STEPS),
+        (&MIXED_READER, EARLY_READER_STEPS),
     ] {
         let mut pair = Pair::new(scene);
         for action in trace::parse(steps).unwrap() {

@@ -138,6 +138,7 @@ impl Steward {
     /// Tells the append threads which partitions this host leads.
     pub(crate) async fn assign_roles(&self, image: &Image) -> Result<(), ApiError> {
         let (node, snapshot) = (self.cluster.member.node(), self.catalogue.snapshot());
+        let mut result = Ok(());
         for (topic, partitions) in self.copies(image) {
             let limits = Limits {
                 epoch_boundary: self.cluster.copy(topic.id).map_or(i32::MAX, |copy| copy.epoch_boundary),
@@ -152,11 +153,12 @@ impl Steward {
                 if reader.assignment() != assignment {
                     let hurry = Arc::clone(&self.cluster.hurry);
                     let assign = move |worker: &mut Worker| worker.assign(id, assignment, &hurry);
-                    self.partitions.appender(id).call(assign).await??;
+                    // An error of one partition must not hold back the others.
+                    result = result.and(self.partitions.appender(id).call(assign).await?);
                 }
             }
         }
-        Ok(())
+        result
     }
 
     /// Lets other brokers lead all copies if this host cannot lead one, because of a disk error or because its data is damaged or

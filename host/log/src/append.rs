@@ -99,6 +99,13 @@ pub(crate) fn apply(log: &mut Log, commit: &Commit<'_>) -> Result<(), ApplyError
     Ok(())
 }
 
+pub(crate) fn clear(log: &mut Log) -> Result<(), ApplyError> {
+    check_online(log)?;
+    log.write_owed_facts().map_err(|error| log.failure(None, error))?;
+    cut::cut(log, 0)?;
+    log.write_owed_facts().map_err(|error| log.failure(Some(0), error))
+}
+
 pub(crate) fn promote(log: &mut Log, epoch_floor: i32) -> Result<i32, ApplyError> {
     check_online(log)?;
     if !log.facts.exact {

@@ -21,10 +21,10 @@ use crate::segment::{self, Index, Names, Segment};
 use crate::walk::{SMALL_WINDOW, Step, Walk};
 use crate::{ApplyError, Io, LogError, scan};
 
-/// Truncates the log to `to`, which must be a batch boundary between its start and its end. Afterwards the
-/// remaining data is durable, and the high watermark is at most the new end.
+/// Truncates the log to `to`, which must be a batch boundary between its start and its end, or 0. Afterwards the
+/// remaining data is durable, and the start and the high watermark are at most the new end.
 pub(crate) fn cut(log: &mut Log, to: i64) -> Result<(), ApplyError> {
-    let mut facts = Facts { cut: Some(to), end: to, ..log.facts.clone() };
+    let mut facts = Facts { cut: Some(to), start: log.facts.start.min(to), end: to, ..log.facts.clone() };
     facts.epochs_mut().truncate(to);
     let cuts = to != log.end || facts.epochs != log.facts.epochs;
     let prepared = log.remove_unused().and_then(|()| prepare(log, to)).and_then(|position| {

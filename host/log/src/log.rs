@@ -295,6 +295,14 @@ impl Log {
         self.apply(&Commit { start: Some(to), ..Commit::default() })
     }
 
+    /// Removes all batches and epochs durably, and moves the start and the end back to 0.
+    ///
+    /// # Errors
+    /// Fails as a truncation by [`Self::apply`] does.
+    pub fn clear(&mut self) -> Result<(), ApplyError> {
+        crate::append::clear(self)
+    }
+
     /// Removes old segments by size and by time, as Kafka does. If even the last segment is due, an empty one
     /// is rolled first, and the log is then empty at its end offset. Nothing above the high watermark is
     /// removed.

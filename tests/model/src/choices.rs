@@ -106,7 +106,7 @@ impl Scene {
             }
             // A mirror truncates a copy that differs before it reports what the source has deleted.
             let is_equal = replica.log.common_end(source) == replica.log.end;
-            if is_equal && replica.log.start < source.start {
+            if is_equal && lead.truncation.is_none() && replica.log.start < source.start {
                 actions.push(Action::Trim(node));
             }
         }

@@ -144,18 +144,18 @@ impl Turn<'_> {
             Answer::OutOfRange { start, end } => {
                 if end < before.log.end {
                     self.truncate_follower(node, end);
-                } else if start > before.log.end {
-                    let follower = self.state.replica_mut(node);
-                    follower.log = Log::default();
-                    follower.log.advance_start(start);
-                    follower.epochs = Epochs::default();
-                    follower.high_watermark = start;
+                }
+                if kind == Kind::Host || start > before.log.end {
+                    self.restart_follower(node, start);
                 }
             }
             Answer::Diverging(leader) => {
                 self.note(events::DIVERGED);
                 let end = truncation(&epochs(kind, &before), before.log.end, leader);
                 self.truncate_follower(node, end);
+                if kind == Kind::Host && end <= before.log.start {
+                    self.restart_follower(node, 0);
+                }
             }
             Answer::Records { batch, high_watermark, start } => {
                 self.append_follower(node, batch, high_watermark, start);
@@ -166,6 +166,17 @@ impl Turn<'_> {
         if after.log == before.log && epochs(kind, after) == epochs(kind, &before) {
             self.violation = Some(Violation::EndlessRetry);
         }
+    }
+
+    /// A follower begins again with an empty log. A host does so if it truncates to its start, because the leader may have other
+    /// batches below its start.
+    fn restart_follower(&mut self, node: Node, start: Number) {
+        let follower = self.state.replica_mut(node);
+        follower.log = Log::default();
+        follower.log.advance_start(start);
+        follower.epochs = Epochs::default();
+        follower.high_watermark = start;
+        follower.durable = follower.durable.min(start);
     }
 
     fn truncate_follower(&mut self, node: Node, end: Number) {

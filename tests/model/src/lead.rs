@@ -26,7 +26,7 @@ impl Scene {
         if replica.lead.isr.len() < self.settings.min_in_sync {
             return None;
         }
-        if replica.log.common_end(source) < replica.log.end {
+        if replica.lead.truncation.is_some() || replica.log.common_end(source) < replica.log.end {
             return current.then_some(Write::Truncate);
         }
         let offset = replica.log.end;
@@ -78,14 +78,14 @@ impl Turn<'_> {
     fn begin_epoch(&mut self, node: Node) {
         let kind = self.kind(node);
         let lead = self.state.replica(node).lead;
-        if lead.truncating && !self.scene.has(Flaw::ServesBeforeTruncation) {
+        if lead.truncation.is_some() && !self.scene.has(Flaw::ServesBeforeTruncation) {
             self.follow_truncation(node);
         }
-        let keeps = lead.truncating && self.scene.has(Flaw::KeepsPositions);
+        let keeps = lead.truncation.is_some() && self.scene.has(Flaw::KeepsPositions);
         let positions = if keeps { lead.positions } else { Default::default() };
         let replica = self.state.replica_mut(node);
-        let truncating = lead.truncating && replica.lead.truncating;
-        replica.lead = Leadership { start: replica.log.end, positions, truncating, ..Leadership::default() };
+        let truncation = replica.lead.truncation;
+        replica.lead = Leadership { start: replica.log.end, positions, truncation, ..Leadership::default() };
         match kind {
             Kind::Host if node == 0 => {}
             Kind::Host => self.note(events::SECOND_HOST),
@@ -97,16 +97,15 @@ impl Turn<'_> {
         }
     }
 
-    /// A host truncates its log to what it has in common with the source.
+    /// A host truncates its log to what it had in common with the source when the mirror asked for it.
     fn follow_truncation(&mut self, node: Node) {
         let source = self.state.source.log;
         let replica = self.state.replica_mut(node);
-        let end = replica.log.common_end(&source);
+        let end = replica.lead.truncation.take().unwrap_or(replica.log.common_end(&source));
         replica.log.truncate(end);
         replica.durable = replica.durable.min(end);
         replica.high_watermark = replica.high_watermark.min(end);
         replica.lead.start = replica.lead.start.min(end);
-        replica.lead.truncating = false;
         if !self.scene.has(Flaw::KeepsPositions) {
             replica.lead.positions = Default::default();
         }
@@ -116,14 +115,15 @@ impl Turn<'_> {
     /// The mirror writes to a host.
     pub(crate) fn write(&mut self, node: Node) {
         let Some(write) = self.scene.next_write(&self.state, node) else { return };
+        let source = self.state.source.log;
         let replica = self.state.replica_mut(node);
         let (offset, batch) = match write {
-            Write::Truncate if replica.lead.truncating => return self.follow_truncation(node),
+            Write::Truncate if replica.lead.truncation.is_some() => return self.follow_truncation(node),
             Write::Truncate if self.scene.has(Flaw::TruncatesWithinEpoch) => {
                 return self.follow_truncation(node);
             }
             Write::Truncate => {
-                replica.lead.truncating = true;
+                replica.lead.truncation = Some(replica.log.common_end(&source));
                 return self.raise_epoch();
             }
             Write::RaiseEpoch => return self.raise_epoch(),

@@ -52,8 +52,8 @@ pub struct Leadership {
     pub positions: [Option<Number>; REPLICAS],
     /// Followers that restarted since.
     pub restarted: Nodes,
-    /// A host truncates its log as soon as the next leader epoch begins.
-    pub truncating: bool,
+    /// The end to which a host truncates its log as soon as the next leader epoch begins. It accepts nothing until then.
+    pub truncation: Option<Number>,
 }
 
 impl Replica {

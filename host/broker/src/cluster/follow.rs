@@ -36,7 +36,6 @@ const PAUSE: Duration = Duration::from_millis(200);
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The timestamp that stands for the log start in ListOffsets.
 const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 
 /// Fetches records from the leaders of this host's partitions.
 pub(crate) struct Follower {
@@ -217,7 +216,7 @@ impl Follower {
         (stage < Some(Stage::Released)).then_some(Boundary { epoch, is_sealed: stage.is_some() })
     }
 
-    /// Applies a leader's answer for one partition. Returns true if the leader cannot answer yet.
+    /// Applies a leader's answer for one partition. Returns true if the leader cannot answer yet, or the answer cannot be stored.
     async fn take(
         &self,
         connection: &Connection,
@@ -235,16 +234,16 @@ impl Follower {
                 start: data.log_start_offset,
                 boundary,
             },
-            Some(ErrorCode::OffsetOutOfRange) => {
-                let start = bound(connection, one, EARLIEST).await?;
-                Replicated::Restart(start, bound(connection, one, LATEST).await?)
-            }
+            Some(ErrorCode::OffsetOutOfRange) => Replicated::Restart(log_start(connection, one).await?),
             // The metadata of one side is older.
             _ => return Ok(true),
         };
         let (id, appender) = (one.id, self.partitions.appender(one.id));
         let keeps = matches!(replicated, Replicated::Records { .. });
-        let skipped = appender.call(move |worker| worker.replicate(id, replicated)).await??;
+        // The worker has logged an error, which must not hold back the other partitions of the answer.
+        let Ok(skipped) = appender.call(move |worker| worker.replicate(id, replicated)).await? else {
+            return Ok(true);
+        };
         let key = (id, one.leader_epoch);
         match skipped {
             Some(skipped) if !keeps => drop(self.skipped().insert(key, skipped)),
@@ -270,12 +269,12 @@ impl Follower {
     }
 }
 
-/// Asks the leader for the start or the end of its log.
-async fn bound(connection: &Connection, one: &Followed, which: i64) -> Result<i64, ApiError> {
+/// Asks the leader for the start of its log.
+async fn log_start(connection: &Connection, one: &Followed) -> Result<i64, ApiError> {
     let partition = ListOffsetsPartition::default()
         .with_partition_index(i32::try_from(one.id.index).unwrap_or(i32::MAX))
         .with_current_leader_epoch(one.leader_epoch)
-        .with_timestamp(which);
+        .with_timestamp(EARLIEST);
     let name = TopicName(StrBytes::from_string(one.topic.name.clone()));
     let topic = ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);

@@ -1,8 +1,10 @@
 //! Converts values of the model to those of a host, and compares them.
 
 use std::fmt::Debug;
+use std::ops::Range;
 
 use verbatim_batch::{BatchBuilder, NewRecord, frames};
+use verbatim_contract::{Framing, Request};
 use verbatim_model::controller::Nodes;
 use verbatim_model::fetch::Answer;
 use verbatim_model::log::{Batch, Log, Number};
@@ -59,6 +61,26 @@ pub(super) fn content(log: &Log, high_watermark: Number) -> Content {
         end: i64::from(log.end),
         high_watermark: i64::from(high_watermark),
         records: Stored(batches.flat_map(|batch| batch.0).collect()),
+    }
+}
+
+/// Returns a request of a mirror that expects an end and the epoch before it, and reports the offsets and the epoch of the source.
+pub(super) fn request((expected_end, epoch_before): (i64, i32), source: Range<i64>, epoch: i32) -> Request {
+    Request {
+        now_ms: 0,
+        acks: -1,
+        api_version: 11,
+        transactional: false,
+        framing: Framing::Complete,
+        has_tag: true,
+        source_topic_matches: true,
+        expected_end,
+        epoch_before,
+        source_start: source.start,
+        source_end: source.end,
+        source_epoch: epoch,
+        end_to: None,
+        truncate_to: None,
     }
 }
 

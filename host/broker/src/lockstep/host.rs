@@ -34,9 +34,9 @@ const TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// A host with one partition of an exact topic.
 pub(super) struct Host {
-    node: i32,
+    pub(super) node: i32,
     topic: Arc<Topic>,
-    disk: SimDisk,
+    pub(super) disk: SimDisk,
     /// `None` while the process does not run.
     worker: Option<Worker>,
     /// Writes that have not been flushed.
@@ -178,24 +178,31 @@ impl Host {
         self.worker().assign(id, assignment, &hurry)
     }
 
-    /// Judges and applies a request of the mirror.
-    pub(super) fn write(&mut self, request: Request, entries: Vec<EpochEntry>, batches: Vec<Incoming>) {
+    /// Judges and applies a request of the mirror. Returns true if it is accepted.
+    pub(super) fn write(
+        &mut self,
+        request: Request,
+        entries: Vec<EpochEntry>,
+        batches: Vec<Incoming>,
+    ) -> bool {
         let (answer, answered) = oneshot::channel();
         let until = Instant::now() + TIMEOUT;
         let submission = Submission { id: self.id(), request, entries, batches, answer, until };
         let pending = self.worker().produce(submission, Instant::now());
-        let end = pending.end;
+        let (end, is_accepted) = (pending.end, pending.outcome.is_done());
         self.pending.push(pending);
         self.waiting.extend(end.map(|end| (end, answered)));
+        is_accepted
     }
 
     /// Applies a request of the mirror without batches. It shares the flush of the writes before it.
-    pub(super) fn declare(&mut self, request: Request, entries: Vec<EpochEntry>) {
+    pub(super) fn declare(&mut self, request: Request, entries: Vec<EpochEntry>) -> bool {
         let waits = !self.pending.is_empty();
-        self.write(request, entries, Vec::new());
+        let is_accepted = self.write(request, entries, Vec::new());
         if !waits {
             self.flush();
         }
+        is_accepted
     }
 
     /// Flushes the writes and sends the responses that are possible.
@@ -255,22 +262,17 @@ impl Host {
         Ok(())
     }
 
-    /// Returns true if the log is empty and starts where the leader's has not arrived yet.
-    pub(super) fn is_ahead(&self) -> bool {
-        let skipped = self.skipped.zip(self.reader());
-        skipped.is_some_and(|(skipped, reader)| {
-            let view = reader.view();
-            view.start == view.end && skipped.offset < view.start
-        })
+    /// Returns the number of offsets that a promotion would find missing, if it is known.
+    pub(super) fn behind(&mut self) -> Option<i64> {
+        let id = self.id();
+        self.worker().obstacles(id, 7, false).unwrap().behind
     }
 
     /// Returns the content of the partition. One that is not open has none.
     pub(super) fn content(&self) -> Content {
         let Some(reader) = self.reader() else { return Content::default() };
         let view = reader.view();
-        if let Some(Skipped { offset, .. }) =
-            self.skipped.filter(|skipped| skipped.offset > view.end || self.is_ahead())
-        {
+        if let Some(Skipped { offset, .. }) = self.skipped.filter(|skipped| skipped.offset > view.end) {
             return Content {
                 start: offset,
                 end: offset,

@@ -1,16 +1,16 @@
 //! The model and real hosts in the same state.
 
-use verbatim_contract::{EpochEntry, Framing, Request as Produce};
+use verbatim_contract::{EpochEntry, Request as Produce};
 use verbatim_engine::Incoming;
 use verbatim_metadata::rules;
 use verbatim_model::controller::Node;
 use verbatim_model::fetch::{Answer, Request};
-use verbatim_model::log::Number;
+use verbatim_model::log::{Log, Number};
 use verbatim_model::scene::{Flaw, Kind, Scene};
 use verbatim_model::state::{REPLICAS, State};
 use verbatim_model::steps::Action;
 
-use super::convert::{Difference, Reply, ask, bytes, content, ids, same, served};
+use super::convert::{Difference, Reply, ask, bytes, content, ids, request, same, served};
 use super::host::{Host, Stored};
 use crate::fetch::Ask;
 use crate::fetch::replica::Replica;
@@ -29,8 +29,8 @@ pub(super) struct Pair<'a> {
     starts: [i64; REPLICAS],
     /// The events so far, one bit each.
     pub(super) events: u32,
-    /// A host that was asked to truncate its log below its start, and this start.
-    ahead: Option<(Node, i64)>,
+    /// The source's log as the mirror last reported it to each host, since the host took over or truncated its log.
+    reported: [Log; REPLICAS],
 }
 
 impl<'a> Pair<'a> {
@@ -46,7 +46,7 @@ impl<'a> Pair<'a> {
             changes: 0,
             starts: [0; REPLICAS],
             events: 0,
-            ahead: None,
+            reported: Default::default(),
         };
         let assignment = pair.assignment();
         pair.host(0).unwrap().assign(Some(assignment)).unwrap();
@@ -55,11 +55,6 @@ impl<'a> Pair<'a> {
 
     fn host(&mut self, node: Node) -> Option<&mut Host> {
         self.hosts.iter_mut().find(|(own, _)| *own == node).map(|(_, host)| host)
-    }
-
-    /// Returns true if the log of any host is empty and starts after the end of its leader's.
-    pub(super) fn is_ahead(&self) -> bool {
-        self.ahead.is_some() || self.hosts.iter().any(|(_, host)| host.is_ahead())
     }
 
     /// Takes a step on both sides and compares them.
@@ -88,9 +83,13 @@ impl<'a> Pair<'a> {
                 }
             }
             Action::Return(node, end) => {
-                let log = self.state.replica(node).log;
-                // A host stores the end of a log without the last batches apart from them, and does not lose it.
-                let end = if end >= log.batches_end() { log.end } else { end };
+                let (log, durable) = (self.state.replica(node).log, self.state.replica(node).durable);
+                // A host stores an end after offsets without batches apart from the batches, and does not lose it.
+                let end = match log.next_batch(end) {
+                    None => log.end,
+                    Some((lost, _)) if lost >= durable => end.max(durable),
+                    Some(_) => end,
+                };
                 let action =
                     if self.host(node).is_some() { Action::Return(node, end) } else { return Ok(action) };
                 let is_moved = |state: &State| state.partition.moved.has(node);
@@ -204,14 +203,9 @@ impl<'a> Pair<'a> {
             return self.host(node).unwrap().assign(None).map_err(|error| error.to_string());
         }
         let known = before.replica(node);
-        if known.lead.truncating {
-            // The mirror repeats the refused request, unless the source has changed so that the copy agrees with it again.
-            if known.log.common_end(&before.source.log) < known.log.end {
-                self.write(node, before);
-            } else {
-                self.declare_start(node, before);
-            }
-            self.host(node).unwrap().flush();
+        let cuts = known.lead.truncation.is_some() && known.epoch != self.state.partition.epoch;
+        if cuts || !known.leads(node) {
+            self.reported[usize::from(node)] = Log::default();
         }
         let (assignment, changes) = (self.assignment(), self.changes);
         let host = self.host(node).unwrap();
@@ -242,12 +236,12 @@ impl<'a> Pair<'a> {
         }
         let flushes = !self.scene.late_flushes;
         let host = self.host(node).unwrap();
-        for _ in 0..2 {
-            host.write(request, Vec::new(), batches.clone());
-        }
+        let is_accepted = host.write(request, Vec::new(), batches.clone());
+        host.write(request, Vec::new(), batches);
         if flushes {
             host.flush();
         }
+        self.report(node, before, is_accepted);
     }
 
     /// Checks whether a batch may be written, as `cluster.rs` and `steward/replicas.rs` do before it reaches the partition.
@@ -266,29 +260,23 @@ impl<'a> Pair<'a> {
         let (source, log) = (&state.source, &state.replica(node).log);
         let common = i64::from(log.common_end(&source.log));
         let reader = self.host(node).unwrap().reader();
-        Produce {
-            now_ms: 0,
-            acks: -1,
-            api_version: 11,
-            transactional: false,
-            framing: Framing::Complete,
-            has_tag: true,
-            source_topic_matches: true,
-            expected_end: i64::from(log.end),
-            // Up to there, the source has the same epochs.
-            epoch_before: reader.map_or(-1, |reader| reader.view().epochs.before(common)),
-            source_start: i64::from(source.log.start),
-            source_end: i64::from(source.log.end),
-            source_epoch: i32::from(source.epoch),
-            end_to: None,
-            truncate_to: None,
-        }
+        // Up to there, the source has the same epochs.
+        let epoch_before = reader.map_or(-1, |reader| reader.view().epochs.before(common));
+        let offsets = i64::from(source.log.start)..i64::from(source.log.end);
+        request((i64::from(log.end), epoch_before), offsets, i32::from(source.epoch))
     }
 
     /// Reports the position of the source, as a mirror does.
     fn declare_start(&mut self, node: Node, before: &State) {
         let request = self.declare(before, node);
-        self.host(node).unwrap().declare(request, Vec::new());
+        let is_accepted = self.host(node).unwrap().declare(request, Vec::new());
+        self.report(node, before, is_accepted);
+    }
+
+    fn report(&mut self, node: Node, state: &State, is_accepted: bool) {
+        if is_accepted {
+            self.reported[usize::from(node)] = state.source.log;
+        }
     }
 
     /// Reports a leader epoch of the source that has no data yet, as a mirror does.
@@ -307,7 +295,8 @@ impl<'a> Pair<'a> {
                 && self.admits(node, source.epoch)
             {
                 let request = self.declare(&state, node);
-                self.host(node).unwrap().declare(request, vec![entry]);
+                let is_accepted = self.host(node).unwrap().declare(request, vec![entry]);
+                self.report(node, &state, is_accepted);
             }
         }
     }
@@ -376,17 +365,10 @@ impl<'a> Pair<'a> {
                 let boundary = crate::partition::Boundary { epoch: i32::MAX, is_sealed: false };
                 Replicated::Records { records: first.0.into(), high_watermark, start, boundary }
             }
-            (Reply::OutOfRange, Answer::OutOfRange { start, end }) => {
-                Replicated::Restart(i64::from(start), i64::from(end))
-            }
+            (Reply::OutOfRange, Answer::OutOfRange { start, .. }) => Replicated::Restart(i64::from(start)),
             (Reply::OutOfRange, _) => return Ok(()),
         };
-        let (start, is_diverging) = (host.content().start, matches!(received, Replicated::Diverging(..)));
-        host.receive(received).map_err(|error| error.to_string())?;
-        if is_diverging && i64::from(self.state.replica(follower).log.end) < start {
-            self.ahead = Some((follower, start));
-        }
-        Ok(())
+        host.receive(received).map_err(|error| error.to_string())
     }
 
     fn alter(&mut self, (leader, follower): (Node, Node), before: &State) -> Result<(), Difference> {
@@ -418,19 +400,23 @@ impl<'a> Pair<'a> {
     /// Lets the consumer verify its position or read the next record.
     fn read(&mut self, node: Node, before: &State) -> Result<(), Difference> {
         let (old, new) = (before.reader.unwrap(), self.state.reader.unwrap());
-        let leader_epoch = before.replica(node).epoch;
+        let (leader_epoch, own) = (before.replica(node).epoch, before.replica(node).log);
+        let reported = self.reported[usize::from(node)];
         let host = self.host(node).unwrap();
         let Some(reader) = host.reader() else { return Ok(()) };
         if leader_epoch > old.epoch {
             let Some(last) = old.log.batch_before(old.log.end) else { return Ok(()) };
             let end = reader.epoch_end(i32::from(last.epoch())).end.min(i64::from(old.log.end));
-            // The position of a host may lie after offsets that have a batch neither for the consumer nor for the leader.
-            let is_empty = |at: &Number| old.log.batch(*at).or(before.replica(node).log.batch(*at)).is_none();
-            let empty =
-                (new.log.end..old.log.end).take_while(is_empty).filter(|at| i64::from(*at) < end).last();
+            // A host may confirm further offsets if they are equal in its log, or after its end in that of the source.
+            let is_equal = |at: &Number| {
+                let log = if *at < own.end { own } else { reported };
+                *at < log.end && old.log.batch(*at) == log.batch(*at)
+            };
+            let last =
+                (new.log.end..old.log.end).take_while(is_equal).filter(|at| i64::from(*at) < end).last();
             return same(
                 "the position of a consumer",
-                &i64::from(empty.map_or(new.log.end, |at| at + 1)),
+                &i64::from(last.map_or(new.log.end, |at| at + 1)),
                 &end,
             );
         }
@@ -449,10 +435,7 @@ impl<'a> Pair<'a> {
             if !replica.running {
                 continue;
             }
-            let mut content = content(&replica.log, replica.high_watermark);
-            if let Some((_, start)) = self.ahead.filter(|(ahead, _)| ahead == node) {
-                (content.start, content.end, content.high_watermark) = (start, start, start);
-            }
+            let content = content(&replica.log, replica.high_watermark);
             same(&format!("the log of host {node}"), &content, &host.content())?;
             host.check_responses()?;
             let leadership = host.leadership();

@@ -45,6 +45,7 @@ impl Worker {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(()) };
         let Some(assignment) = assignment else {
             partition.set_role(Role::Idle);
+            partition.forget_source_start();
             partition.reader().set_source_known(false);
             let error = not_leader(&partition.topic().name, id.index);
             let waiting = self.waiting.remove(&id).unwrap_or_default();
@@ -59,13 +60,10 @@ impl Worker {
             return Ok(());
         }
         // Truncate before anybody is served under the new epoch, so that consumers notice it.
-        let truncation = match partition.role() {
+        let cut = match partition.role() {
             Role::Leader(before) => before.truncation(),
             Role::Sole { .. } | Role::Idle => None,
         };
-        let position = partition.log().position();
-        // The source may have deleted more since the truncation was requested.
-        let cut = truncation.map(|to| to.max(position.start)).filter(|to| *to < partition.log().end());
         let takes_over = matches!(partition.role(), Role::Idle);
         let log = partition.log_mut();
         let prepared = match cut {
@@ -74,6 +72,7 @@ impl Worker {
         };
         if cut.is_some() || takes_over {
             forget_source_end(log);
+            partition.reader().set_source_known(false);
         }
         prepared.map_err(|error| report(partition.topic(), id, &error))?;
         let (end, waiting) = (partition.log().end(), self.waiting.entry(id).or_default());

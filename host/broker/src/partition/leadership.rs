@@ -201,11 +201,6 @@ impl Leadership {
         true
     }
 
-    /// Forgets a requested truncation.
-    pub(crate) fn cancel_truncation(&self) {
-        self.state().truncation = None;
-    }
-
     /// Records that this host's log is durable up to `end`, and returns the new high watermark.
     pub(crate) fn advance(&self, end: i64) -> i64 {
         let mut state = self.state();

@@ -133,6 +133,11 @@ impl OwnPartition {
         if to > start { self.0.log.advance_start(to) } else { Ok(()) }
     }
 
+    /// Keeps the log start where it is until a mirror reports that of the source again. An unclean election may have lowered it.
+    pub(crate) fn forget_source_start(&mut self) {
+        self.0.source_start = 0;
+    }
+
     /// Changes the role of this host, also for readers.
     pub(crate) fn set_role(&mut self, role: Role) {
         self.0.reader.set_role(role.clone());

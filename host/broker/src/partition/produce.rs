@@ -201,19 +201,10 @@ impl Worker {
             && to < partition.log().end()
             && leadership.delays_truncation(to)
         {
-            let text = format!("the leader epoch is being raised before the truncation, cut=`{to}`");
-            let error = ApiError::new(ErrorCode::NotLeaderOrFollower, text);
-            return Outcome { tag: tag(partition, request, None), ..Outcome::refused(error) };
+            partition.forget_source_start();
+            return Outcome { tag: tag(partition, request, None), ..Outcome::refused(truncating(to)) };
         }
-        let end = partition.log().end();
         let outcome = apply(partition, id, request, plan);
-        if let Role::Leader(leadership) = partition.role()
-            && partition.log().end() > end
-            && partition.policy().exact
-        {
-            // The copy agrees with its source again. A truncation that was requested earlier would remove this write.
-            leadership.cancel_truncation();
-        }
         if outcome.is_done() {
             self.counters.appended(partition.policy().exact, plan, batches);
         }
@@ -267,12 +258,23 @@ fn closed(partition: &OwnPartition, id: PartitionId) -> Option<ApiError> {
     if let Role::Idle = partition.role() {
         return Some(not_leader(&partition.topic().name, id.index));
     }
+    // The truncation would remove or contradict whatever is acknowledged in the meantime.
+    if let Role::Leader(leadership) = partition.role()
+        && let Some(to) = leadership.truncation()
+    {
+        return Some(truncating(to));
+    }
     if !partition.is_sealed() {
         return None;
     }
     // This also applies to mirrors, because the promotion may still be refused.
     let text = format!("the topic is being promoted, try again, {}", place());
     Some(ApiError::new(ErrorCode::NotLeaderOrFollower, text))
+}
+
+fn truncating(to: i64) -> ApiError {
+    let text = format!("the leader epoch is being raised before the truncation, cut=`{to}`");
+    ApiError::new(ErrorCode::NotLeaderOrFollower, text)
 }
 
 fn with_producers(partition: &OwnPartition, batches: Vec<Incoming>) -> Vec<Incoming> {

@@ -20,11 +20,10 @@ pub(crate) struct Skipped {
 
 impl Skipped {
     /// Returns the position from which this host continues to fetch. Offsets without batches are not replicated, so the leader's log
-    /// may end at the last batch, or even before the first offset of an empty log here.
+    /// may end at the last batch.
     pub(crate) fn next(view: &View, skipped: Option<Self>) -> Self {
         let own = Self { offset: view.batches_end, epoch: view.epochs.before(view.batches_end) };
-        let is_empty = view.start == view.end;
-        skipped.filter(|skipped| is_empty || skipped.offset > own.offset).unwrap_or(own)
+        skipped.filter(|skipped| skipped.offset > own.offset).unwrap_or(own)
     }
 }
 
@@ -45,8 +44,8 @@ pub(crate) enum Replicated {
     Records { records: Bytes, high_watermark: i64, start: i64, boundary: Boundary },
     /// The logs differ. The leader's part of this epoch ends here.
     Diverging(i32, i64),
-    /// The leader's log has this start and end, and this host's log lies outside it.
-    Restart(i64, i64),
+    /// The leader's log has this start, and this host's log lies outside it.
+    Restart(i64),
 }
 
 impl Worker {
@@ -83,11 +82,10 @@ impl Worker {
                 tracing::info!(topic, partition = id.index, to, "truncating a copy like its leader");
                 truncate(partition.log_mut(), to)
             }
-            Replicated::Restart(start, end) => {
-                let to = partition.log().position().start;
+            Replicated::Restart(start) => {
                 // The first batch may begin below the leader's log start, so the log stays empty until it arrives.
-                skipped = Some(Skipped { offset: to.max(start).min(end), epoch: -1 });
-                truncate(partition.log_mut(), to)
+                skipped = Some(Skipped { offset: start, epoch: -1 });
+                truncate(partition.log_mut(), 0)
             }
         };
         stored.map_err(|error| report(partition.topic(), id, &error))?;
@@ -101,7 +99,12 @@ fn flush(log: &mut Log) -> Result<(), ApplyError> {
 
 /// Truncates the log. The flush records which part of it must exist at the next start.
 fn truncate(log: &mut Log, to: i64) -> Result<(), ApplyError> {
-    log.apply(&Commit { cut: Some(to), ..Commit::default() })?;
+    if to > log.position().start {
+        log.apply(&Commit { cut: Some(to), ..Commit::default() })?;
+    } else {
+        // The start may lie inside a batch, and the leader may have other batches below it.
+        log.clear()?;
+    }
     flush(log)
 }
 
@@ -141,5 +144,5 @@ fn truncation(log: &Log, epoch: i32, end: i64) -> i64 {
     let later = entries.iter().find(|entry| entry.epoch > epoch).map_or(own_end, |entry| entry.start);
     let has_epoch = entries.iter().any(|entry| entry.epoch == epoch);
     let to = if has_epoch { later.min(end) } else { later };
-    to.clamp(log.position().start, own_end)
+    to.min(own_end)
 }
