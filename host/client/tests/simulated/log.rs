@@ -40,6 +40,8 @@ impl Log {
     pub(crate) fn elect(&mut self, leader: i32) {
         self.leader = leader;
         self.epoch += 1;
+        // As in Kafka, the new entry replaces one without offsets.
+        self.entries.retain(|(_, start)| *start < self.end);
         self.entries.push((self.epoch, self.end));
     }
 
