@@ -88,6 +88,13 @@ const OVERTAKEN_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlea
 const EMPTY_EPOCH_STEPS: &str = "pause node=0\nlearn node=1\nwrite node=1\nsource-election kept=0 epoch=2 end=0\nflush node=1\n\
     learn node=0\nunfence node=0\nfetch node=0 leader=1";
 
+/// A follower truncates its log to its start, and then leads.
+const EMPTIED: Scene = Scene { name: "emptied-follower", settings: PLAIN.settings, ..MIXED_HOSTS };
+const EMPTIED_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlearn node=0\nwrite node=0\nwrite node=0\n\
+    write node=0\nflush node=0\nfetch node=1 leader=0\nfetch node=1 leader=0\nfetch node=1 leader=0\nsource-retention\n\
+    trim node=0\nfetch node=1 leader=0\nsource-election kept=1 epoch=2 end=4\nwrite node=0\nlearn node=0\nlearn node=1\n\
+    fetch node=1 leader=0\npause node=0\nlearn node=1\nwrite node=1";
+
 /// A consumer has read batches that the host then removes.
 const TRUNCATED_READER_STEPS: &str = "write node=0\nwrite node=0\nwrite node=0\nflush node=0\nread node=0\nread node=0\n\
     read node=0\nsource-election kept=1 epoch=2 end=4\nwrite node=0\nlearn node=0\nread node=0";
@@ -165,6 +172,7 @@ fn a_host_behaves_like_the_model() {
         (&LATE_FOLLOWER, LATE_FOLLOWER_STEPS),
         (&LOSS, LOSS_STEPS),
         (&MIXED, OVERTAKEN_STEPS),
+        (&EMPTIED, EMPTIED_STEPS),
         (&MIXED_READER, EMPTY_EPOCH_STEPS),
         (&MIXED_READER, TRUNCATED_READER_STEPS),
         (&MIXED_READER, EARLY_READER_STEPS),

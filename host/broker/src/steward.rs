@@ -138,7 +138,6 @@ impl Steward {
     /// Tells the append threads which partitions this host leads.
     pub(crate) async fn assign_roles(&self, image: &Image) -> Result<(), ApiError> {
         let (node, snapshot) = (self.cluster.member.node(), self.catalogue.snapshot());
-        let mut result = Ok(());
         for (topic, partitions) in self.copies(image) {
             let limits = Limits {
                 epoch_boundary: self.cluster.copy(topic.id).map_or(i32::MAX, |copy| copy.epoch_boundary),
@@ -150,15 +149,17 @@ impl Steward {
                 // The other replicas would remove everything that this host lacks.
                 let leads = partition.leader == node && !snapshot.incomplete.contains(&id);
                 let assignment = leads.then(|| assignment(image, &topic.name, partition, limits));
-                if reader.assignment() != assignment {
+                // An offline log cannot begin a leader epoch; `report_failure` lets another broker lead.
+                let is_possible = !leads || reader.view().offline.is_none();
+                if is_possible && reader.assignment() != assignment {
                     let hurry = Arc::clone(&self.cluster.hurry);
                     let assign = move |worker: &mut Worker| worker.assign(id, assignment, &hurry);
-                    // An error of one partition must not hold back the others.
-                    result = result.and(self.partitions.appender(id).call(assign).await?);
+                    // The worker logs an error, which must not hold back other partitions. The next round tries again.
+                    let _ = self.partitions.appender(id).call(assign).await?;
                 }
             }
         }
-        result
+        Ok(())
     }
 
     /// Lets other brokers lead all copies if this host cannot lead one, because of a disk error or because its data is damaged or

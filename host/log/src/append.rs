@@ -99,10 +99,13 @@ pub(crate) fn apply(log: &mut Log, commit: &Commit<'_>) -> Result<(), ApplyError
     Ok(())
 }
 
-pub(crate) fn clear(log: &mut Log) -> Result<(), ApplyError> {
+pub(crate) fn clear(log: &mut Log, start: i64) -> Result<(), ApplyError> {
     check_online(log)?;
+    if start < 0 {
+        return Err(invalid(format!("a log start must be at least 0, start=`{start}`")));
+    }
     log.write_owed_facts().map_err(|error| log.failure(None, error))?;
-    cut::cut(log, 0)?;
+    cut::clear(log, start)?;
     log.write_owed_facts().map_err(|error| log.failure(Some(0), error))
 }
 

@@ -21,12 +21,22 @@ use crate::segment::{self, Index, Names, Segment};
 use crate::walk::{SMALL_WINDOW, Step, Walk};
 use crate::{ApplyError, Io, LogError, scan};
 
-/// Truncates the log to `to`, which must be a batch boundary between its start and its end, or 0. Afterwards the
-/// remaining data is durable, and the start and the high watermark are at most the new end.
+/// Truncates the log to `to`, which must be a batch boundary between its start and its end. Afterwards the
+/// remaining data is durable, and the high watermark is at most the new end.
 pub(crate) fn cut(log: &mut Log, to: i64) -> Result<(), ApplyError> {
-    let mut facts = Facts { cut: Some(to), start: log.facts.start.min(to), end: to, ..log.facts.clone() };
+    cut_and_resume(log, to, log.facts.start, to)
+}
+
+/// Removes all batches and epochs. The empty log starts at `start`.
+pub(crate) fn clear(log: &mut Log, start: i64) -> Result<(), ApplyError> {
+    cut_and_resume(log, 0, start, start)
+}
+
+/// Removes everything from `to` on, and gives the log this start and end in the same step.
+fn cut_and_resume(log: &mut Log, to: i64, start: i64, end: i64) -> Result<(), ApplyError> {
+    let mut facts = Facts { cut: Some(to), start, end, ..log.facts.clone() };
     facts.epochs_mut().truncate(to);
-    let cuts = to != log.end || facts.epochs != log.facts.epochs;
+    let cuts = to != log.end || end != to || facts.epochs != log.facts.epochs;
     let prepared = log.remove_unused().and_then(|()| prepare(log, to)).and_then(|position| {
         // Sync the remaining data first: the end in the facts must not be above the batches that a crash
         // leaves.
@@ -38,7 +48,7 @@ pub(crate) fn cut(log: &mut Log, to: i64) -> Result<(), ApplyError> {
         Ok((position, batches_end))
     });
     let (position, batches_end) = prepared.map_err(|source| log.failure(None, source))?;
-    (log.end, log.durable_end, log.high_watermark) = (to, to, log.high_watermark.min(to));
+    (log.end, log.durable_end, log.high_watermark) = (end, end, log.high_watermark.min(end).max(start));
     log.batches_end = batches_end;
     if !cuts {
         log.publish();
@@ -124,11 +134,11 @@ fn finish(log: &mut Log, to: i64, position: u64) -> Result<(), LogError> {
         reopened.find_age()?;
         log.segments.push(Arc::new(reopened));
     }
-    let mut producers = scan::replay(&*log.io, &log.folder, &log.segments, (log.facts.start, end, to))?;
+    let mut producers = scan::replay(&*log.io, &log.folder, &log.segments, (log.facts.start, end, log.end))?;
     producers.adopt_undecided(&log.producers, to);
     log.producers = producers;
-    if end < to || to == log.facts.start {
-        log.roll(to)?;
+    if end < log.end || log.end == log.facts.start {
+        log.roll(log.end)?;
     }
     log.dirty = false;
     log.flushed = None;

@@ -295,12 +295,12 @@ impl Log {
         self.apply(&Commit { start: Some(to), ..Commit::default() })
     }
 
-    /// Removes all batches and epochs durably, and moves the start and the end back to 0.
+    /// Removes all batches and epochs durably. The empty log starts at `start`, which may lie below its former start.
     ///
     /// # Errors
     /// Fails as a truncation by [`Self::apply`] does.
-    pub fn clear(&mut self) -> Result<(), ApplyError> {
-        crate::append::clear(self)
+    pub fn clear(&mut self, start: i64) -> Result<(), ApplyError> {
+        crate::append::clear(self, start)
     }
 
     /// Removes old segments by size and by time, as Kafka does. If even the last segment is due, an empty one

@@ -83,7 +83,7 @@ impl Turn<'_> {
         let request = Request { epoch: follower.epoch, offset, last };
         let answer = self.answer(leader, node, request);
         self.exchange = Some((leader, request, answer));
-        self.receive(node, answer);
+        self.receive(node, answer, self.state.replica(leader).log.start);
     }
 
     fn answer(&mut self, leader: Node, follower: Node, request: Request) -> Answer {
@@ -137,7 +137,7 @@ impl Turn<'_> {
         rules::diverging_end(&offset, last, before, end_of)
     }
 
-    fn receive(&mut self, node: Node, answer: Answer) {
+    fn receive(&mut self, node: Node, answer: Answer, leader_start: Number) {
         let before = *self.state.replica(node);
         let kind = self.kind(node);
         match answer {
@@ -153,8 +153,9 @@ impl Turn<'_> {
                 self.note(events::DIVERGED);
                 let end = truncation(&epochs(kind, &before), before.log.end, leader);
                 self.truncate_follower(node, end);
-                if kind == Kind::Host && end <= before.log.start {
-                    self.restart_follower(node, 0);
+                let start = before.log.start;
+                if kind == Kind::Host && (end < start || (end == start && leader_start < start)) {
+                    self.restart_follower(node, leader_start);
                 }
             }
             Answer::Records { batch, high_watermark, start } => {
@@ -168,15 +169,14 @@ impl Turn<'_> {
         }
     }
 
-    /// A follower begins again with an empty log. A host does so if it truncates to its start, because the leader may have other
-    /// batches below its start.
+    /// A follower begins again with an empty log. A host also does so if its leader may have other batches below its start.
     fn restart_follower(&mut self, node: Node, start: Number) {
         let follower = self.state.replica_mut(node);
         follower.log = Log::default();
         follower.log.advance_start(start);
         follower.epochs = Epochs::default();
         follower.high_watermark = start;
-        follower.durable = follower.durable.min(start);
+        follower.durable = start;
     }
 
     fn truncate_follower(&mut self, node: Node, end: Number) {

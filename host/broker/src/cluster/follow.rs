@@ -226,7 +226,8 @@ impl Follower {
         let Some(boundary) = self.boundary(one) else { return Ok(false) };
         let replicated = match ErrorCode::from_number(data.error_code) {
             Some(ErrorCode::None) if data.diverging_epoch.end_offset >= 0 => {
-                Replicated::Diverging(data.diverging_epoch.epoch, data.diverging_epoch.end_offset)
+                let (epoch, end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+                Replicated::Diverging { epoch, end, start: data.log_start_offset }
             }
             Some(ErrorCode::None) => Replicated::Records {
                 records: data.records.unwrap_or_default(),
@@ -234,19 +235,21 @@ impl Follower {
                 start: data.log_start_offset,
                 boundary,
             },
-            Some(ErrorCode::OffsetOutOfRange) => Replicated::Restart(log_start(connection, one).await?),
+            Some(ErrorCode::OffsetOutOfRange) => match log_start(connection, one).await? {
+                Some(start) => Replicated::Restart(start),
+                None => return Ok(true),
+            },
             // The metadata of one side is older.
             _ => return Ok(true),
         };
-        let (id, appender) = (one.id, self.partitions.appender(one.id));
+        let (id, epoch, appender) = (one.id, one.leader_epoch, self.partitions.appender(one.id));
         let keeps = matches!(replicated, Replicated::Records { .. });
         // The worker has logged an error, which must not hold back the other partitions of the answer.
-        let Ok(skipped) = appender.call(move |worker| worker.replicate(id, replicated)).await? else {
+        let Ok(skipped) = appender.call(move |worker| worker.replicate(id, epoch, replicated)).await? else {
             return Ok(true);
         };
-        let key = (id, one.leader_epoch);
+        let key = (id, epoch);
         match skipped {
-            Some(skipped) if !keeps => drop(self.skipped().insert(key, skipped)),
             Some(skipped) => {
                 // Another host may have raised the boundary for these records, or promoted the copy.
                 self.cluster.refresh().await?;
@@ -269,8 +272,8 @@ impl Follower {
     }
 }
 
-/// Asks the leader for the start of its log.
-async fn log_start(connection: &Connection, one: &Followed) -> Result<i64, ApiError> {
+/// Asks the leader for the start of its log. Returns `None` if it cannot answer yet.
+async fn log_start(connection: &Connection, one: &Followed) -> Result<Option<i64>, ApiError> {
     let partition = ListOffsetsPartition::default()
         .with_partition_index(i32::try_from(one.id.index).unwrap_or(i32::MAX))
         .with_current_leader_epoch(one.leader_epoch)
@@ -280,10 +283,7 @@ async fn log_start(connection: &Connection, one: &Followed) -> Result<i64, ApiEr
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
     let answer = connection.call(&request).await.map_err(|error| failed(&error))?;
     let partition = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
-    match partition {
-        Some(partition) if partition.error_code == 0 => Ok(partition.offset),
-        other => Err(refused(other.map_or(-1, |partition| partition.error_code))),
-    }
+    Ok(partition.filter(|partition| partition.error_code == 0).map(|partition| partition.offset))
 }
 
 fn refused(code: i16) -> ApiError {

@@ -13,6 +13,8 @@ use crate::partition::{Assignment, Boundary, Folder, Replicated};
 
 /// The first leader epoch of the partition.
 const BOUNDARY: i32 = 12;
+/// An answer of a leader that has deleted the first offsets, and agrees up to offset 10.
+const DIVERGING: Replicated = Replicated::Diverging { epoch: 1, end: 10, start: 3 };
 /// More than any follower here needs to catch up.
 const FETCHES: usize = 10;
 
@@ -79,13 +81,15 @@ fn follow(follower: &mut Host, leader: &mut Host) {
         let answer =
             match served(leader, Ask { current_epoch, offset, ..ask(0, 0, last_epoch, replica) }).unwrap() {
                 Reply::OutOfRange => Replicated::Restart(leader.content().start),
-                Reply::Diverging(epoch, end) => Replicated::Diverging(epoch, end),
+                Reply::Diverging(epoch, end) => {
+                    Replicated::Diverging { epoch, end, start: leader.content().start }
+                }
                 Reply::Records { first, high_watermark, start } => {
                     let boundary = Boundary { epoch: BOUNDARY, is_sealed: false };
                     Replicated::Records { records: first.0.into(), high_watermark, start, boundary }
                 }
             };
-        follower.receive(answer).unwrap();
+        follower.receive(current_epoch, answer).unwrap();
     }
     assert_eq!(follower.content(), leader.content());
 }
@@ -96,6 +100,26 @@ fn a_follower_whose_start_lies_inside_a_batch_catches_up() {
     assert!(accepts(&mut second, request((10, 1), 5..30, 1), &batches(&[10, 20], 10, 1)));
     assert!(accepts(&mut second, request((30, 1), 25..30, 1), &[]));
     follow(&mut first, &mut second);
+}
+
+#[test]
+fn a_follower_catches_up_if_its_leader_starts_inside_a_diverged_batch() {
+    let (mut first, mut second) = failover(&batches(&[0, 10, 20], 10, 1), 0, 30);
+    truncate(&mut second, request((30, 1), 0..20, 2), 20);
+    elect(&mut second, BOUNDARY + 2);
+    assert!(accepts(&mut second, request((20, 1), 0..35, 2), &batches(&[20, 25, 30], 5, 2)));
+    assert!(accepts(&mut second, request((35, 2), 25..35, 2), &[]));
+    follow(&mut first, &mut second);
+}
+
+#[test]
+fn a_follower_ignores_a_late_answer_of_a_former_leader() {
+    let (mut first, mut second) = failover(&batches(&[0, 10], 10, 1), 0, 20);
+    first.receive(BOUNDARY - 1, DIVERGING).unwrap();
+    assert_eq!(first.content().end, 20);
+    follow(&mut first, &mut second);
+    first.receive(BOUNDARY, DIVERGING).unwrap();
+    assert_eq!(first.content(), second.content());
 }
 
 /// The source elects a replica that has only the first batch, and has not deleted it.
@@ -119,19 +143,21 @@ fn a_follower_fetches_what_its_leader_has_below_its_start() {
 
 #[test]
 fn a_follower_that_fails_while_it_clears_its_log_has_all_or_nothing() {
+    let cleared = Content { start: 3, end: 3, high_watermark: 3, ..Content::default() };
     let faults = [Fault::Fail, Fault::Full, Fault::Tear, Fault::Late, Fault::Stop].map(Ok);
     for failure in faults.into_iter().chain([Loss::Everything, Loss::Random].map(Err)) {
         for at in 0.. {
             println!("{failure:?} at {at}");
             let (mut first, mut second) = failover(&batches(&[0, 10], 10, 1), 15, 20);
+            assert!(accepts(&mut second, request((20, 1), 3..20, 1), &[]));
             let (before, operations, lives) = (first.content(), first.disk.operations(), first.disk.lives());
             match failure {
                 Ok(fault) => first.disk.set_fault(at, fault),
                 Err(loss) => first.disk.set_power_loss(at, loss),
             }
-            let result = first.receive(Replicated::Diverging(1, 10));
+            let result = first.receive(BOUNDARY + 1, DIVERGING);
             if first.disk.lives() == lives && first.disk.operations() - operations <= at {
-                assert!(at > 0 && result.is_ok() && first.content() == Content::default());
+                assert!(at > 0 && result.is_ok() && first.content() == cleared);
                 break;
             }
             first.kill();
@@ -139,19 +165,20 @@ fn a_follower_that_fails_while_it_clears_its_log_has_all_or_nothing() {
             first.open(Folder::Present).unwrap();
             let after = Content { high_watermark: before.high_watermark, ..first.content() };
             if after == before {
-                first.receive(Replicated::Diverging(1, 10)).unwrap();
+                first.receive(BOUNDARY + 1, DIVERGING).unwrap();
             }
-            assert_eq!(first.content(), Content::default());
+            assert_eq!(first.content(), cleared);
             follow(&mut first, &mut second);
         }
     }
 }
 
 #[test]
-fn a_leader_acknowledges_nothing_while_a_truncation_waits() {
+fn a_leader_accepts_no_write_and_no_promotion_while_a_truncation_waits() {
     let stored = batches(&[0, 10], 10, 1);
     let mut host = leader(0, &stored, 20);
     truncate(&mut host, request((20, 1), 0..10, 2), 10);
+    assert!(host.behind().is_err());
     // Another mirror still copies from the source's former leader.
     assert!(!accepts(&mut host, request((20, 1), 0..30, 1), &batches(&[20], 10, 1)));
     // That leader is elected again with both batches, and deletes records.
@@ -160,7 +187,7 @@ fn a_leader_acknowledges_nothing_while_a_truncation_waits() {
     assert!(!accepts(&mut host, request((20, 1), 15..20, 3), &[]));
     elect(&mut host, BOUNDARY + 1);
     assert_eq!(host.content().records.0, stored[0]);
-    assert_eq!(host.behind(), None, "a promotion cannot know what is missing");
+    assert_eq!(host.behind().unwrap(), None, "a promotion cannot know what is missing");
     assert!(accepts(&mut host, request((10, 1), 0..20, 3), &stored[1..]));
-    assert_eq!((host.content().records.0, host.behind()), (stored.concat(), Some(0)));
+    assert_eq!((host.content().records.0, host.behind().unwrap()), (stored.concat(), Some(0)));
 }

@@ -253,9 +253,9 @@ impl Host {
     }
 
     /// Applies the answer of another leader, as `cluster/follow.rs` does.
-    pub(super) fn receive(&mut self, answer: Replicated) -> Result<(), ApiError> {
+    pub(super) fn receive(&mut self, leader_epoch: i32, answer: Replicated) -> Result<(), ApiError> {
         let (id, keeps) = (self.id(), matches!(answer, Replicated::Records { .. }));
-        let skipped = self.worker().replicate(id, answer)?;
+        let skipped = self.worker().replicate(id, leader_epoch, answer)?;
         if skipped.is_some() || !keeps {
             self.skipped = skipped;
         }
@@ -263,23 +263,15 @@ impl Host {
     }
 
     /// Returns the number of offsets that a promotion would find missing, if it is known.
-    pub(super) fn behind(&mut self) -> Option<i64> {
+    pub(super) fn behind(&mut self) -> Result<Option<i64>, ApiError> {
         let id = self.id();
-        self.worker().obstacles(id, 7, false).unwrap().behind
+        self.worker().obstacles(id, 7, false).map(|obstacles| obstacles.behind)
     }
 
     /// Returns the content of the partition. One that is not open has none.
     pub(super) fn content(&self) -> Content {
         let Some(reader) = self.reader() else { return Content::default() };
         let view = reader.view();
-        if let Some(Skipped { offset, .. }) = self.skipped.filter(|skipped| skipped.offset > view.end) {
-            return Content {
-                start: offset,
-                end: offset,
-                high_watermark: offset,
-                records: Stored::default(),
-            };
-        }
         let (mut records, mut offset) = (Vec::new(), view.start);
         loop {
             let read = reader.log.read(offset, BYTES_MAX, i64::MAX, true).unwrap().bytes;

@@ -357,10 +357,11 @@ impl<'a> Pair<'a> {
             }
             same("the answer to a follower", &expected, &found)?;
         }
+        let start = i64::from(self.state.replica(leader).log.start);
         let Some(host) = self.host(follower) else { return Ok(()) };
         same("the position of a follower", &(i64::from(request.offset), last_epoch), &host.position())?;
         let received = match (expected, answer) {
-            (Reply::Diverging(epoch, end), _) => Replicated::Diverging(epoch, end),
+            (Reply::Diverging(epoch, end), _) => Replicated::Diverging { epoch, end, start },
             (Reply::Records { first, high_watermark, start }, _) => {
                 let boundary = crate::partition::Boundary { epoch: i32::MAX, is_sealed: false };
                 Replicated::Records { records: first.0.into(), high_watermark, start, boundary }
@@ -368,7 +369,7 @@ impl<'a> Pair<'a> {
             (Reply::OutOfRange, Answer::OutOfRange { start, .. }) => Replicated::Restart(i64::from(start)),
             (Reply::OutOfRange, _) => return Ok(()),
         };
-        host.receive(received).map_err(|error| error.to_string())
+        host.receive(i32::from(request.epoch), received).map_err(|error| error.to_string())
     }
 
     fn alter(&mut self, (leader, follower): (Node, Node), before: &State) -> Result<(), Difference> {

@@ -29,6 +29,8 @@ struct Inner {
     sealed: bool,
     /// The log start of the source. The partition follows it up to the high watermark.
     source_start: i64,
+    /// The highest leader epoch under which this host has led or followed.
+    leader_epoch: i32,
     inflate_bytes_max: usize,
     segment_bytes_min: u32,
     /// Decompressed records of the current call, by batch index.
@@ -82,6 +84,7 @@ impl OwnPartition {
             keys,
             sealed,
             source_start: 0,
+            leader_epoch: -1,
             inflate_bytes_max,
             segment_bytes_min,
             reading: BTreeMap::new(),
@@ -136,6 +139,12 @@ impl OwnPartition {
     /// Keeps the log start where it is until a mirror reports that of the source again. An unclean election may have lowered it.
     pub(crate) fn forget_source_start(&mut self) {
         self.0.source_start = 0;
+    }
+
+    /// Records a leader epoch under which this host leads or follows. Returns false if it knows a later one.
+    pub(crate) fn observe_leader_epoch(&mut self, epoch: i32) -> bool {
+        self.0.leader_epoch = self.0.leader_epoch.max(epoch);
+        self.0.leader_epoch == epoch
     }
 
     /// Changes the role of this host, also for readers.

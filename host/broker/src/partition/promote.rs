@@ -5,6 +5,7 @@ use verbatim_log::{ApplyError, Commit, Log, Placed};
 
 use super::append::{Worker, report};
 use super::markers;
+use super::own::OwnPartition;
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
 
@@ -48,6 +49,7 @@ impl Worker {
     ) -> Result<Obstacles, ApiError> {
         let partition = self.online(id)?;
         partition.reader().check_leads()?;
+        check_no_truncation(partition)?;
         if seals {
             partition.set_sealed(true);
         }
@@ -76,9 +78,7 @@ impl Worker {
     pub(crate) fn complete(&mut self, id: PartitionId, end: Option<i64>) -> Result<Completed, ApiError> {
         let partition = self.online(id)?;
         let leadership = partition.reader().leadership().ok_or_else(|| partition.reader().not_leader())?;
-        if leadership.truncation().is_some() {
-            return Err(ApiError::storage("waiting until the copy has followed a truncation of its source"));
-        }
+        check_no_truncation(partition)?;
         partition.set_sealed(true);
         let log = partition.log_mut();
         let (before, end) = (log.view().batches_end, log.end().max(end.unwrap_or(0)));
@@ -126,6 +126,18 @@ impl Worker {
         partition.reader().wake();
         promoted
     }
+}
+
+/// Checks that no truncation waits. It changes what the copy lacks, and which transactions are open.
+fn check_no_truncation(partition: &OwnPartition) -> Result<(), ApiError> {
+    let Some(to) = partition.reader().leadership().and_then(|leadership| leadership.truncation()) else {
+        return Ok(());
+    };
+    let (topic, index) = (&partition.topic().name, partition.policy().partition);
+    Err(ApiError::storage(format!(
+        "the copy has yet to follow a truncation of its source, try again when its leader epoch has been raised, topic=`{topic}`, \
+         partition=`{index}`, cut=`{to}`"
+    )))
 }
 
 /// Returns the highest producer id of a log that a Kafka cluster could assign.

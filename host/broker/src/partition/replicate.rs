@@ -9,7 +9,7 @@ use super::role::Role;
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
 
-/// A position outside this host's log, from which it continues to fetch.
+/// A position after the end of this host's log, from which it continues to fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Skipped {
     /// The next offset.
@@ -42,22 +42,23 @@ pub(crate) enum Replicated {
     /// Batches that continue this host's log, with the leader's high watermark and log start. Only those that belong to
     /// the copy are stored.
     Records { records: Bytes, high_watermark: i64, start: i64, boundary: Boundary },
-    /// The logs differ. The leader's part of this epoch ends here.
-    Diverging(i32, i64),
+    /// The logs differ. The leader's part of `epoch` ends at `end`, and its log begins at `start`.
+    Diverging { epoch: i32, end: i64, start: i64 },
     /// The leader's log has this start, and this host's log lies outside it.
     Restart(i64),
 }
 
 impl Worker {
-    /// Applies a leader's answer. Has no effect if this host leads the partition in the meantime. Returns the position to
-    /// continue from if it is not the end of the log.
+    /// Applies a leader's answer. Has no effect if this host leads the partition in the meantime, or knows a later leader epoch.
+    /// Returns the position to continue from if it is not the end of the log.
     pub(crate) fn replicate(
         &mut self,
         id: PartitionId,
+        leader_epoch: i32,
         replicated: Replicated,
     ) -> Result<Option<Skipped>, ApiError> {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(None) };
-        if !matches!(partition.role(), Role::Idle) {
+        if !matches!(partition.role(), Role::Idle) || !partition.observe_leader_epoch(leader_epoch) {
             return Ok(None);
         }
         let mut skipped = None;
@@ -76,17 +77,13 @@ impl Worker {
                     if start > log.position().start { log.advance_start(start) } else { Ok(()) }
                 })
             }
-            Replicated::Diverging(epoch, end) => {
+            Replicated::Diverging { epoch, end, start } => {
                 let to = truncation(partition.log(), epoch, end);
                 let topic = &partition.topic().name;
                 tracing::info!(topic, partition = id.index, to, "truncating a copy like its leader");
-                truncate(partition.log_mut(), to)
+                truncate(partition.log_mut(), to, start)
             }
-            Replicated::Restart(start) => {
-                // The first batch may begin below the leader's log start, so the log stays empty until it arrives.
-                skipped = Some(Skipped { offset: start, epoch: -1 });
-                truncate(partition.log_mut(), 0)
-            }
+            Replicated::Restart(start) => partition.log_mut().clear(start),
         };
         stored.map_err(|error| report(partition.topic(), id, &error))?;
         Ok(skipped)
@@ -98,12 +95,16 @@ fn flush(log: &mut Log) -> Result<(), ApplyError> {
 }
 
 /// Truncates the log. The flush records which part of it must exist at the next start.
-fn truncate(log: &mut Log, to: i64) -> Result<(), ApplyError> {
-    if to > log.position().start {
+fn truncate(log: &mut Log, to: i64, leader_start: i64) -> Result<(), ApplyError> {
+    let start = log.position().start;
+    // After an unclean election at the source, the leader may have other batches below this log's start.
+    let keeps_start = to > start || (to == start && leader_start >= start);
+    // The start of either log may lie inside a batch.
+    let failed = |source| ApplyError::Failed { cut: None, source };
+    if keeps_start && log.cut_preview(to).map_err(failed)?.at_boundary {
         log.apply(&Commit { cut: Some(to), ..Commit::default() })?;
     } else {
-        // The start may lie inside a batch, and the leader may have other batches below it.
-        log.clear()?;
+        log.clear(leader_start.max(0))?;
     }
     flush(log)
 }

@@ -78,8 +78,9 @@ impl Steward {
                 None => (self.boundary(image, &topic, copy, &partitions).await?, None),
             };
             for (index, partition) in partitions.iter().enumerate() {
-                // A truncation waits for the next leader epoch.
-                let leadership = self.leadership(&topic, index);
+                // A truncation waits for the next leader epoch. If that has begun and the truncation has failed, another one is useless.
+                let leadership =
+                    self.leadership(&topic, index).filter(|own| own.epoch() == partition.leader_epoch);
                 let truncates = leadership.is_some_and(|leadership| leadership.truncation().is_some());
                 // Raising the epoch would discard what new replicas have fetched.
                 let is_growing = partition.adding.iter().any(|node| is_running(image, *node));
