@@ -48,7 +48,8 @@ fn cut_and_resume(log: &mut Log, to: i64, start: i64, end: i64) -> Result<(), Ap
         Ok((position, batches_end))
     });
     let (position, batches_end) = prepared.map_err(|source| log.failure(None, source))?;
-    (log.end, log.durable_end, log.high_watermark) = (end, end, log.high_watermark.min(end).max(start));
+    log.high_watermark = if end == to { log.high_watermark.min(to) } else { end };
+    (log.end, log.durable_end) = (end, end);
     log.batches_end = batches_end;
     if !cuts {
         log.publish();

@@ -56,7 +56,7 @@ async fn contradictory_epochs_are_undecided_and_different_ones_diverged() {
             "epoch 9 in the answer to 1",
         ),
         (|asked, end| if asked == 2 { (2, 4) } else { end }, Verdict::Undecided, 2, "contradicts itself"),
-        (|asked, end| if asked == 0 { (0, 2) } else { end }, Verdict::Diverged, 1, "leader epochs differ"),
+        (|asked, end| if asked == 1 { (0, 2) } else { end }, Verdict::Diverged, 1, "leader epochs differ"),
     ];
     for (bend, verdict, code, reported) in table {
         for (side, brokers) in [("source", &both.0), ("target", &both.1)] {
