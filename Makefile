@@ -24,21 +24,21 @@ build: setup ## build the command target/release/verbatim
 	$(CARGO) build --release --bin verbatim
 
 demo: setup ## demonstrate the main features with temporary data
-	$(CARGO) run --release --bin verbatim -- demo
+	$(CARGO) run --locked --profile quick --bin verbatim -- demo
 
 demo-kafka: build ## migrate a topic between two Apache Kafka clusters on this machine; requires Java
 	@sh tests/tools/kafka.sh
 	@bash docs/examples/demo-kafka.sh
 
 # The tools are installed during the compilation, because their installation does not use all cores.
-test: build ## run all tests, including those with real clients
-	@$(MAKE) --no-print-directory tools & $(CARGO) test --release --workspace --no-run; status=$$?; wait; exit $$status
-	RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --release --workspace --no-fail-fast
+test: setup ## run all tests, including those with real clients
+	@$(MAKE) --no-print-directory tools & $(CARGO) test --locked --profile quick --workspace --no-run; status=$$?; wait; exit $$status
+	RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --locked --profile quick --workspace --no-fail-fast
 
 check: ## check formatting, run clippy and the fast tests; for use during development
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --release --workspace --all-targets -- -D warnings
-	$(CARGO) test --release --workspace --quiet $(FAST_TESTS:%=--test %)
+	$(CARGO) clippy --locked --profile quick --workspace --all-targets -- -D warnings
+	$(CARGO) test --locked --profile quick --workspace --quiet $(FAST_TESTS:%=--test %)
 
 tools: ## install the test tools (Apache Kafka, clients, their test suites, Prometheus); tests without their tool are skipped
 	@for tool in kcat kafka python node go prometheus; do sh tests/tools/$$tool.sh || true; done
@@ -48,15 +48,15 @@ tools: ## install the test tools (Apache Kafka, clients, their test suites, Prom
 soak: build tools ## run all tests, those with faults at their full length
 	@sh tests/tools/chromium.sh || true
 	@sh tests/tools/kafka-version.sh 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 || true
-	VERBATIM_SOAK=1 $(CARGO) test --release --workspace --no-fail-fast -- --nocapture
+	VERBATIM_SOAK=1 $(CARGO) test --locked --profile quick --workspace --no-fail-fast -- --nocapture
 
 bench: build ## run the benchmarks
 	$(CARGO) bench --workspace --benches
 
 lint: setup ## check formatting, clippy and documentation; warnings are errors
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --release --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --release --workspace --no-deps
+	$(CARGO) clippy --locked --profile quick --workspace --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --profile quick --workspace --no-deps
 
 book: ## the documentation as a searchable book, in target/book
 	@PATH="$$PATH:$(CURDIR)/target/tools/mdbook/bin"; command -v mdbook >/dev/null \

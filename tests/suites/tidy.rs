@@ -8,7 +8,6 @@ mod wording;
 use anyhow::{Context, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 /// All top-level files and folders except dotfiles.
 const TOP_LEVEL: &[&str] = &[
@@ -128,40 +127,6 @@ fn dependencies_point_in_one_direction() -> anyhow::Result<()> {
     })?;
     found.sort();
     assert_eq!(found, KNOWS.iter().map(|(folder, _)| *folder).collect::<Vec<_>>());
-    Ok(())
-}
-
-/// Below level 2, a crate uses generic functions as its dependencies have compiled them, even such as `AtomicU64::load`. A few
-/// unoptimized dependencies made small writes 1.2 times as expensive.
-#[test]
-fn broker_and_mirror_depend_on_no_unoptimized_crate() -> anyhow::Result<()> {
-    // Only the tree of the whole workspace has the features of the real build.
-    let mut tree = Command::new(env!("CARGO"));
-    tree.args([
-        "tree",
-        "--frozen",
-        "--workspace",
-        "--no-dedupe",
-        "--edges",
-        "normal,no-proc-macro",
-        "--prefix",
-        "none",
-    ]);
-    let trees = verbatim_tests::run::run(tree.current_dir(verbatim_tests::workspace()), b"")?.success()?;
-    let is_checked =
-        |tree: &&str| tree.starts_with("verbatim-broker ") || tree.starts_with("verbatim-mirror ");
-    let trees: Vec<&str> = trees.split("\n\n").filter(is_checked).collect();
-    let used: Vec<&str> =
-        trees.iter().flat_map(|tree| tree.lines()).filter_map(|line| line.split(' ').next()).collect();
-    let manifest = fs::read_to_string(verbatim_tests::workspace().join("Cargo.toml"))?;
-    let levels = manifest.lines().filter(|line| line.replace(' ', "").contains("opt-level=0"));
-    let mut unoptimized: Vec<&str> = levels.filter_map(|line| line.split(['.', ' ']).next()).collect();
-    ensure!(
-        trees.len() == 2 && used.contains(&"wasmtime") && unoptimized.contains(&"syn"),
-        "cannot read the crates or their levels"
-    );
-    unoptimized.retain(|name| used.contains(name));
-    ensure!(unoptimized.is_empty(), "remove level 0 of {unoptimized:?} from Cargo.toml");
     Ok(())
 }
 

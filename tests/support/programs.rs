@@ -28,8 +28,8 @@ fn found(found: &'static Found, file: &str) -> anyhow::Result<&'static Path> {
 
 fn find(folder: &Path, file: &str) -> anyhow::Result<PathBuf> {
     let program = folder.join(file);
-    let profile = if folder.ends_with("release") { " --release" } else { "" };
-    let build = format!("cargo build{profile} --bin verbatim");
+    let profile = folder.file_name().and_then(|name| name.to_str()).filter(|name| *name != "debug");
+    let build = format!("cargo build --profile {} --bin verbatim", profile.unwrap_or("dev"));
     ensure!(program.is_file(), "{} does not exist: build it with `{build}`", program.display());
     let target = folder.parent().unwrap_or(folder);
     if let Some(newer) = newer_source(&program, target)? {
@@ -46,7 +46,7 @@ fn find(folder: &Path, file: &str) -> anyhow::Result<PathBuf> {
 pub fn check_current(program: &Path) -> anyhow::Result<()> {
     let target = program.ancestors().nth(2).unwrap_or(program);
     let Some(newer) = newer_source(program, target)? else { return Ok(()) };
-    anyhow::bail!("{} is older than {}: run `make build`", program.display(), newer.display())
+    anyhow::bail!("{} is older than {}: build it again", program.display(), newer.display())
 }
 
 /// Returns a source file that changed after the program was built, if cargo left a list of its sources. Files in the
@@ -82,7 +82,7 @@ mod tests {
         fs::create_dir(&release)?;
         let error = find(&release, "verbatim").map_err(|error| error.to_string());
         let error = error.err().context("it was found")?;
-        ensure!(error.contains("`cargo build --release --bin verbatim`"), "{error}");
+        ensure!(error.contains("`cargo build --profile release --bin verbatim`"), "{error}");
         fs::write(release.join("verbatim"), "")?;
         ensure!(find(&release, "verbatim")? == release.join("verbatim"));
         Ok(())
