@@ -1,7 +1,7 @@
 //! Turns copies into ordinary topics of the stock brokers, after their promotion has been recorded.
 //!
-//! Every step can be repeated, by any host. A step that must wait does not block: it reports the reason, and the next comparison
-//! tries again. Decision 0014 explains the order.
+//! Every step can be repeated, by any host. A step that must wait does not block: it reports the reason, and
+//! the next comparison tries again. `docs/design.md` explains the order.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
