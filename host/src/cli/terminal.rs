@@ -162,6 +162,7 @@ struct Drawn {
 ///
 /// The cursor stays visible in the row below the lines. Thus, text that the terminal echoes, such as `^C`, does not
 /// damage them and disappears with the next drawing, and a process that is killed leaves complete lines.
+/// indicatif is not used, because it leaves the cursor in the last column, where an echo shifts all rows.
 pub(super) struct Drawing;
 
 impl Drawing {

@@ -4,6 +4,8 @@
 //! logs. The estimate is the source's size minus the copy's size, distributed over the remaining offsets. It
 //! is not exact, because the source's size includes data below its log start offset and above its high
 //! watermark. If a source does not report sizes, the estimate uses the average size of the copied offsets.
+//! That is only a fallback, because it can be wrong by any factor if the topic is compacted or if its records
+//! have grown over time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

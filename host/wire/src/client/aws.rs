@@ -1,7 +1,9 @@
 //! AWS_MSK_IAM: authenticates at a broker of Amazon's managed Kafka with a request that is signed with AWS
 //! credentials.
 //!
-//! Supports the messages and options of `aws-msk-iam-auth`, Amazon's library for Java.
+//! Supports the messages and options of `aws-msk-iam-auth`, Amazon's library for Java. Signatures and the
+//! search for credentials are implemented here, because aws-sigv4 and aws-config would add many crates for
+//! little code.
 
 mod credentials;
 mod environment;

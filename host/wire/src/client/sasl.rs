@@ -1,4 +1,7 @@
 //! SASL authentication.
+//!
+//! rsasl provides the mechanisms. Delegation tokens are not supported, because they need an extension of
+//! SCRAM that it lacks.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

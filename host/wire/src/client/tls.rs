@@ -1,4 +1,7 @@
 //! TLS for connections to brokers and to servers that issue tokens.
+//!
+//! rustls uses ring, which compiles much faster than aws-lc. The advantage of aws-lc is its post-quantum
+//! algorithms, which Kafka's brokers do not offer.
 
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;

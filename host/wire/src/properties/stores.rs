@@ -1,4 +1,6 @@
 //! Certificates and keys in PEM and PKCS12 format.
+//!
+//! p12-keystore reads the latter, because it knows the encryption of the stores that Java writes.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};

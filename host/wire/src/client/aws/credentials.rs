@@ -50,7 +50,8 @@ impl Credentials {
 }
 
 impl Source {
-    /// Returns valid credentials.
+    /// Returns valid credentials. A named profile or role has no substitute: other credentials could belong
+    /// to another user.
     pub(super) async fn find(&self) -> Result<Credentials, String> {
         let found = match (&self.keys, &self.profile) {
             (Some(keys), _) => keys.clone(),
