@@ -1,7 +1,8 @@
 //! The bindings in `src/component/generated` are what `wit/` says.
 //!
-//! They are kept in the repository because generating them takes a dozen crates, which would be compiled with every module. After
-//! a change in `wit/`, `VERBATIM_UPDATE_BINDINGS=1 cargo test --release --workspace --test bindings` regenerates them.
+//! They are kept in the repository because generating them takes a dozen crates, which would be compiled with
+//! every module. After a change in `wit/`, this command regenerates them:
+//! `VERBATIM_UPDATE_BINDINGS=1 cargo test --profile quick --workspace --test bindings`.
 
 #![expect(clippy::panic, clippy::unwrap_used, reason = "tests")]
 
@@ -41,7 +42,7 @@ fn are_those_of_the_contract() {
         }
         if fs::read_to_string(&path).unwrap_or_default() != generated {
             panic!(
-                "{} is not what wit/ says now; run VERBATIM_UPDATE_BINDINGS=1 cargo test --release --workspace --test bindings",
+                "{} is not what wit/ says now; run VERBATIM_UPDATE_BINDINGS=1 cargo test --profile quick --workspace --test bindings",
                 path.display()
             );
         }

@@ -2,7 +2,7 @@
 //! PARTITION [OFFSET [EPOCH]].
 //!
 //! ```text
-//! cargo run -p verbatim-client --example read -- localhost:9092 orders 0
+//! cargo run --profile quick --example read -- localhost:9092 orders 0
 //! ```
 //!
 //! Ends with Ctrl-C, and prints the OFFSET and EPOCH with which to continue.

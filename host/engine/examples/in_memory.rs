@@ -1,7 +1,7 @@
 //! A minimal host: the in-memory broker with the module `exact-mirroring`.
 //!
 //! ```text
-//! cargo run --release --example in_memory
+//! cargo run --profile quick --example in_memory
 //! ```
 
 use std::error::Error;

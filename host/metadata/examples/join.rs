@@ -1,7 +1,7 @@
 //! Joins a Kafka cluster as a broker without partitions, prints changes of its metadata, and leaves after a minute.
 //!
 //! ```sh
-//! cargo run --release --example join -- 127.0.0.1:9092 100
+//! cargo run --profile quick --example join -- 127.0.0.1:9092 100
 //! ```
 
 use std::time::Duration;
