@@ -47,7 +47,7 @@ enum OpenTransactions {
     /// Do not promote the topic
     #[default]
     Refuse,
-    /// Wait until the mirror has copied the end of all transactions
+    /// Wait until the mirror has copied the end of all transactions, and all missing records
     Wait,
     /// Abort the transactions, so that their records are never returned to read_committed consumers
     Abort,
@@ -64,7 +64,8 @@ pub(super) struct Promote {
     /// How to treat copies with open transactions
     #[arg(long, value_enum, default_value_t)]
     open_transactions: OpenTransactions,
-    /// Also promote copies that lack the last records of their source, which are then lost
+    /// Also promote copies that may lack the last records of their source, which are then lost. In a cluster,
+    /// also skip the check that no unresponsive broker can assign copied producer ids
     #[arg(long)]
     force: bool,
 }

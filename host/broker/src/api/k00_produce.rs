@@ -18,10 +18,11 @@
 //!   and the host stops reading from the connection for that time (KIP-219). Clients over their quota
 //!   ([`crate::quotas`]) are throttled in the same way, but their records are accepted. If both apply, the
 //!   longer time is used.
+//! - In a cluster, a request with acks = all waits for the in-sync replicas until its timeout, and then gets
+//!   error 7. A standalone host has no followers to wait for.
 //!
-//! Not supported: transactional batches, which the module refuses (53) because there is no transaction
-//! coordinator; the timeout, which is ignored because there are no followers; current leader and node
-//! endpoints (v10), which a single node does not need.
+//! Not supported: transactional batches on normal topics, which the module refuses (53) because there is no
+//! transaction coordinator; current leader and node endpoints (v10).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

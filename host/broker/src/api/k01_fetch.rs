@@ -24,9 +24,9 @@
 //! - A client over its quota ([`crate::quotas`]) gets a response without records and with a throttle time,
 //!   during which the host does not read from its connection (KIP-219). A response never contains more
 //!   records than the quota allows per window, except for a single batch.
+//! - In a cluster, followers read beyond the high watermark, and their fetches report their positions.
 //!
-//! Not supported: preferred replicas, snapshots and current leaders, which a single node does not have;
-//! privileged fetch sessions of followers.
+//! Not supported: preferred replicas, snapshots and current leaders; privileged fetch sessions of followers.
 
 use std::collections::HashSet;
 use std::sync::Arc;

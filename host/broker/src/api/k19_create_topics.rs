@@ -1,9 +1,10 @@
 //! CreateTopics, v2 to v7.
 //!
 //! - The number of partitions is -1 for `num.partitions`, or 1 up to the host's limit (37). The replication
-//!   factor is -1 or 1 (38). Names follow Kafka's rule (17). An existing name is 36. A name that occurs
-//!   several times is answered once, with 42. A request for more than 10,000 partitions in total is 44, as in
-//!   Kafka.
+//!   factor is -1 or 1 (38); in a cluster, it is the number of a copy's replicas on stock brokers. Names
+//!   follow Kafka's rule (17). An existing name is 36. A name that occurs several times is answered once,
+//!   with 42. A request for more than 10,000 partitions in total is 44, as in Kafka.
+//! - In a cluster, the host creates only copies, and passes other topics on to the controller.
 //! - Properties are checked individually and in combination. A refusal is 40, INVALID_CONFIG, with key, value
 //!   and expectation. `produce.at.offset=true` creates an exact topic. A `produce.module` that is not loaded
 //!   is 40. On a normal topic, `compression.type` must be `producer`.
@@ -15,8 +16,7 @@
 //! - Since v5, the response contains all properties of a topic with their sources. If this would exceed the
 //!   size limit, the properties of the last topics are replaced by error 10 (`topic_config_error_code`).
 //!
-//! Not supported: manual replica assignments, which are refused with 39; the timeout, which is ignored
-//! because topics are created immediately.
+//! Not supported: manual replica assignments, which are refused with 39; the timeout, which is ignored.
 
 use std::sync::Arc;
 

@@ -9,7 +9,7 @@
 //! - Needs Delete for the topic. Otherwise, the error is 29.
 //! - A partition that is named several times is answered once, and its last offset is used, as in Kafka.
 //!
-//! Not supported: the timeout, which is ignored because there are no followers.
+//! Not supported: the timeout, which is ignored because normal topics have no followers.
 
 use std::collections::BTreeMap;
 

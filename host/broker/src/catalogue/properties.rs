@@ -205,7 +205,7 @@ pub const PROPERTIES: &[Property] = &[
     property("cleanup.policy", Kind::Words(&["compact", "delete"]), "delete", "log.cleanup.policy")
         .shapes_data()
         .acted_on()
-        .doc("delete: old segments are removed. compact: records need a key; compaction itself is not supported yet."),
+        .doc("delete: old segments are removed. compact: records need a key; compaction itself is not supported."),
     property("compression.gzip.level", Kind::Int(-1, 9), "-1", "compression.gzip.level")
         .shapes_data()
         .doc("Compression level of gzip."),
@@ -287,7 +287,7 @@ pub const PROPERTIES: &[Property] = &[
         "Whether the writer chooses offsets and leader epochs. Set at creation; removing it promotes the topic.",
     ),
     property(PROMOTION, Kind::Words(&["abort", "behind", HAND_OVER]), "", "").acted_on().doc(
-        "Data that a promotion may discard. abort: open transactions are aborted. behind: records that are not copied yet are omitted. hand-over: set by `verbatim promote` in a cluster.",
+        "Data that a promotion may discard. abort: open transactions are aborted. behind: records that the copy lacks are omitted. hand-over: set by `verbatim promote` in a cluster.",
     ),
     property(REWIND, Kind::Word(&["refuse", "truncate"]), "refuse", "")
         .acted_on()

@@ -136,7 +136,7 @@ families! {
         "Last declared end of an exact partition's source. The difference to the log end offset is the lag.";
     LOG_SEGMENTS = Gauge "verbatim_log_segments" ["topic", "partition"] "Number of segments.";
     LOG_SIZE = Gauge "verbatim_log_size_bytes" ["topic", "partition"] "Size of all segments.";
-    BUILD_INFO = Gauge "verbatim_build_info" ["version"] "Always 1, labelled with the version.";
+    BUILD_INFO = Gauge "verbatim_build_info" ["version"] "Always 1, labeled with the version.";
     START_TIME = Gauge "process_start_time_seconds" [] "Start time of the process since 1970.";
     OPEN_FILES = Gauge "process_open_fds" [] "Open files and sockets; Linux only.";
     OPEN_FILES_MAX = Gauge "process_max_fds" [] "Maximum number of open files and sockets; Linux only.";
