@@ -30,6 +30,14 @@ pub(crate) enum Settlement {
     Rewrite(Placement, Box<Rewritten>),
 }
 
+/// The number of bytes that a module has requested during a call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct HandedOver {
+    pub(crate) records: u64,
+    /// Each setting counts once, so that a module cannot extend its deadline by reading it again.
+    pub(crate) settings: u64,
+}
+
 /// The state of a call while it is judged: the call, the partition, and the staged results.
 pub(crate) struct Stage {
     pub(crate) call: Call,
@@ -44,9 +52,9 @@ pub(crate) struct Stage {
     inflating: BTreeSet<u32>,
     /// Batches that the module has read completely.
     read: BTreeSet<u32>,
-    /// Whether the topic has a setting that the module has read.
-    is_configured: bool,
-    handed_over: u64,
+    /// The topic's settings that the module has read.
+    settings: BTreeSet<String>,
+    handed_over: HandedOver,
     trace: TraceBudget,
 }
 
@@ -63,8 +71,8 @@ impl Stage {
             rewritten: 0,
             inflating: BTreeSet::new(),
             read: BTreeSet::new(),
-            is_configured: false,
-            handed_over: 0,
+            settings: BTreeSet::new(),
+            handed_over: HandedOver::default(),
             trace,
         }
     }
@@ -74,8 +82,7 @@ impl Stage {
         &self.call
     }
 
-    /// Returns the number of record bytes passed to the module so far.
-    pub(crate) fn handed_over(&self) -> u64 {
+    pub(crate) fn handed_over(&self) -> HandedOver {
         self.handed_over
     }
 
@@ -144,7 +151,7 @@ impl Stage {
     /// Returns the batches whose content the module has judged, as far as the host can tell: it has read them
     /// completely, and the topic allows rewriting or has settings for the module.
     pub(crate) fn read_for_content(&mut self) -> BTreeSet<u32> {
-        let judges_content = self.call.policy.may_rewrite || self.is_configured;
+        let judges_content = self.call.policy.may_rewrite || !self.settings.is_empty();
         if judges_content { std::mem::take(&mut self.read) } else { BTreeSet::new() }
     }
 
@@ -244,7 +251,7 @@ impl Callbacks for Stage {
             return Err(Unreadable::Corrupt);
         };
         let piece = self.partition.records(index, &batch, max.min(MAX_PIECE_LEN))?;
-        self.handed_over = self.handed_over.saturating_add(u64::try_from(piece.len()).unwrap_or(u64::MAX));
+        add(&mut self.handed_over.records, piece.len());
         if piece.is_empty() && max > 0 {
             self.read.insert(index);
         }
@@ -253,7 +260,11 @@ impl Callbacks for Stage {
 
     fn config(&mut self, key: &str) -> Option<String> {
         let value = if key.len() > MAX_KEY_LEN { None } else { self.partition.config(key) };
-        self.is_configured |= value.is_some();
+        if let Some(value) = &value
+            && self.settings.insert(key.to_owned())
+        {
+            add(&mut self.handed_over.settings, value.len());
+        }
         value
     }
 
@@ -293,6 +304,10 @@ impl TraceBudget {
         self.lines = left.unwrap_or(0);
         left.is_some()
     }
+}
+
+fn add(total: &mut u64, bytes: usize) {
+    *total = total.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX));
 }
 
 fn bounded(mut refusal: Refusal) -> Refusal {

@@ -1,8 +1,8 @@
 //! The time limit of a call, measured as processor time of its own thread.
 //!
-//! The limit grows with the input: with its bytes, and with its records, because many small records cost more
-//! than their bytes suggest. Records count only as far as the number of bytes passed to the module could
-//! contain them.
+//! The limit grows with the input: with its bytes, including the topic's settings, and with its records, because
+//! many small records cost more than their bytes suggest. Records count only as far as the number of bytes passed
+//! to the module could contain them.
 //!
 //! A ticker raises the engine's epoch every millisecond while calls run. A call that sees a tick compares its
 //! thread's clock with its budget. A call therefore does not lose budget while a busy machine runs other
@@ -11,6 +11,8 @@
 use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
+
+use crate::stage::HandedOver;
 
 /// The base budget of every call.
 const BASE: Duration = Duration::from_millis(2);
@@ -74,12 +76,12 @@ impl Deadline {
         *self = Self { handed_over, records, ..Self::default() };
     }
 
-    /// Handles a tick. `more` is the number of record bytes passed to the module during the call. Returns
-    /// false if the time is up.
-    pub(super) fn tick(&mut self, more: u64) -> bool {
+    /// Handles a tick. Returns false if the time is up.
+    pub(super) fn tick(&mut self, more: HandedOver) -> bool {
         let (processor, wall) = (thread_time(), Instant::now());
         let (processor_begun, wall_begun) = *self.begun.get_or_insert((processor, wall));
-        let budget = budget(self.handed_over.saturating_add(more), self.records.min(more / MIN_RECORD_LEN));
+        let bytes = self.handed_over.saturating_add(more.records).saturating_add(more.settings);
+        let budget = budget(bytes, self.records.min(more.records / MIN_RECORD_LEN));
         let within = processor.saturating_sub(processor_begun) <= budget
             && wall.saturating_duration_since(wall_begun) <= MAX_WALL;
         if !within {
@@ -113,6 +115,10 @@ fn thread_time() -> Duration {
 mod tests {
     use super::*;
 
+    fn read(records: u64) -> HandedOver {
+        HandedOver { records, settings: 0 }
+    }
+
     #[test]
     fn the_budget_grows_with_bytes_and_records() {
         assert_eq!(budget(0, 0), Duration::from_millis(2));
@@ -129,7 +135,7 @@ mod tests {
             let begun = Some((Duration::ZERO, Instant::now()));
             let mut deadline = Deadline { begun, records, ..Deadline::default() };
             while thread_time() < Duration::from_millis(10) {}
-            assert!(!deadline.tick(bytes));
+            assert!(!deadline.tick(read(bytes)));
             deadline.missed().unwrap()
         };
         assert_eq!(missed(1000, 0), BASE);
@@ -143,38 +149,38 @@ mod tests {
             let begun = (thread_time(), Instant::now().checked_sub(Duration::from_millis(millis)).unwrap());
             Deadline { begun: Some(begun), ..Deadline::default() }
         };
-        assert!(waited(1900).tick(0), "a busy machine");
-        assert!(!waited(2000).tick(0));
-        assert!(!waited(2000).tick(64 << 20), "whatever was handed over");
+        assert!(waited(1900).tick(read(0)), "a busy machine");
+        assert!(!waited(2000).tick(read(0)));
+        assert!(!waited(2000).tick(read(64 << 20)), "whatever was handed over");
     }
 
     #[test]
     fn processor_time_counts_and_waiting_does_not() {
         let mut deadline = Deadline::default();
         deadline.begin(0, 0);
-        assert!(deadline.tick(0));
+        assert!(deadline.tick(read(0)));
         std::thread::sleep(Duration::from_millis(20));
-        assert!(deadline.tick(0), "waiting uses no processor time");
+        assert!(deadline.tick(read(0)), "waiting uses no processor time");
 
         let until = thread_time() + Duration::from_millis(3);
         while thread_time() < until {}
-        assert!(!deadline.tick(0));
+        assert!(!deadline.tick(read(0)));
         assert_eq!(deadline.missed(), Some(BASE));
-        assert!(deadline.tick(64 << 20), "what was handed over meanwhile counts");
+        assert!(deadline.tick(read(64 << 20)), "what was handed over meanwhile counts");
         deadline.begin(0, 0);
         assert_eq!(deadline.missed(), None);
 
-        assert!(deadline.tick(0));
+        assert!(deadline.tick(read(0)));
         let pause = Pause::begin();
         let until = thread_time() + Duration::from_millis(5);
         while thread_time() < until {}
         deadline.end(pause);
-        assert!(deadline.tick(0), "a pause does not count");
+        assert!(deadline.tick(read(0)), "a pause does not count");
         let pause = Pause::begin();
         let until = thread_time() + Duration::from_millis(5);
         while thread_time() < until {}
         deadline.paused = MAX_PAUSED;
         deadline.end(pause);
-        assert!(!deadline.tick(0), "there were enough of them");
+        assert!(!deadline.tick(read(0)), "there were enough of them");
     }
 }

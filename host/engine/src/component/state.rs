@@ -25,7 +25,7 @@ impl State {
     /// Handles a tick during a running call.
     pub(super) fn tick(mut store: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
-        let more = state.stage.as_ref().map_or(0, Stage::handed_over);
+        let more = state.stage.as_ref().map(Stage::handed_over).unwrap_or_default();
         if state.deadline.tick(more) {
             Ok(UpdateDeadline::Continue(1))
         } else {

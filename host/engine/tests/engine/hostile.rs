@@ -129,6 +129,19 @@ fn a_refusal_is_bounded_and_drops_what_was_placed() {
 }
 
 #[test]
+fn a_setting_extends_the_deadline_once_however_often_it_is_read() {
+    for (bytes, expected_us) in [(0, 2_000), (64 << 10, 10_000)] {
+        let mut judge = hostile().instance().unwrap();
+        let mut memory = partition(Behaviour::AsksForEver, &mut judge);
+        memory.config.insert("hostile.a".to_owned(), "v".repeat(bytes));
+        let request = tagged(&memory, (20, 3));
+        let (_, verdict) = memory.produce(&mut judge, request, vec![], &run(&[batch(10, 3, 5)]));
+        let Err(Denied::Failed(Failure::Deadline { budget_us })) = verdict else { panic!("{verdict:?}") };
+        assert_eq!(budget_us, expected_us, "a setting of {bytes} bytes");
+    }
+}
+
+#[test]
 fn excessive_log_lines_are_dropped() {
     let mut judge = hostile().instance().unwrap();
     let (memory, verdict) = misbehave(Behaviour::FloodsLog, &mut judge);

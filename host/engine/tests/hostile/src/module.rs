@@ -2,7 +2,7 @@
 
 use std::hint::black_box;
 
-use verbatim_kit::component::bindings::verbatim::produce::{log, trace};
+use verbatim_kit::component::bindings::verbatim::produce::{config, log, trace};
 use verbatim_kit::component::bindings::{self, with_configuration, with_membership};
 use verbatim_kit::component::{configuration, membership, produce_path, types};
 
@@ -78,7 +78,7 @@ fn behave(behaviour: Behaviour, batches: &[types::Batch]) -> Result<(), types::R
         Behaviour::Traps => trap(),
         Behaviour::Spins => spin(),
         Behaviour::AsksForEver => loop {
-            black_box(log::compare(0, 0));
+            black_box((log::compare(0, 0), config::get("hostile.a")));
         },
         Behaviour::GrowsMemory => grow(),
         Behaviour::Recurses => {
