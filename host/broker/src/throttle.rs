@@ -82,9 +82,10 @@ mod tests {
     #[test]
     fn the_number_of_throttled_clients_is_limited() {
         let throttle = Throttle::new(1_000);
-        for index in 0..3 * CLIENTS_MAX {
+        let stored = (0..3 * CLIENTS_MAX).map(|index| {
             throttle.after((IpAddr::from([127, 0, 0, 1]), &index.to_string()), true);
-        }
-        assert!(throttle.waits.lock().is_ok_and(|waits| waits.len() <= CLIENTS_MAX));
+            throttle.waits.lock().map_or(usize::MAX, |waits| waits.len())
+        });
+        assert_eq!(stored.max(), Some(CLIENTS_MAX));
     }
 }

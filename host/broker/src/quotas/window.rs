@@ -124,7 +124,10 @@ mod tests {
     fn subtracted_bytes_do_not_count() {
         let mut window = Window::default();
         window.count(100, 50);
-        window.uncount(50);
+        assert_eq!(window.sum(), 50);
+        window.uncount(20);
+        assert_eq!(window.sum(), 30);
+        window.uncount(30);
         assert!(window.is_empty(100));
     }
 

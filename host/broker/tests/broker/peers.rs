@@ -322,7 +322,10 @@ async fn peers_that_disconnect_at_any_point() {
         }
     }
     good.stop().await;
-    while Connection::connect(host.address(), ClientConfig::default()).await.is_err() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let accepted = tokio::time::timeout(Duration::from_secs(60), async {
+        while Connection::connect(host.address(), ClientConfig::default()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    });
+    assert!(accepted.await.is_ok(), "the closed connections still count");
 }

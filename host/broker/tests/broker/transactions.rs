@@ -16,8 +16,9 @@ struct Model {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn read_committed_readers_get_all_committed_records() {
-    let seed = uuid::Uuid::new_v4().as_u64_pair().0;
-    println!("seed {seed}");
+    let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse().unwrap());
+    let seed = given.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0);
+    println!("VERBATIM_SEED={seed}");
     let mut random = seed | 1;
     let mut below = move |bound: u64| {
         random ^= random << 13;
