@@ -113,7 +113,20 @@ impl Modules {
     /// # Errors
     /// The same as those of [`Self::bundled`].
     pub fn compiled_by(compiler: Option<Compiler>, data: &Path) -> Result<Self, ModulesError> {
-        let engine = engine(compiler, data)?;
+        Self::with(engine(compiler, data)?, data)
+    }
+
+    /// Works like [`Self::compiled_by`], but neither reads nor writes compiled modules. Adding modules then leaves the
+    /// data folder unchanged, as [`Broker::dry_run`](verbatim_broker::Broker::dry_run) does.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::bundled`].
+    pub fn without_cache(compiler: Option<Compiler>, data: &Path) -> Result<Self, ModulesError> {
+        let engine = Engine::with(EngineSettings { compiler, ..EngineSettings::default() });
+        Self::with(engine.map_err(ModulesError::Engine)?, data)
+    }
+
+    fn with(engine: Engine, data: &Path) -> Result<Self, ModulesError> {
         let store = Arc::new(Store::open(data, Arc::new(DiskIo))?);
         let events = Events::start(Arc::clone(&store));
         let shadow_requests_wait = SHADOW_REQUESTS_WAIT;
@@ -163,6 +176,16 @@ impl Modules {
     /// Returns the modules in service with their names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Arc<Generation>)> {
         self.named.iter().map(|(name, named)| (name.as_str(), named.slot.current()))
+    }
+
+    /// Returns the names whose swapped module could not be put into service again, each with the reason.
+    #[must_use]
+    pub fn unrestored(&self) -> Vec<(String, SwapError)> {
+        let unrestored = |(name, serving): (&str, Arc<Generation>)| {
+            let sha256 = self.store.chosen(name).filter(|sha256| *sha256 != serving.digest().to_string())?;
+            Some((name.to_owned(), self.stored(&sha256).err()?))
+        };
+        self.iter().filter_map(unrestored).collect()
     }
 
     /// Returns the module that this name was swapped for.

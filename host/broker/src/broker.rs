@@ -125,6 +125,7 @@ impl Broker {
         config.check()?;
         let folder = DataFolder::open(&config.data, Arc::clone(&io))?;
         let catalogue = Arc::new(Catalogue::open(&config.data, Arc::clone(&io))?);
+        catalogue.narrow_inactive_keys(&judges.names())?;
         let (server, address) = listen(&mut config).await?;
         let metrics_listener = listen_for_metrics(&config).await?;
         let endpoints: Vec<_> = config.listen.iter().map(Listener::endpoint).collect();

@@ -7,6 +7,7 @@
 //! steps are recorded as topic states, so that the next start completes them after a crash.
 
 mod duplicated;
+mod inactive_keys;
 pub(crate) mod module_keys;
 pub mod properties;
 pub(crate) mod settings;
@@ -346,6 +347,7 @@ mod tests {
             partitions: 3,
             values,
             settings,
+            inactive_keys: BTreeSet::new(),
             generation: 0,
             state: State::Live,
         }

@@ -42,7 +42,7 @@ pub(crate) use self::follow::Follower;
 pub(crate) use self::forward::{change, create_topics, is_passed_on, pass_on, passed_on};
 pub(crate) use self::isr::{propose, release};
 pub use self::join::MembershipError;
-pub(crate) use self::join::{hand_over, join};
+pub(crate) use self::join::{check_join, hand_over, join};
 pub use self::leave::{Departure, LeaveError};
 pub(crate) use self::placement::{Place, check_uncordoned, spare_of};
 pub(crate) use self::security::follow as follow_security;

@@ -50,6 +50,14 @@ use crate::errors::ApiError;
 /// `offsets.retention.check.interval.ms`).
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
 
+/// Opens the committed offsets as a start does, and returns true if it has to leave out damaged ones.
+///
+/// # Errors
+/// Fails if the files cannot be read.
+pub(crate) fn are_damaged(data: &Path, io: Arc<dyn Io>) -> Result<bool, LogError> {
+    Ok(journal::Journal::open(data, io)?.0.was_damaged)
+}
+
 /// The groups of a running host.
 pub(crate) struct Groups {
     /// The wall clock at the start, in milliseconds since 1970.

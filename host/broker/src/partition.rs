@@ -28,7 +28,7 @@ pub(crate) use self::append::{Appender, Setup, Worker, report, start};
 pub(crate) use self::judges::Judges;
 pub(crate) use self::leadership::{Assignment, Fetched, Leadership, Proposal};
 pub(crate) use self::markers::Marker;
-pub(crate) use self::open::Folder;
+pub(crate) use self::open::{Folder, log_config, reopen};
 pub use self::own::OwnPartition;
 pub(crate) use self::promote::Obstacles;
 pub(crate) use self::reader::Reader;

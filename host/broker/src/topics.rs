@@ -10,7 +10,7 @@ mod hand_over;
 mod mirrors;
 mod promotion;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -190,19 +190,21 @@ impl Topics {
         let topic = snapshot.topic(change.topic).ok_or_else(|| ApiError::unknown_topic(change.topic))?;
         let mut values = topic.values.clone();
         edit(&mut values)?;
-        module_keys::check_change(&self.judges.names(), (&topic.values, &values), change.by_mirror)?;
+        let names = self.judges.names();
+        module_keys::check_change(&names, (&topic.values, &values), &topic.inactive_keys, change.by_mirror)?;
         settings::check_lengths((&topic.values, &values))?;
         snapshot.check_room((&topic.values, &values))?;
         let settings = Settings::read(&values)?;
         settings.check_segment_bytes((&topic.values, &values), self.config.limits.segment_bytes_min)?;
         // Checked only if it changes, so that a module that is no longer loaded does not block other changes.
         if (&settings.module, settings.exact) != (&topic.settings.module, topic.settings.exact) {
-            self.check_module(&settings)?;
+            check_module(&*self.judges, &settings)?;
         }
         check_change(topic, &settings, &values, change.by_mirror)?;
         self.validate_keys((&topic.values, &values)).await?;
-        let altered =
+        let mut altered =
             Topic { settings, values, generation: topic.generation.saturating_add(1), ..Topic::clone(topic) };
+        altered.narrow_inactive_keys(&names);
         let promotes = topic.settings.exact || topic.state == State::Promoting;
         self.check_cluster(&altered.settings)?;
         if promotes && !altered.settings.exact {
@@ -321,12 +323,17 @@ impl Topics {
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
         let partitions = self.partition_count(new.partitions)?;
-        module_keys::check_change(&self.judges.names(), (&Values::new(), &new.values), false)?;
+        module_keys::check_change(
+            &self.judges.names(),
+            (&Values::new(), &new.values),
+            &BTreeSet::new(),
+            false,
+        )?;
         settings::check_lengths((&Values::new(), &new.values))?;
         self.catalogue.snapshot().check_room((&Values::new(), &new.values))?;
         let settings = Settings::read(&new.values)?;
         settings.check_segment_bytes((&Values::new(), &new.values), self.config.limits.segment_bytes_min)?;
-        self.check_module(&settings)?;
+        check_module(&*self.judges, &settings)?;
         self.check_cluster(&settings)?;
         Ok(Topic {
             name: new.name,
@@ -334,6 +341,7 @@ impl Topics {
             partitions,
             values: new.values,
             settings,
+            inactive_keys: BTreeSet::new(),
             generation: 0,
             state: State::Live,
         })
@@ -368,24 +376,6 @@ impl Topics {
         Err(ApiError::policy(format!("a copy in a Kafka cluster {problem}")))
     }
 
-    fn check_module(&self, settings: &Settings) -> Result<(), ApiError> {
-        let (name, property) = (&settings.module, properties::MODULE);
-        let text = if !self.judges.knows(name) {
-            format!(
-                "topic property {property} must name a module that is loaded on this host, value=`{name}`"
-            )
-        } else if !self.judges.judges(name, settings.exact) {
-            let (mode, exact) = (if settings.exact { "exact" } else { "normal" }, properties::EXACT);
-            format!(
-                "topic property {property} must name a module that supports {mode} topics, value=`{name}`, {exact}=`{}`",
-                settings.exact
-            )
-        } else {
-            return Ok(());
-        };
-        Err(ApiError::config(text))
-    }
-
     /// Asks the topic's module to validate its keys after a change.
     async fn validate_keys(&self, change: (&Values, &Values)) -> Result<(), ApiError> {
         let keys = module_keys::to_validate(&self.judges.names(), change);
@@ -405,6 +395,23 @@ impl Topics {
             .await
             .map_err(|error| ApiError::storage(format!("a module cannot validate its keys: {error}")))?
     }
+}
+
+/// Checks that the module of a topic is loaded and judges such topics.
+pub(crate) fn check_module(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiError> {
+    let (name, property) = (&settings.module, properties::MODULE);
+    let text = if !judges.knows(name) {
+        format!("topic property {property} must name a module that is loaded on this host, value=`{name}`")
+    } else if !judges.judges(name, settings.exact) {
+        let (mode, exact) = (if settings.exact { "exact" } else { "normal" }, properties::EXACT);
+        format!(
+            "topic property {property} must name a module that supports {mode} topics, value=`{name}`, {exact}=`{}`",
+            settings.exact
+        )
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::config(text))
 }
 
 fn check_change(

@@ -84,6 +84,15 @@ impl DataFolder {
     }
 }
 
+/// Returns true if a host has locked this data folder on the disk. Changes nothing.
+#[must_use]
+pub fn is_locked(path: &Path) -> bool {
+    let shared = |file| rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockShared);
+    std::fs::File::open(path.join(LOCK_FILE))
+        .map(shared)
+        .is_ok_and(|locked| locked == Err(rustix::io::Errno::WOULDBLOCK))
+}
+
 /// Replaces a file atomically and durably: after a crash, either the old or the new file exists.
 ///
 /// # Errors

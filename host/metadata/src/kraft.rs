@@ -134,6 +134,17 @@ impl Member {
         Box::pin(join(config, admit))
     }
 
+    /// Performs the checks of [`Member::join`] without registering the host.
+    ///
+    /// # Errors
+    /// See [`JoinError`].
+    pub fn check(
+        config: JoinConfig,
+        admit: Admit,
+    ) -> Pin<Box<dyn Future<Output = Result<(), JoinError>> + Send>> {
+        Box::pin(async move { admitted(config, admit).await.map(drop) })
+    }
+
     /// Returns the current metadata of the cluster.
     #[must_use]
     pub fn image(&self) -> Arc<Image> {
@@ -299,7 +310,18 @@ impl Member {
     }
 }
 
-async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
+/// A host that has read the metadata of its cluster and may register.
+struct Admitted {
+    identity: Identity,
+    endpoints: Vec<Endpoint>,
+    controllers: Arc<Controllers>,
+    follower: Follower,
+    images: watch::Receiver<Arc<Image>>,
+    applied: Arc<AtomicI64>,
+    as_of: Arc<Mutex<Instant>>,
+}
+
+async fn admitted(config: JoinConfig, admit: Admit) -> Result<Admitted, JoinError> {
     let JoinConfig { bootstrap, controllers, node, directory, incarnation, mut endpoints, .. } = config;
     let cluster = discover::discover(&bootstrap, &controllers, &config.client).await?;
     match (cluster.has_authorizer, config.has_authorizer) {
@@ -331,6 +353,13 @@ async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
         return Err(JoinError::NodeOfBroker { node });
     }
     admit(&images.borrow()).map_err(JoinError::Unsuitable)?;
+    Ok(Admitted { identity, endpoints, controllers, follower, images, applied, as_of })
+}
+
+async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
+    let previous_epoch = config.previous_epoch.unwrap_or(-1);
+    let Admitted { identity, endpoints, controllers, follower, images, applied, as_of } =
+        admitted(config, admit).await?;
     let wishes = Wishes { fenced: true, shut_down: false, cordoned: true, failed: false };
     let (session_publisher, session) =
         watch::channel(Session { epoch: -1, fenced: true, may_stop: false, wishes });
@@ -343,7 +372,7 @@ async fn join(config: JoinConfig, admit: Admit) -> Result<Member, JoinError> {
         hurry: Notify::new(),
         session: session_publisher,
     });
-    pulse.register(config.previous_epoch.unwrap_or(-1), EXPIRY_MAX).await?;
+    pulse.register(previous_epoch, EXPIRY_MAX).await?;
     let (failed, failure) = watch::channel(None);
     let mut tasks = JoinSet::new();
     let beating = Arc::clone(&pulse);

@@ -152,14 +152,15 @@ pub(crate) fn to_validate(
 }
 
 /// Checks a change of module keys. A new value needs a module with that name. The topic's module must support
-/// every key that is set, and all keys if the change selects the module. A mirror must not change module
-/// keys, because it would copy the source's rules or remove the target's.
+/// every key that is set, and all keys if the change selects the module, except for `inactive` ones. A mirror
+/// must not change module keys, because it would copy the source's rules or remove the target's.
 ///
 /// # Errors
 /// Returns INVALID_CONFIG with the names of the loaded modules, or POLICY_VIOLATION for a mirror.
 pub(crate) fn check_change(
     names: &BTreeMap<String, String>,
     (before, after): (&Values, &Values),
+    inactive: &BTreeSet<String>,
     by_mirror: bool,
 ) -> Result<(), ApiError> {
     let removed = of(before).find(|(name, _)| !after.contains_key(*name));
@@ -172,7 +173,7 @@ pub(crate) fn check_change(
     let is_chosen_now = settings::text(before, properties::MODULE) != chosen;
     let described = names.get(chosen).map_or("", String::as_str);
     let is_concerned = |name: &&str| is_chosen_now || set(before, after).any(|(set, _)| set == name);
-    match unread(after, names, described).find(is_concerned) {
+    match unread(after, names, described).filter(|name| !inactive.contains(*name)).find(is_concerned) {
         Some(name) => Err(without_effect(names, name, chosen)),
         None => Ok(()),
     }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use verbatim_log::Io;
 
 use super::settings::{Settings, Values};
-use super::{CatalogueError, FORMAT, Snapshot, State, Topic, check_name, duplicated};
+use super::{CatalogueError, FORMAT, Snapshot, State, Topic, check_name, duplicated, module_keys};
 use super::{Membership, PartitionId};
 use crate::acls::{Acl, Acls};
 use crate::quotas::rates::{Rates, StoredRate};
@@ -35,9 +35,8 @@ struct Stored {
     /// Missing if all partitions are complete.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     incomplete: BTreeSet<(String, u32)>,
-    /// Missing in files of older versions.
-    #[serde(default)]
-    deleted_special: BTreeSet<String>,
+    /// Missing only in files of the first release, whose module keys may all be inactive.
+    deleted_special: Option<BTreeSet<String>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -48,6 +47,8 @@ struct StoredTopic {
     state: State,
     generation: u64,
     properties: Values,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    inactive_keys: BTreeSet<String>,
 }
 
 pub(super) fn store(io: &dyn Io, path: &Path, snapshot: &Snapshot) -> Result<(), CatalogueError> {
@@ -71,7 +72,7 @@ pub(super) fn encode(path: &Path, snapshot: &Snapshot) -> Result<Vec<u8>, Catalo
             .iter()
             .map(|id| (crate::topic_id::format(id.topic), id.index))
             .collect(),
-        deleted_special: snapshot.deleted_special.clone(),
+        deleted_special: Some(snapshot.deleted_special.clone()),
     };
     serde_json::to_vec_pretty(&stored)
         .map_err(|error| CatalogueError::Content { path: path.to_owned(), problem: error.to_string() })
@@ -85,6 +86,7 @@ fn stored_topic(topic: &Topic) -> StoredTopic {
         state: topic.state,
         generation: topic.generation,
         properties: topic.values.clone(),
+        inactive_keys: topic.inactive_keys.clone(),
     }
 }
 
@@ -103,6 +105,7 @@ pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Snapshot, CatalogueErr
         Ok(PartitionId { topic, index })
     });
     let incomplete = incomplete.collect::<Result<_, CatalogueError>>()?;
+    let is_of_first_release = stored.deleted_special.is_none();
     let mut snapshot = Snapshot {
         cluster_id: stored.cluster_id,
         membership: stored.membership,
@@ -114,9 +117,12 @@ pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Snapshot, CatalogueErr
         acls: Arc::new(Acls::from_iter(stored.acls)),
         users: Arc::new(users),
         incomplete,
-        deleted_special: stored.deleted_special,
+        deleted_special: stored.deleted_special.unwrap_or_default(),
     };
-    for topic in stored.topics {
+    for mut topic in stored.topics {
+        if is_of_first_release {
+            topic.inactive_keys = module_keys::of(&topic.properties).map(|(key, _)| key.clone()).collect();
+        }
         let name = topic.name.clone();
         snapshot.put(read_topic(topic).map_err(|problem| damaged(format!("topic `{name}`: {problem}")))?);
     }
@@ -134,6 +140,7 @@ fn read_topic(stored: StoredTopic) -> Result<Topic, String> {
         partitions: stored.partitions,
         values: stored.properties,
         settings,
+        inactive_keys: stored.inactive_keys,
         generation: stored.generation,
         state: stored.state,
     })

@@ -1,5 +1,7 @@
 //! Describes a topic.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -40,6 +42,8 @@ pub(crate) struct Topic {
     pub(crate) values: Values,
     /// The same properties as typed values, with defaults.
     pub(crate) settings: Settings,
+    /// Module keys that may remain without effect. See [`super::inactive_keys`].
+    pub(crate) inactive_keys: BTreeSet<String>,
     /// The number of changes to the properties.
     pub(crate) generation: u64,
     /// Its state.
@@ -58,6 +62,16 @@ impl Topic {
     #[must_use]
     pub(crate) fn needs_properties(&self) -> bool {
         self.settings.exact || module_keys::of(&self.values).next().is_some()
+    }
+
+    /// Returns the module keys that keep a module from judging the topic, because it does not read them. `described` is
+    /// the name in its description, and `names` contains the loaded modules.
+    pub(crate) fn unsupported_keys<'a>(
+        &'a self,
+        names: &BTreeMap<String, String>,
+        described: &str,
+    ) -> impl Iterator<Item = &'a str> {
+        module_keys::unread(&self.values, names, described).filter(|key| !self.inactive_keys.contains(*key))
     }
 
     /// Returns true if partitions of the topic may still be exact.

@@ -66,13 +66,20 @@ impl From<ApiError> for MembershipError {
     }
 }
 
-/// Checks whether the data folder fits the configuration, and registers the host if it is to join a cluster. The host stays
-/// fenced until its partitions are open.
-pub(crate) async fn join(
-    config: &Config,
+/// Everything that a host needs for its registration.
+struct Application<'a> {
+    join: &'a Join,
+    config: JoinConfig,
+    membership: Membership,
+    admit: Admit,
+}
+
+/// Checks whether the data folder fits the configuration. Returns `None` for a standalone host.
+fn application<'a>(
+    config: &'a Config,
     catalogue: &Arc<Catalogue>,
     endpoints: &[Endpoint],
-) -> Result<Option<Arc<Cluster>>, MembershipError> {
+) -> Result<Option<Application<'a>>, MembershipError> {
     let snapshot = catalogue.snapshot();
     let Some(join) = &config.join else {
         return match &snapshot.membership {
@@ -103,8 +110,47 @@ pub(crate) async fn join(
     let start = Uuid::new_v4();
     let admitting = (Arc::clone(catalogue), membership.clone(), start);
     let admit = Box::new(move |image: &Image| admit(admitting, image));
-    let cluster_id = before.map(|_| snapshot.cluster_id.clone());
-    let member = register(config, join, endpoints, (&membership, start), cluster_id, admit).await?;
+    let config = JoinConfig {
+        bootstrap: join.brokers.clone(),
+        controllers: join.controllers.clone(),
+        node,
+        directory: membership.directory,
+        incarnation: start,
+        endpoints: endpoints.to_vec(),
+        adopts_name: config.listen.iter().all(|listener| listener.name.is_none()),
+        cluster_id: before.map(|_| snapshot.cluster_id.clone()),
+        previous_epoch: membership.clean_epoch,
+        client: client(&join.security),
+        controller_client: client(&join.controller_security),
+        has_authorizer: config.authorizer.is_some(),
+    };
+    Ok(Some(Application { join, config, membership, admit }))
+}
+
+/// Performs the checks of [`join`] without registering the host.
+pub(crate) async fn check_join(
+    config: &Config,
+    catalogue: &Arc<Catalogue>,
+    endpoints: &[Endpoint],
+) -> Result<(), MembershipError> {
+    let Some(application) = application(config, catalogue, endpoints)? else { return Ok(()) };
+    Ok(Member::check(application.config, application.admit).await?)
+}
+
+/// Checks whether the data folder fits the configuration, and registers the host if it is to join a cluster. The host stays
+/// fenced until its partitions are open.
+pub(crate) async fn join(
+    config: &Config,
+    catalogue: &Arc<Catalogue>,
+    endpoints: &[Endpoint],
+) -> Result<Option<Arc<Cluster>>, MembershipError> {
+    let Some(Application { join, config: joining, membership, admit }) =
+        application(config, catalogue, endpoints)?
+    else {
+        return Ok(None);
+    };
+    let (node, start) = (joining.node, joining.incarnation);
+    let member = Member::join(joining, admit).await?;
     let cluster_id = member.cluster_id().to_owned();
     tracing::info!(cluster = cluster_id, node, "registered as a broker of the cluster");
     security::adopt(&member.image().security, catalogue);
@@ -168,31 +214,6 @@ fn admit(
         Ok(())
     });
     recorded.map_err(|error| error.text)
-}
-
-async fn register(
-    config: &Config,
-    join: &Join,
-    endpoints: &[Endpoint],
-    (membership, incarnation): (&Membership, Uuid),
-    cluster_id: Option<String>,
-    admit: Admit,
-) -> Result<Member, JoinError> {
-    let config = JoinConfig {
-        bootstrap: join.brokers.clone(),
-        controllers: join.controllers.clone(),
-        node: config.node_id,
-        directory: membership.directory,
-        incarnation,
-        endpoints: endpoints.to_vec(),
-        adopts_name: config.listen.iter().all(|listener| listener.name.is_none()),
-        cluster_id,
-        previous_epoch: membership.clean_epoch,
-        client: client(&join.security),
-        controller_client: client(&join.controller_security),
-        has_authorizer: config.authorizer.is_some(),
-    };
-    Member::join(config, admit).await
 }
 
 fn client(security: &Security) -> ClientConfig {

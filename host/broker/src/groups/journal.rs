@@ -43,6 +43,8 @@ pub(crate) struct Journal {
     file: Option<Current>,
     /// The number of the next journal.
     next: u64,
+    /// True if the files were damaged when they were opened.
+    pub(super) was_damaged: bool,
 }
 
 struct Current {
@@ -59,7 +61,7 @@ impl Journal {
     /// # Errors
     /// Fails if a file cannot be read or was written by a newer version.
     pub(crate) fn open(data: &Path, io: Arc<dyn Io>) -> Result<(Self, Offsets), LogError> {
-        let mut journal = Self { io, data: data.to_owned(), file: None, next: 1 };
+        let mut journal = Self { io, data: data.to_owned(), file: None, next: 1, was_damaged: false };
         let there = journal.numbers()?;
         let found = snapshot::read(journal.io.as_ref(), &data.join(SNAPSHOT))?;
         let has_snapshot = found.is_some();
@@ -82,6 +84,7 @@ impl Journal {
                 is_damaged = true;
             }
         }
+        journal.was_damaged = is_damaged;
         if is_damaged {
             journal.start_new_journal(&offsets)?;
         } else if !has_snapshot {

@@ -82,6 +82,7 @@ impl Host {
             partitions: 1,
             values: Values::new(),
             settings,
+            inactive_keys: Default::default(),
             generation: 0,
             state: State::Live,
         };

@@ -37,7 +37,7 @@ impl Worker {
         kind: Folder,
         together: Together,
     ) -> Result<Arc<Reader>, ApiError> {
-        let config = log_config(topic, &self.setup);
+        let config = log_config(topic, self.setup.segment_bytes_min);
         let io: Arc<dyn Io> = Arc::new(together);
         let opened = match kind {
             Folder::New => Log::create(path, config, io),
@@ -65,7 +65,7 @@ impl Worker {
     /// Applies changed topic properties.
     pub(crate) fn configure(&mut self, id: PartitionId, topic: &Arc<Topic>) {
         if let Some(partition) = self.partitions.get_mut(&id) {
-            partition.configure(topic, &log_config(topic, &self.setup));
+            partition.configure(topic, &log_config(topic, self.setup.segment_bytes_min));
         }
     }
 
@@ -101,13 +101,13 @@ impl Worker {
 }
 
 /// Returns the configuration of a topic's logs.
-fn log_config(topic: &Topic, setup: &Setup) -> LogConfig {
+pub(crate) fn log_config(topic: &Topic, segment_bytes_min: u32) -> LogConfig {
     let settings = &topic.settings;
     LogConfig {
         exact: topic.is_exact_on_disk(),
         keeps_received: topic.is_exact_on_disk() && settings.may_rewrite,
         topic_id: topic.id.as_u64_pair(),
-        segment_bytes: settings.segment_bytes.max(setup.segment_bytes_min),
+        segment_bytes: settings.segment_bytes.max(segment_bytes_min),
         segment_ms: settings.segment_ms,
         segment_jitter_ms: settings.segment_jitter_ms,
         segment_index_bytes: settings.segment_index_bytes,
@@ -116,7 +116,8 @@ fn log_config(topic: &Topic, setup: &Setup) -> LogConfig {
     }
 }
 
-fn reopen(
+/// Opens the existing log of a partition.
+pub(crate) fn reopen(
     topic: &Topic,
     id: PartitionId,
     path: &Path,

@@ -100,6 +100,7 @@ impl Steward {
             partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
             settings: Settings::read(&copy.properties)?,
             values: copy.properties,
+            inactive_keys: Default::default(),
             generation: 0,
             state: State::Live,
         };

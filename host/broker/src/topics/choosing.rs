@@ -45,7 +45,7 @@ impl Choosing {
         let keys = |topic: &Arc<Topic>| TopicKeys {
             topic: topic.name.clone(),
             read: module_keys::read(&topic.values, &names, described),
-            unread: module_keys::unread(&topic.values, &names, described).map(str::to_owned).collect(),
+            unread: topic.unsupported_keys(&names, described).map(str::to_owned).collect(),
         };
         chosen.map(keys).filter(|keys| !keys.read.is_empty() || !keys.unread.is_empty()).collect()
     }
@@ -58,6 +58,6 @@ pub struct TopicKeys {
     pub topic: String,
     /// The keys of this module with their values.
     pub read: Vec<(String, String)>,
-    /// The names of all other keys. The module refuses writes to the topic while there are any.
+    /// The names of the other keys, except for inactive ones. The module refuses writes to the topic while there are any.
     pub unread: Vec<String>,
 }

@@ -205,6 +205,7 @@ mod tests {
             partitions: 1,
             values: Values::new(),
             settings: Settings::read(&Values::new()).unwrap(),
+            inactive_keys: Default::default(),
             generation: 0,
             state: State::Live,
         };

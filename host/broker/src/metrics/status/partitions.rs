@@ -8,7 +8,7 @@ use serde::Serialize;
 use verbatim_wire::names::first_of;
 
 use super::{Listed, Problem, Section, quoted};
-use crate::catalogue::{State, Topic, module_keys};
+use crate::catalogue::{State, Topic};
 use crate::host::Host;
 use crate::partition::PartitionView;
 
@@ -182,7 +182,7 @@ fn unwritable(running: &Host, topic: &Topic, names: &BTreeMap<String, String>) -
         let remedy = format!("Restart the host with `--module {module}=FILE`.");
         return Some((format!("refuses writes because its module {module} is not loaded"), remedy));
     };
-    let key = module_keys::unread(&topic.values, names, described).next()?;
+    let key = topic.unsupported_keys(names, described).next()?;
     Some((
         format!("refuses writes because the module {module} does not support the topic's key {key}"),
         format!(

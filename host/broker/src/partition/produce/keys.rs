@@ -7,8 +7,7 @@
 
 use verbatim_engine::{Judge, Stamp};
 
-use crate::catalogue::module_keys;
-use crate::catalogue::settings::Values;
+use crate::catalogue::{Topic, module_keys};
 use crate::errors::ApiError;
 use crate::partition::{Judges, OwnPartition};
 
@@ -23,7 +22,7 @@ pub(super) fn unread(
     if partition.are_keys_read_by(stamp) {
         return None;
     }
-    let Some(reason) = objection(&partition.topic().values, judges, judge) else {
+    let Some(reason) = objection(partition.topic(), judges, judge) else {
         partition.set_keys_read_by(stamp);
         return None;
     };
@@ -38,11 +37,11 @@ pub(super) fn unread(
 }
 
 /// Returns the reason why the module does not support the topic's keys.
-fn objection(values: &Values, judges: &dyn Judges, judge: &dyn Judge<OwnPartition>) -> Option<String> {
+fn objection(topic: &Topic, judges: &dyn Judges, judge: &dyn Judge<OwnPartition>) -> Option<String> {
     let (names, described) = (judges.names(), &judge.describe().name);
-    if let Some(key) = module_keys::unread(values, &names, described).next() {
+    if let Some(key) = topic.unsupported_keys(&names, described).next() {
         return Some(format!("the module does not support the topic's key {key}"));
     }
-    let taken = judge.check_configuration(&module_keys::read(values, &names, described));
+    let taken = judge.check_configuration(&module_keys::read(&topic.values, &names, described));
     taken.err().map(|error| format!("the module refuses the topic's keys: {error}"))
 }

@@ -211,8 +211,8 @@ fn topic(policy: &Policy) -> Topic {
         ..Settings::read(&Values::new()).unwrap()
     };
     let id = Uuid::from_u64_pair(policy.topic_id.0, policy.topic_id.1);
-    let (name, values) = ("twins".to_owned(), Values::new());
-    Topic { name, id, partitions: 1, values, settings, generation: 0, state: State::Live }
+    let (name, values, inactive_keys) = ("twins".to_owned(), Values::new(), Default::default());
+    Topic { name, id, partitions: 1, values, settings, inactive_keys, generation: 0, state: State::Live }
 }
 
 fn lead(log: &mut Log) -> Role {
