@@ -71,6 +71,7 @@ fn stock_brokers_replicate_copies_and_take_over() -> anyhow::Result<()> {
         Trial::moves_to_the_host_are_cancelled,
         Trial::every_client_works_through_the_host,
         Trial::copies_of_every_kind_are_replicated,
+        Trial::dry_runs_register_no_host,
         Trial::metrics_show_a_stopped_replica,
         Trial::features_are_upgraded,
         Trial::replicas_are_moved,

@@ -16,15 +16,12 @@ use verbatim_tests::run::run;
 use verbatim_tests::{programs, wait_for};
 use verbatim_wire::client::Security;
 
-const REMOVED: &str = "because the option was removed";
-
 #[test]
 fn other_machines_need_an_explicit_protocol() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
     write_tls(folder, "none")?;
     fs::write(folder.join("map"), "listener.security.protocol.map=A:PLAINTEXT,PLAINTEXT:PLAINTEXT")?;
-    fs::write(folder.join("old"), "[serve]\nallow-plaintext = true")?;
     for (line, expected) in [
         ("serve --listen 192.0.2.1:1", "or PLAINTEXT://192.0.2.1:1 in a trusted network"),
         ("serve --listen 192.0.2.1:1 --listener-config map", "or PLAINTEXT://192.0.2.1:1"),
@@ -35,16 +32,13 @@ fn other_machines_need_an_explicit_protocol() -> anyhow::Result<()> {
         ("serve --metrics-config tls", "metrics-listen is required"),
         ("serve --metrics-listen 192.0.2.1:1 --metrics-config map", "ssl.keystore.location"),
         ("serve --control-listen 192.0.2.1:1", "control-listen must be a loopback address"),
-        ("serve --listen 192.0.2.1:1 --allow-plaintext", REMOVED),
-        ("serve --config-file old", REMOVED),
-        ("mirror --allow-plaintext", REMOVED),
+        ("serve --control-listen 192.0.2.1:1 --allow-plaintext", "control-token-file is required"),
+        ("serve --listen SASL_SLL://192.0.2.1:1 --allow-plaintext", "must have a protocol"),
         ("mirror --metrics-listen 192.0.2.1:1", "unless --metrics-config"),
     ] {
         let output = run(&mut command(folder, line)?, b"")?;
         ensure!(output.status.code() == Some(2) && output.stderr.contains(expected), "{output}");
     }
-    let output = run(command(folder, "serve")?.env("VERBATIM_ALLOW_PLAINTEXT", "true"), b"")?;
-    ensure!(output.stderr.contains(REMOVED), "{output}");
     for (line, warnings) in [
         ("serve --listen plaintext://192.0.2.1:1", 1),
         ("serve --listen A://192.0.2.1:1,PLAINTEXT://192.0.2.1:2 --listener-config map", 1),
@@ -54,6 +48,33 @@ fn other_machines_need_an_explicit_protocol() -> anyhow::Result<()> {
         let output = run(&mut command(folder, line)?, b"")?;
         ensure!(output.stderr.contains("cannot listen"), "{output}");
         ensure!(output.stderr.matches("without encryption").count() == warnings, "{output}");
+    }
+    Ok(())
+}
+
+#[test]
+fn allow_plaintext_permits_all_addresses_with_one_warning() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let folder = folder.path();
+    fs::write(folder.join("old"), "[serve]\nallow-plaintext = true\n[mirror]\nallow-plaintext = true")?;
+    fs::write(folder.join("token"), "sixteen characters")?;
+    for line in [
+        "serve --listen 192.0.2.1:1 --metrics-listen 192.0.2.1:2",
+        "serve --listen 127.0.0.1:0 --metrics-listen 192.0.2.1:1",
+        "serve --listen 127.0.0.1:0 --control-listen 192.0.2.1:1 --control-token-file token",
+        "mirror --source 127.0.0.1:1 --topics a --metrics-listen 192.0.2.1:1",
+    ] {
+        let by_flag = run(command(folder, line)?.arg("--allow-plaintext"), b"")?;
+        let by_file = run(command(folder, line)?.args(["--config-file", "old"]), b"")?;
+        let variables = [("VERBATIM_ALLOW_PLAINTEXT", "true"), ("VERBATIM_MIRROR_ALLOW_PLAINTEXT", "true")];
+        for output in [by_flag, by_file, run(command(folder, line)?.envs(variables), b"")?] {
+            let count = |text| output.stderr.matches(text).count();
+            ensure!(count("cannot listen") == 1 && count("listen=`192.0.2.1:1`") == 1, "{output}");
+            ensure!(
+                count("allow-plaintext is deprecated") == 1 && count("without encryption") == 1,
+                "{output}"
+            );
+        }
     }
     Ok(())
 }

@@ -56,13 +56,13 @@ impl Cluster {
         match self {
             Self::Status => {
                 let status = connect::block_on(survey::survey(bootstrap))?;
-                output.write(&status, || status.lines())?;
+                output.write("cluster", &status, || status.lines())?;
                 Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
             }
             Self::Leave(Leave { host }) => {
                 let done = host.request(file, Operation::Leave, &[], print_progress(output))?;
                 let node = done.get("node").and_then(Value::as_i64).unwrap_or_default();
-                output.write(&done, || format!("node {node} has left the cluster and stopped"))?;
+                output.write("left", &done, || format!("node {node} has left the cluster and stopped"))?;
                 Ok(ExitCode::SUCCESS)
             }
         }

@@ -13,22 +13,22 @@ pub(super) fn is_exposed(address: SocketAddr) -> bool {
     !address.ip().to_canonical().is_loopback()
 }
 
-/// Refuses the former option `allow-plaintext` if it is enabled.
-pub(super) fn refuse_allow_plaintext(place: &str, is_enabled: bool) -> Result<(), Usage> {
-    if !is_enabled {
-        return Ok(());
-    }
-    let expected = "omitted from flags, environment and configuration file, because the option was removed: for other \
-                    machines, a host needs a secured listener or --listen PLAINTEXT://IP:PORT, and metrics need a \
-                    certificate in --metrics-config";
-    Err(wrong(place, "allow-plaintext", "true", expected))
+/// Logs the only warning about missing encryption if the deprecated option `allow-plaintext` is enabled.
+pub(super) fn warn_of_allow_plaintext() {
+    tracing::warn!(
+        "allow-plaintext is deprecated, because it lets other machines connect to all addresses without encryption: \
+         use --listen SASL_SSL://IP:PORT or PLAINTEXT://IP:PORT, --metrics-config, and a loopback address for \
+         --control-listen"
+    );
 }
 
-/// Returns the encryption of the metrics address, which is required if other machines can reach it.
+/// Returns the encryption of the metrics address, which is required if other machines can reach it, unless
+/// plaintext is allowed.
 pub(super) fn metrics_protection(
     place: &str,
     listen: Option<SocketAddr>,
     config: Option<&Path>,
+    allows_plaintext: bool,
 ) -> Result<Protection, Usage> {
     match (listen, config) {
         (Some(_), Some(file)) => ListenerProperties::read(file)
@@ -37,7 +37,7 @@ pub(super) fn metrics_protection(
         (None, Some(_)) => {
             Err(missing(place, "metrics-listen", "the address that metrics-config applies to"))
         }
-        (Some(address), None) if is_exposed(address) => {
+        (Some(address), None) if is_exposed(address) && !allows_plaintext => {
             let expected = "a loopback address, unless --metrics-config provides a certificate for TLS";
             Err(wrong(place, "metrics-listen", &address.to_string(), expected))
         }

@@ -74,7 +74,7 @@ impl Health {
         });
         let (healthy, reason) = found.unwrap_or_else(|error| (false, format!("{error:#}")));
         let checked = Checked { healthy, address, reason };
-        output.write(&checked, || {
+        output.write("health", &checked, || {
             let state = if healthy { "healthy" } else { "unhealthy" };
             format!("{state}: {address}: {}", checked.reason.lines().collect::<Vec<_>>().join("; "))
         })?;

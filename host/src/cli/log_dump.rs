@@ -39,7 +39,7 @@ impl Log {
                 Ok(batch) => {
                     damaged = damaged.saturating_add(u64::from(!batch.crc_ok || batch.disorder.is_some()));
                     let line = Line::new(&batch);
-                    output.write(&line, || line.text())?;
+                    output.write("batch", &line, || line.text())?;
                 }
                 Err(error) => {
                     damaged = damaged.saturating_add(1);

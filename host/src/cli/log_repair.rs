@@ -46,7 +46,7 @@ impl Repair {
         let plan = Plan::examine(&self.folder, Arc::new(DiskIo))?;
         for finding in plan.findings() {
             let line = Line::new(finding);
-            output.write(&line, || line.text())?;
+            output.write("damage", &line, || line.text())?;
         }
         let damaged = plan.findings().len();
         let removed_bytes = plan.findings().iter().map(|finding| finding.removed).sum();
@@ -60,7 +60,7 @@ impl Repair {
         );
         let saved = if self.apply { plan.apply()? } else { Vec::new() };
         let summary = Summary { damaged, removed_bytes, lost_bytes, applied: self.apply, saved };
-        output.write(&summary, || summary.text())?;
+        output.write("repair", &summary, || summary.text())?;
         anyhow::ensure!(
             damaged == 0 || self.apply,
             "nothing was changed: repeat the command with --apply to repair the partition, damaged places=`{damaged}`, folder=`{}`",

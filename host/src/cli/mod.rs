@@ -197,8 +197,11 @@ mod tests {
             assert_eq!(argument.and_then(clap::Arg::get_env), Some(OsStr::new(&variable)), "--{key}");
         };
         let mut checked = 0;
-        for version in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/kept")).unwrap() {
-            let text = fs::read_to_string(version.unwrap().path().join("verbatim.toml")).unwrap_or_default();
+        let versions = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/kept")).unwrap();
+        let folders = versions.map(|version| version.unwrap().path());
+        for file in folders.flat_map(|folder| ["verbatim.toml", "member.toml"].map(|name| folder.join(name)))
+        {
+            let text = fs::read_to_string(file).unwrap_or_default();
             for (name, value) in toml::from_str::<toml::Table>(&text).unwrap() {
                 let (Some(inner), Some(table)) = (command.find_subcommand(&name), value.as_table()) else {
                     check(&command, "VERBATIM_", &name);

@@ -15,9 +15,38 @@ pub(super) enum Output {
     Json,
 }
 
+/// A JSON object with the field that tells programs what it describes.
+#[derive(Serialize)]
+struct OfKind<'a, T> {
+    kind: &'a str,
+    #[serde(flatten)]
+    value: &'a T,
+}
+
 impl Output {
-    /// Writes a result: `text` for people, as one or more lines, or `value` for programs.
+    /// Writes a result: `text` for people, as one or more lines, or the object `value` with its `kind` for programs.
     pub(super) fn write<L: Into<Lines>>(
+        self,
+        kind: &str,
+        value: &impl Serialize,
+        text: impl FnOnce() -> L,
+    ) -> anyhow::Result<()> {
+        self.write_as_is(&OfKind { kind, value }, text)
+    }
+
+    /// Works like [`Self::write`] for an array of objects, each of which gets the `kind`.
+    pub(super) fn write_all<L: Into<Lines>>(
+        self,
+        kind: &str,
+        values: &[impl Serialize],
+        text: impl FnOnce() -> L,
+    ) -> anyhow::Result<()> {
+        let values: Vec<_> = values.iter().map(|value| OfKind { kind, value }).collect();
+        self.write_as_is(&values, text)
+    }
+
+    /// Works like [`Self::write`] for a value that has its own `kind`, or no fields.
+    pub(super) fn write_as_is<L: Into<Lines>>(
         self,
         value: &impl Serialize,
         text: impl FnOnce() -> L,

@@ -87,7 +87,7 @@ impl Produce {
             end: position.end,
             epoch: self.epoch,
         };
-        output.write(&written, || written.text())
+        output.write("produced", &written, || written.text())
     }
 }
 

@@ -290,7 +290,7 @@ async fn report(
     }
     match output {
         Output::Text if rows.is_empty() => Ok(()),
-        _ => output.write(&rows, || text(&rows)),
+        _ => output.write_all("promotion", &rows, || text(&rows)),
     }
 }
 

@@ -18,13 +18,14 @@ use verbatim::wire::server::Protocol;
 
 use super::Usage;
 use super::control::server::{Control, Remote};
-use super::exposure::refuse_allow_plaintext;
+use super::exposure::warn_of_allow_plaintext;
 use super::mirror::EmbeddedMirror;
 use super::module::compiler;
 use super::output::Output;
 use super::signals::Signals;
 
 mod control;
+mod dry_run;
 mod join;
 mod leave;
 mod listeners;
@@ -49,6 +50,12 @@ pub(super) struct Serve {
     /// Additional module for topics that select it by produce.module, from a file or bundled:redact; can be repeated
     #[arg(long, env = "VERBATIM_MODULE", value_parser = named_file, value_delimiter = ',', value_name = "NAME=FILE")]
     module: Vec<(String, PathBuf)>,
+    /// Only check the options, the modules, the data folder with every batch, and the cluster to join
+    ///
+    /// Nothing is changed, so another host may be running in the folder. The exit code is 0 if a start would serve
+    /// everything.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Serve {
@@ -56,7 +63,7 @@ impl Serve {
         let mut options = self.options.or(file);
         let mut named: Vec<(String, PathBuf)> = std::mem::take(&mut options.module).into_iter().collect();
         named.extend(self.module);
-        refuse_allow_plaintext("serve", options.allow_plaintext)?;
+        let allows_plaintext = options.allow_plaintext;
         let tables = std::mem::take(&mut options.mirror);
         let remote = options.remote()?;
         let config = options.config()?;
@@ -70,10 +77,18 @@ impl Serve {
             return Err(Usage(text.to_owned()).into());
         }
         let mirrors = mirrors::validated(tables, &addresses, security)?;
-        listeners::warn_of_plaintext(&config.listen);
-        // A folder that cannot be used is reported before modules are read from it. The broker locks it again.
-        drop(DataFolder::open(&config.data, Arc::new(DiskIo)).context("cannot start the host")?);
-        let mut modules = Modules::compiled_by(Some(compiler()), &config.data)?;
+        if allows_plaintext {
+            warn_of_allow_plaintext();
+        } else {
+            listeners::warn_of_plaintext(&config.listen);
+        }
+        let mut modules = if self.dry_run {
+            Modules::without_cache(Some(compiler()), &config.data)?
+        } else {
+            // A folder that cannot be used is reported before modules are read from it. The broker locks it again.
+            drop(DataFolder::open(&config.data, Arc::new(DiskIo)).context("cannot start the host")?);
+            Modules::compiled_by(Some(compiler()), &config.data)?
+        };
         for (name, path) in named {
             modules.add_file(&name, &path)?;
         }
@@ -83,6 +98,14 @@ impl Serve {
             .max_blocking_threads(BLOCKING_THREADS_MAX)
             .build()
             .context("cannot start the runtime")?;
+        if self.dry_run {
+            return runtime.block_on(dry_run::run(
+                config,
+                modules,
+                remote.map(|remote| remote.listen),
+                output,
+            ));
+        }
         let served = runtime.block_on(serve(config, Arc::new(modules), mirrors, remote, output));
         // Threads that are still reading from the disk are abandoned.
         runtime.shutdown_timeout(END_MAX);
@@ -155,7 +178,7 @@ async fn serve(
         cluster_id: broker.cluster_id(),
         modules: started,
     };
-    output.write(&started, || started.line())?;
+    output.write("started", &started, || started.line())?;
     ready::report();
     open_files::log_limit(connections_max, broker.partitions());
     let mirrors = Mirrors::start(mirrors, &broker, advertise);

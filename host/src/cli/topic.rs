@@ -133,7 +133,7 @@ async fn create(
     let value = serde_json::json!({
         "name": name, "id": id, "partitions": made.num_partitions, "created": !dry_run,
     });
-    output.write(&value, || {
+    output.write("created", &value, || {
         let done = match dry_run {
             true => format!("topic {name} can be created"),
             false => format!("created topic {name}, id {id}, partitions {}", made.num_partitions),
@@ -164,7 +164,7 @@ async fn describe(broker: &Connection, name: &str, output: Output) -> anyhow::Re
         partitions: partitions(topic),
         properties: own_properties(broker, name).await?,
     };
-    output.write(&described, || described.text())
+    output.write("topic", &described, || described.text())
 }
 
 async fn list(broker: &Connection, output: Output) -> anyhow::Result<()> {
@@ -174,7 +174,7 @@ async fn list(broker: &Connection, output: Output) -> anyhow::Result<()> {
     names.sort_unstable();
     match output {
         Output::Text if names.is_empty() => Ok(()),
-        _ => output.write(&names, || names.iter().map(ToString::to_string).collect::<Vec<_>>()),
+        _ => output.write_as_is(&names, || names.iter().map(ToString::to_string).collect::<Vec<_>>()),
     }
 }
 
@@ -189,7 +189,9 @@ async fn delete(broker: &Connection, name: &str, output: Output) -> anyhow::Resu
     let answer = broker.send(version, &request).await?;
     let deleted = answer.responses.first().context("the broker's answer names no topic")?;
     check(deleted.error_code, deleted.error_message.as_ref())?;
-    output.write(&serde_json::json!({ "name": name, "deleted": true }), || format!("deleted topic {name}"))
+    output.write("deleted", &serde_json::json!({ "name": name, "deleted": true }), || {
+        format!("deleted topic {name}")
+    })
 }
 
 /// Returns the error code of a topic's metadata as an error, unless it is 0.

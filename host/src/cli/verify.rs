@@ -47,7 +47,7 @@ impl Verify {
         runtime.shutdown_background();
         match found {
             Ok(report) => {
-                output.write(&report, || report::text(&report))?;
+                output.write("comparison", &report, || report::text(&report))?;
                 Ok(ExitCode::from(report.exit_code()))
             }
             Err(error) => {

@@ -24,7 +24,31 @@ pub(super) fn check(kafka: &Kafka) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that a host with these arguments cannot join, for the expected reason.
+impl super::Trial {
+    /// Checks the running host's folder and a new one. Neither dry run changes a registration.
+    pub(super) fn dry_runs_register_no_host(&mut self) -> anyhow::Result<()> {
+        let status = || self.host.verbatim(&["cluster", "status"], b"");
+        let (new, before) = (Home::new()?, status()?);
+        for (home, node) in [(&self.home, super::NODE), (&new, 101)] {
+            let mut command = Command::new(programs::verbatim()?);
+            command
+                .args(["serve", "--dry-run", "--join", &self.kafka.bootstrap(), "--data"])
+                .arg(home.data());
+            command.args([
+                &format!("--node-id={node}"),
+                "--listen=internal://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
+            ]);
+            ensure!(run::run(&mut command, b"")?.success()?.contains("would start"));
+        }
+        let brokers =
+            |status: &run::Output| status.stdout.lines().filter(|line| line.contains("127.0.0.1")).count();
+        let after = status()?;
+        ensure!(brokers(&before) == 4 && brokers(&after) == 4 && !new.data().exists(), "{before}\n{after}");
+        Ok(())
+    }
+}
+
+/// Checks that a host with these arguments cannot join, for the expected reason, and that a dry run predicts this.
 pub(crate) fn is_refused(
     kafka: &Kafka,
     home: &Home,
@@ -39,7 +63,9 @@ pub(crate) fn is_refused(
         .env("VERBATIM_JOIN", kafka.bootstrap())
         .args(arguments);
     command.envs([("VERBATIM_NODE_ID", "101"), ("VERBATIM_LISTEN", "127.0.0.1:0")]);
-    let output = run::run(&mut command, b"")?;
-    ensure!(!output.status.success() && output.stderr.contains(expected), "not {expected:?}: {output}");
+    let started = run::run(&mut command, b"")?;
+    for output in [started, run::run(command.arg("--dry-run"), b"")?] {
+        ensure!(!output.status.success() && output.stderr.contains(expected), "not {expected:?}: {output}");
+    }
     Ok(())
 }

@@ -54,8 +54,6 @@ struct Inner {
     /// Replaces the state while the last known one may be outdated.
     silence: Option<Silence>,
     sizes: Sizes,
-    /// True if the state changed while it was hidden.
-    changed: bool,
     /// True if a mirror with `once` has copied the partition, which then needs no broker any more.
     is_complete: bool,
 }
@@ -98,7 +96,6 @@ impl Board {
                 silence: None,
                 has_reached: false,
                 copied_ms: None,
-                changed: false,
                 is_complete: false,
                 sizes: Sizes::default(),
             };
@@ -271,7 +268,7 @@ impl Cell {
         status
     }
 
-    /// Changes the state and sends an event about a new one. Problems are reported by `problems.rs`.
+    /// Changes the state and sends an event about a new one.
     pub(super) fn enter(&self, state: State, reason: Option<String>) {
         self.change(state, reason, remedy_of(state));
     }
@@ -295,19 +292,17 @@ impl Cell {
 
     fn set_silence(&self, silence: Option<Silence>) {
         let mut inner = lock(&self.inner);
+        let hidden_by = |inner: &Inner| inner.shown_silence().map(|silence| silence.state);
+        let before = hidden_by(&inner);
         inner.silence = silence.filter(|_| !inner.is_complete);
-        if inner.shown_silence().is_none() && std::mem::take(&mut inner.changed) {
+        if hidden_by(&inner) != before {
             drop(inner);
             self.tell();
         }
     }
 
-    /// Sends an event about the state unless there is a problem.
     fn tell(&self) {
-        let status = self.status();
-        if !status.state.is_problem() {
-            self.events.send(Event::State(status));
-        }
+        self.events.send(Event::State(self.status()));
     }
 
     /// Updates the state of the source.
@@ -404,8 +399,7 @@ impl Cell {
             return;
         }
         (status.state, status.reason, status.remedy) = (state, reason, remedy);
-        inner.changed = inner.shown_silence().is_some();
-        let is_shown = !inner.changed;
+        let is_shown = inner.shown_silence().is_none();
         drop(inner);
         if is_shown {
             self.tell();

@@ -275,7 +275,7 @@ impl std::fmt::Display for Problem {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "event")]
 pub enum Event {
-    /// A partition has changed to a state without a problem.
+    /// The state of a partition, or its reason, has changed.
     State(PartitionStatus),
     /// Partitions are not copied. Sent once for all affected partitions.
     Problem(Problem),

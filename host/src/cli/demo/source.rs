@@ -65,12 +65,13 @@ impl Captured {
             let ended = headers().filter(|header| header.attributes.is_control()).count();
             let producers: BTreeSet<i64> =
                 headers().map(|header| header.producer_id).filter(|id| *id >= 0).collect();
+            let plural = if producers.len() == 1 { "" } else { "s" };
             vec![
                 format!("{TOPIC}-{index}"),
                 format!("0 to {}", partition.end),
                 partition.batches.len().to_string(),
                 epochs.join(", "),
-                format!("{ended} ended, of {} producers", producers.len()),
+                format!("{ended} ended, of {} producer{plural}", producers.len()),
             ]
         };
         self.partitions.iter().enumerate().map(row).collect()

@@ -22,7 +22,6 @@ pub(super) struct Totals {
     /// The sum of all known lags.
     pub(super) lag_records: i64,
     /// The number of partitions whose lag is unknown.
-    #[serde(skip)]
     lag_unknown: u64,
     /// The longest time for which a partition has been behind.
     pub(super) lag_ms: i64,

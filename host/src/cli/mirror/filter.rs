@@ -1,4 +1,4 @@
-//! Selects the state changes that are worth reporting.
+//! Selects the state changes that are worth reporting to people.
 
 use std::collections::HashMap;
 
@@ -12,12 +12,14 @@ pub(in super::super) struct StateFilter {
 
 impl StateFilter {
     /// Returns true if the state is worth reporting. It is not if it was reported last, if the partition is aligning, or
-    /// if copying continues after the partition had caught up, which happens all the time on a live topic.
+    /// if copying continues after the partition had caught up, which happens all the time on a live topic. Problems
+    /// are reported by their own events, once for all partitions.
     pub(in super::super) fn is_notable(&mut self, status: &PartitionStatus) -> bool {
         let partition = (status.topic.clone(), status.partition);
         let reported = self.reported.get(&partition).copied();
         let continues = status.state == State::Mirroring && reported == Some(State::CaughtUp);
-        if status.state == State::Aligning || continues || reported == Some(status.state) {
+        let is_routine = status.state == State::Aligning || continues;
+        if is_routine || status.state.is_problem() || reported == Some(status.state) {
             return false;
         }
         self.reported.insert(partition, status.state);
@@ -40,6 +42,7 @@ mod tests {
         assert!(!is_notable(0, State::Mirroring));
         assert!(!is_notable(0, State::CaughtUp));
         assert!(is_notable(1, State::CaughtUp));
+        assert!(!is_notable(0, State::Waiting) && !is_notable(1, State::Diverged));
         assert!(!is_notable(0, State::Aligning) && !is_notable(0, State::Mirroring), "after an outage");
     }
 }

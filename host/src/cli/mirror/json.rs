@@ -1,4 +1,4 @@
-//! Output for programs: one JSON object per line, each with `time_ms` and `event`.
+//! Output for programs: one JSON object per line, each with `time_ms` and `event`, which is also its `kind`.
 //!
 //! The events `state`, `problem`, `solved`, `note` and `topic` are written when they occur. `snapshot`, which is
 //! written periodically, and `final` contain the totals and the state of all partitions and groups.
@@ -11,12 +11,10 @@ use verbatim::mirror::mirror::state::{Event, Snapshot};
 use super::super::output::Output;
 use super::View;
 use super::figures::{Meter, Totals};
-use super::filter::StateFilter;
 
 /// Writes JSON to stdout.
 #[derive(Debug)]
 pub(super) struct Json {
-    filter: StateFilter,
     meter: Meter,
 }
 
@@ -38,7 +36,7 @@ struct Everything<'a> {
 
 impl Json {
     pub(super) fn new() -> Self {
-        Self { filter: StateFilter::default(), meter: Meter::new(Instant::now()) }
+        Self { meter: Meter::new(Instant::now()) }
     }
 
     fn everything<'a>(&mut self, event: &'static str, snapshot: &'a Snapshot) -> Everything<'a> {
@@ -50,25 +48,29 @@ impl Json {
 
 impl View for Json {
     fn event(&mut self, event: &Event) -> anyhow::Result<()> {
-        match event {
-            Event::State(status) if !self.filter.is_notable(status) => Ok(()),
-            event => write(event),
-        }
+        let kind = match event {
+            Event::State(_) => "state",
+            Event::Problem(_) => "problem",
+            Event::Solved(_) => "solved",
+            Event::Note(_) => "note",
+            Event::Topic(_) => "topic",
+        };
+        write(kind, event)
     }
 
     fn update(&mut self, snapshot: &Snapshot) -> anyhow::Result<()> {
-        write(self.everything("snapshot", snapshot))
+        write("snapshot", self.everything("snapshot", snapshot))
     }
 
     fn end(&mut self, snapshot: &Snapshot) -> anyhow::Result<()> {
-        write(self.everything("final", snapshot))
+        write("final", self.everything("final", snapshot))
     }
 }
 
-fn write(what: impl Serialize) -> anyhow::Result<()> {
+fn write(kind: &str, what: impl Serialize) -> anyhow::Result<()> {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let time_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-    Output::Json.write(&Line { time_ms, what }, String::new)
+    Output::Json.write(kind, &Line { time_ms, what }, String::new)
 }
 
 #[cfg(test)]

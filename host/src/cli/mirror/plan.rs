@@ -16,18 +16,20 @@ pub(super) async fn show(config: &MirrorConfig, output: Output) -> anyhow::Resul
     reach(&config.target).await?;
     let planned = plan(config).await?;
     for topic in &planned.topics {
-        output.write(topic, || text(topic))?;
+        output.write("topic", topic, || text(topic))?;
     }
     match output {
         Output::Text if planned.groups.is_empty() => {}
         Output::Text => print(groups(&planned.groups, "RESULT", carried))?,
-        Output::Json => planned.groups.iter().try_for_each(|group| output.write(group, String::new))?,
+        Output::Json => {
+            planned.groups.iter().try_for_each(|group| output.write("group", group, String::new))?
+        }
     }
     for change in &planned.security {
-        output.write(change, || change.text(true))?;
+        output.write_as_is(change, || change.text(true))?;
     }
     for note in &planned.notes {
-        output.write(&serde_json::json!({ "note": note }), || note.clone())?;
+        output.write("note", &serde_json::json!({ "note": note }), || note.clone())?;
     }
     let stopped = planned.topics.iter().filter(|topic| topic.step == Step::Stop).count();
     anyhow::ensure!(stopped == 0, "{stopped} of {} topics cannot be mirrored", planned.topics.len());

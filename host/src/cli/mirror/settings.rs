@@ -13,7 +13,7 @@ use verbatim::wire::server::Protection;
 use super::super::Usage;
 use super::super::client::ClientProperties;
 use super::super::connect::CONNECT_MAX;
-use super::super::exposure::{metrics_protection, refuse_allow_plaintext};
+use super::super::exposure::{metrics_protection, warn_of_allow_plaintext};
 use super::super::values::{Bytes, addresses, at_least_1, ip_port, missing, patterns, renames, wrong};
 
 /// The default, as documented in the help.
@@ -114,7 +114,7 @@ pub(in super::super) struct MirrorOptions {
     /// a loopback address [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_METRICS_CONFIG", value_name = "FILE")]
     metrics_config: Option<PathBuf>,
-    /// A former option. Old files may still disable it, and enabling it is answered with a remedy.
+    /// Deprecated: serve metrics to other machines without encryption
     #[arg(long, env = "VERBATIM_MIRROR_ALLOW_PLAINTEXT", hide = true)]
     allow_plaintext: bool,
     /// Only show what would be created and copied, and with which settings
@@ -177,7 +177,9 @@ impl MirrorOptions {
     /// Returns the settings of `verbatim mirror`. The default target is the general bootstrap server.
     pub(super) fn settings(self, bootstrap: &str) -> Result<Settings, Usage> {
         let place = "mirror";
-        refuse_allow_plaintext(place, self.allow_plaintext)?;
+        if self.allow_plaintext {
+            warn_of_allow_plaintext();
+        }
         if let Some(name) = self.name {
             return Err(wrong(place, "name", &name, "omitted: only tables [[serve.mirror]] have names"));
         }
@@ -186,7 +188,8 @@ impl MirrorOptions {
         let report_interval = at_least_1(place, "report-interval-ms", interval_ms)?;
         let target = addresses(place, "target", &target)?;
         let metrics_listen = self.metrics_listen;
-        let metrics_protection = metrics_protection(place, metrics_listen, self.metrics_config.as_deref())?;
+        let metrics_protection =
+            metrics_protection(place, metrics_listen, self.metrics_config.as_deref(), self.allow_plaintext)?;
         let config = self.config(place, target)?;
         Ok(Settings { config, report_interval, metrics_listen, metrics_protection, dry_run: self.dry_run })
     }
@@ -208,10 +211,10 @@ impl MirrorOptions {
                 "1 to 100 letters, digits, dots, underscores or hyphens",
             ));
         }
-        refuse_allow_plaintext(&place, self.allow_plaintext)?;
         let outside = [
             ("target", self.target.clone()),
             ("once", self.once.then(|| "true".to_owned())),
+            ("allow-plaintext", self.allow_plaintext.then(|| "true".to_owned())),
             ("dry-run", self.dry_run.then(|| "true".to_owned())),
             ("report-interval-ms", self.report_interval_ms.map(|ms| ms.to_string())),
             ("metrics-config", self.metrics_config.as_ref().map(|file| file.display().to_string())),

@@ -50,7 +50,7 @@ impl Bench {
             rounds: self.rounds,
             cases,
         };
-        output.write(&benched, || benched.text(inspection))
+        output.write("benchmark", &benched, || benched.text(inspection))
     }
 }
 

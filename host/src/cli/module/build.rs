@@ -115,7 +115,7 @@ pub(super) fn write(
         version: &inspection.description.version,
         sha256: inspection.digest.to_string(),
     };
-    output.write(&made, || vec![super::title(inspection), out.display().to_string()])
+    output.write("built", &made, || vec![super::title(inspection), out.display().to_string()])
 }
 
 fn component(core: &[u8]) -> anyhow::Result<Vec<u8>> {

@@ -41,12 +41,12 @@ impl Inspect {
         let problems = problems(&bytes);
         if !problems.is_empty() {
             let refused = Refused { problems };
-            output.write(&refused, || refused.text())?;
+            output.write("refused", &refused, || refused.text())?;
             let count = refused.problems.len();
             anyhow::bail!("the file cannot be used as a module, problems=`{count}`, file=`{shown}`");
         }
         let inspected = Inspected::new(super::load(&self.file, &bytes)?.inspect());
-        output.write(&inspected, || inspected.text())
+        output.write("module", &inspected, || inspected.text())
     }
 }
 

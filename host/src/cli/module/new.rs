@@ -75,7 +75,7 @@ impl New {
         }
         let files = FILES.iter().map(|(file, _)| *file).collect();
         let written = Written { name, dir: &dir, files, kit: &kit };
-        output.write(&written, || {
+        output.write("project", &written, || {
             vec![
                 format!("created module {name} in {}; next steps in this folder:", dir.display()),
                 "  cargo test".to_owned(),

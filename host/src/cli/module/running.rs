@@ -82,14 +82,14 @@ impl Swap {
         let (name, length) = (self.name, u64::try_from(module.len())?);
         let ask = Operation::Swap { name, length, kafka, shadow, dry_run: self.dry_run, force: self.force };
         let done = self.host.request(file, ask, &module, print_progress(output))?;
-        output.write(&done, || swapped(&done))
+        output.write("swap", &done, || swapped(&done))
     }
 }
 
 impl Status {
     pub(in super::super) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
         let done = self.host.request(file, Operation::Status, &[], |_| ())?;
-        output.write(&done, || rows(&done, STATUS))
+        output.write_all("status", items(&done), || rows(&done, STATUS))
     }
 }
 
@@ -101,14 +101,14 @@ impl Rollback {
             &[],
             print_progress(output),
         )?;
-        output.write(&done, || swapped(&done))
+        output.write("rollback", &done, || swapped(&done))
     }
 }
 
 impl History {
     pub(in super::super) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
         let done = self.host.request(file, Operation::History { name: self.name }, &[], |_| ())?;
-        output.write(&done, || rows(&done, HISTORY))
+        output.write_all("history", items(&done), || rows(&done, HISTORY))
     }
 }
 
@@ -179,10 +179,14 @@ fn rows(done: &Value, columns: Columns) -> Vec<String> {
         _ => shown(value.get(field)),
     };
     let row = |value: &Value| columns.iter().map(|(_, field)| in_a_row(&cell(value, field))).collect();
-    let all = done.as_array().map(Vec::as_slice).unwrap_or_default();
+    let all = items(done);
     let rows: Vec<Vec<String>> = std::iter::once(heading).chain(all.iter().map(row)).collect();
     let below = std::iter::once(Vec::new()).chain(all.iter().map(below));
     table(&rows).into_iter().zip(below).flat_map(|(line, below)| std::iter::once(line).chain(below)).collect()
+}
+
+fn items(done: &Value) -> &[Value] {
+    done.as_array().map(Vec::as_slice).unwrap_or_default()
 }
 
 /// Returns true if a swap did not take place. Such a swap has no generation: its entry contains the one that stayed

@@ -77,7 +77,7 @@ impl Test {
             })?;
         }
         let tested = Tested::new(&self.file, inspection.as_ref(), &report);
-        output.write(&tested, || {
+        output.write("test", &tested, || {
             let title = inspection.as_ref().map(super::title);
             title.into_iter().chain(report.to_string().lines().map(str::to_owned)).collect::<Vec<_>>()
         })?;

@@ -27,10 +27,11 @@ pub(in super::super) fn parse_listeners(
 }
 
 /// Sets the encryption and authentication of each listener. Its protocol is that in `listener.security.protocol.map`, or the
-/// one that it is named after. Only loopback addresses have a default.
+/// one that it is named after. Only loopback addresses have a default, unless plaintext is allowed.
 pub(super) fn protect(
     listeners: &mut [Listener],
     properties: Option<&ListenerProperties>,
+    allows_plaintext: bool,
 ) -> Result<(), Usage> {
     let mut has_effect = false;
     for listener in listeners.iter_mut() {
@@ -41,7 +42,9 @@ pub(super) fn protect(
         let protocol = chosen.unwrap_or_default();
         has_effect |= protocol != Protocol::Plaintext || chosen != Protocol::named(&name);
         if protocol == Protocol::Plaintext {
-            if is_exposed(listener.address) && (chosen.is_none() || listener.name.is_none()) {
+            // A name that is not a protocol may be a mistyped one.
+            let is_explicit = if listener.name.is_some() { chosen.is_some() } else { allows_plaintext };
+            if is_exposed(listener.address) && !is_explicit {
                 return Err(without_protocol(listener));
             }
             continue;

@@ -183,7 +183,7 @@ pub(in super::super) struct ServeOptions {
     /// File with the token that clients must send to that address, with at least 16 characters
     #[arg(long, env = "VERBATIM_CONTROL_TOKEN_FILE", value_name = "FILE")]
     control_token_file: Option<PathBuf>,
-    /// A former option. Old files may still disable it, and enabling it is answered with a remedy.
+    /// Deprecated: let other machines connect to all addresses without encryption
     #[arg(long, env = "VERBATIM_ALLOW_PLAINTEXT", hide = true)]
     pub(super) allow_plaintext: bool,
     /// The table `[serve.module]`. The flag has another format.
@@ -265,7 +265,7 @@ impl ServeOptions {
     /// Returns the TCP address for managing modules with its token, if an address is configured.
     pub(super) fn remote(&self) -> Result<Option<Remote>, Usage> {
         let Some(listen) = self.control_listen else { return Ok(None) };
-        if is_exposed(listen) {
+        if is_exposed(listen) && !self.allow_plaintext {
             let expected = "a loopback address, because its connections are not encrypted: forward the port to other \
                             machines, for example with ssh -L";
             return Err(wrong("serve", "control-listen", &listen.to_string(), expected));
@@ -290,7 +290,7 @@ impl ServeOptions {
         let mut listen = parse_listeners(&self.listen, &self.advertise)?;
         let properties = self.listener_config.as_deref().map(ListenerProperties::read).transpose();
         let properties = properties.map_err(|error| Usage(format!("--listener-config: {error}")))?;
-        protect(&mut listen, properties.as_ref())?;
+        protect(&mut listen, properties.as_ref(), self.allow_plaintext)?;
         let join =
             joined(self.join, self.controllers, self.join_config.as_ref(), self.controllers_config.as_ref())?;
         if join.is_some() && self.node_id.is_none() {
@@ -305,6 +305,7 @@ impl ServeOptions {
                 "serve",
                 self.metrics_listen,
                 self.metrics_config.as_deref(),
+                self.allow_plaintext,
             )?,
             node_id: self.node_id.unwrap_or(default.node_id),
             flush: self.flush.unwrap_or(default.flush),

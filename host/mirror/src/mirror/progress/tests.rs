@@ -64,7 +64,7 @@ fn a_complete_copy_has_caught_up_regardless_of_earlier_and_later_outages() {
     assert_eq!(cell.status().state, State::CaughtUp);
     board.set_silence(silent);
     assert_eq!(cell.status().state, State::CaughtUp);
-    assert_eq!(states(&board, &mut events), [State::CaughtUp]);
+    assert_eq!(states(&board, &mut events), [State::SourceUnreachable, State::CaughtUp]);
 }
 
 #[test]
@@ -84,12 +84,9 @@ fn an_unreachable_source_hides_the_last_state_but_not_a_stop() {
     board.set_silence(silent);
     cell.enter(State::Diverged, None);
     assert_eq!(cell.status().state, State::Diverged);
-    let states = states(&board, &mut events);
-    assert_eq!(
-        states,
-        [State::Mirroring, State::CaughtUp, State::Aligning],
-        "problems are reported elsewhere"
-    );
+    let (copying, outage) = ([State::Mirroring, State::CaughtUp], State::SourceUnreachable);
+    let expected = [&copying[..], &[outage, State::Aligning, outage, State::Diverged]].concat();
+    assert_eq!(states(&board, &mut events), expected, "one event for each visible change");
 }
 
 #[test]
