@@ -1,64 +1,156 @@
-//! Compatibility with earlier versions. `tests/kept` contains data folders and configuration files of every version that changed one of
-//! them; a host must open and use them all.
+//! Compatibility with earlier releases. `tests/kept` contains their data folders, configuration files and command
+//! lines; today's program must use them all.
+
+mod commands;
 
 use anyhow::{Context, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use verbatim_client::cluster::{GroupOffset, Partition};
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
-use verbatim_tests::workspace;
+use verbatim_tests::{programs, run, workspace};
+use verbatim_wire::messages::IncrementalAlterConfigsRequest;
+use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 use crate::groups::{committed, try_commit};
 
+const RELEASES: [&str; 2] = ["f03f8f7", "b022b56"];
 /// A topic whose batches begin at 100, with a gap and two leader epochs.
 const COPY: (&str, i32) = ("orders", 0);
 /// A topic that stores `***` instead of cards.
 const MASKED: (&str, i32) = ("masked", 0);
 const NORMAL: (&str, i32) = ("invoices", 1);
+/// A topic of f03f8f7 that has a key of `redact` without selecting that module.
+const STAGED: (&str, i32) = ("staged", 0);
 const GROUP: &str = "billing";
+const INVALID_CONFIG: i16 = 40;
+const KAFKA_STORAGE_ERROR: i16 = 56;
 /// Files that belong to a running host, or that it creates again.
 const LEFT_OUT: [&str; 3] = [".lock", "control.sock", "compiled"];
 
 #[test]
 fn a_host_opens_the_data_and_configuration_of_every_version() -> anyhow::Result<()> {
-    let mut versions = 0;
-    for version in fs::read_dir(workspace().join("tests/kept"))? {
-        let version = version?.path();
-        if version.is_dir() {
-            let home = home(&version)?;
-            copy(&version.join("data"), &home.data())?;
-            let host = home.start()?;
-            let used = check(&host).and_then(|()| go_on(&host));
-            used.with_context(|| version.display().to_string()).beside("the host", || host.log())?;
-            host.stop()?;
-            versions += 1;
-        }
+    for version in RELEASES.into_iter().chain(["0.1.0"]) {
+        let home = home_with_data(version)?;
+        let host = home.start()?;
+        let used = check(&host).and_then(|()| go_on(&host));
+        used.context(version).beside("the host", || host.log())?;
+        host.stop()?;
     }
-    ensure!(versions > 0, "tests/kept is empty");
     Ok(())
 }
 
 #[test]
-#[ignore = "writes the data folder of this version; see tests/kept/README.md"]
-fn the_data_of_this_version_is_kept() -> anyhow::Result<()> {
-    let version = workspace().join("tests/kept").join(env!("CARGO_PKG_VERSION"));
-    ensure!(!version.join("data").exists(), "{} has data, which is never changed", version.display());
-    let home = home(&version)?;
+fn the_commands_of_every_release_print_what_they_did() -> anyhow::Result<()> {
+    for release in RELEASES {
+        let home = home_with_data(release)?;
+        let host = home.start()?;
+        let today = commands::run(&folder(release), programs::verbatim()?, (&home, &host))?;
+        let kept: Vec<_> = serde_json::from_slice(&fs::read(folder(release).join("results.json"))?)?;
+        commands::compare(&kept, &today).context(release)?;
+        host.stop()?;
+    }
+    Ok(())
+}
+
+/// The file is valid if its host gets as far as connecting to the cluster, which does not exist.
+#[test]
+fn the_configuration_of_a_member_of_a_cluster_is_accepted() -> anyhow::Result<()> {
+    let mut command = Command::new(programs::verbatim()?);
+    command.args(["serve", "--dry-run", "--config-file", "kept/b022b56/member.toml"]);
+    let output = run::run(&mut command, b"")?;
+    ensure!(output.status.code() == Some(1) && output.stderr.contains("127.0.0.1:1"), "{output}");
+    Ok(())
+}
+
+#[test]
+fn a_key_of_the_first_release_is_inactive_until_its_module_is_selected() -> anyhow::Result<()> {
+    let home = home_with_data("f03f8f7")?;
+    let stored = |host: &Host| {
+        let client = Client::connect(host.address())?;
+        let answer = client.produce(STAGED, None, &batch(0, 0, &[r#"{"card":1}"#])?)?;
+        ensure!(answer.error_code == 0, "{answer:?}");
+        Ok(String::from_utf8_lossy(&client.fetch_all(STAGED, answer.base_offset)?).into_owned())
+    };
+    // The new topic replaces the catalogue of the release, so the second start reads today's.
+    for topic in ["new", "newer"] {
+        let host = home.start()?;
+        ensure!(stored(&host)?.contains(r#"{"card":1}"#));
+        host.create_topic(topic, 1, &[])?;
+        host.stop()?;
+    }
+    let log = home.log();
+    ensure!(log.matches("a key has no effect").count() == 2 && !log.contains("ERROR"), "{log}");
+    let host = home.start()?;
+    ensure!(set(&host, "redact.mask.json", "$..card")? == 0 && set(&host, "produce.module", "redact")? == 0);
+    ensure!(stored(&host)?.contains(r#"{"card":"***"}"#));
+    ensure!(set(&host, "produce.module", "exact-mirroring")? == INVALID_CONFIG, "the key is active");
+    host.stop()
+}
+
+#[test]
+fn an_active_key_of_the_first_release_protects_its_topic_from_another_module() -> anyhow::Result<()> {
+    let home = home_with_data("f03f8f7")?;
+    home.start()?.stop()?;
+    let home = home.arguments(&["--module", "redact=bundled:exact-mirroring"]);
+    let host = home.start()?;
+    let (tag, secret) = (order((1, 1), (0, 2), 1), batch(1, 1, &[r#"{"card":2}"#])?);
+    let answer = Client::connect(host.address())?.produce(MASKED, Some(&tag), &secret)?;
+    ensure!(answer.error_code == KAFKA_STORAGE_ERROR, "{answer:?}");
+    host.stop()
+}
+
+#[test]
+#[ignore = "manual: writes the files of a release; see tests/kept/README.md"]
+fn recreate_kept_files() -> anyhow::Result<()> {
+    let release = std::env::var("VERBATIM_KEPT_RELEASE").context("VERBATIM_KEPT_RELEASE")?;
+    let program = PathBuf::from(std::env::var("VERBATIM_KEPT_PROGRAM").context("VERBATIM_KEPT_PROGRAM")?);
+    let data = folder(&release).join("data");
+    ensure!(!data.exists(), "{} exists, and is never changed", data.display());
+    let home = home(&release)?.program(&program);
     let host = home.start()?;
     write(&host, &home.data()).and_then(|()| check(&host)).beside("the host", || host.log())?;
+    if release == "f03f8f7" {
+        host.create_topic(STAGED.0, 1, &["produce.at.offset.rewrite=allow", "redact.mask.json=$.card"])?;
+    }
     host.stop()?;
-    copy(&home.data(), &version.join("data"))
+    copy(&home.data(), &data)?;
+    let host = home.start()?;
+    let results = commands::run(&folder(&release), &program, (&home, &host))?;
+    fs::write(folder(&release).join("results.json"), serde_json::to_string_pretty(&results)? + "\n")?;
+    host.stop()
+}
+
+fn folder(version: &str) -> PathBuf {
+    workspace().join("tests/kept").join(version)
 }
 
 /// Creates a home whose hosts use the version's configuration file. Paths in that file are relative to `tests`.
-fn home(version: &Path) -> anyhow::Result<Home> {
+fn home(version: &str) -> anyhow::Result<Home> {
     let home = Home::new()?;
-    let config = version.join("verbatim.toml").display().to_string();
+    let config = folder(version).join("verbatim.toml").display().to_string();
     let advertise = home.address().to_string();
     Ok(home.arguments(&["--config-file", &config, "--advertise", &advertise]))
+}
+
+fn home_with_data(version: &str) -> anyhow::Result<Home> {
+    let home = home(version)?;
+    copy(&folder(version).join("data"), &home.data())?;
+    Ok(home)
+}
+
+/// Sets a property of [`STAGED`], and returns the error code.
+fn set(host: &Host, name: &'static str, value: &'static str) -> anyhow::Result<i16> {
+    let config = AlterableConfig::default().with_name(name.into()).with_value(Some(value.into()));
+    let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(STAGED.0.into());
+    let request =
+        IncrementalAlterConfigsRequest::default().with_resources(vec![topic.with_configs(vec![config])]);
+    let answer = Client::connect(host.address())?.call(&request)?;
+    Ok(answer.responses.first().context("no result")?.error_code)
 }
 
 fn copied() -> anyhow::Result<Vec<u8>> {
@@ -118,7 +210,7 @@ fn go_on(host: &Host) -> anyhow::Result<()> {
 }
 
 /// Copies a folder, except [`LEFT_OUT`].
-fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from).with_context(|| from.display().to_string())? {
         let entry = entry?;

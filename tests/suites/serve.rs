@@ -1,6 +1,8 @@
 //! Warnings of a host about its environment: too few open files, and an address that its own mirrors cannot connect
 //! to.
 
+mod dry_run;
+
 use std::fs;
 use std::net::TcpListener;
 use std::time::Duration;
