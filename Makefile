@@ -1,8 +1,9 @@
-# The commands of this project; `make help` lists them. All commands use the cargo profile `release` and build the whole
-# workspace, so that dependencies are compiled only once: selecting a package would compile them again with other
-# features. Tools other than Rust, make and a C compiler are installed in target/tools.
+# The commands of this project; `make help` lists them. Programs for users and benchmarks have the cargo profile `release`.
+# Demos, tests and checks have the profile `quick`, and select the whole workspace: selecting a package would compile its
+# dependencies again with other features. Tools other than Rust, make and a C compiler are installed in target/tools.
 
 CARGO ?= cargo
+QUICK = --locked --profile quick --workspace
 
 # Tests spend half of their time waiting for other programs.
 TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
@@ -11,52 +12,66 @@ TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 # after most changes they need not be compiled again.
 FAST_TESTS = bindings codecs engine hostile properties records redact suite vectors
 
+BENCH ?= *
+
 .DEFAULT_GOAL := help
-.PHONY: help setup build demo demo-kafka test check tools soak bench lint book package portable binary wheel deb image clean
+.PHONY: help setup build quick demo demo-kafka test check tools soak bench plot lint book package portable binary wheel deb image clean
 
 help: ## list the commands
-	@sed -n 's/^\([a-z]*\):.*## /\1\t/p' Makefile | expand -t 12
+	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
 
 setup: ## find or install a Rust compiler for the modules (wasm32)
 	@sh tests/tools/wasm-compiler.sh
 
-build: setup ## build the command target/release/verbatim
-	$(CARGO) build --release --bin verbatim
+build: setup ## build the fully optimized command target/release/verbatim
+	$(CARGO) build --locked --release --package verbatim
 
-demo: setup ## demonstrate the main features with temporary data
-	$(CARGO) run --locked --profile quick --bin verbatim -- demo
+quick: setup ## build the command target/quick/verbatim, which is slower but compiles faster
+	$(CARGO) build $(QUICK) --bin verbatim
 
-demo-kafka: build ## migrate a topic between two Apache Kafka clusters on this machine; requires Java
+demo: quick ## demonstrate the main features with temporary data
+	target/quick/verbatim demo
+
+demo-kafka: quick ## migrate a topic between two Apache Kafka clusters on this machine; requires Java
 	@sh tests/tools/kafka.sh
-	@bash docs/examples/demo-kafka.sh
+	@VERBATIM_BIN="$(CURDIR)/target/quick/verbatim" bash docs/examples/demo-kafka.sh
 
 # The tools are installed during the compilation, because their installation does not use all cores.
-test: setup ## run all tests, including those with real clients
-	@$(MAKE) --no-print-directory tools & $(CARGO) test --locked --profile quick --workspace --no-run; status=$$?; wait; exit $$status
-	RUST_TEST_THREADS=$(TEST_THREADS) $(CARGO) test --locked --profile quick --workspace --no-fail-fast
+test: setup ## run all tests except the long ones, including those with real clients
+	@$(MAKE) --no-print-directory tools & $(CARGO) test $(QUICK) --no-run; status=$$?; wait; exit $$status
+	@RUST_TEST_THREADS=$(TEST_THREADS) sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast
 
-check: ## check formatting, run clippy and the fast tests; for use during development
+check: setup ## check formatting, run clippy and the fast tests; for use during development
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --locked --profile quick --workspace --all-targets -- -D warnings
-	$(CARGO) test --locked --profile quick --workspace --quiet $(FAST_TESTS:%=--test %)
+	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
+	$(CARGO) test $(QUICK) --quiet $(FAST_TESTS:%=--test %)
 
 tools: ## install the test tools (Apache Kafka, clients, their test suites, Prometheus); tests without their tool are skipped
 	@for tool in kcat kafka python node go prometheus; do sh tests/tools/$$tool.sh || true; done
 	@sh tests/tools/kafka-version.sh 3.7.2 || true
 	@for suite in franz-go kafka-python; do sh tests/compat/$$suite.sh || true; done
 
-soak: build tools ## run all tests, those with faults at their full length
+soak: setup tools ## compare the Rust API with the last release, and run all tests at their full length
+	@sh tests/tools/semver.sh
 	@sh tests/tools/chromium.sh || true
 	@sh tests/tools/kafka-version.sh 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 || true
-	VERBATIM_SOAK=1 $(CARGO) test --locked --profile quick --workspace --no-fail-fast -- --nocapture
+	@VERBATIM_SOAK=1 sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast -- --nocapture --include-ignored
 
-bench: build ## run the benchmarks
-	$(CARGO) bench --workspace --benches
+bench: build ## run the benchmarks, or one of them, as in `make bench BENCH=mirrormaker`
+	@for tool in kafka mirrormaker; do sh tests/tools/$$tool.sh || exit; done
+	$(CARGO) bench --locked --workspace --bench '$(BENCH)'
 
-lint: setup ## check formatting, clippy and documentation; warnings are errors
+plot: ## draw the comparison with MirrorMaker 2 in docs/images
+	@sh tests/tools/linters.sh
+	target/tools/lint/bin/python tests/benches/plot.py
+
+lint: setup ## check Rust, Python, shell scripts, documentation and the licenses of dependencies; warnings are errors
+	@sh tests/tools/linters.sh
+	@sh tests/tools/lint.sh
+	target/tools/cargo-deny/bin/cargo-deny --locked check licenses bans sources
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --locked --profile quick --workspace --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --profile quick --workspace --no-deps
+	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(QUICK) --no-deps
 
 book: ## the documentation as a searchable book, in target/book
 	@PATH="$$PATH:$(CURDIR)/target/tools/mdbook/bin"; command -v mdbook >/dev/null \

@@ -16,6 +16,6 @@ touch host/src/main.rs
 # Other settings of the user's for the folder would leave an older program in target/release.
 unset CARGO_BUILD_TARGET
 ZIG="$PWD/$zig/bin/python" RUSTC_WRAPPER="$PWD/packages/rustc.sh" \
-    ${CARGO:-cargo} build --target-dir target --release --bin verbatim
+    ${CARGO:-cargo} build --target-dir target --locked --release --package verbatim
 mkdir -p target/portable
 cp target/release/verbatim target/portable/verbatim

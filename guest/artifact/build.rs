@@ -113,7 +113,7 @@ fn build(
     // `rustc --crate-type`: a library that is also built as an rlib gets no link-time optimisation.
     cargo.args(["rustc", "--lib", "--crate-type", "cdylib", "--target", TARGET, "--profile", PROFILE]);
     cargo.args(["--package", module.package]).arg("--manifest-path").arg(workspace.join("Cargo.toml"));
-    cargo.arg("--target-dir").arg(target_dir);
+    cargo.args(["--locked", "--target-dir"]).arg(target_dir);
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_outer)) {
         cargo.env_remove(name);
     }

@@ -1,0 +1,29 @@
+#!/bin/sh
+# Installs the programs of `make lint` and `make plot`: ruff, mypy and matplotlib, ShellCheck, and cargo-deny.
+# shellcheck source=tests/tools/common.sh
+. "$(dirname "$0")/common.sh"
+
+deny_version=0.19.0
+requirements="$here/lint/requirements.txt"
+
+if ! current lint "$requirements" || [ ! -x "$tools/lint/bin/ruff" ]; then
+    say "creating target/tools/lint with the packages of lint/requirements.txt"
+    # Debian packages the module venv separately.
+    python3 -m venv --clear "$tools/lint" >/dev/null 2>&1 ||
+        { apt_install python3 python3-venv && python3 -m venv --clear "$tools/lint"; } ||
+        fail "install Python 3 with its module venv"
+    limit 600 "$tools/lint/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: \
+        --requirement "$requirements" || fail "cannot install the Python packages"
+    done_with lint "$requirements"
+fi
+
+have shellcheck || apt_install shellcheck || fail "install ShellCheck, which most distributions call shellcheck"
+
+if [ ! -x "$tools/cargo-deny/bin/cargo-deny" ]; then
+    say "installing cargo-deny $deny_version"
+    # The package from conda-forge saves several minutes of compiling.
+    { have micromamba && limit 300 micromamba create --yes --quiet --prefix "$tools/cargo-deny" \
+        --channel conda-forge "cargo-deny=$deny_version" >"$tools/cargo-deny.log" 2>&1; } ||
+        limit 900 cargo install --quiet --locked --debug --root "$tools/cargo-deny" "cargo-deny@$deny_version" ||
+        fail "cannot install cargo-deny"
+fi
