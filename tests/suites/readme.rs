@@ -1,5 +1,5 @@
-//! Compares README.md with the program: the output of the demo, its image, and the commands to try by hand. Set
-//! `VERBATIM_UPDATE_DOCS=1` to update the output and the image.
+//! Compares README.md and the first page of the manual with the program: the output of the demo, its image, the
+//! commands to try by hand, and those of make. Set `VERBATIM_UPDATE_DOCS=1` to update the output and the image.
 
 use anyhow::{Context, ensure};
 use std::fs::{self, File};
@@ -9,8 +9,9 @@ use std::time::Duration;
 use verbatim_tests::host::free_address;
 use verbatim_tests::{programs, run, tools, wait_for, workspace};
 
-/// The text in README.md before the output of the demo.
-const TRANSCRIPT: &str = "<summary>The output as text</summary>";
+/// The page with the output of the demo, and the text before it.
+const TRANSCRIPT: (&str, &str) = ("README.md", "make demo ");
+const BY_HAND: (&str, &str) = ("docs/getting-started.md", "## Try it by hand");
 const IMAGE: &str = "docs/images/demo.svg";
 
 #[test]
@@ -34,26 +35,25 @@ fn the_image_shows_the_transcript() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_commands_in_the_readme_work() -> anyhow::Result<()> {
+fn the_commands_to_try_by_hand_work() -> anyhow::Result<()> {
     let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
     let home = tempfile::Builder::new().prefix("verbatim-readme-").tempdir()?;
     let address = free_address()?.to_string();
     let verbatim = programs::verbatim()?.display().to_string();
-    let [serve, rest] = blocks("## Try it by hand", "sh")?;
-    for word in ["target/release/verbatim", "127.0.0.1:9092", "~/"] {
-        ensure!(serve.contains(word) && rest.contains(word), "README.md has no {word:?} in each block");
+    let [serve, rest] = blocks(BY_HAND, "sh")?;
+    for word in ["verbatim ", "127.0.0.1:9092", "~/"] {
+        ensure!(serve.contains(word) && rest.contains(word), "{BY_HAND:?} has no {word:?} in each block");
     }
     let shell = |text: &str, program: &str| {
-        let text = text.replace("target/release/verbatim", program).replace("127.0.0.1:9092", &address);
+        let text = text.replace("verbatim ", &format!("{program} ")).replace("127.0.0.1:9092", &address);
         let mut shell = Command::new("sh");
         shell.args(["-euc", &text]).env("HOME", home.path()).env("PATH", path_with(kcat.program()));
         shell
     };
 
-    let serve = serve.strip_prefix("make build\n").context("README.md does not begin with the build")?;
     let log = home.path().join("started");
     // With `exec`, the shell is replaced by the host, which can then be stopped.
-    let mut host = shell(serve, &format!("exec {verbatim}"));
+    let mut host = shell(&serve, &format!("exec {verbatim}"));
     host.stdout(File::create(&log)?).stderr(File::create(home.path().join("log"))?);
     let mut host = Killed(host.spawn()?);
     let started = wait_for("line of the host that serves", Duration::from_secs(60), || {
@@ -70,6 +70,40 @@ fn the_commands_in_the_readme_work() -> anyhow::Result<()> {
         ["created topic orders", "wrote 2 records", "100 one\n101 two\n", "offsets 100..=101", "epoch 5"]
     {
         ensure!(printed.contains(part), "no {part:?} in {printed}");
+    }
+    Ok(())
+}
+
+#[test]
+fn make_help_lists_every_target() -> anyhow::Result<()> {
+    let help =
+        run::run(Command::new("make").args(["--silent", "help"]).current_dir(workspace()), b"")?.success()?;
+    let mut listed: Vec<&str> = help.lines().filter_map(|line| line.split(' ').next()).collect();
+    let makefile = fs::read_to_string(workspace().join("Makefile"))?;
+    let targets = makefile.lines().find_map(|line| line.strip_prefix(".PHONY: ")).context("no .PHONY")?;
+    let mut targets: Vec<&str> = targets.split(' ').collect();
+    listed.sort_unstable();
+    targets.sort_unstable();
+    assert_eq!(listed, targets);
+    Ok(())
+}
+
+#[test]
+fn make_test_ends_with_the_numbers_of_tests_and_the_missing_tools() -> anyhow::Result<()> {
+    let result = |passed, failed| {
+        format!("test result: ok. {passed} passed; {failed} failed; 1 ignored; 0 measured\n")
+    };
+    let skipped =
+        "SKIPPED a::b: kcat is neither\ntest c ... SKIPPED a::b: go is neither\nSKIPPED d: kcat is neither\n";
+    for (printed, code, expected) in [
+        (result(3, 0) + &result(4, 0), 0, "7 passed, 0 failed, 2 skipped; missing tools: none"),
+        (result(3, 2) + skipped, 101, "1 passed, 2 failed, 3 skipped; missing tools: kcat, go"),
+        ("error: could not compile\n".to_owned(), 101, "0 passed, 1 failed, 0 skipped; missing tools: none"),
+    ] {
+        let mut count = Command::new("sh");
+        count.arg(workspace().join("tests/tools/count.sh")).args(["sh", "-c", &format!("cat; exit {code}")]);
+        let output = run::run(&mut count, printed.as_bytes())?;
+        assert_eq!((output.stdout, output.status.code()), (format!("{printed}{expected}\n"), Some(code)));
     }
     Ok(())
 }
@@ -96,19 +130,17 @@ fn image(transcript: &str) -> String {
     svg + "</svg>\n"
 }
 
-/// Returns the fenced blocks of a language between a line of README.md and the next heading. Their number must match.
-fn blocks<const N: usize>(after: &str, language: &str) -> anyhow::Result<[String; N]> {
-    let text = fs::read_to_string(workspace().join("README.md"))?;
-    let (_, rest) = text.split_once(after).with_context(|| format!("README.md has no {after:?}"))?;
+/// Returns the fenced blocks of a language between a line of a page and the next heading. Their number must match.
+fn blocks<const N: usize>((page, after): (&str, &str), language: &str) -> anyhow::Result<[String; N]> {
+    let text = fs::read_to_string(workspace().join(page))?;
+    let (_, rest) = text.split_once(after).with_context(|| format!("{page} has no {after:?}"))?;
     let section = rest.split("\n## ").next().unwrap_or_default();
     let fence = format!("```{language}\n");
     let blocks =
         section.split(&fence).skip(1).filter_map(|block| Some(block.split_once("```")?.0.to_owned()));
     let blocks: Vec<String> = blocks.collect();
     let found = blocks.len();
-    blocks
-        .try_into()
-        .map_err(|_| anyhow::anyhow!("README.md has {found} blocks after {after:?}, expected {N}"))
+    blocks.try_into().map_err(|_| anyhow::anyhow!("{page} has {found} blocks after {after:?}, expected {N}"))
 }
 
 /// Removes the parts of a transcript that differ between runs: the digest of the module and the duration.
