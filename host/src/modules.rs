@@ -16,6 +16,7 @@ use verbatim_log::DiskIo;
 
 mod events;
 mod file;
+mod former;
 mod in_progress;
 mod metrics;
 mod problems;
@@ -26,6 +27,8 @@ mod swap;
 mod topics;
 
 pub use file::read;
+#[doc(hidden)]
+pub use former::{Asker, Beside, Why};
 pub use in_progress::{CandidateStatus, Requester, SHADOW_REQUESTS_WAIT, SHADOW_TIME_MAX};
 pub use problems::{Problem, problems};
 pub use status::{Explanation, Served, Status};

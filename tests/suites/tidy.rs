@@ -68,7 +68,7 @@ const KNOWS: &[(&str, &[&str])] = &[
     ),
     ("host/client", &["verbatim-batch", "verbatim-compression", "verbatim-wire"]),
     ("host/compression", &["verbatim-batch"]),
-    ("host/engine", &["verbatim-batch", "verbatim-contract"]),
+    ("host/engine", &["verbatim-batch", "verbatim-compression", "verbatim-contract"]),
     (
         "host/harness",
         &["verbatim-batch", "verbatim-compression", "verbatim-engine", "verbatim-policy", "verbatim-wire"],
@@ -302,7 +302,7 @@ fn for_each_file(
         for entry in fs::read_dir(&folder)? {
             let path: PathBuf = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if path.is_dir() && !["target", ".git", "generated"].contains(&&*name) {
+            if path.is_dir() && !["target", ".git", "generated", "programs"].contains(&&*name) {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extensions.iter().any(|one| extension == *one))
             {

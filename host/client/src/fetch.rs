@@ -273,6 +273,12 @@ impl Followed {
         self.inner.shared.resume(self.line, place, leader_epoch, None);
     }
 
+    /// Calls [`Followed::resume`]. Earlier releases use this name.
+    #[doc(hidden)]
+    pub fn go_on(&mut self, place: Place, leader_epoch: i32) {
+        self.resume(place, leader_epoch);
+    }
+
     /// Does the same as [`Followed::resume`], after verifying that the source contains the data that was
     /// read, with requests sent at or after this time.
     pub fn resume_since(&mut self, place: Place, leader_epoch: i32, compared: Instant) {

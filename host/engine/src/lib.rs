@@ -123,6 +123,7 @@ mod call;
 mod component;
 mod digest;
 mod failure;
+mod former;
 mod hidden;
 mod judge;
 mod labels;
@@ -147,6 +148,8 @@ pub use component::{
 };
 pub use digest::Digest;
 pub use failure::{Broken, Denied, Failure, Invariant, Misconfigured};
+#[doc(hidden)]
+pub use former::Source;
 pub use judge::{Judge, Judged, NotJoined, may_join};
 pub use labels::{FAILURE_LABELS, REASON_LABELS, failure_place, reason_label, reason_place};
 pub use memory::{Aborted, Memory, Producers, Stored};

@@ -7,6 +7,7 @@ use verbatim_batch::Codec;
 use verbatim_contract::{Comparison, CutPreview, ProducerState, Replica, Unreadable};
 
 use crate::Incoming;
+use crate::hidden::contains_only;
 
 /// A partition against which a request is judged. All methods answer for the state before the request and
 /// change nothing visible to readers. The broker writes only what a [`Plan`](crate::Plan) says, after the
@@ -53,7 +54,13 @@ pub trait Partition: Any + Send {
     /// gzip header, a skippable zstd frame, or anything after the end of the stream. Called after
     /// [`Self::records`] has returned all records of the batch, if a module judges their content. Such a
     /// batch is compressed again or refused.
-    fn has_hidden_bytes(&mut self, index: u32, batch: &Incoming) -> bool;
+    ///
+    /// The default inflates the batch again and examines it. It returns true unless the result equals that of
+    /// [`Self::inflated`]. Implement this method to save that work, for example with
+    /// [`RecordReader::has_hidden_bytes`](crate::RecordReader::has_hidden_bytes).
+    fn has_hidden_bytes(&mut self, index: u32, batch: &Incoming) -> bool {
+        !self.inflated(index, batch).is_ok_and(|records| contains_only(batch, &records))
+    }
 
     /// Compresses the records of a rewritten batch with its original codec, which is never `None`.
     ///

@@ -31,6 +31,7 @@ mod cut;
 mod error;
 mod facts;
 mod flushed;
+mod former;
 mod index;
 mod io;
 mod log;
@@ -57,6 +58,8 @@ mod walk;
 pub use commit::{Commit, Placed};
 pub use config::Config;
 pub use error::{ApplyError, LogError, ReadError};
+#[doc(hidden)]
+pub use former::{Flush, SourcePosition};
 pub use io::{DiskIo, File, Io, Lock, read_full, write_all};
 pub use log::{Log, Recovery};
 pub use overlay::Overlay;

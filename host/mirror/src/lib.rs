@@ -4,6 +4,7 @@
 //! - [`rename`]: renames topics at the target of a mirror.
 //! - [`verify`]: compares the topics of two clusters.
 
+mod former;
 pub mod mirror;
 mod outages;
 pub mod rename;
@@ -27,8 +28,9 @@ mod log;
 #[path = "../../client/src/testing.rs"]
 mod testing;
 
-// The other files refer to these modules as `crate::cluster` and `crate::fetch`.
-use verbatim_client::{cluster, fetch};
+// Earlier releases have these modules here. The other files also use these paths.
+#[doc(hidden)]
+pub use verbatim_client::{cluster, fetch, reader};
 
 /// The topic in which the hosts of a cluster record their copies.
 const HOSTS_TOPIC: &str = "__verbatim";

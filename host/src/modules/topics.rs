@@ -22,7 +22,10 @@ pub trait Topics {
     fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys>;
 
     /// Returns the mirrors that write to topics that select a module by this name, with the number of these topics.
-    fn mirrors(&self, module: &str) -> BTreeMap<MirrorClient, usize>;
+    /// They are only listed in the result of a swap. By default, there are none.
+    fn mirrors(&self, _module: &str) -> BTreeMap<MirrorClient, usize> {
+        BTreeMap::new()
+    }
 }
 
 /// The maximum number of listed topics.

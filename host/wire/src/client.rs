@@ -6,6 +6,7 @@
 //! the answer arrives, for pipelining in a defined order. A connection error ends the connection: all
 //! requests in flight and all later ones fail with [`ClientError::Closed`].
 
+mod address;
 mod aws;
 mod checks;
 mod config;
@@ -44,6 +45,7 @@ use crate::request;
 use crate::response;
 
 pub use crate::properties::PropertyError;
+pub use address::Address;
 pub use config::{ClientConfig, Peer};
 pub use error::ClientError;
 pub use security::Security;
@@ -94,8 +96,11 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Connect`], [`ClientError::Timeout`], [`ClientError::Denied`], or an error of the first
     /// requests.
-    pub async fn connect(address: impl ToString, config: ClientConfig) -> Result<Self, ClientError> {
-        connect(address.to_string(), config).await
+    pub async fn connect<Form>(
+        address: impl Address<Form>,
+        config: ClientConfig,
+    ) -> Result<Self, ClientError> {
+        connect(address.host_and_port(), config).await
     }
 
     /// Connects without sending a request, so [`Connection::versions`] is empty. For tests that send their
@@ -103,8 +108,11 @@ impl Connection {
     ///
     /// # Errors
     /// [`ClientError::Connect`] or [`ClientError::Timeout`].
-    pub async fn connect_raw(address: impl ToString, config: ClientConfig) -> Result<Self, ClientError> {
-        Self::open(address.to_string(), config).await
+    pub async fn connect_raw<Form>(
+        address: impl Address<Form>,
+        config: ClientConfig,
+    ) -> Result<Self, ClientError> {
+        Self::open(address.host_and_port(), config).await
     }
 
     async fn open(address: String, config: ClientConfig) -> Result<Self, ClientError> {

@@ -59,6 +59,9 @@ pub use align::{Aligned, Apart, CopyState, EpochEnd, Histories, align};
 pub use config::{Config, Retry};
 pub use failure::{Advice, ExactError};
 pub use verbatim_contract::SourcePosition;
+// The name in earlier releases.
+#[doc(hidden)]
+pub use verbatim_contract::SourcePosition as Source;
 pub use write::{Found, Receipt, Target, Truncate, Write, Written};
 
 use crate::tag::EpochEntry;

@@ -16,6 +16,7 @@ pub mod api;
 pub mod client;
 pub mod error;
 pub mod exact_producer;
+mod former;
 pub mod frame;
 pub mod names;
 mod properties;

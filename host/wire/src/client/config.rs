@@ -7,7 +7,7 @@ use crate::frame::FRAME_BYTES_MAX;
 use crate::shape::Limits;
 
 /// Settings of a client connection.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientConfig {
     /// The client id in every request header.
     pub client_id: String,

@@ -22,6 +22,16 @@ pub struct Security {
     pub(super) sasl: Option<Arc<Sasl>>,
 }
 
+/// Settings with encryption or authentication equal only their clones, because their files can change.
+impl PartialEq for Security {
+    fn eq(&self, other: &Self) -> bool {
+        self.tls.as_ref().map(Arc::as_ptr) == other.tls.as_ref().map(Arc::as_ptr)
+            && self.sasl.as_ref().map(Arc::as_ptr) == other.sasl.as_ref().map(Arc::as_ptr)
+    }
+}
+
+impl Eq for Security {}
+
 impl Security {
     /// Reads a file of properties, as used by Kafka's tools with `--command-config`.
     ///

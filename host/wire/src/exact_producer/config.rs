@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::client::ClientConfig;
 
 /// The settings of an exact producer. All of its partitions share them.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// The addresses (`host:port`) of one host, tried in turn.
     pub bootstrap: Vec<String>,
