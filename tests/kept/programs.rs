@@ -40,9 +40,8 @@ macro_rules! documentation {
         fragment!(
             one_record,
             $folder,
-            "use verbatim_kit::*;
-            fn produce(policy: &Policy, position: &Position, request: &Request, entries: &[EpochEntry],
-                batches: &[Batch], log: &mut dyn Callbacks) -> Result<(), Refusal> {",
+            "use verbatim_kit::*; fn produce(policy: &Policy, position: &Position, request: &Request,
+                entries: &[EpochEntry], batches: &[Batch], log: &mut dyn Callbacks) -> Result<(), Refusal> {",
             "}"
         );
     };
