@@ -405,6 +405,22 @@ mod tests {
     }
 
     #[test]
+    fn the_records_of_b022b56_are_read() {
+        use crate::cluster::copy::Stage::{Done, Released, Restored, Sealed};
+
+        let log = include_bytes!("../../../../tests/kept/b022b56/__verbatim-0/00000000000000000000.log");
+        let (changes, _) = parse(log, 0).unwrap_or_default();
+        let records: Vec<CopyRecord> = changes.into_iter().filter_map(|(_, record)| record).collect();
+        let found: Vec<_> = records.iter().map(|one| (one.name.as_str(), one.stage())).collect();
+        let stages = [None, Some(Sealed), Some(Released), Some(Restored), Some(Done)];
+        assert_eq!(found, [&[("orders", None)][..], &stages.map(|stage| ("promoted", stage))].concat());
+        for record in &records {
+            assert_eq!((record.replicas, record.epoch_boundary), (1, 100));
+            assert_eq!(record.properties.get("retention.ms").map(String::as_str), Some("86400000"));
+        }
+    }
+
+    #[test]
     fn a_boundary_never_sinks() {
         let record = |epoch_boundary| {
             let record = CopyRecord::new("orders".to_owned(), Values::new(), 3);
