@@ -10,8 +10,8 @@
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::time::{Duration, Instant};
+use verbatim_tests::bench;
 use verbatim_tests::client::{Client, Write};
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
@@ -39,16 +39,9 @@ const RECORDS: (usize, usize) = (32, 32_000);
 /// The node ids of the host and of the stock broker with which it is compared.
 const LEADERS: [i32; 2] = [100, 5];
 const PATIENCE: Duration = Duration::from_secs(600);
-/// Options for the Java virtual machine that override its command line, because the test tools disable the optimizing
-/// compiler.
-const JAVA: (&str, &str) = ("_JAVA_OPTIONS", "-XX:TieredStopAtLevel=4 -Xms512m -Xmx512m");
 
 fn main() -> anyhow::Result<()> {
-    if std::env::var_os(JAVA.0).is_none() {
-        let status = Command::new(std::env::current_exe()?).env(JAVA.0, JAVA.1).status()?;
-        ensure!(status.success(), "{status}");
-        return Ok(());
-    }
+    bench::optimize_java("512m")?;
     let Some(kafka) = Kafka::start_with(5, &["log.retention.ms=-1"])? else { return Ok(()) };
     let home = Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", "100"]);
     let host = home.start()?;

@@ -8,20 +8,16 @@
 
 use anyhow::{Context as _, anyhow, ensure};
 use std::net::SocketAddr;
-use std::os::unix::process::CommandExt as _;
-use std::process::Command;
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
+use std::{fs, thread};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::secured::make_authority;
 use verbatim_tests::run::cpu_seconds;
-use verbatim_tests::{load, wait_for};
+use verbatim_tests::{bench, load, wait_for};
 use verbatim_wire::client::Security;
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::{DeleteTopicsRequest, TopicName};
 
 const PARTITIONS: i32 = 4;
 /// The number of records in a batch, and the size of each.
@@ -30,8 +26,6 @@ const RECORD_BYTES: usize = 1_024;
 /// The number of rounds, and how many of them only let Java compile its code.
 const ROUNDS: usize = 5;
 const WARM_UP: usize = 2;
-/// Enables Java's optimizing compiler, without which it does not use the processor's instructions for AES.
-const JAVA: (&str, &str) = ("_JAVA_OPTIONS", "-XX:TieredStopAtLevel=4 -Xms1g -Xmx1g");
 
 struct Server {
     name: &'static str,
@@ -39,10 +33,14 @@ struct Server {
     process: u32,
 }
 
+#[derive(Clone, Copy)]
+struct Transfer {
+    mb_per_second: f64,
+    cpu_seconds_per_gb: f64,
+}
+
 fn main() -> anyhow::Result<()> {
-    if env::var_os(JAVA.0).is_none() {
-        return Err(Command::new(env::current_exe()?).env(JAVA.0, JAVA.1).exec().into());
-    }
+    bench::optimize_java("1g")?;
     let batches = u32::try_from(load::setting("VERBATIM_BENCH_BATCHES", 128)?)?;
     let folder = tempfile::tempdir()?;
     make_authority(folder.path())?;
@@ -75,20 +73,29 @@ fn main() -> anyhow::Result<()> {
     println!(
         "{PARTITIONS} connections with TLS, each with {batches} batches of {RECORDS} records of {RECORD_BYTES} bytes"
     );
+    let mut runs = servers.each_ref().map(|_| Vec::new());
     for round in 0..ROUNDS {
-        for server in &servers {
-            let line = server.round(&security, &format!("round-{round}"), batches).context(server.name)?;
-            if round >= WARM_UP {
-                println!("{:<21} {line}", server.name);
-            }
+        for (server, runs) in servers.iter().zip(&mut runs) {
+            runs.push(server.round(&security, &format!("round-{round}"), batches).context(server.name)?);
         }
+    }
+    println!("medians of {} rounds", ROUNDS - WARM_UP);
+    for (server, runs) in servers.iter().zip(&runs) {
+        let (written, read): (Vec<_>, Vec<_>) = runs.iter().skip(WARM_UP).copied().unzip();
+        println!("{:<21} produce {}; consume {}", server.name, medians(&written), medians(&read));
     }
     Ok(())
 }
 
+fn medians(transfers: &[Transfer]) -> String {
+    let rate = bench::median(transfers.iter().map(|transfer| transfer.mb_per_second));
+    let cost = bench::median(transfers.iter().map(|transfer| transfer.cpu_seconds_per_gb));
+    format!("{rate:5.0} MB/s, {cost:5.2} processor seconds per GB")
+}
+
 impl Server {
     /// Writes a new topic, reads it and deletes it. Returns the measurements.
-    fn round(&self, security: &Security, topic: &str, batches: u32) -> anyhow::Result<String> {
+    fn round(&self, security: &Security, topic: &str, batches: u32) -> anyhow::Result<(Transfer, Transfer)> {
         let connect = || Client::connect_with(self.address, security.clone());
         let admin = connect()?;
         // The records have old timestamps.
@@ -110,9 +117,8 @@ impl Server {
             ensure!(fetched.records.len() >= records.len(), "no batch, error {}", fetched.error_code);
             Ok(())
         })?;
-        let deleted = DeleteTopicState::default().with_name(Some(TopicName(topic.to_owned().into())));
-        admin.call(&DeleteTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![deleted]))?;
-        Ok(format!("produce {written}; consume {read}"))
+        bench::delete_topic(&admin, topic)?;
+        Ok((written, read))
     }
 
     /// Lets all clients transfer batches of this size at the same time. `transfer` receives the partition and the batch's number.
@@ -121,7 +127,7 @@ impl Server {
         clients: &[Client],
         (batches, bytes): (u32, u32),
         transfer: &(impl Fn(&Client, i32, u32) -> anyhow::Result<()> + Sync),
-    ) -> anyhow::Result<String> {
+    ) -> anyhow::Result<Transfer> {
         let (began, before) = (Instant::now(), cpu_seconds(self.process)?);
         thread::scope(|scope| {
             let start = |(client, index)| {
@@ -133,8 +139,9 @@ impl Server {
                 .try_for_each(|thread| thread.join().map_err(|_| anyhow!("a client failed"))?)
         })?;
         let megabytes = f64::from(PARTITIONS) * f64::from(batches) * f64::from(bytes) / 1e6;
-        let rate = megabytes / began.elapsed().as_secs_f64();
-        let cost = (cpu_seconds(self.process)? - before) * 1e3 / megabytes;
-        Ok(format!("{rate:5.0} MB/s, {cost:5.2} processor seconds per GB"))
+        Ok(Transfer {
+            mb_per_second: megabytes / began.elapsed().as_secs_f64(),
+            cpu_seconds_per_gb: (cpu_seconds(self.process)? - before) * 1e3 / megabytes,
+        })
     }
 }

@@ -3,6 +3,7 @@
 //! All errors contain what is needed to understand a failure: the command, its output, and the host's log.
 
 pub mod answers;
+pub mod bench;
 pub mod browser;
 pub mod captures;
 pub mod client;

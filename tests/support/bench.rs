@@ -1,0 +1,161 @@
+//! The common parts of benchmarks with Apache Kafka: Java's options, and the topics that they copy.
+
+use crate::client::Client;
+use crate::kafka::Kafka;
+use crate::random::Random;
+use crate::{segments, tools, wait_for};
+use anyhow::{Context as _, ensure};
+use serde::Serialize;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, fs};
+use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
+use verbatim_wire::messages::{DeleteTopicsRequest, TopicName};
+
+/// The variable with options for Java that override its command line.
+pub const JAVA_OPTIONS: &str = "_JAVA_OPTIONS";
+
+/// Restarts this program so that all Java programs use this heap and the optimizing compiler, which the test tools disable.
+/// Without it, Java does not use the processor's instructions for AES. Does nothing if [`JAVA_OPTIONS`] is set.
+///
+/// # Errors
+/// Fails if the program cannot be restarted.
+pub fn optimize_java(heap: &str) -> anyhow::Result<()> {
+    if env::var_os(JAVA_OPTIONS).is_some() {
+        return Ok(());
+    }
+    let options = format!("-XX:TieredStopAtLevel=4 -Xms{heap} -Xmx{heap}");
+    Err(Command::new(env::current_exe()?).env(JAVA_OPTIONS, options).exec().into())
+}
+
+/// A topic that Kafka's producer writes. Its records are lines of JSON with random numbers.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub struct Topic {
+    /// The name.
+    pub name: &'static str,
+    /// The number of partitions.
+    pub partitions: u32,
+    /// The number of records in all partitions.
+    pub records: u32,
+    /// The size of each value.
+    pub record_bytes: usize,
+    /// The producer's `compression.type`.
+    pub codec: &'static str,
+    /// The producer's `batch.size`. With 0, each batch has one record.
+    pub batch_bytes: u32,
+}
+
+impl Topic {
+    /// 512 MiB of records of 1 KiB, written with the producer's defaults.
+    pub const UNCOMPRESSED: Self = Self {
+        name: "uncompressed",
+        partitions: 8,
+        records: 524_288,
+        record_bytes: 1_024,
+        codec: "none",
+        batch_bytes: 16_384,
+    };
+    /// The same records, compressed.
+    pub const LZ4: Self = Self { name: "lz4", codec: "lz4", ..Self::UNCOMPRESSED };
+
+    /// Creates the topic and writes its records. Returns the size of its logs.
+    ///
+    /// # Errors
+    /// Fails if the topic exists or the producer fails.
+    pub fn fill(&self, kafka: &Kafka) -> anyhow::Result<u64> {
+        let producer = tools::find("kafka-producer-perf-test")?.context("no kafka-producer-perf-test")?;
+        let payloads = tempfile::NamedTempFile::new()?;
+        fs::write(&payloads, self.values())?;
+        create_topic(&client(kafka)?, self.name, self.partitions)?;
+        producer.succeed(&[
+            "--topic",
+            self.name,
+            "--num-records",
+            &self.records.to_string(),
+            "--throughput",
+            "-1",
+            "--payload-file",
+            &payloads.path().display().to_string(),
+            "--bootstrap-server",
+            &kafka.bootstrap(),
+            "--command-property",
+            &format!("compression.type={}", self.codec),
+            &format!("batch.size={}", self.batch_bytes),
+        ])?;
+        self.log_bytes(&kafka.data(), self.name)
+    }
+
+    /// Returns the size of the logs of the topic, or of a copy with another name, in a data folder.
+    ///
+    /// # Errors
+    /// Fails if a partition is missing.
+    pub fn log_bytes(&self, data: &Path, name: &str) -> anyhow::Result<u64> {
+        let mut bytes = 0_u64;
+        for partition in 0..self.partitions {
+            for file in segments::log_files(data, name, partition)? {
+                bytes = bytes.saturating_add(fs::metadata(file)?.len());
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Creates the lines from which the producer chooses its values.
+    fn values(&self) -> String {
+        let mut random = Random::seeded(1);
+        let mut text = String::new();
+        for _ in 0..5_000 {
+            let mut line = String::from("{");
+            while line.len() < self.record_bytes.saturating_sub(60) {
+                let (field, number) = (random.below(40), random.number());
+                line += &format!("\"field_{field}\":\"{number:x}\",");
+            }
+            text += &format!("{line:width$}}}\n", width = self.record_bytes.saturating_sub(1));
+        }
+        text
+    }
+}
+
+/// Connects to the first broker.
+///
+/// # Errors
+/// Fails if the broker does not respond.
+pub fn client(kafka: &Kafka) -> anyhow::Result<Client> {
+    Client::connect(*kafka.addresses().first().context("no broker")?)
+}
+
+/// Creates a topic on a single broker, and waits until it leads all partitions.
+///
+/// # Errors
+/// Fails if the topic exists.
+pub fn create_topic(client: &Client, topic: &str, partitions: u32) -> anyhow::Result<()> {
+    let partitions = i32::try_from(partitions)?;
+    client.create_topic(topic, partitions, &[])?;
+    let has_leader = |index| Ok(client.latest((topic, index)).ok().map(drop));
+    (0..partitions).try_for_each(|index| wait_for("leader", Duration::from_secs(60), || has_leader(index)))
+}
+
+/// Deletes a topic.
+///
+/// # Errors
+/// Fails if there is no answer, or one with an error.
+pub fn delete_topic(client: &Client, topic: &str) -> anyhow::Result<()> {
+    let deleted = DeleteTopicState::default().with_name(Some(TopicName(topic.to_owned().into())));
+    let answer =
+        client.call(&DeleteTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![deleted]))?;
+    ensure!(answer.responses.iter().all(|topic| topic.error_code == 0), "{answer:?}");
+    Ok(())
+}
+
+/// Converts a size to megabytes, rounded down to kilobytes.
+pub fn megabytes(bytes: u64) -> f64 {
+    f64::from(u32::try_from(bytes / 1_000).unwrap_or(u32::MAX)) / 1_000.0
+}
+
+/// Returns the middle value, or the higher one of two; NaN if there are none.
+pub fn median(values: impl IntoIterator<Item = f64>) -> f64 {
+    let mut values: Vec<f64> = values.into_iter().collect();
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
+}
