@@ -28,8 +28,8 @@ const CONSUMED: &[&str] =
 #[test]
 fn every_client_family_has_the_same_results() -> anyhow::Result<()> {
     let Some(secured) = SecuredHost::start()? else { return Ok(()) };
-    for family in FAMILIES {
-        takes_the_steps(family, &secured.login()).beside("the host", || secured.host.log())?;
+    for (family, program) in tools::families(FAMILIES, program)? {
+        takes_the_steps(family, &program, &secured.login()).beside("the host", || secured.host.log())?;
     }
     secured.host.stop()
 }
@@ -37,15 +37,14 @@ fn every_client_family_has_the_same_results() -> anyhow::Result<()> {
 #[test]
 fn every_client_family_has_the_same_results_with_apache_kafka() -> anyhow::Result<()> {
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
-    for family in FAMILIES {
-        takes_the_steps(family, &[kafka.bootstrap()]).beside("Kafka", || kafka.log())?;
+    for (family, program) in tools::families(FAMILIES, program)? {
+        takes_the_steps(family, &program, &[kafka.bootstrap()]).beside("Kafka", || kafka.log())?;
     }
     Ok(())
 }
 
 /// Executes the steps. `login` contains the address, and the authority, user and password if the server requires them.
-fn takes_the_steps(family: &str, login: &[String]) -> anyhow::Result<()> {
-    let Some(program) = program(family)? else { return Ok(()) };
+fn takes_the_steps(family: &str, program: &Tool, login: &[String]) -> anyhow::Result<()> {
     let topic = format!("by-{family}");
     let expected = expected();
     let missing = missing(family)?;

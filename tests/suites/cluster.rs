@@ -191,7 +191,9 @@ impl Trial {
         self.write("cut", &order((2, 1), (0, 4), 3), &new)?;
         self.is_replicated(("cut", 0), 0, &[kept, new].concat())?;
         // A consumer that has read the lost record is informed instead of skipping a new one.
-        let Some(reader) = tools::find("java-sequence")? else { return Ok(()) };
+        let Some(reader) = tools::for_part("the truncated consumer", || tools::find("java-sequence"))? else {
+            return Ok(());
+        };
         let position = ["cut", "0", "3", "1", "4"];
         let read = reader
             .output(&[&[self.kafka.bootstrap().as_str(), "read_uncommitted"], &position[..]].concat(), b"")?;

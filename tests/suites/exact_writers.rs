@@ -212,7 +212,10 @@ fn exact_writers_write_nothing_to_apache_kafka() -> anyhow::Result<()> {
     ensure!(matches!(error, ExactError::NotExact { .. }), "{error}");
     let error = runtime.block_on(open(Config::new(&bootstrap), "unknown")).err().context("opened")?;
     ensure!(matches!(error, ExactError::UnknownPartition { .. }), "{error}");
-    if let Some(written) = python_writer(&bootstrap, "unwritten", &source_file()?)? {
+    let file = source_file()?;
+    if let Some(written) =
+        tools::for_part("the Python example", || python_writer(&bootstrap, "unwritten", &file))?
+    {
         ensure!(!written.status.success() && written.stderr.contains("not be an exact topic"), "{written}");
     }
     ensure!(segments::log_bytes(&kafka.data(), "unwritten", 0)?.is_empty(), "something was written");

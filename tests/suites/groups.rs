@@ -120,8 +120,7 @@ fn two_members_share_partitions_until_one_leaves() -> anyhow::Result<()> {
     let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("shared", 4, &[])?;
-    for family in FAMILIES {
-        let Some(program) = program(family)? else { continue };
+    for (family, program) in tools::families(FAMILIES, program)? {
         let start = || Member::start(&program, &host.bootstrap(), &format!("share-{family}"), "shared");
         let take = || {
             let mut members = vec![start()?];
@@ -132,7 +131,7 @@ fn two_members_share_partitions_until_one_leaves() -> anyhow::Result<()> {
             shared(&mut members)?;
             members.remove(0).leave()
         };
-        take().context(family.to_owned()).beside("the host", || host.log())?;
+        take().context(family).beside("the host", || host.log())?;
     }
     host.stop()
 }
@@ -143,14 +142,13 @@ fn a_group_continues_with_the_next_record_after_the_host_was_killed() -> anyhow:
     let mut host = home.start()?;
     host.create_topic("numbers", 1, &[])?;
     fill(host.address(), "numbers", 20)?;
-    for family in FAMILIES {
-        let Some(program) = program(family)? else { continue };
+    for (family, program) in tools::families(FAMILIES, program)? {
         let group = format!("kill-{family}");
-        let first = read(&program, &host.bootstrap(), &group, "numbers", 7).context(*family)?;
+        let first = read(&program, &host.bootstrap(), &group, "numbers", 7).context(family)?;
         ensure!(first == (0..7).collect::<Vec<_>>(), "{family}: {first:?}");
         host.kill()?;
         host = home.start()?;
-        let rest = read(&program, &host.bootstrap(), &group, "numbers", 13).context(*family)?;
+        let rest = read(&program, &host.bootstrap(), &group, "numbers", 13).context(family)?;
         ensure!(rest == (7..20).collect::<Vec<_>>(), "{family}: {rest:?}");
     }
     host.stop()
@@ -164,8 +162,7 @@ fn members_read_no_record_twice_when_the_host_is_restarted() -> anyhow::Result<(
     let mut host = home.start()?;
     host.create_topic("numbers", 1, &[])?;
     let mut members = Vec::new();
-    for family in FAMILIES {
-        let Some(program) = program(family)? else { continue };
+    for (family, program) in tools::families(FAMILIES, program)? {
         let group = format!("stays-{family}");
         members.push((Member::start(&program, &host.bootstrap(), &group, "numbers")?, group));
     }
@@ -237,21 +234,20 @@ fn a_group_continues_at_the_target_with_the_next_record() -> anyhow::Result<()> 
     fill(address, "numbers", 20)?;
     let home = Home::new()?;
     let host = home.start()?;
-    for (family, count) in FAMILIES.iter().zip([9, 13, 17]) {
-        let Some(program) = program(family)? else { continue };
-        let first = read(&program, &source, &format!("moves-{family}"), "numbers", count).context(*family)?;
+    let families = tools::families(FAMILIES, program)?;
+    for ((family, program), count) in families.iter().zip([9, 13, 17]) {
+        let first = read(program, &source, &format!("moves-{family}"), "numbers", count).context(*family)?;
         ensure!(first == (0..).take(count).collect::<Vec<_>>(), "{family}: {first:?}");
     }
     let mirrored = ["mirror", "--source", &source, "--topics", "numbers", "--groups", "moves-.*", "--once"];
     host.verbatim(&mirrored, b"")?.success()?;
     let (mut code, mut differ) = compare(&source, &host, "moves-.*")?;
-    for (family, count) in FAMILIES.iter().zip([9_usize, 13, 17]) {
-        let Some(program) = program(family)? else { continue };
+    for ((family, program), count) in families.iter().zip([9_usize, 13, 17]) {
         let group = format!("moves-{family}");
         // Only the committed offsets of groups that have moved differ.
         ensure!(code == i32::from(!differ.is_empty()) && !differ.contains(&group), "{code}: {differ:?}");
         let before = differ.len();
-        let rest = read(&program, &host.bootstrap(), &group, "numbers", 20 - count).context(*family)?;
+        let rest = read(program, &host.bootstrap(), &group, "numbers", 20 - count).context(*family)?;
         ensure!(rest == (0..20).skip(count).collect::<Vec<_>>(), "{family}: {rest:?}");
         (code, differ) = compare(&source, &host, "moves-.*")?;
         ensure!(code == 1 && differ.contains(&group) && differ.len() == before + 1, "{code}: {differ:?}");
@@ -322,8 +318,7 @@ fn only_members_can_commit_offsets_of_an_active_group() -> anyhow::Result<()> {
     let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("numbers", 1, &[])?;
-    for family in FAMILIES {
-        let Some(program) = program(family)? else { continue };
+    for (family, program) in tools::families(FAMILIES, program)? {
         let first = commit(&host, family, 9)?;
         let mut member = Member::start(&program, &host.bootstrap(), family, "numbers")?;
         assigned(&mut member)?;

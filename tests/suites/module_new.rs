@@ -13,7 +13,7 @@ use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::run::{Output, run};
-use verbatim_tests::{BesideLog as _, announce, programs, wait_for, workspace};
+use verbatim_tests::{BesideLog as _, programs, skipped, wait_for, workspace};
 
 const STORAGE_ERROR: i16 = 56;
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
@@ -177,8 +177,8 @@ impl Module {
         rustc.args(["--print", "target-libdir", "--target", "wasm32-unknown-unknown"]);
         let library = run(&mut rustc, b"")?.success()?;
         if !Path::new(library.trim()).is_dir() {
-            announce(
-                "skipped: this toolchain lacks the target wasm32-unknown-unknown, which is required for building modules",
+            skipped(
+                "this toolchain lacks the target wasm32-unknown-unknown, which is required for building modules",
             );
             return Ok(None);
         }

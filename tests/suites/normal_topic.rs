@@ -78,7 +78,7 @@ fn the_same_checks_pass_against_apache_kafka() -> anyhow::Result<()> {
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
     let broker = Broker { bootstrap: kafka.bootstrap(), data: kafka.data() };
     for (name, check) in CHECKS {
-        check(&broker).context(*name).beside("Kafka", || kafka.log())?;
+        tools::for_part(name, || check(&broker)).context(*name).beside("Kafka", || kafka.log())?;
     }
     Ok(())
 }

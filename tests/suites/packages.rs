@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 use verbatim_tests::host::{Home, free_address};
-use verbatim_tests::{announce, programs, run, tools, wait_for, workspace};
+use verbatim_tests::{programs, run, skipped, tools, wait_for, workspace};
 
 /// The last line of the demo begins with this text if it succeeded.
 const DEMONSTRATED: &str = "\ndone in ";
@@ -225,8 +225,7 @@ fn has_namespaces() -> anyhow::Result<bool> {
     }
     let can = run::run(&mut isolated("true"), b"")?.status.success();
     if !can {
-        let thread = std::thread::current();
-        announce(&format!("SKIPPED {}: only root can create mounts", thread.name().unwrap_or("a test")));
+        skipped("only root can create mounts");
     }
     Ok(can)
 }

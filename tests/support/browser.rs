@@ -7,6 +7,9 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::PathBuf;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
+/// The part of a test that is omitted without a browser.
+const PART: &str = "the checks in Chromium";
+
 /// A running browser with one window. Dropping it ends the browser.
 #[derive(Debug)]
 pub struct Browser {
@@ -53,10 +56,11 @@ impl Browser {
     /// Fails if the browser cannot be started, or if it is missing and tools are required.
     pub fn start() -> anyhow::Result<Option<Self>> {
         let is_installed = workspace().join("target/tools/bin/browser").exists();
-        if !is_installed && std::env::var_os("VERBATIM_SOAK").is_none() {
+        if !is_installed && !crate::soak() {
+            crate::not_run(&format!("{PART}, because it is not installed; run `sh tests/tools/chromium.sh`"));
             return Ok(None);
         }
-        let Some(tool) = tools::find("browser")? else { return Ok(None) };
+        let Some(tool) = tools::for_part(PART, || tools::find("browser"))? else { return Ok(None) };
         let mut child = Command::new(tool.program()).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let input = child.stdin.take();
         let output = BufReader::new(child.stdout.take().context("no output")?);

@@ -37,8 +37,22 @@ pub fn soak() -> bool {
 
 /// Prints a line that is visible even if the test passes, because the test runner captures only the print macros.
 pub fn announce(line: &str) {
-    // A closed stderr is not a reason to fail a test.
-    let _ = writeln!(std::io::stderr(), "{line}");
+    // A single write keeps the line in one piece. A closed stderr is not a reason to fail a test.
+    let _ = std::io::stderr().write_all(format!("{line}\n").as_bytes());
+}
+
+/// Announces that the test returns without its checks. Only the test's own thread knows its name.
+pub fn skipped(why: &str) {
+    announce(&format!("SKIPPED {}: {why}", test_name()));
+}
+
+/// Announces that the test omits a part of its checks. Only the test's own thread knows its name.
+pub fn not_run(what_and_why: &str) {
+    announce(&format!("NOT RUN {}: {what_and_why}", test_name()));
+}
+
+fn test_name() -> String {
+    std::thread::current().name().unwrap_or("a test").to_owned()
 }
 
 /// Adds a log to the output of a failed test. The cause is printed before and after the log, because reports often show

@@ -1,13 +1,19 @@
 //! Tools of other projects. They are searched for in `target/tools/bin`, where `make tools` installs them, then in
 //! the PATH.
 //!
-//! A test without its tool prints SKIPPED with the reason. With `VERBATIM_REQUIRE_TOOLS=1`, which `.ci/run` sets, it
-//! fails.
+//! A test without its tool prints SKIPPED with the reason, or NOT RUN if only a part needs the tool. With
+//! `VERBATIM_REQUIRE_TOOLS=1`, which `.ci/run` sets, it fails. Search for tools in the test's own thread, which has its name.
 
 use crate::java;
 use crate::run::{Output, run};
+use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+thread_local! {
+    /// The part of the test for which tools are being searched.
+    static PART: RefCell<Option<String>> = const { RefCell::new(None) };
+}
 
 /// An installed program.
 #[derive(Debug, Clone)]
@@ -102,14 +108,44 @@ pub fn fetched(path: &str) -> anyhow::Result<bool> {
     Ok(found(path, program.exists().then_some(Tool { program, script: None, class: None }))?.is_some())
 }
 
+/// Runs a part of a test, or its search for tools. A missing tool is announced as an omission of this part only.
+pub fn for_part<T>(part: &str, run: impl FnOnce() -> T) -> T {
+    let outer = PART.replace(Some(part.to_owned()));
+    let result = run();
+    PART.set(outer);
+    result
+}
+
+/// Returns the installed client families with their programs. The test is skipped if there is none.
+///
+/// # Errors
+/// Fails if a program is missing and tools are required.
+pub fn families(
+    all: &[&'static str],
+    find: impl Fn(&str) -> anyhow::Result<Option<Tool>>,
+) -> anyhow::Result<Vec<(&'static str, Tool)>> {
+    let mut installed = Vec::new();
+    for family in all {
+        let program = for_part(&format!("the steps with {family}"), || find(family))?;
+        installed.extend(program.map(|program| (*family, program)));
+    }
+    if let (None, Some(first)) = (installed.first(), all.first()) {
+        // Outside a part, the search announces that the test is skipped.
+        find(first)?;
+    }
+    Ok(installed)
+}
+
 fn found(name: &str, tool: Option<Tool>) -> anyhow::Result<Option<Tool>> {
     if tool.is_some() {
         return Ok(tool);
     }
     let missing = format!("{name} is neither in target/tools nor on the PATH; run `make tools`");
     anyhow::ensure!(std::env::var_os("VERBATIM_REQUIRE_TOOLS").is_none(), "{missing}");
-    let thread = std::thread::current();
-    crate::announce(&format!("SKIPPED {}: {missing}", thread.name().unwrap_or("a test")));
+    PART.with_borrow(|part| match part {
+        Some(part) => crate::not_run(&format!("{part}, because {missing}")),
+        None => crate::skipped(&missing),
+    });
     Ok(None)
 }
 
@@ -118,11 +154,14 @@ mod tests {
     use crate::run::{Output, run};
     use std::process::Command;
 
-    const MISSING_TOOL_TEST: &str = "tools::tests::needs_a_missing_tool";
+    const MISSING_TOOL_TEST: &str = "tools::tests::manual_needs_a_missing_tool";
 
     #[test]
-    #[ignore = "executed by the test below in a separate process"]
-    fn needs_a_missing_tool() -> anyhow::Result<()> {
+    #[ignore = "manual: executed by the test below in a separate process"]
+    fn manual_needs_a_missing_tool() -> anyhow::Result<()> {
+        let find = |family: &str| super::find(if family == "shell" { "sh" } else { "verbatim-no-client" });
+        assert_eq!(super::families(&["shell", "one"], find)?.len(), 1);
+        assert!(super::families(&["two"], find)?.is_empty());
         assert!(super::find("verbatim-no-such-tool")?.is_none());
         Ok(())
     }
@@ -131,12 +170,16 @@ mod tests {
     fn a_test_without_its_tool_is_reported_as_skipped_or_fails_if_tools_are_required() -> anyhow::Result<()> {
         let skipped = test_run(None)?;
         assert!(skipped.status.success(), "{skipped}");
-        let line = format!(
-            "SKIPPED {MISSING_TOOL_TEST}: verbatim-no-such-tool is neither in target/tools nor on the PATH; run `make tools`"
-        );
-        assert!(skipped.stderr.lines().any(|printed| printed == line), "no {line:?} in {skipped}");
+        let missing = "is neither in target/tools nor on the PATH; run `make tools`";
+        let lines = [
+            format!("NOT RUN {MISSING_TOOL_TEST}: the steps with one, because verbatim-no-client {missing}"),
+            format!("NOT RUN {MISSING_TOOL_TEST}: the steps with two, because verbatim-no-client {missing}"),
+            format!("SKIPPED {MISSING_TOOL_TEST}: verbatim-no-client {missing}"),
+            format!("SKIPPED {MISSING_TOOL_TEST}: verbatim-no-such-tool {missing}"),
+        ];
+        assert_eq!(skipped.stderr.lines().collect::<Vec<_>>(), lines);
         let failed = test_run(Some("1"))?;
-        assert!(!failed.status.success() && failed.to_string().contains("verbatim-no-such-tool"), "{failed}");
+        assert!(!failed.status.success() && failed.to_string().contains("verbatim-no-client"), "{failed}");
         Ok(())
     }
 

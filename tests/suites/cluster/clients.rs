@@ -5,7 +5,7 @@ use crate::clients::FAMILIES;
 use anyhow::{Context as _, anyhow, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use std::thread;
-use verbatim_tests::tools;
+use verbatim_tests::tools::{self, Tool};
 
 /// The offset and the value of a record. A missing value is empty.
 pub(super) type Record = (i64, Vec<u8>);
@@ -31,7 +31,9 @@ impl Trial {
 
 /// Lets each family create the topic PREFIX-FAMILY, write a record, read it in a group of the same name, and commit.
 pub(super) fn each_uses_a_new_topic(bootstrap: &str, prefix: &str) -> anyhow::Result<()> {
-    let Some(groups) = tools::find("kafka-consumer-groups")? else { return Ok(()) };
+    let Some(groups) = tools::for_part("new topics", || tools::find("kafka-consumer-groups"))? else {
+        return Ok(());
+    };
     for (family, records) in each(|family| format!("{bootstrap} {prefix}-{family} 0 new {family}"))? {
         ensure!(records == vec![(0, Vec::from(family)); 2], "{family} wrote and read {records:?}");
         let name = format!("{prefix}-{family}");
@@ -68,30 +70,37 @@ pub(super) fn each_writes(bootstrap: &str, (topic, index): (&str, i32)) -> anyho
 
 /// Runs the programs of all installed families at the same time, and returns the records that they printed.
 fn each(line: impl Fn(&str) -> String + Sync) -> anyhow::Result<Vec<(&'static str, Vec<Record>)>> {
+    let (families, line) = (tools::families(FAMILIES, program)?, &line);
     thread::scope(|scope| {
-        let start = |family: &'static &str| (*family, scope.spawn(|| run(family, &line(family))));
-        let running: Vec<_> = FAMILIES.iter().map(start).collect();
+        let start = |(family, program): (&'static str, Tool)| {
+            (family, scope.spawn(move || run(family, &program, &line(family))))
+        };
+        let running: Vec<_> = families.into_iter().map(start).collect();
         let mut all = Vec::new();
         for (family, thread) in running {
             let records = thread.join().map_err(|_| anyhow!("the thread of {family} failed"))?;
-            all.extend(records.context(family)?.map(|records| (family, records)));
+            all.push((family, records.context(family)?));
         }
         Ok(all)
     })
 }
 
-fn run(family: &str, line: &str) -> anyhow::Result<Option<Vec<Record>>> {
-    let (program, library) = match family {
-        "Java" => (tools::find("java-basics")?, None),
-        "franz-go" => (tools::find("go-basics")?, None),
-        "kafkajs" => (tools::find("node-basics")?, None),
-        _ => (tools::python("basics.py")?, Some(family)),
-    };
-    let Some(program) = program else { return Ok(None) };
+fn program(family: &str) -> anyhow::Result<Option<Tool>> {
+    match family {
+        "Java" => tools::find("java-basics"),
+        "franz-go" => tools::find("go-basics"),
+        "kafkajs" => tools::find("node-basics"),
+        _ => tools::python("basics.py"),
+    }
+}
+
+fn run(family: &str, program: &Tool, line: &str) -> anyhow::Result<Vec<Record>> {
+    // The families in Python share one script.
+    let library = program.script().map(|_| family);
     let printed = program.succeed(&line.split(' ').chain(library).collect::<Vec<_>>())?;
     let record = |line: &str| {
         let (offset, value) = line.split_once(' ').with_context(|| format!("no record: {line}"))?;
         Ok((offset.parse()?, BASE64_STANDARD.decode(value)?))
     };
-    printed.lines().map(record).collect::<anyhow::Result<_>>().map(Some)
+    printed.lines().map(record).collect()
 }

@@ -129,8 +129,8 @@ impl Trial {
     }
 
     fn producers_continue(&mut self, source: &Kafka) -> anyhow::Result<()> {
-        let (Some(kcat), Some(mut maker)) = (tools::find("kcat")?, Maker::start(&self.host.bootstrap(), 2)?)
-        else {
+        let find = || anyhow::Ok(tools::find("kcat")?.zip(Maker::start(&self.host.bootstrap(), 2)?));
+        let Some((kcat, mut maker)) = tools::for_part("producers after the promotion", find)? else {
             return Ok(());
         };
         let old = Client::connect(*source.addresses().first().context("no source")?)?;

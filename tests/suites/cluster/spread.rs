@@ -18,7 +18,9 @@ impl Trial {
     }
 
     pub(super) fn cordoned_brokers_get_no_replicas(&mut self) -> anyhow::Result<()> {
-        let Some(configs) = tools::find("kafka-configs")? else { return Ok(()) };
+        let Some(configs) = tools::for_part("cordoned brokers", || tools::find("kafka-configs"))? else {
+            return Ok(());
+        };
         let alter = |change: [&str; 2], accepting: usize| {
             let broker = ["--bootstrap-server", &self.kafka.bootstrap(), "--alter", "--broker", "3"];
             configs.succeed(&[&broker[..], &change].concat())?;

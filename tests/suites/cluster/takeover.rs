@@ -32,7 +32,10 @@ impl Trial {
         config.topics.push(Regex::new(LIVE)?);
         let mirror = runtime.block_on(async { Mirror::start(config) });
         self.more_is_copied(&mirror)?;
-        let Some(member) = Member::start(&self.kafka.bootstrap(), LIVE)? else { return Ok(()) };
+        let Some(member) = tools::for_part("the takeover", || Member::start(&self.kafka.bootstrap(), LIVE))?
+        else {
+            return Ok(());
+        };
 
         self.copies_are_led_by(true)?;
         self.host.signal(Signal::KILL)?;
@@ -56,7 +59,10 @@ impl Trial {
         let end = segments::headers(&log)?.last().and_then(verbatim_batch::Header::next_offset);
         member.has_read_everything(end.context("the source is empty")?)?;
         self.a_finished_mirror_is_replicated(&source)?;
-        let Some(groups) = tools::find("kafka-consumer-groups")? else { return Ok(()) };
+        let Some(groups) = tools::for_part("describing the group", || tools::find("kafka-consumer-groups"))?
+        else {
+            return Ok(());
+        };
         let described = ["--bootstrap-server", &self.host.bootstrap(), "--describe", "--group", "readers"];
         let described = groups.succeed(&described)?;
         ensure!(described.contains(LIVE), "{described}");

@@ -8,6 +8,7 @@ use rustix::process::Signal;
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
+use verbatim_tests::{not_run, soak, tools};
 
 /// The newest version, which all other tests use. `make soak` installs those between it and the oldest one.
 const CURRENT: &str = "4.4.0";
@@ -18,10 +19,19 @@ fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
     let row = Regex::new(r"(?m)^\| (\d\S+) \| (required|optional) \|")?;
     let rows: Vec<[&str; 2]> = row.captures_iter(&page).map(|row| row.extract().1).collect();
     ensure!(rows.last() == Some(&[CURRENT, "optional"]), "{rows:?}");
-    let count = if verbatim_tests::soak() { rows.len().saturating_sub(1) } else { 1 };
-    rows.into_iter().take(count).try_for_each(|[version, controllers]| {
+    let [oldest, between @ .., _] = &rows[..] else { anyhow::bail!("too few versions: {rows:?}") };
+    let check = |[version, controllers]: [&str; 2]| {
         joins(version, controllers == "required").with_context(|| version.to_owned())
-    })
+    };
+    check(*oldest)?;
+    if !soak() {
+        let versions: Vec<&str> = between.iter().map(|[version, _]| *version).collect();
+        not_run(&format!("Kafka {}, which `make soak` covers", versions.join(", ")));
+        return Ok(());
+    }
+    between
+        .iter()
+        .try_for_each(|row @ [version, _]| tools::for_part(&format!("Kafka {version}"), || check(*row)))
 }
 
 fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
@@ -46,7 +56,11 @@ impl Trial {
     /// Repeats moves in long runs, because the conditions for their end differ between versions.
     fn ordinary_topics_are_moved(&mut self, version: &str) -> anyhow::Result<()> {
         // From 4.3 on, the host refuses ordinary topics.
-        if !verbatim_tests::soak() || version >= "4.3" {
+        if version >= "4.3" {
+            return Ok(());
+        }
+        if !soak() {
+            not_run(&format!("moves of ordinary topics with Kafka {version}, which `make soak` covers"));
             return Ok(());
         }
         self.ordinary_topics_do_not_wait_for_a_stopped_broker()?;

@@ -44,9 +44,9 @@ fn captured_logs_are_stored_exactly_with_the_answers_of_their_broker() -> anyhow
 }
 
 #[test]
-#[ignore = "replaces tests/captures; see its README"]
-fn recreate_captures() -> anyhow::Result<()> {
-    let mut random = Random::announced("recreate_captures")?;
+#[ignore = "manual: replaces tests/captures; see its README"]
+fn manual_recreate_captures() -> anyhow::Result<()> {
+    let mut random = Random::announced("manual_recreate_captures")?;
     let source = EveryKind::start(random.below(1 << 31))?.context("no Kafka")?;
     captures::make(&source)
 }

@@ -47,6 +47,11 @@ impl Trial {
     pub(super) fn interrupted_promotions_are_completed(&mut self) -> anyhow::Result<()> {
         let selected = MOMENTS.iter().filter(|(_, always)| *always || verbatim_tests::soak());
         let disks: &[bool] = if verbatim_tests::soak() { &[false, true] } else { &[false] };
+        if !verbatim_tests::soak() {
+            verbatim_tests::not_run(
+                "kills at most steps of a promotion and lost disks, which `make soak` covers",
+            );
+        }
         for (round, (moment, _)) in selected.enumerate() {
             // Without a record, the end of the copy is lost with the disk.
             for loses_disk in disks.iter().filter(|loses_disk| round > 0 || !**loses_disk) {
