@@ -28,6 +28,8 @@ use verbatim_wire::protocol::StrBytes;
 
 /// Node ids from here on belong to spare brokers, which exist while leader epochs are raised.
 const SPARE: i32 = 1 << 30;
+/// The number of faults in a long run.
+const LONG: usize = 50;
 
 /// The state of a copy when a fault occurs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,27 +64,25 @@ enum Fault {
 
 #[test]
 fn no_fault_loses_acknowledged_data() -> anyhow::Result<()> {
-    rounds(5, 3, &["min.insync.replicas=2"])
+    rounds(if verbatim_tests::soak() { LONG } else { 5 }, 3, &["min.insync.replicas=2"])
 }
 
 /// Repeats the rounds with release 4.0, in which new clusters have no eligible leader replicas (KIP-966).
 #[test]
+#[ignore = "long: 50 faults in a cluster"]
 fn no_fault_loses_data_without_eligible_replicas() -> anyhow::Result<()> {
-    rounds(0, 3, &["release.version=4.0"])
+    rounds(LONG, 3, &["release.version=4.0"])
 }
 
 /// Repeats the rounds with one stock replica, so that a single replica remains in sync during faults.
 #[test]
+#[ignore = "long: 50 faults in a cluster"]
 fn no_fault_loses_data_with_one_replica_in_sync() -> anyhow::Result<()> {
-    rounds(0, 1, &[])
+    rounds(LONG, 1, &[])
 }
 
-/// Causes `short` faults, or 50 in long runs, for copies with this number of stock replicas.
-fn rounds(short: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()> {
-    let count = if verbatim_tests::soak() { 50 } else { short };
-    if count == 0 {
-        return Ok(());
-    }
+/// Causes `count` faults for copies with this number of stock replicas.
+fn rounds(count: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()> {
     let random = &mut Random::announced("faults in a cluster")?;
     let settings = [LIVELY, &["controllers=all", "default.replication.factor=3"], settings].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
