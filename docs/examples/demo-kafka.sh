@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Migrates a topic from one Apache Kafka cluster to another one, on this machine and with temporary data.
-# Run it with `make demo-kafka`.
+# Run it with `make demo-kafka`. VERBATIM_BIN selects the program.
 set -euo pipefail
 
 root=$(cd "$(dirname "$0")/../.." && pwd)
-PATH="$root/target/release:$root/target/tools/bin:$PATH"
+program=$(realpath "${VERBATIM_BIN:-$root/target/release/verbatim}")
+PATH="$root/target/tools/bin:$PATH"
 work=$(mktemp -d)
 cd "$work"
 
@@ -47,7 +48,7 @@ broker() {
 
 serve() {
     : >host.log
-    verbatim serve --data host --join "$new" --node-id 100 --listen "$host" >>host.log 2>&1 &
+    "$program" serve --data host --join "$new" --node-id 100 --listen "$host" >>host.log 2>&1 &
     serving=$!
     await grep -q 'serves on' host.log
 }
@@ -56,8 +57,8 @@ serve() {
 produce() { seq "$2" "$3" | kafka-console-producer --bootstrap-server "$1" --topic orders >>producer.log 2>&1; }
 
 has_read() { [ "$(wc -l <consumed)" -ge "$1" ]; }
-is_copied() { verbatim verify --source "$old" --target "$new" --topics orders; }
-is_in_sync() { verbatim cluster status --bootstrap-server "$new"; }
+is_copied() { "$program" verify --source "$old" --target "$new" --topics orders; }
+is_in_sync() { "$program" cluster status --bootstrap-server "$new"; }
 
 echo "1. Two Apache Kafka clusters: the old one with one broker, the new one with three"
 broker old b2xkLWNsdXN0ZXItZGVtbw 1 "${ports[0]}" "${ports[5]}" 1
@@ -69,7 +70,7 @@ echo "the topic orders of the old cluster has 1000 records"
 
 echo -e "\n2. A host joins the new cluster, and a mirror copies the topic"
 serve
-verbatim mirror --source "$old" --target "$host" --topics orders >mirror.log 2>&1 &
+"$program" mirror --source "$old" --target "$host" --topics orders >mirror.log 2>&1 &
 mirroring=$!
 await is_copied
 await is_in_sync
@@ -96,8 +97,8 @@ echo "the host is back, the mirror continues, and the consumer has read up to re
 
 echo -e "\n4. The copy becomes an ordinary topic, and the host leaves"
 kill $mirroring
-verbatim promote orders --bootstrap-server "$host" 2>promote.log
-verbatim cluster leave --data host 2>leave.log
+"$program" promote orders --bootstrap-server "$host" 2>promote.log
+"$program" cluster leave --data host 2>leave.log
 
 echo -e "\n5. An ordinary producer continues in the new cluster"
 produce "$new" 3000 3999

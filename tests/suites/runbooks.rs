@@ -1,47 +1,57 @@
-//! Executes the commands in `docs/runbooks`, and compares their output with the pages. Numbers may differ, and pages may omit lines.
+//! Executes the commands in `docs/runbooks`, and compares their output and exit codes with the pages.
+
+mod transcript;
 
 use anyhow::{Context, ensure};
-use regex::Regex;
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use transcript::steps;
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::run::{self, Output};
-use verbatim_tests::{programs, wait_for, workspace};
+use verbatim_tests::{programs, tools, wait_for, workspace};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The command that starts a host. It runs until the host is stopped.
 const SERVE: &str = "verbatim serve --data /var/lib/verbatim --join new:9092 --node-id 100 --listen PLAINTEXT://10.0.0.5:9092";
 const MIRROR: &str = "verbatim mirror --source old:9092 --target 10.0.0.5:9092 --topics payments --once";
+/// The command that has a test of its own.
+const DEMO: &str = "make demo-kafka";
+/// The base of the records' timestamps, on which the digests depend.
+const BEGIN: Duration = Duration::from_secs(1_700_000_000);
+/// Producer settings with which a delay does not split a batch.
+const WHOLE: &str = "linger.ms=60000";
 
 #[test]
 fn the_runbooks_work() -> anyhow::Result<()> {
     let Some(old) = Kafka::start_with(1, STEADY)? else { return Ok(()) };
     let Some(new) = Kafka::start_with(2, &["default.replication.factor=2"])? else { return Ok(()) };
-    let Some(maker) = Maker::start(&old.bootstrap(), 1)? else { return Ok(()) };
+    let Some(maker) = Maker::start_at(&old.bootstrap(), 1, BEGIN)? else { return Ok(()) };
     let home = Home::new()?.arguments(&["--join", &new.bootstrap(), "--node-id", "100"]);
     let mut site = Site { old, new, home, host: None };
     site.rehearse(maker).beside("the host", || site.home.log())
 }
 
-/// Compares the output of `make demo-kafka` with README.md. Short runs cover its steps by other tests.
 #[test]
+#[ignore = "long: starts four brokers, and other tests cover its steps"]
 fn the_demo_with_kafka_prints_the_transcript() -> anyhow::Result<()> {
-    if !verbatim_tests::soak() {
+    if !tools::fetched("bin/kafka-server")? {
         return Ok(());
     }
     let mut demo = Command::new("bash");
-    let printed =
-        run::run_within(demo.arg(workspace().join("docs/examples/demo-kafka.sh")), b"", PATIENCE * 3)?;
-    let steps = steps(&fs::read_to_string(workspace().join("README.md"))?);
-    let (_, expected) =
-        steps.iter().find(|(command, _)| command == "make demo-kafka").context("no transcript")?;
-    ensure!(printed.status.success() && shows(&printed.stdout, expected)?, "{printed}");
-    Ok(())
+    demo.arg(workspace().join("docs/examples/demo-kafka.sh")).env("VERBATIM_BIN", programs::verbatim()?);
+    let printed = run::run_within(&mut demo, b"", PATIENCE * 3)?;
+    let steps = steps(&page("migration")?)?;
+    let step = steps.iter().find(|step| step.command == DEMO).context("no transcript")?;
+    step.check(printed.status.code(), &printed.stdout).with_context(|| printed.to_string())
+}
+
+fn page(name: &str) -> anyhow::Result<String> {
+    Ok(fs::read_to_string(workspace().join(format!("docs/runbooks/{name}.md")))?)
 }
 
 /// Two clusters and a host.
@@ -55,52 +65,67 @@ struct Site {
 impl Site {
     /// Causes the situation of each runbook, and follows it.
     fn rehearse(&mut self, mut maker: Maker) -> anyhow::Result<()> {
-        maker.run_all(
-            "create orders 1 1\n write orders 0 1 5 20\n create payments 1 1\n write payments 0 1 5 20",
-        )?;
+        for topic in ["orders", "payments"] {
+            maker.run_all(&format!("create {topic} 1 1 retention.ms=-1\n write {topic} 0 1 5 20 {WHOLE}"))?;
+        }
         self.run("kafka-consumer-groups.sh --bootstrap-server old:9092 --group billing --topic orders --reset-offsets --to-offset 40 --execute")?.success()?;
         self.follow("migration")?;
 
         self.lose_host()?;
         self.serve()?;
-        self.run(MIRROR)?.success()?;
+        self.copy_payments()?;
         self.lose_host()?;
         self.follow("lost-host")?;
 
-        maker.run_all("delete payments\n create payments 1 1\n write payments 0 2 3 20 client.id=new")?;
+        maker.run_all("delete payments\n create payments 1 1 retention.ms=-1")?;
+        maker.run(&format!("write payments 0 2 3 20 client.id=new {WHOLE}"))?;
         self.follow("stopped-partition")?;
 
         maker.run("transact payments 0 3 5 begin open")?;
-        self.run(MIRROR)?.success()?;
+        self.copy_payments()?;
         self.old.kill(1)?;
         self.follow("disaster")
     }
 
-    fn follow(&mut self, page: &str) -> anyhow::Result<()> {
-        let steps = steps(&fs::read_to_string(workspace().join(format!("docs/runbooks/{page}.md")))?);
-        ensure!(steps.len() >= 3, "{page} has too few commands");
-        for (command, expected) in steps {
-            let mut printed = String::new();
-            let shown = wait_for("expected output", PATIENCE, || {
-                printed = if command == SERVE {
-                    self.serve()?
+    fn follow(&mut self, name: &str) -> anyhow::Result<()> {
+        let steps = steps(&page(name)?)?;
+        ensure!(steps.len() >= 3, "{name} has too few commands");
+        for step in steps.iter().filter(|step| step.command != DEMO) {
+            // Commands that only show a state are repeated until the cluster has reached it.
+            let is_repeated = step.command.contains("cluster status") || step.command.contains("--describe");
+            let began = Instant::now();
+            loop {
+                let (code, printed) = if step.command == SERVE {
+                    (Some(0), self.serve()?)
                 } else {
-                    self.run(&command).map(|output| output.stdout + &output.stderr)?
+                    let output = self.run(&step.command)?;
+                    (output.status.code(), output.stdout + &output.stderr)
                 };
-                let is_shown = shows(&printed, &expected)?;
-                // Commands that only show a state are repeated until the cluster has reached it.
+                let Err(error) = step.check(code, &printed) else { break };
                 ensure!(
-                    is_shown || command.contains("cluster status") || command.contains("--describe"),
-                    "unexpected output"
+                    is_repeated && began.elapsed() < PATIENCE,
+                    "{name}: {}: {error}\n{printed}",
+                    step.command
                 );
-                if !is_shown {
-                    std::thread::sleep(Duration::from_millis(500));
-                }
-                Ok(is_shown.then_some(()))
-            });
-            shown.with_context(|| format!("{page}: {command}\n{printed}"))?;
+                std::thread::sleep(Duration::from_millis(500));
+            }
         }
         Ok(())
+    }
+
+    /// Copies `payments` so that broker 1 is its first stock replica, as in the pages. The order depends on the copy's
+    /// random topic id, so half of all attempts succeed.
+    fn copy_payments(&self) -> anyhow::Result<()> {
+        for _ in 0..30 {
+            self.run(MIRROR)?.success()?;
+            let described =
+                self.run("verbatim cluster status --bootstrap-server 10.0.0.5:9092")?.success()?;
+            if described.contains(" 100,1,2 ") {
+                return Ok(());
+            }
+            self.run("verbatim topic delete payments --bootstrap-server 10.0.0.5:9092")?.success()?;
+        }
+        anyhow::bail!("broker 1 never became the first stock replica")
     }
 
     /// Starts the host, and returns its output.
@@ -130,23 +155,4 @@ impl Site {
         let path = format!("{}:{}:{}", own.display(), tools.display(), std::env::var("PATH")?);
         run::run(Command::new("sh").args(["-c", &command]).env("PATH", path), b"")
     }
-}
-
-/// Returns the commands of a page, each with its output.
-fn steps(page: &str) -> Vec<(String, String)> {
-    let page = page.replace("\\\n    ", "");
-    let blocks = page.split("```console").skip(1).filter_map(|rest| rest.split("\n```").next());
-    let steps = blocks
-        .flat_map(|block| block.split("\n$ ").skip(1))
-        .map(|step| step.split_once('\n').unwrap_or((step, "")));
-    steps.map(|(command, output)| (command.to_owned(), output.to_owned())).collect()
-}
-
-/// Returns true if the output contains the expected lines in order. `...` stands for any text.
-fn shows(printed: &str, expected: &str) -> anyhow::Result<bool> {
-    let number = Regex::new(r"\b[0-9a-f]{4}(-[0-9a-f]{4}){3}\b|\b[0-9a-f]{16,}\b|[0-9][0-9.:]*")?;
-    let masked = |text: &str| number.replace_all(text, "N").split_whitespace().collect::<Vec<_>>().join(" ");
-    let printed = masked(printed);
-    let mut parts = expected.lines().flat_map(|line| line.split("...")).map(masked);
-    Ok(parts.try_fold(printed.as_str(), |rest, part| Some(rest.split_once(&part)?.1)).is_some())
 }

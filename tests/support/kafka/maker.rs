@@ -20,10 +20,17 @@ impl Maker {
     /// # Errors
     /// Fails if the program does not start.
     pub fn start(bootstrap: &str, seed: u64) -> anyhow::Result<Option<Self>> {
+        // Use recent timestamps because Kafka expires producers by the timestamps of their records.
+        Self::start_at(bootstrap, seed, SystemTime::now().duration_since(UNIX_EPOCH)?.saturating_sub(BACK))
+    }
+
+    /// Starts the program like [`Maker::start`], with timestamps from this time since 1970 on.
+    ///
+    /// # Errors
+    /// Fails if the program does not start.
+    pub fn start_at(bootstrap: &str, seed: u64, begin: Duration) -> anyhow::Result<Option<Self>> {
         let Some(tool) = tools::find("java-make-topics")? else { return Ok(None) };
         let mut command = Command::new(tool.program());
-        // Use recent timestamps because Kafka expires producers by the timestamps of their records.
-        let begin = SystemTime::now().duration_since(UNIX_EPOCH)?.saturating_sub(BACK);
         command.args([bootstrap, &seed.to_string(), &begin.as_millis().to_string()]);
         Ok(Some(Self(Dialogue::start(&mut command)?)))
     }
