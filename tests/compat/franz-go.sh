@@ -30,6 +30,7 @@ list)
     ;;
 run)
     export KGO_SEEDS="$2" KGO_TEST_RF=1 KGO_TEST_RECORDS=5000 KGO_LOG_LEVEL=none
+    export KGO_TEST_SCRAM_SEEDS="$SASL_ADDRESS" KGO_TEST_SCRAM="$SASL_LOGIN"
     go_test "$suite/module/pkg/kgo" "$suite/kgo.test" "$@"
     ;;
 esac

@@ -27,15 +27,15 @@ fetch() {
 pytest() {
     cd "$suite"
     PYTHONPATH="$workspace/tests/compat/kafka_python" PYTHONDONTWRITEBYTECODE=1 KAFKA_VERSION=4.2.0 \
-        KAFKA_ROOT="$suite/no-kafka" "$python" -m pytest -p topics -p no:cacheprovider -o addopts= -o log_level=ERROR \
-        --rootdir "$suite" "$@"
+        KAFKA_ROOT="$suite/no-kafka" "$python" -m pytest -p topics -p listeners -p no:cacheprovider \
+        -o addopts= -o log_level=ERROR --rootdir . "$@"
 }
 
 case ${1:-fetch} in
 fetch) fetch ;;
-list) KAFKA_URI=kafka://none:1 pytest --collect-only -q test/integration | sed -n 's,^test/integration/\(.*::.*\),\1,p' ;;
+list) pytest --collect-only -q test/integration | sed -n 's,^test/integration/\(.*::.*\),\1,p' ;;
 run)
-    export KAFKA_URI="kafka://$2"
+    export PLAINTEXT_ADDRESS="$2"
     seconds=$3
     shift 3
     for test in "$@"; do

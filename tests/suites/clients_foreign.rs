@@ -4,12 +4,20 @@
 //! must be added, and in long runs, an excluded test that passes causes a failure.
 
 use anyhow::{Context, ensure};
+use ring::pbkdf2;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::process::Command;
 use std::time::Duration;
-use verbatim_tests::host::Home;
-use verbatim_tests::{run, soak, tools, workspace};
+use tempfile::TempDir;
+use verbatim_tests::client::Client;
+use verbatim_tests::host::{Home, Host, free_address};
+use verbatim_tests::kafka::secured::make_authority;
+use verbatim_tests::{not_run, run, soak, tools, workspace};
+use verbatim_wire::messages::AlterUserScramCredentialsRequest;
+use verbatim_wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 
 /// The time limit in seconds for all tests of a suite in Go, for each test in Python, and for each excluded test in a
 /// long run. A suite usually takes half a minute.
@@ -17,6 +25,9 @@ const SUITE_SECONDS: u32 = 280;
 const EXCLUDED_SECONDS: u32 = 10;
 /// The time limit for a script.
 const PATIENCE: Duration = Duration::from_secs(300);
+/// The user that the tests of kafka-python expect.
+const USER: &str = "alice";
+const PASSWORD: &str = "alice-secret";
 
 #[test]
 fn franz_go() -> anyhow::Result<()> {
@@ -34,25 +45,26 @@ fn suite(name: &str, fetched: &str) -> anyhow::Result<()> {
         return Ok(());
     }
     let list = List::read(name)?;
-    let there: BTreeSet<String> = script(name, &["list"])?.lines().map(str::to_owned).collect();
+    let there: BTreeSet<String> = succeed(script(name).arg("list"))?.lines().map(str::to_owned).collect();
     list.must_be_of(&there)?;
-    let home = Home::new()?;
-    let host = home.start()?;
-    let bootstrap = host.bootstrap();
+    let broker = Broker::start()?;
+    let host = &broker.host;
     let wanted: Vec<&str> = list.run.iter().map(String::as_str).collect();
-    let results = results(name, &bootstrap, SUITE_SECONDS, &wanted)?;
+    let results = broker.results(name, SUITE_SECONDS, &wanted)?;
     for test in &list.run {
         let result = results.get(test).map_or("not ended", String::as_str);
         ensure!(result == "pass", "{name}: {test}: {result}; its output is in target/tools\n{}", host.log());
     }
     if soak() {
         for (test, reason) in &list.excluded {
-            let results = self::results(name, &bootstrap, EXCLUDED_SECONDS, &[test])?;
+            let results = broker.results(name, EXCLUDED_SECONDS, &[test])?;
             let passed = results.get(test).is_some_and(|result| result == "pass");
             ensure!(!passed, "{name}: {test} passes: run it, it is excluded because it {reason}");
         }
+    } else {
+        not_run(&format!("{} excluded tests, see tests/compat/{name}.txt", list.excluded.len()));
     }
-    host.stop()
+    broker.host.stop()
 }
 
 /// The listed tests of a suite.
@@ -101,20 +113,79 @@ impl List {
     }
 }
 
-/// Runs tests and returns `pass`, `fail` or `skip` for each that ended.
-fn results(
-    name: &str,
-    bootstrap: &str,
-    seconds: u32,
-    tests: &[&str],
-) -> anyhow::Result<BTreeMap<String, String>> {
-    let seconds = seconds.to_string();
-    let lines = script(name, &[&["run", bootstrap, &seconds], tests].concat())?;
-    let results = lines.lines().filter_map(|line| line.split_once(' '));
-    Ok(results.map(|(result, test)| (test.to_owned(), result.to_owned())).collect())
+/// A host with the settings of the brokers that the suites are written for.
+struct Broker {
+    host: Host,
+    sasl: SocketAddr,
+    tls: SocketAddr,
+    certificates: TempDir,
+    _home: Home,
 }
 
-fn script(name: &str, arguments: &[&str]) -> anyhow::Result<String> {
-    let script = workspace().join("tests/compat").join(name).with_extension("sh");
-    run::run_within(Command::new("sh").arg(script).args(arguments), b"", PATIENCE)?.success()
+impl Broker {
+    fn start() -> anyhow::Result<Self> {
+        let (sasl, tls, certificates) = (free_address()?, free_address()?, TempDir::new()?);
+        let file = |name: &str| certificates.path().join(name).display().to_string();
+        make_authority(certificates.path())?;
+        // kafka-python expects this name.
+        fs::rename(file("ca.pem"), file("ca-cert"))?;
+        let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+        let properties = format!(
+            "ssl.keystore.location={}\n\
+             sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512\n\
+             plain.sasl.jaas.config={module} user_{USER}=\"{PASSWORD}\";\n",
+            file("server.pem")
+        );
+        fs::write(file("listeners.properties"), properties)?;
+        let home = Home::new()?
+            .arguments(&["--group-session-ms-min=1000", "--group-initial-rebalance-delay-ms=0"])
+            .arguments(&["--authorizer", "--allow-everyone-if-no-acl-found"])
+            .arguments(&["--listener-config", &file("listeners.properties")])
+            .arguments(&["--listen", &format!("SASL_PLAINTEXT://{sasl},SSL://{tls}")]);
+        let host = home.start()?;
+        add_scram_user(&host)?;
+        Ok(Self { host, sasl, tls, certificates, _home: home })
+    }
+
+    /// Runs tests and returns `pass`, `fail` or `skip` for each that ended.
+    fn results(&self, name: &str, seconds: u32, tests: &[&str]) -> anyhow::Result<BTreeMap<String, String>> {
+        let mut script = script(name);
+        script.args(["run", &self.host.bootstrap(), &seconds.to_string()]).args(tests);
+        script.env("SASL_ADDRESS", self.sasl.to_string()).env("SASL_LOGIN", format!("{USER}:{PASSWORD}"));
+        script.env("TLS_ADDRESS", self.tls.to_string()).env("TLS_FOLDER", self.certificates.path());
+        let lines = succeed(&mut script)?;
+        let results = lines.lines().filter_map(|line| line.split_once(' '));
+        Ok(results.map(|(result, test)| (test.to_owned(), result.to_owned())).collect())
+    }
+}
+
+/// Adds the user for both SCRAM mechanisms. Kafka's own tool would make these suites depend on Java.
+fn add_scram_user(host: &Host) -> anyhow::Result<()> {
+    let (salt, iterations) = (b"salt of the tests", NonZeroU32::new(4_096).context("no iterations")?);
+    let client = Client::connect(host.address())?;
+    for (mechanism, algorithm, len) in
+        [(1, pbkdf2::PBKDF2_HMAC_SHA256, 32), (2, pbkdf2::PBKDF2_HMAC_SHA512, 64)]
+    {
+        let mut salted = vec![0; len];
+        pbkdf2::derive(algorithm, iterations, salt, PASSWORD.as_bytes(), &mut salted);
+        let user = ScramCredentialUpsertion::default()
+            .with_name(USER.into())
+            .with_mechanism(mechanism)
+            .with_iterations(i32::try_from(iterations.get())?)
+            .with_salt(salt.to_vec().into())
+            .with_salted_password(salted.into());
+        let answer = client.call(&AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]))?;
+        ensure!(answer.results.iter().map(|result| result.error_code).eq([0]), "{answer:?}");
+    }
+    Ok(())
+}
+
+fn script(name: &str) -> Command {
+    let mut script = Command::new("sh");
+    script.arg(workspace().join("tests/compat").join(name).with_extension("sh"));
+    script
+}
+
+fn succeed(script: &mut Command) -> anyhow::Result<String> {
+    run::run_within(script, b"", PATIENCE)?.success()
 }

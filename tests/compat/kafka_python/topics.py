@@ -18,7 +18,7 @@ initialize = KafkaConsumer.__init__
 
 
 def send_to_a_topic_that_exists(producer, topic, *arguments, **options):
-    if topic not in created:
+    if topic not in created and producer.config["security_protocol"] == "PLAINTEXT":
         admin = KafkaAdminClient(bootstrap_servers=producer.config["bootstrap_servers"])
         try:
             admin.create_topics({topic: {"num_partitions": 4, "replication_factor": 1}}, wait_for_metadata=True)
