@@ -6,6 +6,9 @@ a topic before its first record.
 If a consumer subscribes while it receives the answer to its first Metadata request, it ignores the topic until the next
 refresh, five minutes later. With a broker that answers within a fraction of a millisecond, this affects one of five
 consumers. Therefore, the plugin waits for the first answer, also for topics that are passed to the constructor.
+
+It also waits for metadata after the subscription. Otherwise, the leader of a group joins a second time when they arrive,
+and never takes its assignment if a poll ends during this join.
 """
 
 from kafka import KafkaAdminClient, KafkaConsumer, KafkaProducer
@@ -31,7 +34,8 @@ def send_to_a_topic_that_exists(producer, topic, *arguments, **options):
 
 def subscribe_after_the_first_answer(consumer, *arguments, **options):
     consumer.topics()
-    return subscribe(consumer, *arguments, **options)
+    subscribe(consumer, *arguments, **options)
+    consumer.topics()
 
 
 def initialize_and_subscribe(consumer, *topics, **options):
