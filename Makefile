@@ -55,7 +55,7 @@ soak: setup tools ## compare the Rust API with the last release, and run all tes
 	@sh tests/tools/semver.sh
 	@sh tests/tools/chromium.sh || true
 	@sh tests/tools/kafka-version.sh 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 || true
-	@VERBATIM_SOAK=1 sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast -- --nocapture --include-ignored
+	@VERBATIM_SOAK=1 sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast -- --nocapture --include-ignored --skip manual_
 
 bench: build ## run the benchmarks, or one of them, as in `make bench BENCH=mirrormaker`
 	@for tool in kafka mirrormaker; do sh tests/tools/$$tool.sh || exit; done

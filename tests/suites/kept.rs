@@ -106,7 +106,7 @@ fn an_active_key_of_the_first_release_protects_its_topic_from_another_module() -
 
 #[test]
 #[ignore = "manual: writes the files of a release; see tests/kept/README.md"]
-fn recreate_kept_files() -> anyhow::Result<()> {
+fn manual_write_kept_files() -> anyhow::Result<()> {
     let release = std::env::var("VERBATIM_KEPT_RELEASE").context("VERBATIM_KEPT_RELEASE")?;
     let program = PathBuf::from(std::env::var("VERBATIM_KEPT_PROGRAM").context("VERBATIM_KEPT_PROGRAM")?);
     let data = folder(&release).join("data");

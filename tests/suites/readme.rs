@@ -93,11 +93,13 @@ fn make_test_ends_with_the_numbers_of_tests_and_the_missing_tools() -> anyhow::R
     let result = |passed, failed| {
         format!("test result: ok. {passed} passed; {failed} failed; 1 ignored; 0 measured\n")
     };
-    let skipped =
-        "SKIPPED a::b: kcat is neither\ntest c ... SKIPPED a::b: go is neither\nSKIPPED d: kcat is neither\n";
+    let skipped = "SKIPPED a::b: kcat is neither in target/tools\n\
+                   test c ... SKIPPED a::b: go is neither in target/tools\n\
+                   SKIPPED d: this needs root\n\
+                   NOT RUN e: the steps with node, because node is neither in target/tools\n";
     for (printed, code, expected) in [
         (result(3, 0) + &result(4, 0), 0, "7 passed, 0 failed, 2 skipped; missing tools: none"),
-        (result(3, 2) + skipped, 101, "1 passed, 2 failed, 3 skipped; missing tools: kcat, go"),
+        (result(3, 2) + skipped, 101, "1 passed, 2 failed, 3 skipped; missing tools: kcat, go, node"),
         ("error: could not compile\n".to_owned(), 101, "0 passed, 1 failed, 0 skipped; missing tools: none"),
     ] {
         let mut count = Command::new("sh");

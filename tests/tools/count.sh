@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs a command of `cargo test`, and ends its output with one line that counts the tests and names missing tools.
 #
-# A test is skipped if it is ignored, or if it printed "SKIPPED name: tool ..." and returned, which cargo counts as passed.
+# A test is skipped if it is ignored, or if it printed "SKIPPED name: reason" and returned, which cargo counts as passed.
+# A test that omits only a part prints "NOT RUN name: reason".
 set -eu
 
 folder=$(mktemp -d)
@@ -16,10 +17,10 @@ trap 'rm -r "$folder"' EXIT
 status=$(cat "$folder/status")
 awk -v status="$status" '
     /^test result: / { passed += $4; failed += $6; skipped += $8 }
-    match($0, /SKIPPED [^ ]+: [^ ]+/) {
-        split(substr($0, RSTART, RLENGTH), words, " ")
-        if (!tests[words[2]]++) { passed--; skipped++ }
-        if (!known[words[3]]++) tools = tools (tools ? ", " : "") words[3]
+    match($0, /SKIPPED [^ ]+: /) && !tests[substr($0, RSTART, RLENGTH)]++ { passed--; skipped++ }
+    /SKIPPED |NOT RUN / && match($0, /[^ ]+ is (neither in target|not installed)/) {
+        split(substr($0, RSTART), words, " ")
+        if (!known[words[1]]++) tools = tools (tools ? ", " : "") words[1]
     }
     END {
         # A program that does not compile, or that crashes, reports no result.

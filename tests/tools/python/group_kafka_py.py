@@ -28,6 +28,7 @@ def main(bootstrap, group, topic, count):
         bootstrap_servers=bootstrap, group_id=group, auto_offset_reset="earliest", enable_auto_commit=False
     )
     consumer.subscribe([topic], listener=Listener())
+    consumer.topics()
     read = 0
     while read < count if count else not select.select([sys.stdin], [], [], 0)[0]:
         for records in consumer.poll(100, max_records=1).values():
