@@ -177,9 +177,7 @@ impl Module {
         rustc.args(["--print", "target-libdir", "--target", "wasm32-unknown-unknown"]);
         let library = run(&mut rustc, b"")?.success()?;
         if !Path::new(library.trim()).is_dir() {
-            skipped(
-                "this toolchain lacks the target wasm32-unknown-unknown, which is required for building modules",
-            );
+            skipped("wasm32-unknown-unknown is not installed for this toolchain, so it cannot build modules");
             return Ok(None);
         }
         let profile = programs::profile_folder()?;
