@@ -86,21 +86,30 @@ fn a_key_of_the_first_release_is_inactive_until_its_module_is_selected() -> anyh
     let log = home.log();
     ensure!(log.matches("a key has no effect").count() == 2 && !log.contains("ERROR"), "{log}");
     let host = home.start()?;
-    ensure!(set(&host, "redact.mask.json", "$..card")? == 0 && set(&host, "produce.module", "redact")? == 0);
+    ensure!(
+        set(&host, STAGED, ("redact.mask.json", "$..card"))? == 0
+            && set(&host, STAGED, ("produce.module", "redact"))? == 0
+    );
     ensure!(stored(&host)?.contains(r#"{"card":"***"}"#));
-    ensure!(set(&host, "produce.module", "exact-mirroring")? == INVALID_CONFIG, "the key is active");
+    ensure!(
+        set(&host, STAGED, ("produce.module", "exact-mirroring"))? == INVALID_CONFIG,
+        "the key is active"
+    );
     host.stop()
 }
 
 #[test]
 fn an_active_key_of_the_first_release_protects_its_topic_from_another_module() -> anyhow::Result<()> {
-    let home = home_with_data("f03f8f7")?;
-    home.start()?.stop()?;
-    let home = home.arguments(&["--module", "redact=bundled:exact-mirroring"]);
+    let home = home_with_data("f03f8f7")?.arguments(&["--module", "redact=bundled:exact-mirroring"]);
     let host = home.start()?;
     let (tag, secret) = (order((1, 1), (0, 2), 1), batch(1, 1, &[r#"{"card":2}"#])?);
     let answer = Client::connect(host.address())?.produce(MASKED, Some(&tag), &secret)?;
     ensure!(answer.error_code == KAFKA_STORAGE_ERROR, "{answer:?}");
+    host.stop()?;
+    let without_modules = Home::new()?;
+    copy(&folder("f03f8f7").join("data"), &without_modules.data())?;
+    let host = without_modules.start()?;
+    ensure!(set(&host, MASKED, ("produce.module", "exact-mirroring"))? == INVALID_CONFIG);
     host.stop()
 }
 
@@ -143,10 +152,14 @@ fn home_with_data(version: &str) -> anyhow::Result<Home> {
     Ok(home)
 }
 
-/// Sets a property of [`STAGED`], and returns the error code.
-fn set(host: &Host, name: &'static str, value: &'static str) -> anyhow::Result<i16> {
+/// Sets a property of a partition's topic, and returns the error code.
+fn set(
+    host: &Host,
+    (topic, _): (&'static str, i32),
+    (name, value): (&'static str, &'static str),
+) -> anyhow::Result<i16> {
     let config = AlterableConfig::default().with_name(name.into()).with_value(Some(value.into()));
-    let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(STAGED.0.into());
+    let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(topic.into());
     let request =
         IncrementalAlterConfigsRequest::default().with_resources(vec![topic.with_configs(vec![config])]);
     let answer = Client::connect(host.address())?.call(&request)?;

@@ -99,7 +99,11 @@ fn make_test_ends_with_the_numbers_of_tests_and_the_missing_tools() -> anyhow::R
                    NOT RUN e: the steps with node, because node is neither in target/tools\n";
     for (printed, code, expected) in [
         (result(3, 0) + &result(4, 0), 0, "7 passed, 0 failed, 2 skipped; missing tools: none"),
-        (result(3, 2) + skipped, 101, "1 passed, 2 failed, 3 skipped; missing tools: kcat, go, node"),
+        (
+            format!("{skipped}{}{skipped}{}", result(3, 0), result(1, 2)),
+            101,
+            "1 passed, 2 failed, 5 skipped; missing tools: kcat, go, node",
+        ),
         ("error: could not compile\n".to_owned(), 101, "0 passed, 1 failed, 0 skipped; missing tools: none"),
     ] {
         let mut count = Command::new("sh");

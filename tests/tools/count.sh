@@ -16,8 +16,13 @@ trap 'rm -r "$folder"' EXIT
 
 status=$(cat "$folder/status")
 awk -v status="$status" '
-    /^test result: / { passed += $4; failed += $6; skipped += $8 }
-    match($0, /SKIPPED [^ ]+: /) && !tests[substr($0, RSTART, RLENGTH)]++ { passed--; skipped++ }
+    /^test result: / {
+        # Names are unique only within a program. A test may also fail after its notice.
+        if (returned > $4) returned = $4
+        passed += $4 - returned; failed += $6; skipped += $8 + returned
+        returned = 0; split("", tests)
+    }
+    match($0, /SKIPPED [^ ]+: /) && !tests[substr($0, RSTART, RLENGTH)]++ { returned++ }
     /SKIPPED |NOT RUN / && match($0, /[^ ]+ is (neither in target|not installed)/) {
         split(substr($0, RSTART), words, " ")
         if (!known[words[1]]++) tools = tools (tools ? ", " : "") words[1]

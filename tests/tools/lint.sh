@@ -8,7 +8,7 @@ cd "$workspace"
 # files EXTENSION INTERPRETER: prints the files with this extension, or whose first line names such an interpreter.
 # shellcheck disable=SC2016 # $0 belongs to awk.
 files() {
-    find . \( -name target -o -name .git -o -name node_modules \) -prune -o -type f -print0 |
+    find . \( -path ./target -o -name .git -o -name node_modules \) -prune -o -type f -print0 |
         xargs -0 awk -v name="[.]$1\$" -v first="^#!.*[/ ]$2( |\$)" \
             'FILENAME ~ name || $0 ~ first { print substr(FILENAME, 3) } { nextfile }' |
         grep -v -x -F -f "$here/lint/exempt.txt" | sort
@@ -18,7 +18,7 @@ files() {
 each() { tr '\n' '\0' | xargs -0 -r -t "$@"; }
 
 export RUFF_CACHE_DIR="$workspace/target/ruff" MYPY_CACHE_DIR="$workspace/target/mypy"
-files py 'python3?' | each "$tools/lint/bin/ruff" check --line-length 110
-files py 'python3?' | each "$tools/lint/bin/ruff" format --check --line-length 110
-files py 'python3?' | awk '!/(^|\/)tests\// || /^tests\/benches\//' | each "$tools/lint/bin/mypy" --strict
-files sh '(ba|da)?sh' | each shellcheck --external-sources
+files py 'python[0-9.]*' | each "$tools/lint/bin/ruff" check --line-length 110
+files py 'python[0-9.]*' | each "$tools/lint/bin/ruff" format --check --line-length 110
+files py 'python[0-9.]*' | awk '!/(^|\/)tests\// || /^tests\/benches\//' | each "$tools/lint/bin/mypy" --strict
+files '(ba)?sh' '(ba|da)?sh' | each shellcheck --external-sources

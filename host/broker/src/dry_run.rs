@@ -6,6 +6,8 @@ use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use rustix::fs::Access;
+use rustix::io::Errno;
 use serde::Serialize;
 use verbatim_log::folder::{self, DataFolder};
 use verbatim_log::{DiskIo, Io, Log, LogError, Overlay};
@@ -78,6 +80,10 @@ fn check(
     let is_in_use = folder::is_locked(data);
     let is_new = !data.join(crate::catalogue::FILE).exists() && snapshot.topics.is_empty();
     let mut found = DryRun { is_new, is_in_use, ..DryRun::default() };
+    if rustix::fs::access(data, Access::WRITE_OK).is_err_and(|error| error != Errno::NOENT) {
+        let text = "topics could not be changed, because this user cannot write to the data folder: change its owner";
+        found.problems.push(text.to_owned());
+    }
     if data.exists() && repeated(is_in_use, || groups::are_damaged(data, Arc::new(Overlay::new(data))))? {
         let text = "committed offsets are damaged: a start keeps the intact ones; compare them with the positions of the consumers";
         found.problems.push(text.to_owned());

@@ -191,7 +191,8 @@ impl Topics {
         let mut values = topic.values.clone();
         edit(&mut values)?;
         let names = self.judges.names();
-        module_keys::check_change(&names, (&topic.values, &values), &topic.inactive_keys, change.by_mirror)?;
+        let inactive = topic.known_inactive_keys(&names);
+        module_keys::check_change(&names, (&topic.values, &values), &inactive, change.by_mirror)?;
         settings::check_lengths((&topic.values, &values))?;
         snapshot.check_room((&topic.values, &values))?;
         let settings = Settings::read(&values)?;

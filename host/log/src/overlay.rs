@@ -119,10 +119,9 @@ impl Io for Overlay {
     }
 
     fn create_folder(&self, folder: &Path) -> Result<()> {
-        let mut known = self.changing(folder)?;
-        match known.names(folder) {
+        match self.list(folder) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                known.folders.insert(folder.to_owned(), BTreeSet::new());
+                self.changing(folder)?.folders.insert(folder.to_owned(), BTreeSet::new());
                 Ok(())
             }
             names => names.map(drop),

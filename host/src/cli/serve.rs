@@ -52,8 +52,7 @@ pub(super) struct Serve {
     module: Vec<(String, PathBuf)>,
     /// Only check the options, the modules, the data folder with every batch, and the cluster to join
     ///
-    /// Nothing is changed, so another host may be running in the folder. The exit code is 0 if a start would serve
-    /// everything.
+    /// Nothing is changed, so another host may be running in the folder. The exit code is 0 if no problem was found.
     #[arg(long)]
     dry_run: bool,
 }

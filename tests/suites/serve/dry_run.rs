@@ -119,6 +119,7 @@ fn the_folder_of_a_running_host_is_checked_while_it_writes() -> anyhow::Result<(
                     printed.contains("(in use by a running host): topics 1, intact partitions 1"),
                     "{printed}"
                 );
+                ensure!(printed.contains(&format!("{} is in use", host.address())), "{printed}");
                 Ok(())
             });
             is_done.store(true, Ordering::Relaxed);

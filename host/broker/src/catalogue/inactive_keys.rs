@@ -3,12 +3,27 @@
 //! That release lets a topic have the keys of a module before it selects the module. Such a topic keeps accepting
 //! writes. As soon as its module reads a key, the key protects the topic like any other.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
-use super::{Catalogue, CatalogueError, Snapshot, Topic, module_keys, store};
+use super::settings::{self, Values};
+use super::{Catalogue, CatalogueError, Snapshot, Topic, module_keys, properties, store};
+
+/// Returns the keys that may be inactive in a topic of the first release. Those that begin with the name of its module
+/// are meant for it, whichever module has this name today.
+pub(super) fn candidates(values: &Values) -> BTreeSet<String> {
+    let module = settings::text(values, properties::MODULE);
+    let keys = module_keys::of(values).map(|(key, _)| key);
+    keys.filter(|key| !module_keys::is_under(module, key)).cloned().collect()
+}
 
 impl Topic {
+    /// Returns the keys that are known to be inactive. While the topic's module is not loaded, it might read any.
+    pub(crate) fn known_inactive_keys(&self, names: &BTreeMap<String, String>) -> BTreeSet<String> {
+        let is_loaded = names.contains_key(&self.settings.module);
+        if is_loaded { self.inactive_keys.clone() } else { BTreeSet::new() }
+    }
+
     /// Forgets the inactive keys that were deleted, or that the topic's module reads. `names` contains the loaded
     /// modules.
     pub(crate) fn narrow_inactive_keys(&mut self, names: &BTreeMap<String, String>) {
@@ -34,12 +49,11 @@ impl Catalogue {
         for topic in before.topics.values().filter(|topic| !topic.inactive_keys.is_empty()) {
             let mut topic = Topic::clone(topic);
             topic.narrow_inactive_keys(names);
-            let module = &topic.settings.module;
-            if let Some(key) = topic.inactive_keys.first().filter(|_| names.contains_key(module)) {
+            if let Some(key) = topic.known_inactive_keys(names).first() {
                 tracing::warn!(
                     topic = topic.name,
                     key,
-                    module,
+                    module = topic.settings.module,
                     "a key has no effect, because the topic's module does not read it: select its module with produce.module, or delete it"
                 );
             }
@@ -50,5 +64,40 @@ impl Catalogue {
             self.current.store(draft.into());
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use crate::catalogue::State;
+    use crate::catalogue::settings::Settings;
+
+    #[test]
+    fn a_module_with_another_name_decides_about_the_keys_once_it_is_loaded() {
+        let values = [("produce.module", "privacy"), ("redact.mask.json", "$.a"), ("later.key", "1")];
+        let values: Values = values.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+        let mut topic = Topic {
+            name: "orders".to_owned(),
+            id: uuid::Uuid::nil(),
+            partitions: 1,
+            settings: Settings::read(&values).unwrap(),
+            inactive_keys: candidates(&values),
+            values,
+            generation: 0,
+            state: State::Live,
+        };
+        let loaded = |described: &str| BTreeMap::from([("privacy".to_owned(), described.to_owned())]);
+        topic.narrow_inactive_keys(&BTreeMap::new());
+        assert!(topic.known_inactive_keys(&BTreeMap::new()).is_empty());
+        for described in ["redact", "wrong"] {
+            topic.narrow_inactive_keys(&loaded(described));
+            assert_eq!(topic.known_inactive_keys(&loaded(described)), ["later.key".to_owned()].into());
+        }
+        assert_eq!(
+            topic.unsupported_keys(&loaded("wrong"), "wrong").collect::<Vec<_>>(),
+            ["redact.mask.json"]
+        );
     }
 }

@@ -133,7 +133,7 @@ fn owner<'a>(
     described.map(AsRef::as_ref).filter(|name| is_under(name, key)).max_by_key(|name| name.len())
 }
 
-fn is_under(module: &str, key: &str) -> bool {
+pub(super) fn is_under(module: &str, key: &str) -> bool {
     let rest = key.strip_prefix(module).and_then(|rest| rest.strip_prefix('.'));
     !module.is_empty() && rest.is_some_and(|rest| !rest.is_empty())
 }

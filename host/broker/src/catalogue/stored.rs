@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use verbatim_log::Io;
 
 use super::settings::{Settings, Values};
-use super::{CatalogueError, FORMAT, Snapshot, State, Topic, check_name, duplicated, module_keys};
+use super::{CatalogueError, FORMAT, Snapshot, State, Topic, check_name, duplicated, inactive_keys};
 use super::{Membership, PartitionId};
 use crate::acls::{Acl, Acls};
 use crate::quotas::rates::{Rates, StoredRate};
@@ -35,7 +35,7 @@ struct Stored {
     /// Missing if all partitions are complete.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     incomplete: BTreeSet<(String, u32)>,
-    /// Missing only in files of the first release, whose module keys may all be inactive.
+    /// Missing only in files of the first release, whose module keys may be inactive.
     deleted_special: Option<BTreeSet<String>>,
 }
 
@@ -121,7 +121,7 @@ pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Snapshot, CatalogueErr
     };
     for mut topic in stored.topics {
         if is_of_first_release {
-            topic.inactive_keys = module_keys::of(&topic.properties).map(|(key, _)| key.clone()).collect();
+            topic.inactive_keys = inactive_keys::candidates(&topic.properties);
         }
         let name = topic.name.clone();
         snapshot.put(read_topic(topic).map_err(|problem| damaged(format!("topic `{name}`: {problem}")))?);

@@ -17,6 +17,8 @@ use super::super::output::Output;
 struct Checked {
     version: &'static str,
     data: PathBuf,
+    /// The addresses that are taken for those of the running host.
+    addresses_in_use: Vec<SocketAddr>,
     #[serde(flatten)]
     found: DryRun,
 }
@@ -34,32 +36,37 @@ pub(super) async fn run(
     addresses.extend(control.map(|address| ("control-listen", address)));
     // The ports are expected to be those of the host that runs in this folder.
     let may_be_in_use = verbatim::log::folder::is_locked(&config.data);
-    check_addresses(&addresses, may_be_in_use).context("the host would not start")?;
+    let addresses_in_use = check_addresses(&addresses, may_be_in_use).context("the host would not start")?;
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
     let unrestored = modules.unrestored();
     let mut found = Broker::dry_run(config, Arc::new(modules)).await.context("the host would not start")?;
     found.problems.extend(unrestored.iter().map(|(name, error)| {
         format!("the module that was swapped in as {name} would be replaced by the configured one: {error}; swap it in again")
     }));
-    let checked = Checked { version: verbatim::VERSION, data, found };
+    let checked = Checked { version: verbatim::VERSION, data, addresses_in_use, found };
     output.write("dry-run", &checked, || checked.lines())?;
     let count = checked.found.problems.len();
     anyhow::ensure!(count == 0, "the host would start, but not serve everything, problems=`{count}`");
     Ok(())
 }
 
-fn check_addresses(addresses: &[(&'static str, SocketAddr)], may_be_in_use: bool) -> Result<(), StartError> {
+/// Returns the addresses that are in use, if that is permitted.
+fn check_addresses(
+    addresses: &[(&'static str, SocketAddr)],
+    may_be_in_use: bool,
+) -> Result<Vec<SocketAddr>, StartError> {
+    let mut in_use = Vec::new();
     for (index, &(option, address)) in addresses.iter().enumerate() {
         let failed = |source| StartError::Listen { option, address, source };
         if addresses.iter().take(index).any(|(_, earlier)| overlap(*earlier, address)) {
             return Err(failed(io::Error::other("another option has the same port; choose another one")));
         }
         match bind(address) {
-            Err(error) if may_be_in_use && error.kind() == ErrorKind::AddrInUse => {}
+            Err(error) if may_be_in_use && error.kind() == ErrorKind::AddrInUse => in_use.push(address),
             bound => bound.map_err(failed)?,
         }
     }
-    Ok(())
+    Ok(in_use)
 }
 
 fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
@@ -88,6 +95,9 @@ impl Checked {
         let mut lines = vec![format!(
             "data {data} ({state}): topics {topics}, intact partitions {partitions}, bytes {bytes}"
         )];
+        let in_use =
+            |address| format!("{address} is in use: the start fails unless it belongs to the running host");
+        lines.extend(self.addresses_in_use.iter().map(in_use));
         lines.extend(problems.iter().map(|problem| format!("problem: {problem}")));
         if problems.is_empty() {
             lines.push(format!("verbatim {} would start; nothing was changed", self.version));

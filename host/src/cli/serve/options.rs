@@ -284,7 +284,7 @@ impl ServeOptions {
     pub(super) fn config(self) -> Result<Config, Usage> {
         let limits = self.limits();
         let data = self.data.ok_or_else(|| Usage("--data is required: the data folder".to_owned()))?;
-        if data.exists() && !data.is_dir() {
+        if data.as_os_str().is_empty() || data.exists() && !data.is_dir() {
             return Err(Usage(format!("--data must be a folder, data=`{}`", data.display())));
         }
         let mut listen = parse_listeners(&self.listen, &self.advertise)?;
