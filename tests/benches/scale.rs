@@ -116,14 +116,21 @@ fn restarts(home: &Home, host: Host, figures: &mut Vec<(&'static str, f64)>) -> 
     timed("clean stop", began);
     let began = Instant::now();
     let host = home.start()?;
-    drop(Client::connect(host.address())?);
+    wait_for_answer(&host)?;
     timed("start after a clean stop", began);
     host.kill()?;
     let began = Instant::now();
     let host = home.start()?;
-    drop(Client::connect(host.address())?);
+    wait_for_answer(&host)?;
     timed("start after a kill", began);
     Ok(host)
+}
+
+/// A host answers only when all partitions are open, which can take longer than a client waits.
+fn wait_for_answer(host: &Host) -> anyhow::Result<()> {
+    verbatim_tests::wait_for("answer", Duration::from_secs(300), || {
+        Ok(Client::connect(host.address()).ok().map(drop))
+    })
 }
 
 /// Writes `size` segments of [`BATCHES`] batches with increasing timestamps, and returns the log end offset.
