@@ -126,7 +126,7 @@ fn restarts(home: &Home, host: Host, figures: &mut Vec<(&'static str, f64)>) -> 
     Ok(host)
 }
 
-/// A host answers only when all partitions are open, which can take longer than a client waits.
+/// Waits until the host has opened all partitions, which can take longer than a client waits for an answer.
 fn wait_for_answer(host: &Host) -> anyhow::Result<()> {
     verbatim_tests::wait_for("answer", Duration::from_secs(300), || {
         Ok(Client::connect(host.address()).ok().map(drop))

@@ -5,6 +5,7 @@
 
 use anyhow::{Context, ensure};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -84,8 +85,10 @@ struct Mirror {
     child: Child,
     lines: Receiver<String>,
     log: std::path::PathBuf,
-    /// The events since all partitions had caught up for the first time.
+    /// The events since all partitions had caught up for the first time, except those about states.
     events: Vec<Value>,
+    /// The state of each partition in its last event.
+    states: BTreeMap<String, Value>,
     has_caught_up: bool,
 }
 
@@ -96,7 +99,7 @@ impl Mirror {
         let (sender, printed) = mpsc::channel();
         thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
         let (log, events) = Default::default();
-        Ok(Self { child, lines: printed, log, events, has_caught_up: false })
+        Ok(Self { child, lines: printed, log, events, states: BTreeMap::new(), has_caught_up: false })
     }
 
     /// Starts a command whose output and logs are written to the same file, as on a terminal.
@@ -104,29 +107,35 @@ impl Mirror {
         let file = File::create(log)?;
         let child = command.stdout(file.try_clone()?).stderr(file).spawn()?;
         let (lines, events) = (mpsc::channel().1, Vec::new());
-        Ok(Self { child, lines, log: log.to_owned(), events, has_caught_up: false })
+        Ok(Self { child, lines, log: log.to_owned(), events, states: BTreeMap::new(), has_caught_up: false })
     }
 
-    /// Returns the next line. The time limit applies to the whole wait, because snapshots keep arriving.
-    fn next_line(&self, began: Instant) -> anyhow::Result<Value> {
-        let left = PATIENCE.checked_sub(began.elapsed()).context("the time limit has passed")?;
-        let line = self.lines.recv_timeout(left)?;
-        serde_json::from_str(&line).context(line)
+    /// Returns the next line that is not about a state. The time limit applies to the whole wait, because snapshots keep arriving.
+    fn next_line(&mut self, began: Instant) -> anyhow::Result<Value> {
+        loop {
+            let left = PATIENCE.checked_sub(began.elapsed()).context("the time limit has passed")?;
+            let line = self.lines.recv_timeout(left)?;
+            let line: Value = serde_json::from_str(&line).context(line)?;
+            if line["event"] != "state" {
+                return Ok(line);
+            }
+            self.states.insert(line["partition"].to_string(), line["state"].clone());
+        }
     }
 
-    /// Waits for a snapshot in which all partitions are in this state.
+    /// Waits for a snapshot in which all partitions are in this state, and for an event about each of them.
     fn until(&mut self, state: &str) -> anyhow::Result<Value> {
         let (mut last, began) = (Value::Null, Instant::now());
         loop {
             let line = self.next_line(began).with_context(|| format!("never {state}, at last {last}"))?;
             if line["event"] != "snapshot" {
-                // A snapshot can overtake the events about the states in it.
-                let is_late = self.events.is_empty() && line["state"] == "caught-up";
-                self.events.extend((self.has_caught_up && !is_late).then_some(line));
+                self.events.extend(self.has_caught_up.then_some(line));
                 continue;
             }
             let partitions = line["partitions"].as_array().context("no partitions")?;
-            if partitions.len() == PARTITIONS
+            // A snapshot can overtake the events about the states in it.
+            let reported = self.states.values().filter(|reported| *reported == state).count();
+            if (partitions.len(), reported) == (PARTITIONS, PARTITIONS)
                 && partitions.iter().all(|partition| partition["state"] == state)
             {
                 self.has_caught_up = true;

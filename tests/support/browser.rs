@@ -57,7 +57,7 @@ impl Browser {
     pub fn start() -> anyhow::Result<Option<Self>> {
         let is_installed = workspace().join("target/tools/bin/browser").exists();
         if !is_installed && !crate::soak() {
-            crate::not_run(&format!("{PART}, because it is not installed; run `sh tests/tools/chromium.sh`"));
+            crate::not_run(&format!("{PART}, which `make soak` covers"));
             return Ok(None);
         }
         let Some(tool) = tools::for_part(PART, || tools::find("browser"))? else { return Ok(None) };
