@@ -332,7 +332,7 @@ fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
         host.config.retention_check_interval,
     ));
     upkeep.spawn(groups::run_timers(Arc::downgrade(&host.groups)));
-    upkeep.spawn(groups::expire_periodically(Arc::downgrade(&host.groups)));
+    upkeep.spawn(groups::expire_periodically(Arc::downgrade(&host.groups), Arc::clone(&host.catalogue)));
     if host.config.flush == FlushPolicy::Interval {
         upkeep.spawn(flush_periodically(Arc::downgrade(host)));
     }

@@ -212,13 +212,9 @@ impl Cluster {
         self.records.ids()
     }
 
-    /// Creates a copy with this number of replicas on stock brokers, or the cluster's default for -1. Returns the topic with
-    /// its id in the cluster.
-    pub(crate) async fn create(&self, topic: Topic, asked: i16) -> Result<Topic, ApiError> {
-        if self.is_leaving() {
-            let text = "this host is leaving the cluster; create the copy at another host";
-            return Err(ApiError::new(ErrorCode::NotController, text));
-        }
+    /// Returns the number of replicas on stock brokers for a new copy. For -1, this is the cluster's default or the number at
+    /// the source, whichever is higher.
+    pub(crate) async fn replicas(&self, asked: i16, at_source: Option<i16>) -> Result<usize, ApiError> {
         let image = self.member.image();
         let running =
             image.brokers.values().filter(|broker| broker.is_active() && broker.accepts_replicas()).count();
@@ -228,7 +224,8 @@ impl Cluster {
                 // The setting may exist on the controllers only, which applied it to the topic with the records.
                 let records = image.topic(TOPIC).and_then(|topic| topic.partitions.first());
                 let applied = records.map_or(0, |one| one.replicas.len().saturating_sub(one.adding.len()));
-                if default == 1 { applied.max(1) } else { default }.min(running)
+                let at_source = at_source.and_then(|replicas| usize::try_from(replicas).ok()).unwrap_or(0);
+                if default == 1 { applied.max(1) } else { default }.max(at_source).min(running)
             }
             asked => usize::try_from(asked).unwrap_or(0),
         };
@@ -238,6 +235,15 @@ impl Cluster {
                  replication_factor=`{asked}`"
             );
             return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
+        }
+        Ok(replicas)
+    }
+
+    /// Creates a copy with this number of replicas on stock brokers. Returns the topic with its id in the cluster.
+    pub(crate) async fn create(&self, topic: Topic, replicas: usize) -> Result<Topic, ApiError> {
+        if self.is_leaving() {
+            let text = "this host is leaving the cluster; create the copy at another host";
+            return Err(ApiError::new(ErrorCode::NotController, text));
         }
         self.state().creating.insert(topic.name.clone());
         let created = self.create_recorded(&topic, replicas).await;

@@ -25,6 +25,7 @@ pub(crate) mod subscription;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashMap;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
@@ -34,6 +35,7 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 use verbatim_log::{Io, LogError};
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::names::RECEIPT_PREFIX;
 
 use self::coordinator::{Bounds, Keep};
 use self::group::{Group, Rules};
@@ -41,7 +43,7 @@ use self::keeper::{Keeper, Kept, Setup};
 use self::messages::{Answer, Join, Leaving, Sync, Who};
 use self::offsets::{Change, Committed, OfGroup, Stored};
 use self::runner::{Runner, millis};
-use crate::catalogue::PartitionId;
+use crate::catalogue::{Catalogue, PartitionId};
 use crate::clock::now_ms;
 use crate::config::Config;
 use crate::errors::ApiError;
@@ -190,14 +192,19 @@ impl Groups {
         }
     }
 
-    /// Removes expired offsets of groups without members, and unused groups.
-    async fn expire(&self) -> Result<(), ApiError> {
+    /// Removes expired offsets of groups without members, and unused groups. `copies` contains the last time at which each
+    /// topic may have been a copy.
+    async fn expire(&self, copies: &HashMap<Uuid, i64>) -> Result<(), ApiError> {
         let now = now_ms();
         let until = now.saturating_sub(self.retention_ms);
         let groups: Vec<Arc<str>> = self.keeper.offsets().groups().map(|(id, _)| Arc::clone(id)).collect();
         for group in groups {
             let old = self.keeper.offsets().group(&group).map(|offsets| self.expired(&group, offsets, now));
-            let old = old.unwrap_or_default();
+            let mut old = old.unwrap_or_default();
+            if self.is_mirrored(&group) {
+                // The source decides how long they live, also while it cannot be reached.
+                old.retain(|id| copies.get(&id.topic).is_none_or(|last| *last <= until));
+            }
             if old.is_empty() {
                 continue;
             }
@@ -213,6 +220,12 @@ impl Groups {
         let is_empty = |group: &str| self.keeper.offsets().group(group).is_none();
         self.runner.coordinator().forget_unused(is_empty);
         Ok(())
+    }
+
+    /// Returns true if a mirror has committed offsets for this group.
+    fn is_mirrored(&self, group: &str) -> bool {
+        let has_receipt = || self.keeper.offsets().group(&format!("{RECEIPT_PREFIX}{group}")).is_some();
+        group.starts_with(RECEIPT_PREFIX) || has_receipt()
     }
 
     /// Returns the expired offsets of a group. Offsets expire only if the group has no members, after the
@@ -257,9 +270,17 @@ pub(crate) async fn run_timers(groups: Weak<Groups>) {
 }
 
 /// Removes expired offsets periodically while the host runs.
-pub(crate) async fn expire_periodically(groups: Weak<Groups>) {
+pub(crate) async fn expire_periodically(groups: Weak<Groups>, catalogue: Arc<Catalogue>) {
+    let mut copies = HashMap::new();
     while let Some(running) = groups.upgrade() {
-        if let Err(error) = running.expire().await {
+        let snapshot = catalogue.snapshot();
+        let next = now_ms().saturating_add(i64::try_from(EXPIRY_INTERVAL.as_millis()).unwrap_or(0));
+        copies.retain(|id, _| snapshot.topic_by_id(*id).is_some());
+        copies.extend(
+            snapshot.topics.values().filter(|topic| topic.settings.exact).map(|topic| (topic.id, next)),
+        );
+        drop(snapshot);
+        if let Err(error) = running.expire(&copies).await {
             tracing::warn!(%error, "expired offsets cannot be removed now");
         }
         drop(running);

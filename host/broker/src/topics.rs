@@ -35,8 +35,8 @@ pub(crate) struct NewTopic {
     pub(crate) name: String,
     /// The number of partitions; -1 = the host's default.
     pub(crate) partitions: i32,
-    /// The number of replicas; -1 = the default. In a cluster, the host itself does not count.
-    pub(crate) replicas: i16,
+    /// The number of replicas. In a cluster, the host itself does not count.
+    pub(crate) replicas: usize,
     /// Its own properties.
     pub(crate) values: Values,
 }

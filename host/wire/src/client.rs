@@ -18,6 +18,7 @@ mod quoted;
 mod sasl;
 mod scram;
 mod security;
+mod share;
 mod tls;
 mod transport;
 mod versions;
@@ -294,7 +295,7 @@ impl Connection {
         self.send_raw(&frame).await
     }
 
-    /// Sends a flexible request of an API that this crate does not know, for tests. Returns the answer with its header.
+    /// Sends a flexible request of an API that is not in [`ApiKey`]. Returns the answer with its header.
     ///
     /// # Errors
     /// As [`Connection::send`].

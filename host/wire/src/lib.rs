@@ -5,6 +5,7 @@
 //! - [`api`] contains the table of APIs and versions, and the message enums that are generated from it.
 //! - [`request`] and [`response`] convert frames to messages and back.
 //! - [`tag`] defines the exact-produce tag, [`error`] the error codes, and [`names`] the valid topic names.
+//! - [`topic_properties`], [`promotion`] and [`in_cluster`] contain the names and fields that hosts and their clients share.
 //! - `properties` contains the settings for encryption and authentication, with the names of Kafka.
 //! - [`server`] and [`client`] implement the two sides of a connection, and [`exact_producer`] writes exact
 //!   batches with a client.
@@ -18,13 +19,16 @@ pub mod error;
 pub mod exact_producer;
 mod former;
 pub mod frame;
+pub mod in_cluster;
 pub mod names;
+pub mod promotion;
 mod properties;
 pub mod request;
 pub mod response;
 pub mod server;
 pub mod shape;
 pub mod tag;
+pub mod topic_properties;
 mod transport;
 
 pub use api::{APIS, Api, ApiKey, Request, RequestBody, Response, SENT_APIS};

@@ -1,4 +1,4 @@
-//! Valid topic names, and abbreviated lists of names for messages.
+//! Valid topic names, reserved group ids, and abbreviated lists of names for messages.
 
 /// Maximum length of a topic name in bytes.
 pub const TOPIC_NAME_LEN_MAX: usize = 249;
@@ -20,6 +20,10 @@ pub fn is_topic_name(name: &str) -> bool {
         && name != ".."
         && name.bytes().all(is_allowed)
 }
+
+/// The beginning of the id of a *receipt*: a group in which mirrors record the offsets that they committed for the group
+/// with the rest of the id.
+pub const RECEIPT_PREFIX: &str = "__verbatim.";
 
 /// Maximum number of names in a message. The others are only counted.
 pub const NAMED_MAX: usize = 3;

@@ -58,7 +58,7 @@ pub(super) async fn create_missing(
     let is_missing = |name: &str| snapshot.topic(name).is_none() && snapshot.may_be_auto_created(name);
     for name in creatable((host, access), version, request, is_missing) {
         let (host, new) =
-            (Arc::clone(host), NewTopic { name, partitions: -1, replicas: -1, values: Values::new() });
+            (Arc::clone(host), NewTopic { name, partitions: -1, replicas: 1, values: Values::new() });
         let name = new.name.clone();
         let created = super::finished(async move { host.topics.create(new, false).await }).await;
         match created {

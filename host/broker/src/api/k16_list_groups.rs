@@ -3,6 +3,7 @@
 //! - Returns groups with members and groups that only have committed offsets, sorted by id. Groups can be
 //!   filtered by state since v4 and by type since v5. Filters are case-insensitive. The type of all groups is
 //!   `Classic`.
+//! - The receipts of mirrors are not listed, so that the groups are those of the source.
 //! - Clients without Describe for the cluster only see the groups for which they have Describe.
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
+use verbatim_wire::names::RECEIPT_PREFIX;
 
 use super::size::{Size, TooLarge};
 use crate::access::Access;
@@ -37,7 +39,7 @@ pub(super) fn handle(
     }
     // Evaluate a long filter once and not for every group.
     let wanted = State::ALL.map(|state| (state, is_selected(&request.states_filter, state.name())));
-    groups.retain(|_, (state, _)| wanted.contains(&(*state, true)));
+    groups.retain(|id, (state, _)| wanted.contains(&(*state, true)) && !id.starts_with(RECEIPT_PREFIX));
     if !access.may(Operation::Describe, Resource::Cluster, CLUSTER) {
         groups.retain(|id, _| access.may(Operation::Describe, Resource::Group, id));
     }

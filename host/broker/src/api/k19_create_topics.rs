@@ -24,6 +24,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::in_cluster::source_replicas;
 use verbatim_wire::server::{Reply, ReplyFuture};
 
 use super::names::{self, Repeated};
@@ -42,8 +43,10 @@ const PARTITIONS_MAX: u64 = 10_000;
 /// The first version whose response contains properties.
 const PROPERTIES_FROM: i16 = 5;
 
+/// A new topic and its number of replicas.
+type Created = Result<(Topic, usize), ApiError>;
 /// The result for each topic.
-type Made = Vec<(TopicName, Result<Topic, ApiError>)>;
+type Made = Vec<(TopicName, Created)>;
 
 /// Creates the topics immediately, in the order of the requests. The descriptions in the response are created
 /// when it can be sent.
@@ -95,7 +98,7 @@ fn check_partition_total(host: &Host, topics: &[CreatableTopic]) -> Result<(), A
     Err(ApiError::policy(text))
 }
 
-async fn create(host: &Host, asked: CreatableTopic, validate_only: bool) -> Result<Topic, ApiError> {
+async fn create(host: &Host, asked: CreatableTopic, validate_only: bool) -> Created {
     if !asked.assignments.is_empty() {
         let text = format!(
             "replica assignments are not supported with a single node, topic=`{}`",
@@ -110,6 +113,10 @@ async fn create(host: &Host, asked: CreatableTopic, validate_only: bool) -> Resu
         );
         return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, text));
     }
+    let replicas = match &host.cluster {
+        Some(cluster) => cluster.replicas(asked.replication_factor, source_replicas(&asked)).await?,
+        None => 1,
+    };
     let mut values = Values::new();
     for config in asked.configs {
         let name = config.name.to_string();
@@ -120,13 +127,8 @@ async fn create(host: &Host, asked: CreatableTopic, validate_only: bool) -> Resu
             return Err(ApiError::config(format!("a topic property must not be given twice, name=`{name}`")));
         }
     }
-    let topic = NewTopic {
-        name: asked.name.to_string(),
-        partitions: asked.num_partitions,
-        replicas: asked.replication_factor,
-        values,
-    };
-    host.topics.create(topic, validate_only).await
+    let topic = NewTopic { name: asked.name.to_string(), partitions: asked.num_partitions, replicas, values };
+    Ok((host.topics.create(topic, validate_only).await?, replicas))
 }
 
 fn answer(host: &Host, access: &Access, version: i16, made: Made) -> CreateTopicsResponse {
@@ -136,7 +138,7 @@ fn answer(host: &Host, access: &Access, version: i16, made: Made) -> CreateTopic
             return without_properties(one(name, made));
         }
         let topic = made.as_ref().ok().filter(|_| version >= PROPERTIES_FROM);
-        let properties = topic.map_or(Some(Vec::new()), |topic| properties(topic, &mut size));
+        let properties = topic.map_or(Some(Vec::new()), |(topic, _)| properties(topic, &mut size));
         let code = if properties.is_some() { ErrorCode::None } else { ErrorCode::MessageTooLarge };
         one(name, made)
             .with_configs(Some(properties.unwrap_or_default()))
@@ -163,15 +165,15 @@ fn properties(topic: &Topic, size: &mut Size) -> Option<Vec<CreatableTopicConfig
     shown.collect()
 }
 
-fn one(name: TopicName, made: Result<Topic, ApiError>) -> CreatableTopicResult {
+fn one(name: TopicName, made: Created) -> CreatableTopicResult {
     let (code, text) = errors::fields(&made);
     let answer =
         CreatableTopicResult::default().with_name(name).with_error_code(code).with_error_message(text);
-    let Ok(topic) = made else {
+    let Ok((topic, replicas)) = made else {
         return answer.with_num_partitions(-1).with_replication_factor(-1);
     };
     answer
         .with_topic_id(topic.id)
         .with_num_partitions(i32::try_from(topic.partitions).unwrap_or(i32::MAX))
-        .with_replication_factor(1)
+        .with_replication_factor(i16::try_from(replicas).unwrap_or(i16::MAX))
 }

@@ -7,6 +7,7 @@
 //!   there are none. All values are read-only.
 //! - Needs DescribeConfigs for the topic (otherwise 29) or for the cluster (otherwise 31).
 //! - If a request names a resource twice, the second entry is 42.
+//! - In a cluster, v4 includes the [record](RecordedCopy) of a topic that is or was a copy.
 //! - Types are included since v3, and documentation since v3 on request.
 //!
 //! Not supported: other resource types, which are refused with 42.
@@ -20,13 +21,17 @@ use kafka_protocol::messages::describe_configs_response::{
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::in_cluster::RecordedCopy;
 
 use super::configs::{self, Row};
 use super::size::{Size, TooLarge};
 use crate::access::Access;
 use crate::acls::Operation;
+use crate::catalogue::properties::SOURCE_TOPIC_ID;
+use crate::catalogue::settings;
 use crate::errors::{self, ApiError};
 use crate::host::Host;
+use crate::topic_id;
 
 pub(super) fn handle(
     host: &Host,
@@ -48,7 +53,25 @@ pub(super) fn handle(
         };
         described(resource, rows, show, &mut size)
     });
-    Ok(DescribeConfigsResponse::default().with_results(results.collect::<Result<_, _>>()?))
+    let mut answer = DescribeConfigsResponse::default().with_results(results.collect::<Result<_, _>>()?);
+    add_records(host, &mut answer);
+    Ok(answer)
+}
+
+/// Adds the record of each topic that is or was a copy in a cluster.
+pub(super) fn add_records(host: &Host, answer: &mut DescribeConfigsResponse) {
+    let Some(cluster) = &host.cluster else { return };
+    let image = cluster.member.image();
+    for result in
+        answer.results.iter_mut().filter(|one| one.resource_type == configs::TOPIC && one.error_code == 0)
+    {
+        let Some(copy) = image.topic(&result.resource_name).and_then(|topic| cluster.copy(topic.id)) else {
+            continue;
+        };
+        let source = topic_id::parse(settings::text(&copy.properties, SOURCE_TOPIC_ID)).unwrap_or_default();
+        let replicas = i16::try_from(copy.replicas).unwrap_or(i16::MAX);
+        RecordedCopy::new(source, replicas, copy.promotion.is_some()).add_to(result);
+    }
 }
 
 #[derive(Clone, Copy)]

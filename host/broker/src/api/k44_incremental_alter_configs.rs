@@ -12,6 +12,7 @@
 //!   emergency. Any other change of it is 40, INVALID_CONFIG.
 //! - In a cluster, the deletion must be followed by exactly one change, which sets `produce.at.offset.promotion` with
 //!   `hand-over`. The answer is 60, REASSIGNMENT_IN_PROGRESS, until stock brokers lead the topic.
+//! - A successful validation for a copy also returns the [activity of its source](verbatim_wire::promotion::SourceActivity).
 //! - On an exact topic, a change of a property that affects the data needs the mirror's tag (v1, one byte
 //!   under tag 12486 at the top level). Without it, the error is 44, POLICY_VIOLATION. An invalid tag is 42.
 //! - Needs AlterConfigs for the topic (otherwise 29), and additional permissions for the cluster (otherwise 31): Alter
@@ -67,13 +68,15 @@ pub(super) async fn handle(
             Err(error) => Err(error),
         };
         let (code, text) = errors::fields(&altered);
-        answers.push(
-            AlterConfigsResourceResponse::default()
-                .with_error_code(code)
-                .with_error_message(text)
-                .with_resource_type(resource.resource_type)
-                .with_resource_name(resource.resource_name),
-        );
+        let is_asked = request.validate_only && resource.resource_type == configs::TOPIC && altered.is_ok();
+        let activity = is_asked.then(|| host.topics.source_activity(&resource.resource_name)).flatten();
+        let mut answer = AlterConfigsResourceResponse::default()
+            .with_error_code(code)
+            .with_error_message(text)
+            .with_resource_type(resource.resource_type)
+            .with_resource_name(resource.resource_name);
+        activity.into_iter().for_each(|activity| activity.add_to(&mut answer));
+        answers.push(answer);
     }
     IncrementalAlterConfigsResponse::default().with_responses(answers)
 }

@@ -15,6 +15,7 @@ use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
 use verbatim_wire::tag::Marked as _;
 use verbatim_wire::{Request, Response};
 
+use super::k32_describe_configs::add_records;
 use super::k44_incremental_alter_configs::hand_over;
 use super::limited::forward_allowed;
 use super::{auto_create, configs};
@@ -59,12 +60,14 @@ pub(super) async fn admit(
     let (host, access, version) = (Arc::clone(host), access.clone(), context.head.version);
     // The request is sent when its answer is due, which limits the number of answers in memory.
     Ok(Box::pin(async move {
-        let other = match forwarded.await {
+        let mut other = match forwarded.await {
             Ok(answer) => answer,
             Err(error) => return Reply::Close { reason: format!("{}: {error}", key.name()) },
         };
-        if let Response::DeleteTopics(answer) = &other {
-            wait_for_deletion(&host, answer).await;
+        match &mut other {
+            Response::DeleteTopics(answer) => wait_for_deletion(&host, answer).await,
+            Response::DescribeConfigs(answer) => add_records(&host, answer),
+            _ => {}
         }
         let Some(own) = own else { return Reply::Answer(other) };
         match super::admit_own(host, access, version, own).await.await {

@@ -5,27 +5,28 @@
 //! uses [`PROPERTIES`]. Other keys belong to modules (`module_keys.rs`).
 
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::promotion::{ABORT, BEHIND, MISSING_RECORDS, UNRESPONSIVE_BROKERS};
+use verbatim_wire::topic_properties as names;
 
 use crate::errors::ApiError;
 
-/// The prefix of the properties that Kafka does not have.
-pub(crate) const OWN_PREFIX: &str = "produce.";
+pub(crate) use verbatim_wire::promotion::HAND_OVER;
+pub(crate) use verbatim_wire::topic_properties::{PREFIX as OWN_PREFIX, REPORT};
+
 /// The name of the property that makes a topic exact.
-pub const EXACT: &str = "produce.at.offset";
+pub const EXACT: &str = names::EXACT;
 /// The name of the property that allows or forbids truncation of an exact topic.
-pub const REWIND: &str = "produce.at.offset.rewind";
+pub const REWIND: &str = names::REWIND;
 /// The name of the property that allows a promotion to discard data.
-pub const PROMOTION: &str = "produce.at.offset.promotion";
-/// The word in [`PROMOTION`] that requests a promotion in a cluster.
-pub(crate) const HAND_OVER: &str = "hand-over";
+pub const PROMOTION: &str = names::PROMOTION;
 /// The name of the property that enables record validation on an exact topic.
-pub const VALIDATION: &str = "produce.at.offset.validation";
+pub const VALIDATION: &str = names::VALIDATION;
 /// The name of the property that allows modules to rewrite records.
-pub const REWRITE: &str = "produce.at.offset.rewrite";
+pub const REWRITE: &str = names::REWRITE;
 /// The name of the property with the id of the source topic.
-pub const SOURCE_TOPIC_ID: &str = "produce.at.offset.source.topic.id";
+pub const SOURCE_TOPIC_ID: &str = names::SOURCE_TOPIC_ID;
 /// The name of the property that selects the topic's module.
-pub const MODULE: &str = "produce.module";
+pub const MODULE: &str = names::MODULE;
 /// The module of topics without `produce.module`.
 pub const DEFAULT_MODULE: &str = "exact-mirroring";
 
@@ -286,9 +287,12 @@ pub const PROPERTIES: &[Property] = &[
     property(EXACT, Kind::Boolean, "false", "").change(Change::RemoveOnly).acted_on().doc(
         "Whether the writer chooses offsets and leader epochs. Set at creation; removing it promotes the topic.",
     ),
-    property(PROMOTION, Kind::Words(&["abort", "behind", HAND_OVER]), "", "").acted_on().doc(
-        "Data that a promotion may discard. abort: open transactions are aborted. behind: records that the copy lacks are omitted. hand-over: set by `verbatim promote` in a cluster.",
+    property(PROMOTION, Kind::Words(&[ABORT, BEHIND, HAND_OVER, MISSING_RECORDS, UNRESPONSIVE_BROKERS]), "", "").acted_on().doc(
+        "What a promotion accepts. abort: open transactions are aborted. missing-records: records that the copy lacks are omitted. unresponsive-brokers: brokers that do not answer are not checked. behind: both of these. hand-over: set by `verbatim promote` in a cluster.",
     ),
+    property(REPORT, Kind::List, "", "")
+        .acted_on()
+        .doc("Set by the mirror: the differences between the copy and its source, as JSON. `verbatim promote` and `verbatim verify` read it."),
     property(REWIND, Kind::Word(&["refuse", "truncate"]), "refuse", "")
         .acted_on()
         .doc("Whether truncations of the source are refused or applied."),

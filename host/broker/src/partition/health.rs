@@ -1,6 +1,6 @@
 //! Records what monitoring shows about a partition: failed reads and writes, and the last write by a mirror.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,9 @@ pub(super) struct Health {
     opened: Instant,
     /// The number of milliseconds from `opened` to the last write by a mirror, or 0 if there was none.
     mirrored_ms: AtomicU64,
+    /// The last reported end of the source, and the number of milliseconds from `opened` to its first report.
+    source_end: AtomicI64,
+    moved_ms: AtomicU64,
     /// Whether a mirror has written since this host last became the leader.
     is_source_known: AtomicBool,
 }
@@ -31,6 +34,8 @@ impl Health {
             failed_write,
             opened: Instant::now(),
             mirrored_ms: AtomicU64::new(0),
+            source_end: AtomicI64::new(-1),
+            moved_ms: AtomicU64::new(0),
             is_source_known: AtomicBool::new(false),
         }
     }
@@ -61,10 +66,14 @@ impl Reader {
         (at.elapsed() < FAILURE_LASTS).then(|| format!("a write failed within the last minute: {error}"))
     }
 
-    /// Records a write by a mirror.
-    pub(crate) fn mirrored(&self, at: Instant) {
+    /// Records a write by a mirror, and the end of the source that it reported.
+    pub(crate) fn mirrored(&self, at: Instant, source_end: i64) {
         let passed = at.saturating_duration_since(self.health.opened).as_millis();
-        self.health.mirrored_ms.store(u64::try_from(passed).unwrap_or(u64::MAX), Ordering::Relaxed);
+        let passed = u64::try_from(passed).unwrap_or(u64::MAX);
+        self.health.mirrored_ms.store(passed, Ordering::Relaxed);
+        if self.health.source_end.swap(source_end, Ordering::Relaxed) != source_end {
+            self.health.moved_ms.store(passed, Ordering::Relaxed);
+        }
         self.set_source_known(true);
     }
 
@@ -81,6 +90,12 @@ impl Reader {
     pub(crate) fn unmirrored_for(&self) -> Duration {
         let last = Duration::from_millis(self.health.mirrored_ms.load(Ordering::Relaxed));
         self.health.opened.elapsed().saturating_sub(last)
+    }
+
+    /// Returns the time for which the reported end of the source has not changed.
+    pub(crate) fn source_quiet_for(&self) -> Duration {
+        let moved = Duration::from_millis(self.health.moved_ms.load(Ordering::Relaxed));
+        self.health.opened.elapsed().saturating_sub(moved)
     }
 }
 

@@ -96,7 +96,11 @@ impl Worker {
                 let is_mirror = request.has_tag && partition.policy().exact;
                 let (outcome, partition) = self.judge(id, partition, request, entries, batches, taken);
                 match &outcome.result {
-                    Ok(_) if is_mirror => partition.reader().mirrored(taken),
+                    Ok(_) if is_mirror => {
+                        partition
+                            .reader()
+                            .mirrored(taken, partition.log().source().map_or(-1, |one| one.end));
+                    }
                     Err(refused) if outcome.failed => partition.reader().write_failed(&refused.error.text),
                     _ => {}
                 }

@@ -1,10 +1,12 @@
 //! Begins the promotion of a copy in a cluster. The steward completes it.
 
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::promotion::{BEHIND, Obstacle, UNRESPONSIVE_BROKERS};
 
+use super::promotion::{accepts, refusal};
 use super::{Change, Topics};
-use crate::catalogue::properties::{PROMOTION, items};
-use crate::catalogue::{Topic, settings};
+use crate::catalogue::Topic;
+use crate::catalogue::properties::PROMOTION;
 use crate::cluster::{Cluster, CopyRecord, check_uncordoned, has_settings_of_copies};
 use crate::errors::ApiError;
 
@@ -100,13 +102,13 @@ fn check_stopped_brokers(cluster: &Cluster, topic: &Topic, highest: Option<i64>)
     let mut silent =
         image.brokers.iter().filter(|(_, broker)| !broker.is_host && broker.fenced && !broker.shutting_down);
     let unchecked = silent.find(|(node, _)| highest >= Some(cluster.reserved.at(**node)));
-    let is_forced = items(settings::text(&topic.values, PROMOTION)).any(|word| word == "behind");
-    let Some((node, _)) = unchecked.filter(|_| !is_forced) else { return Ok(()) };
-    Err(ApiError::policy(format!(
+    let Some((node, _)) = unchecked.filter(|_| !accepts(topic, UNRESPONSIVE_BROKERS)) else { return Ok(()) };
+    let text = format!(
         "broker {node} does not answer, and could give copied producer ids to new producers if it returns without a restart; wait for \
-         it, or end its process and continue with {PROMOTION}=behind, topic=`{}`",
+         it, or end its process and continue with {PROMOTION}={BEHIND}, topic=`{}`",
         topic.name
-    )))
+    );
+    Err(refusal(Obstacle::UnresponsiveBroker, text))
 }
 
 fn not_led(topic: &str) -> ApiError {

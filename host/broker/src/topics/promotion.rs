@@ -13,8 +13,10 @@
 //!    ended with ABORT markers under the new epoch.
 //! 5. The topic's state becomes `live`, and the partitions accept normal writes.
 
+use verbatim_wire::promotion::{ABORT, BEHIND, MISSING_RECORDS, Obstacle, SourceActivity};
+
 use super::Topics;
-use crate::catalogue::properties::{self, PROMOTION};
+use crate::catalogue::properties::{self, PROMOTION, REPORT};
 use crate::catalogue::{PartitionId, State, Topic, settings};
 use crate::errors::ApiError;
 use crate::partition::Obstacles;
@@ -69,8 +71,9 @@ impl Topics {
             tracing::info!(topic = topic.name, partition = index, epoch, aborted, "partition promoted");
         }
         let mut live = Topic { state: State::Live, ..topic };
-        // The property only applies to this promotion.
+        // These properties only apply to a copy.
         live.values.remove(PROMOTION);
+        live.values.remove(REPORT);
         tracing::info!(topic = live.name, "topic promoted; it accepts normal writes");
         self.apply(live.clone()).await?;
         self.unseal(&live).await
@@ -82,6 +85,16 @@ impl Topics {
     fn epoch_floor(&self, id: PartitionId) -> i32 {
         let highest = self.groups.keeper().offsets().highest_epoch(id);
         if highest < EPOCHS_KEPT { highest } else { -1 }
+    }
+
+    /// Returns what mirrors have reported about the source of a copy, or `None` for other topics.
+    pub(crate) fn source_activity(&self, name: &str) -> Option<SourceActivity> {
+        let snapshot = self.catalogue.snapshot();
+        let topic = snapshot.topic(name).filter(|topic| topic.settings.exact)?;
+        let readers = (0..topic.partitions).filter_map(|index| self.partitions.opened(topic, index).ok());
+        let times = readers.map(|reader| (reader.source_quiet_for(), reader.unmirrored_for()));
+        let (quiet, silent) = times.reduce(|one, other| (one.0.min(other.0), one.1.min(other.1)))?;
+        Some(SourceActivity::new(quiet, silent))
     }
 
     /// Checks all partitions, and seals them if `seals` is true.
@@ -116,27 +129,38 @@ impl Topics {
     }
 }
 
+/// Returns true if the promotion accepts this word.
+pub(super) fn accepts(topic: &Topic, word: &str) -> bool {
+    let is_it = |one| one == word || (one == BEHIND && word != ABORT);
+    properties::items(settings::text(&topic.values, PROMOTION)).any(is_it)
+}
+
+/// Creates the refusal of a promotion.
+pub(super) fn refusal(obstacle: Obstacle, text: String) -> ApiError {
+    ApiError::policy(format!("{text}, {}", obstacle.token()))
+}
+
+// Commands of the releases f03f8f7 and b022b56 search these messages for "the end of its source is unknown", "offsets of its
+// source", "transactions are open" and the remedies. These words must remain.
 fn check(topic: &Topic, index: u32, obstacles: &Obstacles) -> Result<(), ApiError> {
     let place = format!("topic=`{}`, partition=`{index}`", topic.name);
-    let accepted: Vec<&str> = properties::items(settings::text(&topic.values, PROMOTION)).collect();
     let is_unknown = obstacles.behind.is_none() && !topic.settings.source_topic_id.is_nil();
-    if is_unknown && !accepted.contains(&"behind") {
+    if is_unknown && !accepts(topic, MISSING_RECORDS) {
         let text = format!(
             "the topic cannot be promoted while the end of its source is unknown, because no mirror has reported it to this leader: let \
-             the mirror catch up, or discard missing offsets with {PROMOTION}=behind, {place}"
+             the mirror catch up, or discard missing offsets with {PROMOTION}={BEHIND}, {place}"
         );
-        return Err(ApiError::policy(text));
+        return Err(refusal(Obstacle::SourceUnknown, text));
     }
     let behind = obstacles.behind.unwrap_or(0);
-    if behind > 0 && !accepted.contains(&"behind") {
+    if behind > 0 && !accepts(topic, MISSING_RECORDS) {
         let text = format!(
-            "the topic cannot be promoted while it lacks the last {} offsets of its source: let the mirror copy them, or discard them \
-             with {PROMOTION}=behind, {place}",
-            behind
+            "the topic cannot be promoted while it lacks the last {behind} offsets of its source: let the mirror copy them, or discard \
+             them with {PROMOTION}={BEHIND}, {place}"
         );
-        return Err(ApiError::policy(text));
+        return Err(refusal(Obstacle::Behind, text));
     }
-    if !obstacles.open.is_empty() && !accepted.contains(&"abort") {
+    if !obstacles.open.is_empty() && !accepts(topic, ABORT) {
         let named: Vec<String> = obstacles
             .open
             .iter()
@@ -146,12 +170,12 @@ fn check(topic: &Topic, index: u32, obstacles: &Obstacles) -> Result<(), ApiErro
         let count = obstacles.open.len();
         let text = format!(
             "the topic cannot be promoted while transactions are open, {count} in all: {}; wait until they end at the source, or abort them with \
-             {PROMOTION}=abort, {place}",
+             {PROMOTION}={ABORT}, {place}",
             named.join(", ")
         );
-        return Err(ApiError::policy(text));
+        return Err(refusal(Obstacle::OpenTransactions, text));
     }
-    check_limits(obstacles, &place)
+    check_limits(obstacles, &place).map_err(|error| refusal(Obstacle::Limit, error.text))
 }
 
 /// Checks the obstacles that an operator cannot accept.
@@ -230,6 +254,9 @@ mod tests {
             check(&accepting("behind"), 0, &obstacles).unwrap_err().text.contains("transactions are open")
         );
         assert_eq!(check(&accepting("behind, abort"), 0, &obstacles), Ok(()));
+        assert_eq!(check(&accepting("missing-records,abort"), 0, &obstacles), Ok(()));
+        let refused = check(&accepting("unresponsive-brokers,abort"), 0, &obstacles).unwrap_err();
+        assert_eq!(Obstacle::all_in(&refused.text), [Obstacle::Behind]);
         let mut copy = topic;
         copy.settings.source_topic_id = uuid::Uuid::max();
         let refused = check(&copy, 0, &Obstacles::default()).unwrap_err().text;

@@ -24,6 +24,7 @@ mod data;
 mod describe;
 mod groups;
 mod quotas;
+pub(crate) mod share;
 mod users;
 mod walk;
 pub mod write;

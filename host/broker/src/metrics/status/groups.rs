@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use serde::Serialize;
+use verbatim_wire::names::RECEIPT_PREFIX;
 
 use super::{Listed, Section};
 use crate::catalogue::PartitionId;
@@ -34,6 +35,7 @@ pub(super) fn section(host: &Host, partitions: &[PartitionView]) -> serde_json::
     let mut all: BTreeMap<Arc<str>, (&'static str, usize)> =
         groups.keeper().offsets().groups().map(|(id, _)| (Arc::clone(id), ("Empty", 0))).collect();
     all.extend(alive);
+    all.retain(|id, _| !id.starts_with(RECEIPT_PREFIX));
     // Groups with members come first.
     let mut all: Vec<_> = all.into_iter().collect();
     all.sort_by_key(|(_, (_, members))| *members == 0);

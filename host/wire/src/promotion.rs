@@ -1,0 +1,117 @@
+//! The parts of a promotion that hosts and their clients must both know.
+//!
+//! A client removes the property [`EXACT`](crate::topic_properties::EXACT), and sets
+//! [`PROMOTION`](crate::topic_properties::PROMOTION) to the words for what it accepts.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
+
+use crate::tag::TAG;
+
+/// Accepts that open transactions are aborted.
+pub const ABORT: &str = "abort";
+/// Accepts that the copy lacks records of its source.
+pub const MISSING_RECORDS: &str = "missing-records";
+/// Accepts brokers that do not answer, and could assign copied producer ids.
+pub const UNRESPONSIVE_BROKERS: &str = "unresponsive-brokers";
+/// Stands for both [`MISSING_RECORDS`] and [`UNRESPONSIVE_BROKERS`].
+pub const BEHIND: &str = "behind";
+/// Requests a promotion in a cluster.
+pub const HAND_OVER: &str = "hand-over";
+
+/// A reason for which a host refuses a promotion. The message of a refusal has a token for each one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Obstacle {
+    /// No mirror has reported the end of the source.
+    SourceUnknown,
+    /// The copy ends before its source.
+    Behind,
+    /// A transaction is open.
+    OpenTransactions,
+    /// A broker does not answer.
+    UnresponsiveBroker,
+    /// An offset, epoch or producer id leaves no room for new writes.
+    Limit,
+}
+
+impl Obstacle {
+    const ALL: [Self; 5] =
+        [Self::SourceUnknown, Self::Behind, Self::OpenTransactions, Self::UnresponsiveBroker, Self::Limit];
+
+    /// Returns the field that stands for this obstacle in a message.
+    pub const fn token(self) -> &'static str {
+        match self {
+            Self::SourceUnknown => "reason=`source-unknown`",
+            Self::Behind => "reason=`behind`",
+            Self::OpenTransactions => "reason=`open-transactions`",
+            Self::UnresponsiveBroker => "reason=`unresponsive-broker`",
+            Self::Limit => "reason=`limit`",
+        }
+    }
+
+    /// Returns the obstacles whose tokens a message contains.
+    pub fn all_in(message: &str) -> Vec<Self> {
+        Self::ALL.into_iter().filter(|obstacle| message.contains(obstacle.token())).collect()
+    }
+
+    /// Returns true if a running mirror can remove this obstacle.
+    pub const fn may_pass(self) -> bool {
+        matches!(self, Self::SourceUnknown | Self::Behind | Self::OpenTransactions)
+    }
+}
+
+/// What a host has heard about the source of a copy. It is a tagged field in answers to IncrementalAlterConfigs that
+/// only validate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SourceActivity {
+    /// The time for which mirrors have reported the same ends of the source.
+    pub quiet: Duration,
+    /// The time since the last report of a mirror.
+    pub silent: Duration,
+}
+
+impl SourceActivity {
+    /// Creates the value.
+    pub const fn new(quiet: Duration, silent: Duration) -> Self {
+        Self { quiet, silent }
+    }
+
+    /// Reads the field. Returns `None` if the answer lacks it.
+    pub fn of(answer: &AlterConfigsResourceResponse) -> Option<Self> {
+        let (quiet, rest) = answer.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
+        let time = |bytes: &[u8; 8]| Duration::from_millis(u64::from_be_bytes(*bytes));
+        Some(Self::new(time(quiet), time(rest.first_chunk()?)))
+    }
+
+    /// Adds the field to an answer.
+    pub fn add_to(self, answer: &mut AlterConfigsResourceResponse) {
+        let bytes = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX).to_be_bytes();
+        answer.unknown_tagged_fields.insert(TAG, [bytes(self.quiet), bytes(self.silent)].concat().into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn obstacles_are_found_by_their_tokens_alone() {
+        let message = format!("any words, {}; others, {}", Obstacle::Limit.token(), Obstacle::Behind.token());
+        assert_eq!(Obstacle::all_in(&message), [Obstacle::Behind, Obstacle::Limit]);
+        assert_eq!(Obstacle::all_in("transactions are open, topic=`behind`"), []);
+    }
+
+    #[test]
+    fn the_activity_is_read_back_unless_it_is_missing_or_short() {
+        let mut answer = AlterConfigsResourceResponse::default();
+        assert_eq!(SourceActivity::of(&answer), None);
+        let activity = SourceActivity::new(Duration::from_millis(7_001), Duration::from_millis(3));
+        activity.add_to(&mut answer);
+        assert_eq!(SourceActivity::of(&answer), Some(activity));
+        answer.unknown_tagged_fields.insert(TAG, vec![0; 15].into());
+        assert_eq!(SourceActivity::of(&answer), None);
+    }
+}

@@ -1,0 +1,22 @@
+//! The names of the topic properties that Apache Kafka does not have.
+
+/// The prefix of all these properties.
+pub const PREFIX: &str = "produce.";
+/// Makes a topic exact.
+pub const EXACT: &str = "produce.at.offset";
+/// Allows or forbids truncation of an exact topic.
+pub const REWIND: &str = "produce.at.offset.rewind";
+/// Contains the [words](crate::promotion) for what a promotion may accept.
+pub const PROMOTION: &str = "produce.at.offset.promotion";
+/// Enables record validation on an exact topic.
+pub const VALIDATION: &str = "produce.at.offset.validation";
+/// Allows modules to rewrite records.
+pub const REWRITE: &str = "produce.at.offset.rewrite";
+/// Contains the id of the source topic.
+pub const SOURCE_TOPIC_ID: &str = "produce.at.offset.source.topic.id";
+/// Contains the mirror's last report on differences between a copy and its source, as JSON.
+pub const REPORT: &str = "produce.at.offset.report";
+/// Enables the compaction of a copy.
+pub const COMPACTION: &str = "produce.at.offset.compaction";
+/// Selects the topic's module.
+pub const MODULE: &str = "produce.module";
