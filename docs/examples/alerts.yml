@@ -37,7 +37,7 @@ groups:
 
       - alert: MirrorStopped
         expr: >-
-          sum by (instance, mirror, state) (verbatim_mirror_partitions{state!~"aligning|mirroring|caught-up|paused|waiting|source-unreachable|target-unreachable"}) > 0
+          sum by (instance, mirror, state) (verbatim_mirror_partitions{state!~"aligning|mirroring|caught-up|paused|promoted|waiting|source-unreachable|target-unreachable"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:

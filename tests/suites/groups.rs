@@ -245,17 +245,17 @@ fn a_group_continues_at_the_target_with_the_next_record() -> anyhow::Result<()> 
     for ((family, program), count) in families.iter().zip([9_usize, 13, 17]) {
         let group = format!("moves-{family}");
         // Only the committed offsets of groups that have moved differ.
-        ensure!(code == i32::from(!differ.is_empty()) && !differ.contains(&group), "{code}: {differ:?}");
+        ensure!(code == 0 && !differ.contains(&group), "{code}: {differ:?}");
         let before = differ.len();
         let rest = read(program, &host.bootstrap(), &group, "numbers", 20 - count).context(*family)?;
         ensure!(rest == (0..20).skip(count).collect::<Vec<_>>(), "{family}: {rest:?}");
         (code, differ) = compare(&source, &host, "moves-.*")?;
-        ensure!(code == 1 && differ.contains(&group) && differ.len() == before + 1, "{code}: {differ:?}");
+        ensure!(code == 0 && differ.contains(&group) && differ.len() == before + 1, "{code}: {differ:?}");
     }
     host.stop()
 }
 
-/// Returns the exit code of `verbatim verify`, and the groups with different committed offsets.
+/// Returns the exit code of `verbatim verify`, and the groups that have moved.
 fn compare(source: &str, target: &Host, groups: &str) -> anyhow::Result<(i32, Vec<String>)> {
     let sides = ["--source", source, "--target", &target.bootstrap()];
     let what = ["--topics", "numbers", "--groups", groups, "--output", "json"];
@@ -263,7 +263,11 @@ fn compare(source: &str, target: &Host, groups: &str) -> anyhow::Result<(i32, Ve
     let report: Value = serde_json::from_str(&output.stdout).with_context(|| output.to_string())?;
     let compared = report["groups"].as_array().context("no groups")?;
     ensure!(!compared.is_empty() && report["partitions"][0]["verdict"] == "identical", "{report}");
-    let differ = compared.iter().filter(|one| one["verdict"] != "identical");
+    ensure!(
+        compared.iter().all(|one| one["verdict"] == "identical" || one["verdict"] == "moved"),
+        "{report}"
+    );
+    let differ = compared.iter().filter(|one| one["verdict"] == "moved");
     let differ = differ.map(|one| one["group"].as_str().unwrap_or_default().to_owned()).collect();
     Ok((output.status.code().context("no exit code")?, differ))
 }
@@ -302,12 +306,13 @@ fn offsets_are_copied_after_their_data_and_only_to_inactive_groups() -> anyhow::
     source.stop()
 }
 
-/// Mirrors once and returns the final status of each group.
+/// Mirrors once and returns the final status of each group. One of them is not copied, so the command fails.
 fn carry(source: &Host, target: &Host) -> anyhow::Result<Value> {
     let (source, what) = (source.bootstrap(), ["--topics", "numbers", "--groups", "ahead,live"]);
     let arguments = [&["mirror", "--once", "--output", "json", "--source", &source], &what[..]].concat();
-    let printed = target.verbatim(&arguments, b"")?.success()?;
-    let last: Value = serde_json::from_str(printed.lines().last().context("no line")?)?;
+    let output = target.verbatim(&arguments, b"")?;
+    ensure!(output.status.code() == Some(1), "{output}");
+    let last: Value = serde_json::from_str(output.stdout.lines().last().context("no line")?)?;
     ensure!(last["event"] == "final", "{last}");
     let groups = last["groups"].as_array().context("no groups")?;
     Ok(groups.iter().map(|one| (one["group"].as_str().unwrap_or_default(), one.clone())).collect())

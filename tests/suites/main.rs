@@ -19,6 +19,7 @@ mod fetch_sessions;
 mod groups;
 mod history;
 mod hostile;
+mod inventory;
 mod kept;
 mod limits;
 mod metrics;

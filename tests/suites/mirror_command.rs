@@ -38,7 +38,7 @@ fn once_copies_everything_and_succeeds() -> anyhow::Result<()> {
 
     let folder = TempDir::new()?;
     let file = folder.path().join("verbatim.toml");
-    fs::write(&file, "[mirror]\ntopics = ['none', 'orders']\nonce = true\non-data-lost = 'skip'\n")?;
+    fs::write(&file, "[mirror]\ntopics = ['ord.*', 'orders']\nonce = true\non-data-lost = 'skip'\n")?;
     let again = Command::new(programs::verbatim()?)
         .args(["mirror", "--config-file", utf8(&file)?, "--target", &pair.target.bootstrap()])
         .env("VERBATIM_MIRROR_SOURCE", pair.source.bootstrap())

@@ -303,12 +303,13 @@ fn invalid_arguments_and_an_unreachable_cluster_have_exit_code_2() -> anyhow::Re
     let pair = Pair::start()?;
     pair.topic("same", &[], &full()?, &full()?)?;
     let unreachable = free_address()?.to_string();
-    let source = pair.source.bootstrap();
+    let (source, target) = (pair.source.bootstrap(), pair.target.bootstrap());
     for (arguments, expected) in [
         (vec!["--source", &source, "--topics", "same"], "target is required"),
         (vec!["--source", "nonsense", "--target", &source, "--topics", "same"], "source=`nonsense`"),
         (vec!["--source", &source, "--target", &source, "--topics", "("], "topics=`(`"),
-        (vec!["--source", &source, "--target", &source, "--topics", "nothing"], "nothing"),
+        (vec!["--source", &source, "--target", &target, "--topics", "nothing"], "nothing"),
+        (vec!["--source", &source, "--target", &source, "--topics", "same"], "the same cluster"),
         (vec!["--source", &source, "--target", &source, "--topics", "same", "--sample", "0"], "sample=`0`"),
         (
             vec!["--source", &source, "--target", &source, "--topics", "same", "--to-offset", "0"],

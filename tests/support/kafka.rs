@@ -2,6 +2,7 @@
 
 mod format;
 pub mod maker;
+pub mod operator;
 pub mod premise;
 pub mod secured;
 mod shared;

@@ -2,7 +2,7 @@
 //!
 //! A [`Cluster`] connects on first use, keeps one connection per broker, and finds the new leader after a
 //! leader change. It retries each request up to [`ClusterConfig::attempts_max`] times while the error is
-//! retriable.
+//! retriable. It refuses brokers that belong to another cluster than the bootstrap address.
 //!
 //! Requests that have no method here can be sent with [`Cluster::call_leader`], [`Cluster::call_any`],
 //! [`Cluster::call_controller`] and [`Cluster::call_broker`].
@@ -12,10 +12,14 @@ mod ask;
 mod call;
 mod epochs;
 mod groups;
+mod identity;
 mod known;
 mod link;
+mod many_groups;
 mod metadata;
 mod pulse;
+mod settings;
+mod share_groups;
 mod sizes;
 mod topic_id;
 mod tries;
@@ -31,6 +35,7 @@ use verbatim_wire::exact_producer::EpochEnd;
 use verbatim_wire::tag::EpochEntry;
 
 use crate::BoxFuture;
+use identity::Identity;
 use known::Known;
 use link::Link;
 use metadata::Asked;
@@ -38,8 +43,11 @@ use tries::Tries;
 
 pub use acls::{Acl, Outcome};
 pub use groups::GroupOffset;
+pub use identity::check_member;
 pub use known::LEFT_OUT;
+pub use many_groups::{GroupListing, ListedGroup};
 pub use pulse::{Pulse, Pulses};
+pub use settings::{Setting, TopicSettings};
 pub use topic_id::id_text;
 pub(crate) use tries::{Fault, is_passing};
 pub use types::{
@@ -64,6 +72,7 @@ struct Inner {
     bootstrap: Vec<Arc<Link>>,
     known: Mutex<Known>,
     asked: Asked,
+    identity: Identity,
     /// Selects the broker for the next request that any broker can answer.
     turn: AtomicUsize,
 }
@@ -73,7 +82,8 @@ impl Cluster {
     pub fn new(config: ClusterConfig) -> Self {
         let bootstrap = config.bootstrap.iter().map(|address| Arc::new(Link::new(address.clone()))).collect();
         let (known, asked, turn) = (Mutex::default(), Asked::default(), AtomicUsize::new(0));
-        Self { inner: Arc::new(Inner { config, bootstrap, known, asked, turn }) }
+        let identity = Identity::default();
+        Self { inner: Arc::new(Inner { config, bootstrap, known, asked, identity, turn }) }
     }
 
     /// Returns the configuration.
@@ -337,7 +347,7 @@ impl Cluster {
     /// Opens a separate connection to a broker, for requests that wait for a long time.
     pub(crate) async fn dial(&self, node: i32, config: ClientConfig) -> Result<Connection, Fault> {
         let link = self.known().node(node)?;
-        Ok(link.dial(config).await?)
+        Ok(self.inner.identity.connect(link.address(), config).await?)
     }
 
     /// Returns a partition's leader and the shared connection to it.
@@ -347,7 +357,7 @@ impl Cluster {
         refresh: bool,
     ) -> Result<(PartitionInfo, Arc<Connection>), Fault> {
         let (info, link) = self.leader(partition, refresh).await?;
-        Ok((info, link.connection(&self.inner.config).await?))
+        Ok((info, link.connection(&self.inner).await?))
     }
 
     /// Creates the retry state of one request. `what` describes the request in errors.

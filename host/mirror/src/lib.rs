@@ -1,13 +1,21 @@
 //! Mirrors topics exactly, and verifies copies. Both use [`verbatim_client`] to access the clusters.
 //!
 //! - [`mirror`]: copies topics into a Verbatim host, byte for byte.
+//! - [`inventory`]: the state of everything that was requested.
+//! - [`selection`]: selects topics by patterns.
 //! - [`rename`]: renames topics at the target of a mirror.
 //! - [`verify`]: compares the topics of two clusters.
 
+mod backoff;
 mod former;
+mod groups;
+mod identity;
+pub mod inventory;
 pub mod mirror;
 mod outages;
 pub mod rename;
+pub mod selection;
+mod settings;
 pub mod verify;
 
 #[cfg(test)]
@@ -34,6 +42,16 @@ pub use verbatim_client::{cluster, fetch, reader};
 
 /// The topic in which the hosts of a cluster record their copies.
 const HOSTS_TOPIC: &str = "__verbatim";
+
+/// Runs futures, at most `limit` at a time, and returns their results in order.
+async fn concurrently<T: Send>(limit: usize, futures: Vec<verbatim_client::BoxFuture<'_, T>>) -> Vec<T> {
+    use futures_util::StreamExt as _;
+    let (mut running, mut results) = (futures_util::stream::iter(futures).buffered(limit), Vec::new());
+    while let Some(result) = running.next().await {
+        results.push(result);
+    }
+    results
+}
 
 /// The topic of the simulated brokers.
 #[cfg(test)]

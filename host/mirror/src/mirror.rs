@@ -13,8 +13,9 @@
 //! config.topics = vec![regex::Regex::new("orders.*")?];
 //! config.once = true;
 //! let mut mirror = Mirror::start(config);
-//! for partition in mirror.ended().await?.partitions {
-//!     println!("{}-{}: {:?}", partition.topic, partition.partition, partition.state);
+//! mirror.ended().await?;
+//! for item in mirror.inventory().missing() {
+//!     println!("{item}");
 //! }
 //! # Ok(())
 //! # }
@@ -35,90 +36,54 @@
 //!
 //! **Topics at the destination**: the mirror creates a missing topic as an exact copy of the source topic
 //! (identified by its id) with the same number of partitions, and adds partitions later if necessary. It
-//! copies the settings that the source's topic overrides, except for those that belong to the destination:
-//! `min.insync.replicas`, replication throttles, `produce.*`, and settings that the source does not have,
-//! such as those of a module. Such properties can be [specified for new topics](TargetConfig). The mirror
-//! [reports](state::TopicNote) settings that the destination refuses. It checks an existing topic before the
+//! copies the effective settings for retention, compaction, batch size, timestamps and compression, and those that
+//! the source's topic overrides. Other properties can be [specified for new topics](TargetConfig). The
+//! [inventory](Mirror::inventory) has the differences that remain. The mirror checks an existing topic before the
 //! first write, and does not re-create a topic that is deleted while it is mirrored.
 
-mod admin;
 mod aligning;
-mod backoff;
 mod comparing;
 mod config;
-mod contact;
 mod copying;
 mod discover;
+mod error;
 mod groups;
 mod links;
+mod monitor;
 mod partition;
 mod peek;
 mod plan;
-mod problems;
-mod progress;
+mod promoted;
 mod security;
-mod settings;
-mod sizes;
 pub mod state;
+mod status;
 mod supervisor;
 mod target;
+mod task;
+mod tombstones;
+mod topic;
 mod trouble;
-mod writers;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 pub use config::{MirrorConfig, OnDataLost, OnDivergence, TargetConfig, TargetConfigError};
-pub use plan::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Step, plan};
+pub use error::MirrorError;
+pub use plan::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Step, dry_run, plan};
 pub use security::{SecurityAction, SecurityChange};
 
-use crate::cluster::ClusterError;
+use crate::inventory::Inventory;
 use links::Links;
-use progress::Board;
 use state::{Event, Snapshot};
+use status::Board;
 use supervisor::Supervisor;
 
-/// An error that prevents all mirroring.
-#[derive(Debug, thiserror::Error)]
-pub enum MirrorError {
-    /// The source did not answer the first request.
-    #[error("source: {}", .0.explained())]
-    Source(ClusterError),
-    /// The destination did not answer the first request.
-    #[error("destination: {}", .0.explained())]
-    Target(ClusterError),
-    /// No topic matches, and the mirror is not configured to wait for one.
-    #[error(
-        "no topic of the source matches {patterns}; a pattern must match the whole name, as `orders.*` does"
-    )]
-    NoTopic {
-        /// The patterns of the requested topics.
-        patterns: String,
-    },
-    /// Source and destination are the same cluster, so copies would be copied repeatedly.
-    #[error(
-        "source and destination are the same cluster: topic {topic} has the same id at both; mirror into \
-         another cluster"
-    )]
-    SameCluster {
-        /// A topic that has the same id at both.
-        topic: String,
-    },
-    /// ACLs, users or quotas cannot be read or changed.
-    #[error("{option}: {reason}")]
-    Security {
-        /// The option that requests them, such as `--acls`.
-        option: &'static str,
-        /// The cause and the remedy.
-        reason: String,
-    },
-    /// The mirror's task ended early, together with its runtime.
-    #[error("the mirror's task has ended: {0}")]
-    Ended(String),
-}
+/// The age of a confirmation, in addition to three intervals between checks, from which on it no longer counts.
+const CONFIRMATION_SLACK: Duration = Duration::from_secs(60);
 
 /// A running mirror. Dropping it stops it.
 #[derive(Debug)]
@@ -126,6 +91,7 @@ pub struct Mirror {
     links: Arc<Links>,
     events: broadcast::Receiver<Event>,
     stop: CancellationToken,
+    finish: CancellationToken,
     running: Option<JoinHandle<Result<(), MirrorError>>>,
 }
 
@@ -134,9 +100,23 @@ impl Mirror {
     pub fn start(config: MirrorConfig) -> Self {
         let (board, events) = Board::new();
         let links = Arc::new(Links::new(config, board));
-        let stop = CancellationToken::new();
-        let running = tokio::spawn(Supervisor::new(Arc::clone(&links), stop.clone()).run());
-        Self { links, events, stop, running: Some(running) }
+        let (stop, finish) = (CancellationToken::new(), CancellationToken::new());
+        let running = tokio::spawn(Supervisor::new(Arc::clone(&links), stop.clone(), finish.clone()).run());
+        Self { links, events, stop, finish, running: Some(running) }
+    }
+
+    /// Returns the current state of everything that was requested. After a mirror with `once` has ended, nothing is
+    /// missing if [`Inventory::is_complete`] says so.
+    pub fn inventory(&self) -> Inventory {
+        let config = &self.links.config;
+        let valid = config.refresh.saturating_mul(3).saturating_add(CONFIRMATION_SLACK);
+        self.links.board.inventory((!config.once).then_some(valid))
+    }
+
+    /// Lets the mirror end soon; see [`Mirror::ended`]. Unless it has `once`, it first looks at the source one more time
+    /// and copies what it finds, for at most eight seconds.
+    pub fn finish(&self) {
+        if self.links.config.once { self.stop.cancel() } else { self.finish.cancel() }
     }
 
     /// Returns the current state of all topics and partitions.
@@ -156,8 +136,8 @@ impl Mirror {
         }
     }
 
-    /// Waits for the end. With `once`, the mirror ends when all partitions are caught up or stopped;
-    /// otherwise it ends only if nothing can be mirrored, for example because of a wrong address or a source
+    /// Waits for the end. With `once`, the mirror ends when all partitions are caught up or stopped, after a
+    /// last look at topics, settings and groups; otherwise it ends only if nothing can be mirrored, for example because of a wrong address or a source
     /// without a required API. Cancel safe.
     ///
     /// # Errors

@@ -57,11 +57,14 @@ mod plan;
 mod records;
 mod redaction;
 mod report;
+mod settings;
 mod shared;
+mod single;
 mod span;
 mod state;
 #[cfg(test)]
 mod tests;
+mod verification;
 mod walk;
 mod windows;
 mod words;
@@ -72,6 +75,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use regex::Regex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
@@ -80,16 +84,19 @@ pub(crate) use compare::certain_difference;
 pub use digest::Digest;
 pub use error::VerifyError;
 pub use options::{Options, Sample, whole_name};
-pub(crate) use plan::SOURCE_TOPIC_ID;
-pub(crate) use redaction::REWRITE;
 pub use report::{
     BatchHeader, Both, Bounds, Committed, Compacted, Count, Difference, GroupReport, PartitionReport, Range,
     Redacted, Report, Sampled, Side, Verdict,
 };
+pub(crate) use single::compare_partition;
+pub use verification::Verification;
 
 use crate::cluster::{Cluster, Partition};
 use crate::fetch::Pace;
+use crate::identity;
+use crate::inventory::{Inventory, Item, Kind, Note, State};
 use crate::outages::log_outages;
+use crate::selection::{Patterns, Selected, Selection, as_written, unmatched};
 use logs::bounds;
 use pair::Pair;
 use partition::Job;
@@ -103,6 +110,7 @@ const WRITTEN_EVERY: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct Verifier {
     shared: Arc<Shared>,
+    selection: Selection,
 }
 
 /// The progress of a verification.
@@ -132,6 +140,7 @@ impl Verifier {
     pub fn new(options: Options) -> Result<Self, VerifyError> {
         check(&options)?;
         let store = Store::open(&options).map_err(|what| state_error(&options, what))?;
+        let selection = Selection::of(Patterns::as_given(&options.topics), &[], &[]);
         let shared = Shared {
             source: Cluster::new(options.source.clone()),
             target: options.target.clone().map(Cluster::new),
@@ -140,7 +149,16 @@ impl Verifier {
             progress: Counters::default(),
             options,
         };
-        Ok(Self { shared: Arc::new(shared) })
+        Ok(Self { shared: Arc::new(shared), selection })
+    }
+
+    /// Leaves out the topics whose whole name matches one of these patterns.
+    #[must_use]
+    pub fn exclude(self, patterns: &[Regex]) -> Self {
+        Self {
+            selection: Selection::of(Patterns::as_given(&self.shared.options.topics), patterns, &[]),
+            ..self
+        }
     }
 
     /// Returns the progress. A clone can be queried while another one runs.
@@ -161,39 +179,119 @@ impl Verifier {
     /// # Errors
     /// A cluster does not answer, no topic matches, or the state file cannot be written.
     pub fn run(&self) -> Verifying<'_> {
-        Box::pin(self.report())
+        Box::pin(async {
+            let Verification { mut report, moved, .. } = self.verification().await?;
+            let groups: BTreeSet<&String> = moved.iter().map(|offset| &offset.group).collect();
+            report.notes.extend(
+                groups
+                    .iter()
+                    .map(|group| format!("group {group} has moved, and has read further at the target")),
+            );
+            Ok(report)
+        })
     }
 
-    async fn report(&self) -> Result<Report, VerifyError> {
+    /// Does the same as [`Verifier::run`], and also returns the inventory.
+    ///
+    /// # Errors
+    /// As [`Verifier::run`].
+    pub fn verification(
+        &self,
+    ) -> Pin<Box<dyn Future<Output = Result<Verification, VerifyError>> + Send + '_>> {
+        Box::pin(self.verify())
+    }
+
+    async fn verify(&self) -> Result<Verification, VerifyError> {
         let clusters = [("source", Some(&self.shared.source)), ("target", self.shared.target.as_ref())];
         let clusters = clusters.into_iter().filter_map(|(name, cluster)| Some((name, cluster?.clone())));
         let _logging: Vec<_> = clusters
             .map(|(name, cluster)| AbortOnDropHandle::new(tokio::spawn(log_outages(name, cluster))))
             .collect();
-        let mut report = match &self.shared.target {
+        let mut found = match &self.shared.target {
             Some(target) => self.both(target).await?,
             None => self.alone().await?,
         };
+        let Verification { report, moved, inventory } = &mut found;
         let target_name = |topic: &str| self.shared.options.rename.target_name(topic).into_owned();
         for partition in &mut report.partitions {
             partition.target_topic = target_name(&partition.topic);
         }
-        for group in &mut report.groups {
+        for group in report.groups.iter_mut().chain(moved).filter(|group| group.partition >= 0) {
             group.target_topic = target_name(&group.topic);
         }
         report.partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        Ok(report)
+        // The reports already describe partitions and groups.
+        let others = inventory.items.iter().filter(|item| {
+            item.state != State::Copied && (item.kind != Kind::Group || item.state == State::Unmatched)
+        });
+        report.unmatched = others.clone().any(|item| !item.state.is_success());
+        report.notes.extend(Note::all(others).iter().map(ToString::to_string));
+        *inventory =
+            Inventory::new(inventory.items.drain(..).chain(report.partitions.iter().map(verification::item)));
+        Ok(found)
     }
 
-    async fn both(&self, target: &Cluster) -> Result<Report, VerifyError> {
+    async fn both(&self, target: &Cluster) -> Result<Verification, VerifyError> {
         let shared = &self.shared;
         let clusters = Both { source: &shared.source, target };
-        let topics = plan::both_topics(&shared.options, clusters).await?;
-        if topics.source.is_empty() && topics.target.is_empty() {
-            let clusters = Both { source: Some(&shared.source), target: Some(target) };
-            return Err(no_topics(&shared.options, left_out(clusters)));
+        let same = identity::compare(&shared.source, target).await;
+        if let Some(same) =
+            same.map_err(|(side, error)| VerifyError::cluster(side, clusters.of(side), error))?
+        {
+            return Err(VerifyError::Options(format!(
+                "source and target are the same cluster: {same}; compare two clusters"
+            )));
         }
-        let names: BTreeSet<String> = topics.source.keys().chain(topics.target.keys()).cloned().collect();
+        let (topics, selected) = plan::both_topics((&shared.options, &self.selection), clusters).await?;
+        let mut notes = left_out(Both { source: Some(&shared.source), target: Some(target) });
+        let names: BTreeSet<String> = selected.topics.clone();
+        let mut items = self.topic_items(selected, &topics.source, &mut notes).await?;
+        let partitions = self.partitions(target, topics.clone()).await?;
+        items.extend(settings::compare(clusters, &topics).await);
+        let groups = self.groups(target, &names).await;
+        notes.extend(groups.warnings.iter().cloned());
+        let of_groups = groups.items();
+        if groups.failures.iter().all(|item| item.name != crate::inventory::ALL) {
+            let patterns = Patterns::as_given(&shared.options.groups)
+                .unmatched(of_groups.iter().map(|item| item.name.as_str()));
+            items.extend(unmatched(
+                Kind::Group,
+                &patterns,
+                &[],
+                "no group with offsets of these topics matches",
+            ));
+        }
+        items.extend(of_groups);
+        let report = Report { partitions, groups: groups.all_reports(), notes, unmatched: false };
+        Ok(Verification { report, moved: groups.moved, inventory: Inventory::new(items) })
+    }
+
+    /// Returns the items of topics that are not compared, and of patterns without a match. Adds the warnings to `notes`.
+    async fn topic_items(
+        &self,
+        selected: Selected,
+        source: &plan::TopicsByName,
+        notes: &mut Vec<String>,
+    ) -> Result<Vec<Item>, VerifyError> {
+        let cluster = &self.shared.source;
+        let hidden =
+            self.selection.hidden(cluster, |name| source.contains_key(name), selected.topics.clone()).await;
+        let mut items = hidden.map_err(|error| VerifyError::cluster(Side::Source, cluster, error))?;
+        notes.extend(selected.warnings);
+        if selected.topics.is_empty() && items.is_empty() {
+            return Err(no_topics(&self.shared.options, std::mem::take(notes)));
+        }
+        items.extend(unmatched(Kind::Topic, &selected.unmatched, &items, "no topic matches"));
+        items.extend(selected.excluded.items);
+        Ok(items)
+    }
+
+    async fn partitions(
+        &self,
+        target: &Cluster,
+        topics: Both<plan::TopicsByName>,
+    ) -> Result<Vec<PartitionReport>, VerifyError> {
+        let shared = &self.shared;
         let plan = plan::plan(shared, target, topics).await?;
         let entries = shared.store.take_up(plan.planned.iter());
         let entries = entries.map_err(|what| state_error(&shared.options, what))?;
@@ -230,23 +328,13 @@ impl Verifier {
         let is_open = partitions.iter().any(|report| report.verdict == Verdict::Undecided);
         let kept = if is_open { shared.store.write() } else { shared.store.remove() };
         kept.map_err(|what| state_error(&shared.options, what))?;
-        let mut notes = left_out(Both { source: Some(&shared.source), target: Some(target) });
-        let groups = self.groups(target, &names).await;
-        let topics: Vec<&str> = names.iter().map(String::as_str).collect();
-        let mut missing = unmatched("topic", &shared.options.topics, &topics);
-        if !groups.iter().any(|report| report.verdict == Verdict::Undecided) {
-            let groups: Vec<&str> = groups.iter().map(|report| report.group.as_str()).collect();
-            missing.extend(unmatched("group with offsets of these topics", &shared.options.groups, &groups));
-        }
-        let unmatched = !missing.is_empty();
-        notes.extend(missing);
-        Ok(Report { partitions, groups, notes, unmatched })
+        Ok(partitions)
     }
 
-    async fn groups(&self, target: &Cluster, topics: &BTreeSet<String>) -> Vec<GroupReport> {
-        let groups = self.shared.options.groups.as_slice();
+    async fn groups(&self, target: &Cluster, topics: &BTreeSet<String>) -> groups::Compared {
+        let groups = &Patterns::as_given(&self.shared.options.groups);
         if groups.is_empty() {
-            return Vec::new();
+            return groups::Compared::default();
         }
         let clusters = Both { source: &self.shared.source, target };
         let named =
@@ -259,13 +347,11 @@ impl Verifier {
         groups::compare(clusters, &groups::Wanted { groups, topics }).await
     }
 
-    async fn alone(&self) -> Result<Report, VerifyError> {
+    async fn alone(&self) -> Result<Verification, VerifyError> {
         let shared = &self.shared;
-        let topics = plan::topics(&shared.options, &shared.source).await?;
-        if topics.is_empty() {
-            let clusters = Both { source: Some(&shared.source), target: None };
-            return Err(no_topics(&shared.options, left_out(clusters)));
-        }
+        let (topics, selected) = plan::topics(&self.selection, &shared.source).await?;
+        let mut notes = left_out(Both { source: Some(&shared.source), target: None });
+        let inventory = Inventory::new(self.topic_items(selected, &topics, &mut notes).await?);
         let mut work = BTreeMap::new();
         for topic in topics.values() {
             for one in &topic.partitions {
@@ -282,8 +368,8 @@ impl Verifier {
             let of = partition.clone();
             (of, async move { alone::digest(&shared, &partition, bounds).await })
         });
-        let notes = left_out(Both { source: Some(&shared.source), target: None });
-        Ok(Report { partitions: self.all(work).await, groups: Vec::new(), notes, unmatched: false })
+        let report = Report { partitions: self.all(work).await, groups: Vec::new(), notes, unmatched: false };
+        Ok(Verification { report, moved: Vec::new(), inventory })
     }
 
     /// Sets the amount of work for the progress.
@@ -331,12 +417,6 @@ impl Verifier {
     }
 }
 
-/// Returns a note for each pattern without a match.
-fn unmatched(what: &str, patterns: &[regex::Regex], names: &[&str]) -> Vec<String> {
-    let unmatched = patterns.iter().filter(|pattern| !names.iter().any(|name| pattern.is_match(name)));
-    unmatched.map(|pattern| format!("no {what} matches {}", options::as_written(pattern))).collect()
-}
-
 /// Returns the topics of each side that were omitted, with the reason.
 fn left_out(clusters: Both<Option<&Cluster>>) -> Vec<String> {
     let of = |side: Side| Some(format!("at the {side} {}", clusters.of(side).as_ref()?.topics_left_out()?));
@@ -380,7 +460,7 @@ fn check(options: &Options) -> Result<(), VerifyError> {
 }
 
 fn no_topics(options: &Options, left_out: Vec<String>) -> VerifyError {
-    let patterns: Vec<&str> = options.topics.iter().map(options::as_written).collect();
+    let patterns: Vec<&str> = options.topics.iter().map(as_written).collect();
     VerifyError::NoTopics { patterns: patterns.join(" "), left_out }
 }
 

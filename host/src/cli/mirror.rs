@@ -9,8 +9,10 @@ use anyhow::Context as _;
 use clap::Args;
 use tokio::time::{Interval, MissedTickBehavior, timeout};
 use verbatim::broker::metrics::Endpoint;
+use verbatim::mirror::inventory::Inventory;
 use verbatim::mirror::mirror as library;
-use verbatim::mirror::mirror::state::{Event, PartitionStatus, Snapshot, State};
+use verbatim::mirror::mirror::MirrorError;
+use verbatim::mirror::mirror::state::{Event, Snapshot};
 use verbatim::wire::server::Protection;
 
 use super::client::Bootstrap;
@@ -26,11 +28,14 @@ mod lines;
 mod metrics;
 mod plan;
 mod replicas;
+mod result;
 mod settings;
 mod status;
 
 pub(super) use filter::StateFilter;
+pub(super) use lines::counts;
 pub(super) use metrics::{Figures, Place};
+pub(super) use result::describe;
 use settings::Settings;
 pub(super) use settings::{EmbeddedMirror, MirrorOptions, cluster};
 
@@ -40,8 +45,8 @@ pub(super) const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 const METRICS_NAME: &str = "verbatim-mirror";
 /// The interval between updates of the progress bars.
 const DRAW_INTERVAL: Duration = Duration::from_millis(500);
-/// The time that writes in flight may take after a signal.
-const STOP_MAX: Duration = Duration::from_secs(15);
+/// The time that the last look and writes in flight may take after a signal.
+const STOP_MAX: Duration = Duration::from_secs(20);
 /// The minimum interval between two deliberate signals.
 const SIGNALS_APART: Duration = Duration::from_secs(1);
 
@@ -80,15 +85,9 @@ trait View {
     /// Shows an event.
     fn event(&mut self, event: &Event) -> anyhow::Result<()>;
     /// Shows the progress; called periodically.
-    fn update(&mut self, snapshot: &Snapshot) -> anyhow::Result<()>;
+    fn update(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()>;
     /// Shows the final state.
-    fn end(&mut self, snapshot: &Snapshot) -> anyhow::Result<()>;
-}
-
-/// The reason for which a mirror ended.
-enum End {
-    ByItself,
-    Requested,
+    fn end(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()>;
 }
 
 async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
@@ -112,46 +111,63 @@ async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
         security: settings.config.target.client.security.clone(),
     };
     let mut mirror = library::Mirror::start(settings.config);
-    let mut updates = every(interval);
+    let measured = endpoint.is_some().then_some(&*figures);
+    let is_interrupted = follow(&mut mirror, &mut *view, (interval, measured), &mut signals).await?;
+    let ended = mirror.ended().await;
+    let (snapshot, inventory) = (mirror.snapshot(), mirror.inventory());
+    // Other errors end a mirror before it has anything to show.
+    if matches!(ended, Ok(_) | Err(MirrorError::Security { .. }))
+        && (ended.is_ok() || !snapshot.partitions.is_empty())
+    {
+        view.end(&snapshot, &inventory)?;
+    }
+    ended?;
+    result::judge(&snapshot, &inventory, once)?;
+    if !once {
+        return Ok(());
+    }
+    anyhow::ensure!(!is_interrupted, "stopped before all replicas were checked; run the command again");
+    tokio::select! {
+        replicated = replicas::in_sync(&target, &snapshot) => replicated,
+        name = signals.next() => anyhow::bail!("{name}: stopped before all replicas were in sync; see `verbatim cluster status`"),
+    }
+}
+
+/// Shows the events and the progress of a mirror until it has ended. Returns true if a signal has ended it.
+async fn follow(
+    mirror: &mut library::Mirror,
+    view: &mut dyn View,
+    (interval, figures): (Duration, Option<&Figures>),
+    signals: &mut Signals,
+) -> anyhow::Result<bool> {
+    let (mut updates, mut measures) = (every(interval), every(MEASURE_INTERVAL));
     updates.reset();
-    let mut measures = every(MEASURE_INTERVAL);
-    let end = loop {
+    loop {
         tokio::select! {
             event = mirror.event() => match event {
                 Some(event) => view.event(&event)?,
-                None => break End::ByItself,
+                None => return Ok(false),
             },
-            _ = updates.tick() => view.update(&mirror.snapshot())?,
-            _ = measures.tick(), if endpoint.is_some() => figures.set(METRICS_NAME, mirror.snapshot()),
+            _ = updates.tick() => view.update(&mirror.snapshot(), &mirror.inventory())?,
+            _ = measures.tick(), if figures.is_some() => figures.iter().for_each(|figures| figures.set(METRICS_NAME, mirror)),
             name = signals.next() => {
                 tracing::info!("{name}: stopping gracefully; send a second signal to stop immediately");
-                break End::Requested;
+                break;
             }
         }
-    };
-    let snapshot = match end {
-        End::ByItself => mirror.ended().await?,
-        End::Requested => tokio::select! {
-            stopped = timeout(STOP_MAX, mirror.stop()) => stopped.ok().context(
-                "the destination does not answer; writes in flight may or may not have been applied",
-            )?,
-            name = another(&mut signals) => {
-                anyhow::bail!("{name}: stopped immediately; writes in flight may or may not have been applied")
-            }
-        },
-    };
-    view.end(&snapshot)?;
-    let is_whole = once && matches!(end, End::ByItself);
-    judge(&snapshot, is_whole)?;
-    if !is_whole {
-        return Ok(());
     }
-    tokio::select! {
-        replicated = replicas::in_sync(&target, &snapshot) => replicated,
-        name = signals.next() => {
-            tracing::info!("{name}: stopped before all replicas were in sync");
-            Ok(())
+    mirror.finish();
+    let rest = async {
+        while let Some(event) = mirror.event().await {
+            view.event(&event)?;
         }
+        Ok(true)
+    };
+    tokio::select! {
+        ended = timeout(STOP_MAX, rest) => ended.ok().context(
+            "the destination does not answer; writes in flight may or may not have been applied",
+        )?,
+        name = another(signals) => anyhow::bail!("{name}: stopped immediately; writes in flight may or may not have been applied"),
     }
 }
 
@@ -183,44 +199,4 @@ pub(super) fn every(interval: Duration) -> Interval {
     let mut ticks = tokio::time::interval(interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     ticks
-}
-
-/// Returns an error if a partition requires an operator. If everything was to be copied, also returns an error if a
-/// partition is not.
-fn judge(snapshot: &Snapshot, whole: bool) -> anyhow::Result<()> {
-    let is_bad = |status: &&PartitionStatus| {
-        status.state.is_stopped() || (whole && !matches!(status.state, State::CaughtUp | State::Paused))
-    };
-    let bad: Vec<&PartitionStatus> = snapshot.partitions.iter().filter(is_bad).collect();
-    if let Some(first) = bad.first() {
-        let (count, all) = (bad.len(), snapshot.partitions.len());
-        anyhow::bail!("{count} of {all} partitions are not copied; {}", lines::state(first));
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::figures::tests::status;
-    use super::*;
-
-    #[test]
-    fn partitions_that_are_not_copied_cause_a_failure() {
-        let of = |states: &[State]| Snapshot {
-            partitions: (0..).zip(states).map(|(index, state)| status("a", index, *state)).collect(),
-            ..Snapshot::default()
-        };
-        let good = of(&[State::CaughtUp, State::Paused]);
-        let midway = of(&[State::CaughtUp, State::Mirroring, State::Waiting]);
-        let stopped = of(&[State::CaughtUp, State::SourceDataLost]);
-        assert!(judge(&good, true).is_ok() && judge(&good, false).is_ok() && judge(&midway, false).is_ok());
-        for (snapshot, whole, expected) in [
-            (&midway, true, "2 of 3 partitions are not copied; a-1 is mirroring at 90"),
-            (&stopped, true, "1 of 2 partitions are not copied; a-1 is source-data-lost"),
-            (&stopped, false, "1 of 2"),
-        ] {
-            let error = judge(snapshot, whole).err().map(|error| error.to_string()).unwrap_or_default();
-            assert!(error.contains(expected), "{error}");
-        }
-    }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
-use verbatim::mirror::verify::{Options, Report, Verifier};
+use regex::Regex;
+use verbatim::mirror::verify::{Options, Verification, Verifier};
 use verbatim::wire::client::Security;
 
 use super::connect::reach;
@@ -31,24 +32,24 @@ pub(super) struct Verify {
 }
 
 impl Verify {
-    /// Returns exit code 0 if everything is identical, compacted-equal or redacted, 1 if not, 2 if this could not be
-    /// determined.
+    /// Returns exit code 0 if nothing is missing, 1 if something is, 2 if this could not be determined.
     pub(super) fn run(
         self,
         file: VerifyOptions,
         of_target: &Security,
         output: Output,
     ) -> anyhow::Result<ExitCode> {
-        let options = self.options.or(file).options(of_target)?;
+        let options = self.options.or(file);
+        let (exclude, options) = (options.exclude()?, options.options(of_target)?);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.context("cannot start the runtime")?;
-        let found = runtime.block_on(verify(options));
+        let found = runtime.block_on(verify(options, &exclude));
         // Fetches that are still in progress are abandoned.
         runtime.shutdown_background();
         match found {
-            Ok(report) => {
-                output.write("comparison", &report, || report::text(&report))?;
-                Ok(ExitCode::from(report.exit_code()))
+            Ok(found) => {
+                output.write("comparison", &report::Json::of(&found), || report::text(&found))?;
+                Ok(ExitCode::from(found.exit_code()))
             }
             Err(error) => {
                 print_error(&error);
@@ -58,14 +59,14 @@ impl Verify {
     }
 }
 
-async fn verify(options: Options) -> anyhow::Result<Report> {
+async fn verify(options: Options, exclude: &[Regex]) -> anyhow::Result<Verification> {
     let clusters = [Some(options.source.clone()), options.target.clone()];
-    let verifier = Verifier::new(options)?;
+    let verifier = Verifier::new(options)?.exclude(exclude);
     for cluster in clusters.iter().flatten() {
         reach(cluster).await?;
     }
     let drawing = terminal::shows_messages().then(|| tokio::spawn(draw(verifier.clone())));
-    let report = verifier.run().await;
+    let report = verifier.verification().await;
     if let Some(drawing) = drawing {
         drawing.abort();
         // The result is always an error, because the task was aborted. Waiting ensures that its line has been

@@ -40,20 +40,25 @@ impl Obstacle {
     const ALL: [Self; 5] =
         [Self::SourceUnknown, Self::Behind, Self::OpenTransactions, Self::UnresponsiveBroker, Self::Limit];
 
-    /// Returns the field that stands for this obstacle in a message.
-    pub const fn token(self) -> &'static str {
+    /// Returns the name that is used in messages and JSON.
+    pub const fn name(self) -> &'static str {
         match self {
-            Self::SourceUnknown => "reason=`source-unknown`",
-            Self::Behind => "reason=`behind`",
-            Self::OpenTransactions => "reason=`open-transactions`",
-            Self::UnresponsiveBroker => "reason=`unresponsive-broker`",
-            Self::Limit => "reason=`limit`",
+            Self::SourceUnknown => "source-unknown",
+            Self::Behind => "behind",
+            Self::OpenTransactions => "open-transactions",
+            Self::UnresponsiveBroker => "unresponsive-broker",
+            Self::Limit => "limit",
         }
+    }
+
+    /// Returns the field that stands for this obstacle in a message.
+    pub fn token(self) -> String {
+        format!("reason=`{}`", self.name())
     }
 
     /// Returns the obstacles whose tokens a message contains.
     pub fn all_in(message: &str) -> Vec<Self> {
-        Self::ALL.into_iter().filter(|obstacle| message.contains(obstacle.token())).collect()
+        Self::ALL.into_iter().filter(|obstacle| message.contains(&obstacle.token())).collect()
     }
 
     /// Returns true if a running mirror can remove this obstacle.

@@ -65,10 +65,11 @@ fn a_copy_that_is_promoted_or_recreated_during_mirroring_is_not_changed() -> any
     for topic in ["normal", "promoted", "removed", "stays"] {
         produce(&pair.source, (topic, 0), 4)?;
     }
-    for topic in ["normal", "promoted", "removed"] {
+    for topic in ["normal", "removed"] {
         let found = mirror.until_state((topic, 0), State::TargetNotExact)?;
         stopped(&found, State::TargetNotExact, &[]);
     }
+    stopped(&mirror.until_state(("promoted", 0), State::Diverged)?, State::Diverged, &["from offset 12 on"]);
     mirror.until_end(("stays", 0), 24)?;
     mirror.stop();
     assert_eq!(copied(&pair, "promoted")?, promoted);

@@ -5,16 +5,16 @@ use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// The source folders to which this rule applies.
-const LAYERED: &[&str] = &["host/broker/src"];
+/// The source folders to which this rule applies, each with the path of its modules.
+const LAYERED: &[(&str, &str)] = &[("host/broker/src", "crate"), ("host/mirror/src/mirror", "crate::mirror")];
 
 /// The modules at the top level of a crate, each with those that it uses.
 type Uses = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
 fn modules_do_not_depend_on_each_other_in_cycles() -> anyhow::Result<()> {
-    for folder in LAYERED {
-        let uses = uses(&verbatim_tests::workspace().join(folder))?;
+    for (folder, path) in LAYERED {
+        let uses = uses(&verbatim_tests::workspace().join(folder), path)?;
         ensure!(uses.len() > 10, "{folder}: only {} modules were found", uses.len());
         ensure!(cycle(&uses).is_none(), "{folder}: these modules form a cycle: {:?}", cycle(&uses));
     }
@@ -26,13 +26,15 @@ fn modules_do_not_depend_on_each_other_in_cycles() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn uses(source: &Path) -> anyhow::Result<Uses> {
-    let path_in_crate = Regex::new(r"\bcrate::(\w+)")?;
+fn uses(source: &Path, path: &str) -> anyhow::Result<Uses> {
+    let (nested, top) =
+        (Regex::new(&format!(r"\b{path}::(\w+)"))?, Regex::new(&format!(r"\b(?:{path}|^use super)::(\w+)"))?);
     let mut uses = Uses::new();
     super::for_each_file(&["rs"], |path, text| {
         let Ok(file) = path.strip_prefix(source) else { return Ok(()) };
         let module = file.iter().next().context("a file has a name")?.to_string_lossy();
         let module = module.trim_end_matches(".rs");
+        let path_in_crate = if file.iter().count() == 1 { &top } else { &nested };
         let code = text.lines().filter(|line| !line.trim_start().starts_with("//"));
         let used = code.flat_map(|line| path_in_crate.captures_iter(line)).filter_map(|found| found.get(1));
         let others = used.map(|used| used.as_str().to_owned()).filter(|used| used != module);

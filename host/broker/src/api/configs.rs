@@ -183,6 +183,13 @@ pub(super) fn broker_rows(host: &Host) -> Vec<Row> {
             "Default number of partitions.",
         ),
         (
+            "offsets.retention.minutes",
+            3,
+            (config.group_offsets_retention.as_secs() / 60).to_string(),
+            FROM_HOST,
+            "Time for which a group without members keeps its committed offsets.",
+        ),
+        (
             "socket.request.max.bytes",
             3,
             config.limits.request_bytes_max.to_string(),
@@ -197,9 +204,15 @@ pub(super) fn broker_rows(host: &Host) -> Vec<Row> {
             "Flush policy, which determines when appends are acknowledged: always, interval or never.",
         ),
     ];
-    let own =
-        own.into_iter().map(|(name, kind, value, source, doc)| broker_row(name, kind, value, source, doc));
-    let twins = PROPERTIES.iter().filter(|property| !property.twin.is_empty()).map(|property| {
+    own.into_iter()
+        .map(|(name, kind, value, source, doc)| broker_row(name, kind, value, source, doc))
+        .chain(twin_rows())
+        .collect()
+}
+
+/// Returns the defaults of topic properties under the names of the corresponding broker properties.
+fn twin_rows() -> impl Iterator<Item = Row> {
+    PROPERTIES.iter().filter(|property| !property.twin.is_empty()).map(|property| {
         broker_row(
             property.twin,
             property.type_number(),
@@ -207,8 +220,7 @@ pub(super) fn broker_rows(host: &Host) -> Vec<Row> {
             FROM_DEFAULT,
             property.doc,
         )
-    });
-    own.chain(twins).collect()
+    })
 }
 
 /// Returns the value of a property that contains an address for each listener.

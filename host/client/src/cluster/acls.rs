@@ -62,6 +62,8 @@ impl Acl {
     pub const TOPIC: i8 = 2;
     /// The resource type of consumer groups.
     pub const GROUP: i8 = 3;
+    /// The resource type of transactional ids.
+    pub const TRANSACTIONAL_ID: i8 = 5;
     /// The operation of producers.
     pub const WRITE: i8 = 4;
 
@@ -98,6 +100,7 @@ impl std::fmt::Display for Acl {
         let resource = match self.resource {
             Self::TOPIC => "topic",
             Self::GROUP => "group",
+            Self::TRANSACTIONAL_ID => "transactional id",
             _ => "resource",
         };
         let prefix = if self.is_prefix { " prefix" } else { "" };

@@ -20,30 +20,11 @@ use verbatim_wire::protocol::StrBytes;
 use super::types::{At, ListedOffset, Partition, Producer, TopicConfig};
 
 /// The error code if the answer does not contain the requested partition or topic: UNKNOWN_SERVER_ERROR.
-const NOT_ANSWERED: i16 = -1;
+pub(super) const NOT_ANSWERED: i16 = -1;
 /// The resource type of topics in DescribeConfigs.
 const TOPIC: i8 = 2;
 /// The source of a setting that the topic itself overrides.
-const SET_BY_TOPIC: i8 = 1;
-
-/// The sources of settings that a broker's configuration defines for all topics.
-const SET_BY_BROKER: std::ops::RangeInclusive<i8> = 2..=4;
-
-/// Returns true if a setting accepts or removes other data than Kafka's default. Topics in a cluster with other defaults
-/// would keep less data after a promotion, or more.
-fn keeps_other_data(name: &str, value: Option<&str>) -> bool {
-    let default = match name {
-        "cleanup.policy" => "delete",
-        "delete.retention.ms" => "86400000",
-        "max.message.bytes" => "1048588",
-        "message.timestamp.type" => "CreateTime",
-        "min.compaction.lag.ms" => "0",
-        "retention.bytes" => "-1",
-        "retention.ms" => "604800000",
-        _ => return false,
-    };
-    value.is_some_and(|value| value != default)
-}
+pub(super) const SET_BY_TOPIC: i8 = 1;
 
 /// The first version of OffsetForLeaderEpoch that carries the current leader epoch.
 pub(super) const EPOCH_END_FENCED_FROM: i16 = 2;
@@ -142,12 +123,11 @@ pub(super) fn described_code(answer: &DescribeConfigsResponse) -> i16 {
 
 pub(super) fn described(answer: DescribeConfigsResponse) -> BTreeMap<String, TopicConfig> {
     let configs = answer.results.into_iter().flat_map(|result| result.configs);
-    let config = |name: &str, value: Option<StrBytes>, source| TopicConfig {
-        is_set: source == SET_BY_TOPIC
-            || SET_BY_BROKER.contains(&source) && keeps_other_data(name, value.as_deref()),
+    let config = |value: Option<StrBytes>, source| TopicConfig {
+        is_set: source == SET_BY_TOPIC,
         value: value.map(|value| value.to_string()),
     };
-    configs.map(|one| (one.name.to_string(), config(&one.name, one.value, one.config_source))).collect()
+    configs.map(|one| (one.name.to_string(), config(one.value, one.config_source))).collect()
 }
 
 pub(super) fn describe_producers(partition: &Partition) -> DescribeProducersRequest {

@@ -190,7 +190,7 @@ impl Cluster {
         link: &Link,
         version_min: i16,
     ) -> Result<(Arc<Connection>, i16), Fault> {
-        let connection = link.connection(&self.inner.config).await?;
+        let connection = link.connection(&self.inner).await?;
         let version = version_of::<R>(&connection, version_min)?;
         Ok((connection, version))
     }

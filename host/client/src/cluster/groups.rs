@@ -1,21 +1,26 @@
 //! Requests about consumer groups: coordinators, members and committed offsets.
 
+use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
+use verbatim_wire::messages::offset_delete_request::{
+    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+};
 use verbatim_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use verbatim_wire::messages::{
-    DescribeGroupsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest,
-    OffsetFetchRequest, OffsetFetchResponse, TopicName,
+    DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest,
+    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
 use verbatim_wire::protocol::StrBytes;
 
+use super::ask::NOT_ANSWERED;
 use super::{Cluster, ClusterError, Partition};
 use crate::BoxFuture;
 
 /// The first versions of FindCoordinator (4) and OffsetFetch (8) with several groups per request.
-const COORDINATORS_FROM: i16 = 4;
-const GROUPS_FROM: i16 = 8;
+pub(super) const COORDINATORS_FROM: i16 = 4;
+pub(super) const GROUPS_FROM: i16 = 8;
 /// The first version of OffsetFetch that can request all topics.
 const ALL_TOPICS_FROM: i16 = 2;
 /// The first version of OffsetCommit with leader epochs.
@@ -92,7 +97,7 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<Vec<GroupOffset>, ClusterError>> {
         Box::pin(async move {
             let what = format!("offsets of group {group}");
-            let id = GroupId(StrBytes::from_string(group.to_owned()));
+            let id = group_id(group);
             let asked = OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None);
             let request = OffsetFetchRequest::default().with_groups(vec![asked]);
             let code = |answer: &OffsetFetchResponse| {
@@ -118,7 +123,7 @@ impl Cluster {
         Box::pin(async move {
             const NOT_FOUND: i16 = 69;
             let what = format!("members of group {group}");
-            let id = GroupId(StrBytes::from_string(group.to_owned()));
+            let id = group_id(group);
             let request = DescribeGroupsRequest::default().with_groups(vec![id]);
             let code = |answer: &verbatim_wire::messages::DescribeGroupsResponse| {
                 answer.groups.first().map_or(0, |group| group.error_code)
@@ -159,7 +164,7 @@ impl Cluster {
                     .with_partitions(vec![partition])
             };
             let request = OffsetCommitRequest::default()
-                .with_group_id(GroupId(StrBytes::from_string(group.to_owned())))
+                .with_group_id(group_id(group))
                 .with_generation_id_or_member_epoch(-1)
                 .with_topics(offsets.iter().map(topic).collect());
             let what = format!("OffsetCommit of group {group}");
@@ -175,18 +180,73 @@ impl Cluster {
     }
 }
 
+impl Cluster {
+    /// Deletes a group without members, with all its offsets. Succeeds if there is no such group.
+    ///
+    /// # Errors
+    /// As [`Cluster::group_offsets`].
+    pub fn delete_group<'a>(&'a self, node: i32, group: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
+        Box::pin(async move {
+            let what = format!("deletion of group {group}");
+            let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
+            let answer = self.call_broker(node, &what, 0, &request, |_| 0).await?;
+            refuse_unless_absent(&what, answer.results.first().map_or(NOT_ANSWERED, |one| one.error_code))
+        })
+    }
+
+    /// Deletes committed offsets of a group. Succeeds if there are none.
+    ///
+    /// # Errors
+    /// As [`Cluster::group_offsets`].
+    pub fn delete_group_offsets<'a>(
+        &'a self,
+        node: i32,
+        group: &'a str,
+        partitions: &'a [Partition],
+    ) -> BoxFuture<'a, Result<(), ClusterError>> {
+        Box::pin(async move {
+            let what = format!("deletion of offsets of group {group}");
+            let topic = |same: &[Partition]| {
+                let partition =
+                    |one: &Partition| OffsetDeleteRequestPartition::default().with_partition_index(one.index);
+                let name = same.first().map(|one| one.topic.clone()).unwrap_or_default();
+                OffsetDeleteRequestTopic::default()
+                    .with_name(TopicName(StrBytes::from_string(name)))
+                    .with_partitions(same.iter().map(partition).collect())
+            };
+            let topics = partitions.chunk_by(|one, other| one.topic == other.topic).map(topic).collect();
+            let request = OffsetDeleteRequest::default().with_group_id(group_id(group)).with_topics(topics);
+            let answer = self.call_broker(node, &what, 0, &request, |_| 0).await?;
+            let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+            [answer.error_code]
+                .into_iter()
+                .chain(codes)
+                .try_for_each(|code| refuse_unless_absent(&what, code))
+        })
+    }
+}
+
+pub(super) fn group_id(group: &str) -> GroupId {
+    GroupId(StrBytes::from_string(group.to_owned()))
+}
+
+/// Does the same as [`refuse`], but accepts that the group does not exist.
+pub(super) fn refuse_unless_absent(what: &str, code: i16) -> Result<(), ClusterError> {
+    refuse(what, if code == ErrorCode::GroupIdNotFound.number() { 0 } else { code })
+}
+
 /// Treats NOT_COORDINATOR as success: the caller must ask another broker, so a retry here does not help.
 fn elsewhere<A>(code: impl Fn(&A) -> i16) -> impl Fn(&A) -> i16 {
     const NOT_COORDINATOR: i16 = 16;
     move |answer| if code(answer) == NOT_COORDINATOR { 0 } else { code(answer) }
 }
 
-fn refuse(what: &str, code: i16) -> Result<(), ClusterError> {
+pub(super) fn refuse(what: &str, code: i16) -> Result<(), ClusterError> {
     if code == 0 { Ok(()) } else { Err(ClusterError::Refused { what: what.to_owned(), code }) }
 }
 
 /// Reads both versions of the answer. A negative offset means that nothing was committed.
-fn read_offsets(answer: OffsetFetchResponse) -> Vec<GroupOffset> {
+pub(super) fn read_offsets(answer: OffsetFetchResponse) -> Vec<GroupOffset> {
     let mut offsets = Vec::new();
     let mut add = |topic: &str, index, offset, leader_epoch, metadata: Option<StrBytes>| {
         if offset >= 0 {

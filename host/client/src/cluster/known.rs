@@ -45,6 +45,8 @@ struct Topic {
     /// The last known information. It is kept while the topic is reported as missing, so that its leader
     /// epochs cannot decrease.
     info: TopicInfo,
+    /// The lowest number of replicas of its partitions.
+    replicas: usize,
     /// The error code of the last answer.
     code: i16,
     /// The number of the request that returned it.
@@ -101,7 +103,8 @@ impl Known {
             };
             before.map_or_else(nothing, |topic| topic.info)
         };
-        self.topics.insert(name, Topic { info, code: answer.error_code, question, lower });
+        let replicas = answer.partitions.iter().map(|one| one.replica_nodes.len()).min().unwrap_or(0);
+        self.topics.insert(name, Topic { info, replicas, code: answer.error_code, question, lower });
     }
 
     /// Returns true if a request later than `question` has returned this topic.
@@ -129,6 +132,16 @@ impl Known {
         let mut topics: Vec<_> = there.map(|topic| topic.info.clone()).collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics
+    }
+
+    /// Returns the replication factor of a topic.
+    pub(super) fn replicas(&self, topic: &str) -> Option<usize> {
+        self.topics.get(topic).map(|topic| topic.replicas).filter(|replicas| *replicas > 0)
+    }
+
+    /// Returns the topics for which the last answer had an error, with its code.
+    pub(super) fn errors(&self) -> impl Iterator<Item = (&String, i16)> {
+        self.topics.iter().filter(|(_, topic)| topic.code != 0).map(|(name, topic)| (name, topic.code))
     }
 
     /// Returns a partition if its topic is known.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use verbatim_wire::client::{ClientConfig, ClientError, Connection};
+use verbatim_wire::client::{ClientError, Connection};
 
-use super::types::ClusterConfig;
+use super::Inner;
 
 /// A broker's address and the connection to it.
 #[derive(Debug)]
@@ -49,7 +49,8 @@ impl Link {
 
     /// Returns the connection. Concurrent callers share one attempt to connect. After a failed attempt, there
     /// is a pause before the next one.
-    pub(super) async fn connection(&self, config: &ClusterConfig) -> Result<Arc<Connection>, ClientError> {
+    pub(super) async fn connection(&self, cluster: &Inner) -> Result<Arc<Connection>, ClientError> {
+        let Inner { config, identity, .. } = cluster;
         let mut state = self.state.lock().await;
         if let Some(connection) = state.connection.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(Arc::clone(connection));
@@ -58,7 +59,7 @@ impl Link {
         if let Some(failed) = state.failed.as_ref().filter(|failed| failed.until > Instant::now()) {
             return Err(failed.error.clone());
         }
-        match self.dial(config.client.clone()).await {
+        match identity.connect(&self.address, config.client.clone()).await {
             Ok(connection) => {
                 let connection = Arc::new(connection);
                 *state = State { connection: Some(Arc::clone(&connection)), failed: None };
@@ -86,11 +87,6 @@ impl Link {
             ClientError::Closed { reason } => ClientError::Closed { reason: format!("{address}: {reason}") },
             other => ClientError::Closed { reason: format!("{address}: {other}") },
         }
-    }
-
-    /// Opens a separate connection.
-    pub(super) async fn dial(&self, config: ClientConfig) -> Result<Connection, ClientError> {
-        Connection::connect(self.address.as_str(), config).await
     }
 
     /// Drops a connection that did not answer in time. Other callers may still wait for its answers.

@@ -1,9 +1,10 @@
 //! Requests Metadata, and combines the requests of concurrent callers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
 use verbatim_wire::messages::{MetadataRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
@@ -11,7 +12,7 @@ use verbatim_wire::protocol::StrBytes;
 use super::Cluster;
 use super::link::Link;
 use super::tries::Fault;
-use super::types::{Partition, PartitionInfo, TopicInfo, Topics};
+use super::types::{ClusterError, Partition, PartitionInfo, TopicInfo, Topics};
 use crate::BoxFuture;
 
 /// The first version that does not create the requested topics.
@@ -30,6 +31,37 @@ pub(super) struct Asked {
 }
 
 impl Cluster {
+    /// Returns the replication factor of a topic according to the last Metadata answer, without a request.
+    pub fn replication_factor(&self, topic: &str) -> Option<i16> {
+        self.known().replicas(topic).and_then(|replicas| i16::try_from(replicas).ok())
+    }
+
+    /// Requests these topics, and returns the errors of all topics that may exist but cannot be described. The answer
+    /// to [`Topics::All`] omits them, for example if this user lacks the permission.
+    ///
+    /// # Errors
+    /// As [`Cluster::topics`].
+    pub fn unreadable_topics<'a>(
+        &'a self,
+        names: &'a [String],
+    ) -> BoxFuture<'a, Result<BTreeMap<String, ClusterError>, ClusterError>> {
+        const ABSENT: [ErrorCode; 2] = [ErrorCode::UnknownTopicOrPartition, ErrorCode::InvalidTopicException];
+        Box::pin(self.repeat(format!("{} topics", names.len()), move |_| async move {
+            let _turn = self.inner.asked.turn.lock().await;
+            if !names.is_empty() {
+                self.ask_metadata(Some(names)).await?;
+            }
+            let known = self.known();
+            let errors =
+                known.errors().filter(|(_, code)| !ABSENT.iter().any(|absent| absent.number() == *code));
+            Ok(errors
+                .map(|(name, code)| {
+                    (name.clone(), ClusterError::Refused { what: format!("topic {name}"), code })
+                })
+                .collect())
+        }))
+    }
+
     /// Requests topics and returns the cluster's answer.
     pub(super) async fn ask_topics(&self, which: Topics<'_>) -> Result<Vec<TopicInfo>, Fault> {
         let _turn = self.inner.asked.turn.lock().await;

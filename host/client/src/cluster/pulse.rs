@@ -62,7 +62,7 @@ impl Pulses {
             asking.spawn(async move {
                 let ask = async || {
                     // Version 0 has no fields that a broker could refuse.
-                    let connection = link.connection(cluster.config()).await?;
+                    let connection = link.connection(&cluster.inner).await?;
                     connection.send(0, &ApiVersionsRequest::default()).await
                 };
                 let asked = async {

@@ -1,7 +1,10 @@
-//! The sizes of partitions on the disks of their leaders.
+//! The logs on the disks of brokers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use futures_util::future::join_all;
+use tokio::time::timeout;
 use verbatim_wire::ErrorCode;
 use verbatim_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use verbatim_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
@@ -10,7 +13,26 @@ use verbatim_wire::protocol::StrBytes;
 use super::{Cluster, ClusterError, Partition};
 use crate::BoxFuture;
 
+/// The time for which [`Cluster::stored_topics`] waits for a broker.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+
 impl Cluster {
+    /// Returns the topics of which brokers have logs, including those that this user may not describe. This needs
+    /// Describe on the cluster. Brokers that refuse or do not answer are ignored.
+    pub fn stored_topics(&self) -> BoxFuture<'_, BTreeSet<String>> {
+        Box::pin(async move {
+            let request = DescribeLogDirsRequest::default().with_topics(None);
+            let links: Vec<_> = self.known().nodes().map(|(_, link)| std::sync::Arc::clone(link)).collect();
+            let mut asked = Vec::new();
+            for link in &links {
+                asked.push(timeout(ANSWER_MAX, self.ask(link, 1, &request)));
+            }
+            let folders =
+                join_all(asked).await.into_iter().flatten().flatten().flat_map(|answer| answer.results);
+            folders.flat_map(|folder| folder.topics).map(|topic| topic.name.to_string()).collect()
+        })
+    }
+
     /// Returns the size of each of these partitions in bytes, as reported by its leader (DescribeLogDirs).
     /// Omits partitions whose leader is unknown or does not report the size.
     ///

@@ -161,6 +161,9 @@ const UNAUTHORIZED: [ErrorCode; 3] = [
 const PERMISSIONS: &str = "grant this user Read, Describe and DescribeConfigs on the topics there; \
     at its destination, a mirror also needs Create, Write, Alter and AlterConfigs on them, and ClusterAction on the cluster";
 
+const GROUP_PERMISSIONS: &str = "grant this user Describe on the group there; at its destination, a mirror needs Read and \
+    Delete on it";
+
 /// The reason why a request to a cluster failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ClusterError {
@@ -213,8 +216,25 @@ impl ClusterError {
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Unavailable { .. } => Some("start the cluster, or correct the address"),
-            Self::Refused { code, .. } if unauthorized(*code).is_some() => Some(PERMISSIONS),
+            Self::Refused { code, .. } if *code == ErrorCode::GroupAuthorizationFailed.number() => {
+                Some(GROUP_PERMISSIONS)
+            }
+            _ if self.is_unauthorized() => Some(PERMISSIONS),
             _ => None,
+        }
+    }
+
+    /// Returns true if the user lacks a permission.
+    pub fn is_unauthorized(&self) -> bool {
+        matches!(self, Self::Refused { code, .. } if unauthorized(*code).is_some())
+    }
+
+    /// Returns true if a later attempt may succeed without any change by an operator.
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::Unavailable { .. } | Self::Unknown(_) => true,
+            Self::Refused { code, .. } => super::is_passing(*code),
+            Self::Denied(_) | Self::Contradictory(_) | Self::Unsupported(_) => false,
         }
     }
 

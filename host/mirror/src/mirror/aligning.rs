@@ -9,9 +9,9 @@ use verbatim_wire::tag::EpochEntry;
 
 use super::comparing::{Copied, compare};
 use super::config::{OnDataLost, OnDivergence};
-use super::partition::Task;
 use super::peek::batch_at;
 use super::state::Skipped;
+use super::task::Task;
 use super::trouble::{Halt, Side, Trouble};
 use crate::cluster::{At, Cluster, ClusterError, Partition};
 

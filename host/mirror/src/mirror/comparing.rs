@@ -21,8 +21,8 @@
 use verbatim_batch::frames;
 use verbatim_wire::tag::EpochEntry;
 
-use super::partition::Task;
 use super::peek::batches_from;
+use super::task::Task;
 use super::trouble::{Halt, Side, Trouble};
 use crate::verify::certain_difference;
 

@@ -5,10 +5,12 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use regex::Regex;
+use verbatim_wire::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
-use super::target::{EXACT, SOURCE_TOPIC_ID};
-use crate::cluster::{Cluster, ClusterConfig};
+use crate::cluster::{Cluster, ClusterConfig, TopicSettings};
 use crate::rename::Renames;
+use crate::selection::{Patterns, Selection};
+use crate::settings::Destination;
 
 /// The clusters and topics to mirror, and the policies.
 #[derive(Debug, Clone)]
@@ -17,8 +19,7 @@ pub struct MirrorConfig {
     pub source: ClusterConfig,
     /// The destination, a Verbatim host.
     pub target: ClusterConfig,
-    /// Mirrors the topics whose whole name matches one of these patterns. Internal topics such as
-    /// `__consumer_offsets` are only mirrored if a pattern is exactly their name.
+    /// Mirrors the topics that these patterns [select](Selection).
     pub topics: Vec<Regex>,
     /// Excludes the topics that match one of these patterns.
     pub exclude: Vec<Regex>,
@@ -38,13 +39,13 @@ pub struct MirrorConfig {
     pub on_divergence: OnDivergence,
     /// Properties of new topics at the destination, in addition to those that make them copies.
     pub target_config: TargetConfig,
-    /// Number of replicas of new topics on stock brokers, if the destination has joined a Kafka cluster. `None` selects the
-    /// cluster's default.
+    /// Number of replicas of new topics on stock brokers, if the destination has joined a Kafka cluster. `None` selects that
+    /// of the source, or the cluster's default if it is higher.
     pub replication_factor: Option<i16>,
     /// Copies the committed offsets of groups whose whole id matches one of these patterns. Copies none if
     /// the list is empty.
     pub groups: Vec<Regex>,
-    /// True to copy the ACLs that cover the mirrored topics and groups.
+    /// True to copy the ACLs that cover the mirrored topics and groups, and those of their users for transactional ids.
     pub acls: bool,
     /// True to report the source's SCRAM users that the destination lacks.
     pub users: bool,
@@ -65,6 +66,15 @@ impl MirrorConfig {
         // Only Verbatim hosts know the properties of copies, and the other brokers of their cluster do not.
         let target = ClusterConfig { only_bootstrap: true, ..self.target.clone() };
         (Cluster::new(self.source.clone()), Cluster::new(target))
+    }
+
+    /// Returns the circumstances of the copies, given the defaults of the destination's cluster.
+    pub(super) fn destination<'a>(&'a self, cluster: Option<&'a TopicSettings>) -> Destination<'a> {
+        Destination { cluster, chosen: &self.target_config.0, chosen_replicas: self.replication_factor }
+    }
+
+    pub(super) fn selection(&self) -> Selection {
+        Selection::of(Patterns::new(&self.topics), &self.exclude, &self.paused)
     }
 
     /// Returns the defaults, without any topics: runs until it is stopped, stops a partition if an operator
@@ -99,7 +109,7 @@ impl MirrorConfig {
 /// Properties of the topics that the mirror creates, such as `produce.module` and the settings of that
 /// module.
 ///
-/// The mirror does not change existing topics. It does not write to a topic that differs in a property that
+/// The mirror does not change existing topics, except for `produce.at.offset.compaction`. It does not write to a topic that differs in a property that
 /// determines the stored records. These are all properties except Kafka's own and `produce.at.offset.rewind`.
 /// A property in this list takes precedence over the source's setting of the same name.
 ///
@@ -138,7 +148,7 @@ impl TargetConfig {
         if key.is_empty() || key.contains(char::is_whitespace) {
             return Err(TargetConfigError::Name);
         }
-        if let Some(owned) = [EXACT, SOURCE_TOPIC_ID].into_iter().find(|owned| *owned == key) {
+        if let Some(owned) = [EXACT, SOURCE_TOPIC_ID, REPORT].into_iter().find(|owned| *owned == key) {
             return Err(TargetConfigError::Owned(owned));
         }
         match self.0.insert(key.to_owned(), value.to_owned()) {
@@ -150,10 +160,6 @@ impl TargetConfig {
     /// Returns the properties in the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
-    }
-
-    pub(super) fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(String::as_str)
     }
 }
 
@@ -175,75 +181,4 @@ pub enum OnDivergence {
     Stop,
     /// Truncate the copy as well.
     Follow,
-}
-
-/// Patterns of which one must match the whole name.
-#[derive(Debug)]
-pub(super) struct Patterns {
-    given: Vec<String>,
-    whole: Vec<Regex>,
-}
-
-impl Patterns {
-    pub(super) fn new(patterns: &[Regex]) -> Self {
-        // A valid pattern is usually also valid in a group. If it is not, `is_whole_match` ensures that it
-        // matches the whole name.
-        let whole = |pattern: &Regex| {
-            Regex::new(&format!("^(?:{})$", pattern.as_str())).unwrap_or_else(|_| pattern.clone())
-        };
-        Self {
-            given: patterns.iter().map(|pattern| pattern.as_str().to_owned()).collect(),
-            whole: patterns.iter().map(whole).collect(),
-        }
-    }
-
-    /// Returns true if one of the patterns matches the whole name.
-    pub(super) fn matches(&self, name: &str) -> bool {
-        self.whole.iter().any(|pattern| is_whole_match(pattern, name))
-    }
-
-    /// Returns the patterns that match none of these names, each with the prefix `beginning`.
-    pub(super) fn unmatched(&self, beginning: &str, names: &[&str]) -> Vec<String> {
-        let all = self.given.iter().zip(&self.whole);
-        let unmatched = all.filter(|(_, pattern)| !names.iter().any(|name| is_whole_match(pattern, name)));
-        unmatched.map(|(given, _)| format!("{beginning} {given}")).collect()
-    }
-
-    /// Returns true if one of the patterns is exactly this name.
-    pub(super) fn names(&self, name: &str) -> bool {
-        self.given.iter().any(|pattern| pattern == name || *pattern == regex::escape(name))
-    }
-}
-
-fn is_whole_match(pattern: &Regex, name: &str) -> bool {
-    pattern.find(name).is_some_and(|found| found.start() == 0 && found.end() == name.len())
-}
-
-impl std::fmt::Display for Patterns {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str(&self.given.join(", "))
-    }
-}
-
-#[cfg(test)]
-#[expect(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_pattern_must_match_the_whole_name() {
-        let patterns = Patterns::new(&[Regex::new("a|ab").unwrap(), Regex::new("x.*").unwrap()]);
-        let matched = ["a", "ab", "x", "xyz"];
-        let not = ["", "b", "aba", "ba", "yx"];
-        assert!(matched.iter().all(|name| patterns.matches(name)));
-        assert_eq!(patterns.unmatched("none of", &["ba", "xyz"]), ["none of a|ab"]);
-        assert!(!not.iter().any(|name| patterns.matches(name)));
-    }
-
-    #[test]
-    fn only_a_literal_pattern_names_a_topic() {
-        let patterns = Patterns::new(&["__.*", "__plain", r"__dotted\.name"].map(|p| Regex::new(p).unwrap()));
-        assert!(patterns.names("__plain") && patterns.names("__dotted.name"));
-        assert!(!patterns.names("__consumer_offsets"));
-    }
 }

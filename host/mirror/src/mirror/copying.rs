@@ -12,8 +12,9 @@ use verbatim_batch::frames;
 use verbatim_wire::exact_producer::{ExactError, ExactPartition, Found, Receipt, SourcePosition, Write};
 
 use super::aligning::{self, Aligned};
-use super::partition::{Task, Tries};
 use super::state::State;
+use super::task::Task;
+use super::tombstones::Tombstones;
 use super::trouble::{Halt, Side, Trouble};
 use crate::cluster::At;
 use crate::fetch::{Followed, Piece, Place, Stop};
@@ -32,6 +33,18 @@ const DAMAGED_MAX: u32 = 3;
 
 /// The pause before batches above the high watermark are fetched again.
 const BEYOND_PAUSE: Duration = Duration::from_millis(10);
+
+/// The state that a task keeps between attempts.
+#[derive(Debug)]
+pub(super) struct Tries {
+    /// The copy's end has moved in this attempt.
+    pub(super) progress: bool,
+    /// Number of consecutive damaged batches.
+    pub(super) damaged: u32,
+    /// True after the first attempt.
+    pub(super) again: bool,
+    pub(super) tombstones: Tombstones,
+}
 
 /// The state of copying one partition.
 pub(super) struct Copying<'a> {
@@ -79,6 +92,7 @@ impl<'a> Copying<'a> {
             aligned.compared,
         );
         task.cell.enter(State::Mirroring, None);
+        tries.tombstones.begin(aligned.empty, aligned.compared.elapsed());
         Ok(Self {
             followed,
             writer: aligned.writer,
@@ -100,7 +114,7 @@ impl<'a> Copying<'a> {
         })
     }
 
-    /// Copies until the mirror stops or, with `once`, until the partition has caught up.
+    /// Copies until the mirror stops, the tombstones must be checked or, with `once`, the partition has caught up.
     pub(super) async fn run(mut self) -> Result<(), Trouble> {
         let task = self.task;
         let begun = tokio::select! {
@@ -113,7 +127,16 @@ impl<'a> Copying<'a> {
     }
 
     async fn copy(&mut self) -> Result<(), Trouble> {
-        while !(self.task.links.config.once && self.has_caught_up()) {
+        loop {
+            let has_caught_up = self.has_caught_up();
+            if self.acknowledged >= self.goal {
+                self.tries.tombstones.caught_up();
+            }
+            if self.tries.tombstones.is_due() {
+                return Ok(());
+            } else if has_caught_up && self.task.links.config.once {
+                break;
+            }
             tokio::select! {
                 (flight, settled) = self.flights.settled() => self.settle(&flight, settled)?,
                 piece = self.followed.next() => match piece {
@@ -146,6 +169,9 @@ impl<'a> Copying<'a> {
         self.check_history()?;
         let start = Start { end: self.end, empty: self.empty };
         let Selected { run, leaves_some } = run::select(&piece.batches, start, leader.high_watermark)?;
+        if run.as_ref().is_some_and(|run| run.has_gaps(self.end)) && !self.may_skip() {
+            return Ok(());
+        }
         match run {
             Some(run) => self.append(piece, run, source).await?,
             None if leaves_some => sleep(BEYOND_PAUSE).await,
@@ -157,10 +183,20 @@ impl<'a> Copying<'a> {
         Ok(())
     }
 
+    /// Returns false if the offsets that the source lacks may have been tombstones for records of the copy.
+    fn may_skip(&mut self) -> bool {
+        self.empty
+            || self
+                .task
+                .topic
+                .tombstone_retention()
+                .is_none_or(|retention| self.tries.tombstones.may_skip(retention))
+    }
+
     /// Handles a piece without new data.
     async fn without_data(&mut self, piece: &Piece, source: SourcePosition) -> Result<(), Trouble> {
         if source.end > self.end && (piece.proves_end || source.end <= self.read_from) {
-            return self.hole(source).await;
+            return if self.may_skip() { self.hole(source).await } else { Ok(()) };
         }
         if self.history.begins_at(self.end) {
             let (from, entries) = (self.end, self.history.take(self.end));

@@ -1,108 +1,77 @@
-//! Selects the topics of the source that are mirrored.
+//! Finds the requested topics at the source, for a mirror and for its dry run.
 
-use super::MirrorError;
-use super::config::{MirrorConfig, Patterns};
+use std::collections::BTreeSet;
+
+use super::config::MirrorConfig;
+use super::error::MirrorError;
 use crate::cluster::{Cluster, TopicInfo, Topics};
+use crate::identity;
+use crate::inventory::{Item, Kind, State};
+use crate::selection::{Selection, unmatched};
+use crate::settings::is_copy;
+use crate::verify::Side;
 
 /// The beginning of a note about a pattern without a topic.
-pub(super) const NO_TOPIC: &str = "no topic of the source matches";
+const NO_TOPIC: &str = "no topic of the source matches";
 
-/// The patterns of a configuration.
+/// The topics of the source.
 #[derive(Debug)]
-pub(super) struct Selection {
-    topics: Patterns,
-    exclude: Patterns,
-    paused: Patterns,
+pub(super) struct Discovered {
+    pub(super) wanted: Vec<TopicInfo>,
+    pub(super) paused: Vec<TopicInfo>,
+    /// The names of all topics.
+    pub(super) names: BTreeSet<String>,
+    /// The items of requested topics that are not copied, and of patterns without a match.
+    pub(super) items: Vec<Item>,
+    pub(super) warnings: Vec<String>,
 }
 
-/// The treatment of a topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Treatment {
-    /// It is copied.
-    Copied,
-    /// It is reported, but not copied.
-    Paused,
-    /// It is ignored.
-    Ignored,
+/// Selects the topics of the source. Those for which `is_known` is true remain selected.
+pub(super) async fn discover(
+    config: &MirrorConfig,
+    selection: &Selection,
+    (source, target): (&Cluster, &Cluster),
+    is_known: impl Fn(&str) -> bool,
+) -> Result<Discovered, MirrorError> {
+    let all = source.topics(Topics::All).await.map_err(MirrorError::Source)?;
+    let selected = selection.select(all.iter().map(|topic| (topic.name.as_str(), topic.internal)));
+    let names: BTreeSet<String> = all.iter().map(|topic| topic.name.clone()).collect();
+    let mut items = hidden(config, selection, (source, target), &names).await?;
+    items.extend(unmatched(Kind::Topic, &selected.unmatched, &items, NO_TOPIC));
+    items.extend(selected.excluded.items.into_iter().filter(|item| !is_known(&item.name)));
+    items.extend(selected.paused.iter().map(|name| Item::topic(name, State::Paused)));
+    let (wanted, mut paused): (Vec<_>, Vec<_>) =
+        all.into_iter().partition(|topic| selected.topics.contains(&topic.name) || is_known(&topic.name));
+    paused.retain(|topic| selected.paused.contains(&topic.name));
+    Ok(Discovered { wanted, paused, names, items, warnings: selected.warnings })
 }
 
-impl Selection {
-    pub(super) fn new(config: &MirrorConfig) -> Self {
-        Self {
-            topics: Patterns::new(&config.topics),
-            exclude: Patterns::new(&config.exclude),
-            paused: Patterns::new(&config.paused),
-        }
-    }
-
-    /// Returns the treatment of a topic.
-    pub(super) fn treatment(&self, topic: &TopicInfo) -> Treatment {
-        let name = topic.name.as_str();
-        let wanted = if is_internal(topic) { self.topics.names(name) } else { self.topics.matches(name) };
-        if !wanted || self.exclude.matches(name) {
-            Treatment::Ignored
-        } else if self.paused.matches(name) {
-            Treatment::Paused
-        } else {
-            Treatment::Copied
-        }
-    }
-
-    /// Returns a note about each pattern that matches no topic.
-    pub(super) fn unmatched(&self, names: &[&str]) -> Vec<String> {
-        self.topics.unmatched(NO_TOPIC, names)
-    }
-
-    /// Describes the patterns of topics to mirror.
-    pub(super) fn patterns(&self) -> String {
-        self.topics.to_string()
-    }
+/// Returns the items of topics that the source does not list but may have, for example because they have a copy.
+async fn hidden(
+    config: &MirrorConfig,
+    selection: &Selection,
+    (source, target): (&Cluster, &Cluster),
+    listed: &BTreeSet<String>,
+) -> Result<Vec<Item>, MirrorError> {
+    let there = target.topics(Topics::All).await.map_err(MirrorError::Target)?;
+    let may_be_copy = |name: &&str| {
+        !listed.contains(*name) && selection.may_select(name) && config.rename.target_name(name) == *name
+    };
+    let there: Vec<&str> = there.iter().map(|topic| topic.name.as_str()).filter(may_be_copy).collect();
+    let there = target.settings(None, &there).await.map_err(MirrorError::Target)?;
+    let copies =
+        there.into_iter().filter(|(_, found)| found.as_ref().is_ok_and(is_copy)).map(|(name, _)| name);
+    selection
+        .hidden(source, |name| listed.contains(name), copies.collect())
+        .await
+        .map_err(MirrorError::Source)
 }
 
-/// Returns an error if the destination has one of these topics with the same topic id. It is then the source
-/// itself with another address.
-pub(super) async fn check_other_cluster(target: &Cluster, wanted: &[&TopicInfo]) -> Result<(), MirrorError> {
-    let named: Vec<String> = wanted.iter().map(|info| info.name.clone()).collect();
-    let there = target.topics(Topics::Named(&named)).await.map_err(MirrorError::Target)?;
-    let is_same = |info: &&&TopicInfo| !info.id.is_nil() && there.iter().any(|found| found.id == info.id);
-    match wanted.iter().find(is_same) {
-        Some(info) => Err(MirrorError::SameCluster { topic: info.name.clone() }),
-        None => Ok(()),
-    }
-}
-
-/// Returns true for topics of the brokers themselves. Old versions do not mark all of them as internal.
-fn is_internal(topic: &TopicInfo) -> bool {
-    topic.internal || topic.name.starts_with("__")
-}
-
-#[cfg(test)]
-#[expect(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-    use crate::cluster::ClusterConfig;
-    use regex::Regex;
-
-    #[test]
-    fn internal_topics_are_mirrored_only_if_they_are_named() {
-        let patterns = |all: &[&str]| all.iter().map(|one| Regex::new(one).unwrap()).collect::<Vec<_>>();
-        let cluster = ClusterConfig::new(["127.0.0.1:1"]);
-        let config = MirrorConfig {
-            topics: patterns(&[".*", "__named"]),
-            exclude: patterns(&["not.*"]),
-            paused: patterns(&["later"]),
-            ..MirrorConfig::new(cluster.clone(), cluster)
-        };
-        let selection = Selection::new(&config);
-        let treatment = |name: &str, internal| {
-            let (name, id) = (name.to_owned(), uuid::Uuid::nil());
-            selection.treatment(&TopicInfo { name, id, internal, partitions: Vec::new() })
-        };
-        assert_eq!(treatment("orders", false), Treatment::Copied);
-        assert_eq!(treatment("nothing", false), Treatment::Ignored);
-        assert_eq!(treatment("later", false), Treatment::Paused);
-        assert_eq!(treatment("__consumer_offsets", true), Treatment::Ignored);
-        assert_eq!(treatment("hidden", true), Treatment::Ignored);
-        assert_eq!(treatment("__named", true), Treatment::Copied);
+/// Returns an error unless source and destination are two clusters whose addresses lead to their own brokers.
+pub(super) async fn check_clusters(source: &Cluster, target: &Cluster) -> Result<(), MirrorError> {
+    match identity::compare(source, target).await {
+        Ok(same) => same.map_or(Ok(()), |same| Err(MirrorError::same(same))),
+        Err((Side::Source, error)) => Err(MirrorError::Source(error)),
+        Err((Side::Target, error)) => Err(MirrorError::Target(error)),
     }
 }

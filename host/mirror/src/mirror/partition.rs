@@ -11,98 +11,103 @@
 //!                a permanent state: see `trouble.rs`
 //! ```
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::aligning::{self, Aligned};
-use super::backoff::Backoff;
 use super::comparing::compare_from;
-use super::copying::Copying;
-use super::links::{Links, Topic};
-use super::progress::Cell;
+use super::copying::{Copying, Tries};
+use super::promoted;
 use super::state::State;
-use super::trouble::{Halt, Pass, Side, Trouble};
-use super::writers::Writers;
-use crate::cluster::{Partition, Topics};
+use super::target::is_promoted;
+use super::task::Task;
+use super::tombstones::Tombstones;
+use super::topic::End;
+use super::trouble::{Halt, Trouble};
+use crate::backoff::Backoff;
 
 /// Number of consecutive failures after which a mirror with `once` gives up a partition or topic.
 pub(super) const ONCE_FAILURES_MAX: u32 = 8;
 /// An attempt that lasts longer than this resets the number of consecutive failures.
 const STEADY: Duration = Duration::from_secs(60);
 
-/// The task of one partition.
-#[derive(Debug)]
-pub(super) struct Task {
-    pub(super) links: Arc<Links>,
-    pub(super) topic: Arc<Topic>,
-    /// The source's partition.
-    pub(super) partition: Partition,
-    /// The destination's partition, whose topic may have another name.
-    pub(super) copy: Partition,
-    pub(super) cell: Arc<Cell>,
-    pub(super) writers: Writers,
-    pub(super) stop: CancellationToken,
-}
-
-/// The state that a task keeps between attempts.
-#[derive(Debug, Default)]
-pub(super) struct Tries {
-    /// The copy's end has moved in this attempt.
-    pub(super) progress: bool,
-    /// Number of consecutive damaged batches.
-    pub(super) damaged: u32,
-    /// True after the first attempt.
-    pub(super) again: bool,
-}
+/// The time limit for the question whether a problem is caused by a promotion.
+const PROMOTION_MAX: Duration = Duration::from_secs(2);
 
 impl Task {
     /// Runs until the mirror or the partition stops or, with `once`, until the partition has caught up.
-    pub(super) async fn run(self) {
-        let (mut backoff, mut tries) = (Backoff::default(), Tries::default());
-        loop {
-            let begun = Instant::now();
-            let trouble = tokio::select! {
-                biased;
-                halt = self.topic.stopped() => Trouble::Halt(halt),
-                ended = self.attempt(&mut tries) => match ended {
-                    Ok(()) => return,
-                    Err(Trouble::Halt(halt)) => self.confirmed(halt).await,
-                    Err(trouble) => trouble,
-                },
-            };
-            if std::mem::take(&mut tries.progress) || begun.elapsed() > STEADY {
-                backoff.succeed();
-            }
-            tries.again = true;
-            match self.pause(trouble, &mut backoff) {
-                Err(halt) => {
-                    tracing::debug!(partition = %self.partition, state = ?halt.state, reason = halt.reason, "a partition stops");
-                    return self.cell.halt(halt);
+    pub(super) async fn run(self, tombstones: Tombstones) {
+        match self.copy(Tries { progress: false, damaged: 0, again: false, tombstones }).await {
+            Ok(()) => {}
+            Err(End::Promoted) => _ = self.stop.run_until_cancelled(promoted::watch(&self)).await,
+            Err(End::Halt(halt)) => {
+                tracing::debug!(partition = %self.partition, state = ?halt.state, reason = halt.reason, "a partition stops");
+                if halt.state == State::TargetNotExact {
+                    self.links.look_now.notify_one();
                 }
-                Ok(pause) => {
-                    tokio::select! {
-                        () = self.stop.cancelled() => return,
-                        halt = self.topic.stopped() => return self.cell.halt(halt),
-                        () = self.links.answers_again.notified() => {}
-                        () = sleep(pause) => {}
-                    }
-                }
+                self.cell.halt(halt);
             }
         }
     }
 
+    async fn copy(&self, mut tries: Tries) -> Result<(), End> {
+        let mut backoff = Backoff::default();
+        loop {
+            let begun = Instant::now();
+            let trouble = tokio::select! {
+                biased;
+                end = self.topic.ended() => return Err(end),
+                ended = self.attempt(&mut tries) => match ended {
+                    Ok(()) => return Ok(()),
+                    Err(Trouble::Halt(halt)) => self.confirmed(halt).await,
+                    Err(trouble) => trouble,
+                },
+            };
+            if !matches!(trouble, Trouble::Realign(_)) && self.is_promoted().await {
+                return Err(End::Promoted);
+            }
+            if std::mem::take(&mut tries.progress) || begun.elapsed() > STEADY {
+                backoff.succeed();
+            }
+            tries.again = true;
+            let pause = self.pause(trouble, &mut backoff).map_err(End::Halt)?;
+            tokio::select! {
+                () = self.stop.cancelled() => return Ok(()),
+                end = self.topic.ended() => return Err(end),
+                () = self.links.answers_again.notified() => {}
+                () = sleep(pause) => {}
+            }
+        }
+    }
+
+    /// Returns true if the copy was promoted, and tells the other partitions.
+    async fn is_promoted(&self) -> bool {
+        let keeper = self.links.keeper();
+        let asked = self.stop.run_until_cancelled(timeout(PROMOTION_MAX, keeper.configs(&self.topic))).await;
+        if matches!(asked, Some(Ok(Ok(copy))) if is_promoted(&self.topic, &copy)) {
+            self.topic.end(End::Promoted);
+            self.links.look_now.notify_one();
+        }
+        self.topic.is_promoted()
+    }
+
     async fn attempt(&self, tries: &mut Tries) -> Result<(), Trouble> {
-        self.cell.enter(State::Aligning, None);
-        let aligned = tokio::select! {
-            () = self.stop.cancelled() => return Ok(()),
-            aligned = self.aligned(tries) => aligned?,
-        };
-        match aligned {
-            Some(aligned) => Copying::begin(self, tries, aligned).await?.run().await,
-            None => Ok(()),
+        loop {
+            self.cell.enter(State::Aligning, None);
+            let Some(aligned) =
+                self.stop.run_until_cancelled(self.aligned(tries)).await.transpose()?.flatten()
+            else {
+                return Ok(());
+            };
+            if tries.tombstones.is_due() {
+                self.stop.run_until_cancelled(tries.tombstones.check(self)).await.transpose()?;
+                continue;
+            }
+            Copying::begin(self, tries, aligned).await?.run().await?;
+            if !tries.tombstones.is_due() {
+                return Ok(());
+            }
         }
     }
 
@@ -159,22 +164,5 @@ impl Task {
         tracing::debug!(partition = %self.partition, pass.reason, ?pause, "a partition waits");
         self.cell.wait(pass);
         Ok(pause)
-    }
-
-    /// Determines why the source does not know a partition: its topic was deleted or re-created, or the error
-    /// is temporary.
-    pub(super) async fn gone(&self, said: Pass) -> Trouble {
-        let named = [self.topic.name.clone()];
-        let found = match self.links.source.topics(Topics::Named(&named)).await {
-            Ok(found) => found,
-            Err(error) => return Trouble::of_cluster(Side::Source, &error),
-        };
-        match found.iter().find(|found| found.name == self.topic.name) {
-            None => Trouble::Halt(Halt::deleted(self.topic.id)),
-            Some(found) if found.id != self.topic.id => {
-                Trouble::Halt(Halt::recreated(self.topic.id, found.id))
-            }
-            Some(_) => Trouble::Pass(said),
-        }
     }
 }

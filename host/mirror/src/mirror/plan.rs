@@ -1,196 +1,137 @@
 //! Determines the actions of a mirror without changing anything.
 
-use std::collections::{BTreeMap, HashMap};
+mod partitions;
+mod types;
+
+use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::Arc;
 
-use serde::Serialize;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+pub use types::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Step};
 
-use super::MirrorError;
-use super::admin::Admin;
-use super::config::{MirrorConfig, OnDataLost, Patterns};
-use super::discover::{Selection, Treatment, check_other_cluster};
-use super::groups::{Committed, NO_GROUP};
-use super::links::Topic;
-use super::progress::Board;
-use super::security::{self, SecurityChange};
-use super::settings;
-use super::state::GroupStatus;
-use super::target::{Copies, Keeper, count};
-use super::trouble::{Halt, Pass, Trouble};
-use crate::cluster::{At, Cluster, ClusterError, Partition, TopicInfo, Topics, id_text};
+use super::config::{MirrorConfig, OnDataLost};
+use super::discover::{Discovered, check_clusters, discover};
+use super::error::MirrorError;
+use super::groups::{self, Reach};
+use super::promoted::{end_at_promotion, is_stranded};
+use super::security;
+use super::status::Board;
+use super::target::{Admin, Copies, Keeper, count, is_promoted};
+use super::topic::Topic;
+use super::trouble::{Halt, Pass, Side, Trouble};
+use crate::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
+use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
+use crate::settings;
+use verbatim_wire::topic_properties::REPORT;
 
-/// Number of partitions that are queried at the same time.
-const ASKING_MAX: usize = 64;
-
-/// The actions that a mirror would take.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Plan {
-    /// The topics, by name.
-    pub topics: Vec<PlannedTopic>,
-    /// Committed offsets of the groups, by group, topic and partition. Offsets with a reason would not be
-    /// changed at the destination.
-    pub groups: Vec<GroupStatus>,
-    /// The differences in ACLs, quotas and users.
-    pub security: Vec<SecurityChange>,
-    /// Patterns without a match, and groups that cannot be queried or have no committed offsets.
-    pub notes: Vec<String>,
-}
-
-/// The first action for a topic.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Step {
-    /// Create it at the destination as an exact topic.
-    Create,
-    /// Continue the existing copy, and add partitions if the source has more.
-    GoOn,
-    /// Report it, but do not copy it.
-    Pause,
-    /// Do not mirror it, for the given reason.
-    Stop,
-}
-
-/// The actions for one topic of the source.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct PlannedTopic {
-    /// Its name at the source.
-    pub topic: String,
-    /// The copy's name at the destination.
-    pub target_topic: String,
-    /// Its id at the source in Kafka's text format.
-    pub source_topic_id: String,
-    /// The first action.
-    pub step: Step,
-    /// The existing topic with the copy's name at the destination, if there is one.
-    pub copy: Option<PlannedCopy>,
-    /// The reason why it cannot be mirrored or would have to wait.
-    pub reason: Option<String>,
-    /// The remedy for this reason.
-    pub remedy: Option<String>,
-    /// Settings that would change at the copy; `None` for those that would be removed.
-    pub settings: BTreeMap<String, Option<String>>,
-    /// Settings that are not copied because the source hides their values.
-    pub secret: Vec<String>,
-    /// Other information for the operator.
-    pub notes: Vec<String>,
-    /// Its partitions, by index.
-    pub partitions: Vec<PlannedPartition>,
-}
-
-/// The existing topic at the destination.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct PlannedCopy {
-    /// True if it is an exact topic.
-    pub exact: bool,
-    /// Its number of partitions. Missing ones are added.
-    pub partitions: usize,
-}
-
-/// The current state of one partition.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct PlannedPartition {
-    /// Its index.
-    pub partition: i32,
-    /// The source's log start offset.
-    pub source_start: i64,
-    /// The source's high watermark.
-    pub source_end: i64,
-    /// The end of the copy as its readers see it; -1 if there is no copy yet.
-    pub end: i64,
-    /// The open transactions at the source in the order of their offsets.
-    pub open_transactions: Vec<OpenTransaction>,
-}
-
-/// An open transaction at the source. Until it ends, the copy can only be promoted by aborting it there.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct OpenTransaction {
-    /// The offset of its first record.
-    pub first_offset: i64,
-    /// Its producer; -1 if the source does not report it (Kafka before 2.8).
-    pub producer_id: i64,
-    /// The time of the producer's last record in milliseconds since 1970; -1 if unknown.
-    pub last_timestamp: i64,
-}
+/// A boxed future is not compiled again by each caller.
+type Planning<'a, T> = Pin<Box<dyn Future<Output = Result<T, MirrorError>> + Send + 'a>>;
 
 /// Returns the first actions that a mirror with this configuration would take. Changes neither cluster.
 ///
 /// # Errors
 /// One of the clusters does not answer, no topic matches, or the security settings are not accessible.
 #[inline(never)]
-pub fn plan(config: &MirrorConfig) -> Pin<Box<dyn Future<Output = Result<Plan, MirrorError>> + Send + '_>> {
-    // A boxed future is not compiled again by each caller.
-    Box::pin(compare(config))
+pub fn plan(config: &MirrorConfig) -> Planning<'_, Plan> {
+    Box::pin(async {
+        let (plan, _, error) = compare(config).await?;
+        error.map_or(Ok(plan), Err)
+    })
 }
 
-async fn compare(config: &MirrorConfig) -> Result<Plan, MirrorError> {
-    let (source, target) = config.clusters();
-    let selection = Selection::new(config);
-    let all = source.topics(Topics::All).await.map_err(MirrorError::Source)?;
+/// Does the same as [`plan`], and also returns the inventory. Its items are [`State::Planned`] if the mirror would copy
+/// them, and have the state that they would get otherwise.
+///
+/// # Errors
+/// One of the clusters does not answer, or no topic matches.
+#[inline(never)]
+pub fn dry_run(config: &MirrorConfig) -> Planning<'_, (Plan, Inventory)> {
+    Box::pin(async { compare(config).await.map(|(plan, inventory, _)| (plan, inventory)) })
+}
+
+/// Returns the plan, the inventory, and the first error about security settings.
+async fn compare(config: &MirrorConfig) -> Result<(Plan, Inventory, Option<MirrorError>), MirrorError> {
+    let ((source, target), selection) = (config.clusters(), config.selection());
+    check_clusters(&source, &target).await?;
+    let Discovered { wanted, paused, mut items, warnings, .. } =
+        discover(config, &selection, (&source, &target), |_| false).await?;
     if let Some(why) = source.topics_left_out() {
         tracing::warn!("{why}");
     }
-    let names: Vec<&str> = all.iter().map(|topic| topic.name.as_str()).collect();
-    let mut notes = selection.unmatched(&names);
-    let wanted: Vec<(TopicInfo, Treatment)> = all
-        .into_iter()
-        .map(|topic| (selection.treatment(&topic), topic))
-        .filter(|(treatment, _)| *treatment != Treatment::Ignored)
-        .map(|(treatment, topic)| (topic, treatment))
-        .collect();
-    if wanted.is_empty() {
+    if wanted.is_empty() && paused.is_empty() && items.iter().all(|item| item.state <= State::Unmatched) {
         return Err(MirrorError::NoTopic { patterns: selection.patterns() });
     }
-    let (admin, board, copies) = (Admin::new(config.target.clone()), Board::new().0, Copies::default());
-    let clusters = Clusters { source, target, config, admin, board, copies };
-    let found: Vec<&TopicInfo> = wanted.iter().map(|(topic, _)| topic).collect();
-    check_other_cluster(&clusters.target, &found).await?;
-    let copied = wanted.iter().filter(|(_, treatment)| *treatment == Treatment::Copied);
-    let refused = config.rename.refused(copied.map(|(topic, _)| topic.name.as_str()));
+    let mut notes: Vec<String> = Note::all(items.iter().filter(|item| item.state != State::Paused))
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let names: Vec<&str> = wanted.iter().map(|topic| topic.name.as_str()).collect();
+    let (refused, mut sources) = (
+        config.rename.refused(names.iter().copied()),
+        settings::read(&source, &names).await.map_err(MirrorError::Source)?,
+    );
+    let first = names.first().map(|name| config.rename.target_name(name));
+    let cluster = settings::cluster_defaults(&target, first.as_deref()).await.map_err(MirrorError::Target)?;
+    let (admin, board) = (Admin::new(config.target.clone()), Board::new().0);
+    let mut planner = Planner {
+        source: &source,
+        target: &target,
+        config,
+        admin,
+        board,
+        copies: Copies::default(),
+        cluster,
+        items: Vec::new(),
+        reach: groups::Copies::default(),
+    };
     let mut topics = Vec::new();
-    for (topic, treatment) in wanted {
-        topics.push(clusters.topic(&topic, treatment, refused.get(&topic.name)).await?);
+    for info in wanted.iter().chain(&paused) {
+        topics.push(planner.topic(info, sources.remove(&info.name), refused.get(&info.name)).await);
     }
     topics.sort_by(|one, other| one.topic.cmp(&other.topic));
-    let groups = clusters.groups(&topics, &mut notes).await?;
+    let (of_groups, groups, more_warnings) = groups::plan(config, &planner.reach).await;
+    let is_notable = |item: &&Item| !matches!(item.state, State::Copied | State::Planned | State::Paused);
+    let different =
+        planner.items.iter().filter(|item| item.kind == Kind::Setting && item.state != State::Unknown);
+    notes.extend(Note::all(different.chain(&of_groups).filter(is_notable)).iter().map(ToString::to_string));
+    notes.extend(warnings.into_iter().chain(more_warnings));
     let copied = topics.iter().filter(|topic| matches!(topic.step, Step::Create | Step::GoOn));
     let names = copied.map(|topic| (topic.topic.clone(), topic.target_topic.clone())).collect();
-    let security = security::plan(config, (&clusters.source, &clusters.target), &names).await?;
-    Ok(Plan { topics, groups, security, notes })
+    let security = security::plan(config, (&source, &target), &names).await;
+    let unlisted = security.items.iter().filter(|item| item.state == State::Excluded || item.name == ALL);
+    notes.extend(Note::all(unlisted).iter().map(ToString::to_string));
+    items.extend([planner.items, of_groups, security.items].concat());
+    Ok((Plan { topics, groups, security: security.changes, notes }, Inventory::new(items), security.error))
 }
 
-impl PlannedTopic {
-    fn stop(&mut self, halt: Halt) {
-        self.step = Step::Stop;
-        (self.reason, self.remedy) = (Some(halt.reason), Some(halt.remedy.to_owned()));
-    }
-}
-
-/// Both clusters, and the resources that a `Keeper` needs.
-struct Clusters<'a> {
-    source: Cluster,
-    target: Cluster,
+/// Both clusters, the resources that a `Keeper` needs, and the results so far.
+struct Planner<'a> {
+    source: &'a Cluster,
+    target: &'a Cluster,
     config: &'a MirrorConfig,
     admin: Admin,
     board: Board,
     copies: Copies,
+    /// The defaults of the destination, if it has joined a cluster.
+    cluster: Option<TopicSettings>,
+    items: Vec<Item>,
+    /// The ends that the copies would reach.
+    reach: groups::Copies,
 }
 
-impl Clusters<'_> {
+impl Planner<'_> {
+    /// Plans one topic, which is paused if it has no `settings`. Its problems do not affect other topics.
     async fn topic(
-        &self,
+        &mut self,
         info: &TopicInfo,
-        treatment: Treatment,
+        settings: Option<Result<TopicSettings, ClusterError>>,
         refused: Option<&String>,
-    ) -> Result<PlannedTopic, MirrorError> {
+    ) -> PlannedTopic {
         let topic = Topic::new(&info.name, &self.config.rename.target_name(&info.name), info.id);
         let mut planned = PlannedTopic {
             topic: topic.name.clone(),
             target_topic: topic.copy.clone(),
             source_topic_id: id_text(info.id),
-            step: if treatment == Treatment::Paused { Step::Pause } else { Step::GoOn },
+            step: if settings.is_some() { Step::GoOn } else { Step::Pause },
             copy: None,
             reason: None,
             remedy: None,
@@ -199,196 +140,182 @@ impl Clusters<'_> {
             notes: Vec::new(),
             partitions: Vec::new(),
         };
-        if let Some(reason) = refused {
-            planned.stop(Halt::not_renamed(reason));
-            return Ok(planned);
-        }
-        planned.copy = self.copy(&topic.copy).await?;
-        planned.partitions = self.partitions(info, &planned).await?;
-        if treatment == Treatment::Paused {
-            return Ok(planned);
-        }
-        let (admin, wanted, copies) = (&self.admin, &self.config.target_config, &self.copies);
-        let (target, board) = (&self.target, &self.board);
-        let keeper = Keeper { admin, target, board, wanted, replicas: None, copies };
-        if planned.copy.is_none() {
-            planned.step = Step::Create;
-            keeper.note_other_copy(&topic).await;
-        }
-        let checked = match planned.copy {
-            None => keeper.create(&topic, count(info), true).await.map(drop),
-            Some(_) => keeper.check(&topic).await,
+        let done = match refused {
+            Some(reason) => Err(Trouble::Halt(Halt::not_renamed(reason))),
+            None => self.look(info, &topic, settings, &mut planned).await,
         };
-        match checked {
-            Ok(()) => {}
-            Err(Trouble::Pass(Pass { reason, .. }) | Trouble::Realign(reason)) => {
-                planned.reason = Some(reason)
-            }
-            Err(Trouble::Halt(halt)) => {
-                planned.stop(halt);
-                return Ok(planned);
-            }
-        }
-        self.settings(&mut planned).await?;
-        self.notes(&mut planned);
-        Ok(planned)
-    }
-
-    /// Returns the committed offsets of all selected groups, and the predicted results.
-    async fn groups(
-        &self,
-        topics: &[PlannedTopic],
-        notes: &mut Vec<String>,
-    ) -> Result<Vec<GroupStatus>, MirrorError> {
-        if self.config.groups.is_empty() {
-            return Ok(Vec::new());
-        }
-        let ends: HashMap<(&str, i32), i64> = topics
-            .iter()
-            .filter(|topic| matches!(topic.step, Step::Create | Step::GoOn))
-            .flat_map(|topic| topic.partitions.iter().map(|one| (topic.topic.as_str(), one)))
-            .map(|(topic, one)| ((topic, one.partition), one.source_end))
-            .collect();
-        let end = |partition: &Partition| ends.get(&(partition.topic.as_str(), partition.index)).copied();
-        let wanted = Patterns::new(&self.config.groups);
-        let mut groups = self.source.groups().await.map_err(MirrorError::Source)?;
-        let names: Vec<&str> = groups.iter().map(|(group, _)| group.as_str()).collect();
-        notes.extend(wanted.unmatched(NO_GROUP, &names));
-        groups.retain(|(group, _)| wanted.matches(group));
-        let mut planned = Vec::new();
-        for (group, node) in groups {
-            let (source, renames) = ((&self.source, node), &self.config.rename);
-            let is_copied = |partition: &Partition| end(partition).is_some();
-            match Committed::of(&group, source, &self.target, renames, is_copied).await {
-                Ok(committed) => match committed.plan(&group, end) {
-                    none if none.is_empty() => notes.push(format!("group {group} has committed no offsets")),
-                    offsets => planned.extend(offsets),
-                },
-                Err(error) => notes.push(format!("group {group}: {error}")),
-            }
-        }
-        planned.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
-        Ok(planned)
-    }
-
-    async fn copy(&self, topic: &str) -> Result<Option<PlannedCopy>, MirrorError> {
-        let named = [topic.to_owned()];
-        let found = self.target.topics(Topics::Named(&named)).await.map_err(MirrorError::Target)?;
-        let Some(found) = found.first() else { return Ok(None) };
-        let set = self.target.topic_configs(topic).await.map_err(MirrorError::Target)?;
-        Ok(Some(PlannedCopy { exact: settings::is_copy(&set), partitions: found.partitions.len() }))
-    }
-
-    fn notes(&self, planned: &mut PlannedTopic) {
-        let reported = self.board.snapshot().notes.into_iter().filter(|note| note.topic == planned.topic);
-        planned.notes.extend(reported.map(|note| note.text));
-        let comes = match self.config.on_data_lost {
-            OnDataLost::Stop => "the partition would stop",
-            OnDataLost::Skip => "they would be skipped",
+        let item = match done {
+            Ok(()) => return planned,
+            Err(Trouble::Halt(halt)) => halt.item(&info.name),
+            Err(Trouble::Pass(pass)) => pass.item(&info.name),
+            Err(Trouble::Realign(reason)) => Pass::from(reason).item(&info.name),
         };
-        // An empty copy begins at the source's log start offset.
-        let lacking = planned.partitions.iter().filter(|one| one.end > 0 && one.source_start > one.end);
-        planned.notes.extend(lacking.map(|one| {
-            format!(
-                "partition {}: the source deleted offsets {} to {} before they were copied, {comes}",
-                one.partition, one.end, one.source_start
-            )
-        }));
+        if item.state.needs_operator() {
+            planned.step = Step::Stop;
+        }
+        (planned.reason, planned.remedy) = (item.reason.clone(), item.remedy.clone());
+        self.items.push(item);
+        planned
     }
 
-    async fn settings(&self, planned: &mut PlannedTopic) -> Result<(), MirrorError> {
-        let source = self.source.topic_configs(&planned.topic).await.map_err(MirrorError::Source)?;
-        let carried = settings::carried(&source, &self.config.target_config);
-        let copy = match planned.step {
-            Step::Create => settings::Settings::new(),
-            _ => self.target.topic_configs(&planned.target_topic).await.map_err(MirrorError::Target)?,
+    async fn look(
+        &mut self,
+        info: &TopicInfo,
+        topic: &Topic,
+        source: Option<Result<TopicSettings, ClusterError>>,
+        planned: &mut PlannedTopic,
+    ) -> Result<(), Trouble> {
+        let found = self.target.topics(Topics::Named(std::slice::from_ref(&topic.copy))).await;
+        let found = found.map_err(|error| Trouble::of_cluster(Side::Target, &error))?.pop();
+        let copy = match &found {
+            Some(_) => Some(self.keeper().configs(topic).await?),
+            None => None,
         };
-        planned.settings = settings::changes(&carried, &copy).into_iter().collect();
+        planned.copy = found.zip(copy.as_ref()).map(|(found, copy)| PlannedCopy {
+            exact: settings::is_copy(copy),
+            partitions: found.partitions.len(),
+        });
+        planned.partitions = partitions::of((self.source, self.target), info, planned).await?;
+        let Some(source) = source else {
+            planned
+                .partitions
+                .iter()
+                .for_each(|one| self.reach.add(&place(&topic.name, one), &topic.copy, Reach::Paused));
+            return Ok(());
+        };
+        if copy.as_ref().is_some_and(|copy| is_promoted(topic, copy)) {
+            return self.promoted(planned).await;
+        }
+        planned.step = if copy.is_some() { Step::GoOn } else { Step::Create };
+        let source = source.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+        partitions::check_readable(self.source, planned).await?;
+        let source =
+            settings::Topic { settings: &source, replicas: self.source.replication_factor(&info.name) };
+        let (copy, replicas) = match copy {
+            Some(copy) => self.keeper().check(topic, &copy).map(|()| (copy, None))?,
+            None => {
+                self.keeper().note_other_copy(topic).await;
+                self.keeper()
+                    .create(topic, (count(info), source.replicas), true)
+                    .await?
+                    .map(|(copy, replicas)| (copy, Some(replicas)))
+                    .unwrap_or_default()
+            }
+        };
+        let mut ours = settings::Topic::copy(&copy, self.cluster.as_ref());
+        ours.replicas = replicas.or(ours.replicas);
+        self.settings(planned, source, ours);
+        self.records(planned, &copy);
+        Ok(())
+    }
+
+    fn keeper(&self) -> Keeper<'_> {
+        let Self { admin, target, board, copies, config, .. } = self;
+        Keeper {
+            admin,
+            target,
+            board,
+            wanted: &config.target_config,
+            replicas: config.replication_factor,
+            copies,
+        }
+    }
+
+    async fn promoted(&mut self, planned: &mut PlannedTopic) -> Result<(), Trouble> {
+        (planned.step, planned.reason) = (Step::Pause, Some("the copy was promoted".to_owned()));
+        for one in &planned.partitions {
+            let (partition, copy) = (place(&planned.topic, one), place(&planned.target_topic, one));
+            let end = end_at_promotion((self.source, &partition), (self.target, &copy), (0, -1)).await;
+            let end = end.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+            self.reach.add(&partition, &copy.topic, Reach::Promoted(end));
+            let mut item =
+                Item::new(Kind::Partition, partition.to_string(), State::Promoted).of(&planned.topic);
+            if is_stranded(end, one.source_start..one.source_end) {
+                let halt = Halt::stranded(end);
+                item = item.because(halt.reason).remedy(halt.remedy);
+                item.state = State::Stranded;
+                planned.notes.push(item.to_string());
+            }
+            self.items.push(item);
+        }
+        self.items.push(Item::topic(&planned.topic, State::Promoted));
+        Ok(())
+    }
+
+    fn settings(
+        &mut self,
+        planned: &mut PlannedTopic,
+        source: settings::Topic<'_>,
+        copy: settings::Topic<'_>,
+    ) {
+        let compared = settings::compare(source, copy, self.config.destination(self.cluster.as_ref()));
+        let mut items = compared.differences;
+        for change @ (name, value) in &compared.changes {
+            // The host lists every property that it has. Others would have to be keys of a module.
+            if !copy.settings.all.is_empty()
+                && !copy.settings.all.contains_key(name)
+                && !settings::shapes_records(name)
+            {
+                items.push(settings::refused(change, "a host does not have this setting"));
+            } else {
+                items.push(settings::pending(change, source.settings, copy.settings, State::Planned));
+                planned.settings.insert(name.clone(), value.clone());
+            }
+        }
         if planned.step == Step::Create {
             let own = self.config.target_config.iter();
             planned.settings.extend(own.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))));
         }
-        planned.secret = carried.secret().map(str::to_owned).collect();
-        Ok(())
+        let secret = settings::effective(source.settings)
+            .into_iter()
+            .filter(|(_, one)| one.is_override && one.value.is_none());
+        planned.secret = secret.map(|(name, _)| name).collect();
+        items.push(Item::new(
+            Kind::Setting,
+            ALL,
+            if planned.step == Step::Create { State::Planned } else { State::Copied },
+        ));
+        self.items.extend(items.into_iter().map(|item| item.of(&planned.topic)));
     }
 
-    /// Returns the current state of all partitions.
-    async fn partitions(
-        &self,
-        info: &TopicInfo,
-        planned: &PlannedTopic,
-    ) -> Result<Vec<PlannedPartition>, MirrorError> {
-        let copied = planned.copy.map_or(0, |copy| copy.partitions);
-        let room = Arc::new(Semaphore::new(ASKING_MAX));
-        let mut asking = JoinSet::new();
-        for (place, partition) in info.partitions.iter().enumerate() {
-            let partition = Partition { topic: info.name.clone(), index: partition.index };
-            let (source, room) = (self.source.clone(), Arc::clone(&room));
-            let copy = Partition { topic: planned.target_topic.clone(), index: partition.index };
-            let target = (place < copied).then(|| (self.target.clone(), copy));
-            asking.spawn(async move {
-                // The semaphore is never closed.
-                let _permit = room.acquire().await;
-                look((&source, &partition), target.as_ref()).await
+    /// Adds the items of a topic that can be copied, and those of its partitions.
+    fn records(&mut self, planned: &mut PlannedTopic, copy: &TopicSettings) {
+        let reported = self.board.snapshot().notes.into_iter().filter(|note| note.topic == planned.topic);
+        planned.notes.extend(reported.map(|note| note.text));
+        let earlier = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
+        let earlier = earlier.missing().filter(|item| item.kind == Kind::Partition);
+        planned.notes.extend(earlier.map(|item| format!("the last mirror has reported: {item}")));
+        let is_whole = planned.copy.is_some_and(|copy| copy.partitions >= planned.partitions.len());
+        self.items.push(Item::topic(&planned.topic, if is_whole { State::Copied } else { State::Planned }));
+        for one in &planned.partitions {
+            let partition = place(&planned.topic, one);
+            self.reach.add(&partition, &planned.target_topic, Reach::To(one.source_end));
+            let item = |state| Item::new(Kind::Partition, partition.to_string(), state).of(&planned.topic);
+            // An empty copy begins at the source's log start offset.
+            self.items.push(if one.end > 0 && one.source_start > one.end {
+                let (state, comes) = match self.config.on_data_lost {
+                    OnDataLost::Stop => (State::Failed, "the partition would stop"),
+                    OnDataLost::Skip => (State::Different, "they would be skipped"),
+                };
+                let reason = format!(
+                    "the source deleted offsets {} to {} before they were copied, {comes}",
+                    one.end, one.source_start
+                );
+                planned.notes.push(format!("partition {}: {reason}", one.partition));
+                item(state).because(reason)
+            } else if one.end == one.source_end {
+                item(State::Copied)
+            } else {
+                item(State::Planned).because(format!(
+                    "the source ends at {}, the copy at {}",
+                    one.source_end,
+                    one.end.max(0)
+                ))
             });
         }
-        let mut partitions = Vec::new();
-        while let Some(asked) = asking.join_next().await {
-            partitions.push(asked.map_err(|error| MirrorError::Ended(error.to_string()))??);
-        }
-        partitions.sort_by_key(|partition| partition.partition);
-        Ok(partitions)
     }
 }
 
-async fn look(
-    (source, partition): (&Cluster, &Partition),
-    target: Option<&(Cluster, Partition)>,
-) -> Result<PlannedPartition, MirrorError> {
-    let source_start = offset(source, partition, At::Earliest).await.map_err(MirrorError::Source)?;
-    let source_end = offset(source, partition, At::Latest).await.map_err(MirrorError::Source)?;
-    let end = match target {
-        Some((target, copy)) => offset(target, copy, At::Latest).await.map_err(MirrorError::Target)?,
-        None => -1,
-    };
-    let open_transactions = open(source, partition, source_end).await.map_err(MirrorError::Source)?;
-    Ok(PlannedPartition { partition: partition.index, source_start, source_end, end, open_transactions })
-}
-
-/// Returns the open transactions of a partition whose high watermark was `end` a moment ago. Most partitions
-/// have none, which the last stable offset shows without a request for all producers.
-async fn open(
-    source: &Cluster,
-    partition: &Partition,
-    end: i64,
-) -> Result<Vec<OpenTransaction>, ClusterError> {
-    let stable = match source.list_offset(partition, At::Latest, true).await {
-        Ok(listed) => listed.map_or(end, |listed| listed.offset),
-        // This version does not support transactions yet.
-        Err(ClusterError::Unsupported(_)) => end,
-        Err(error) => return Err(error),
-    };
-    if stable >= end {
-        return Ok(Vec::new());
-    }
-    let producers = match source.producers(partition).await {
-        Err(ClusterError::Unsupported(_)) => {
-            return Ok(vec![OpenTransaction { first_offset: stable, producer_id: -1, last_timestamp: -1 }]);
-        }
-        producers => producers?,
-    };
-    let open = producers.iter().filter(|producer| producer.transaction_start >= 0);
-    let mut open: Vec<_> = open
-        .map(|producer| OpenTransaction {
-            first_offset: producer.transaction_start,
-            producer_id: producer.id,
-            last_timestamp: producer.last_timestamp,
-        })
-        .collect();
-    open.sort_unstable();
-    Ok(open)
-}
-
-async fn offset(cluster: &Cluster, partition: &Partition, at: At) -> Result<i64, ClusterError> {
-    Ok(cluster.list_offset(partition, at, false).await?.map_or(-1, |listed| listed.offset))
+fn place(topic: &str, partition: &PlannedPartition) -> Partition {
+    Partition { topic: topic.to_owned(), index: partition.partition }
 }

@@ -12,15 +12,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::topic_properties::{EXACT, SOURCE_TOPIC_ID};
 
 pub use report::{SecurityAction, SecurityChange};
 
-use super::MirrorError;
 use super::config::MirrorConfig;
-use super::links::{Links, Topic};
-use super::target::{EXACT, SOURCE_TOPIC_ID};
+use super::error::MirrorError;
+use super::links::Links;
+use super::topic::Topic;
 use super::trouble::Side;
 use crate::cluster::{Acl, Cluster, ClusterError, Quota, id_text};
+use crate::inventory::{Item, Kind, State};
+use crate::selection::{Patterns, Selection};
+use report::{Failure, Findings};
 
 /// The maximum number of changes in one request.
 const CHANGES_MAX: usize = 500;
@@ -35,6 +39,21 @@ struct Round<'a> {
     target: &'a Cluster,
     /// True to change nothing.
     only_check: bool,
+    selection: Selection,
+    groups: Patterns,
+}
+
+impl<'a> Round<'a> {
+    fn new(config: &'a MirrorConfig, (source, target): (&'a Cluster, &'a Cluster), only_check: bool) -> Self {
+        Self {
+            config,
+            source,
+            target,
+            only_check,
+            selection: config.selection(),
+            groups: Patterns::new(&config.groups),
+        }
+    }
 }
 
 /// The memory of a running mirror about security settings.
@@ -48,23 +67,56 @@ pub(super) struct Security {
     protected: BTreeSet<String>,
 }
 
+/// The prediction of a dry run.
+#[derive(Default)]
+pub(super) struct Planned {
+    pub(super) changes: Vec<SecurityChange>,
+    pub(super) items: Vec<Item>,
+    /// The first error that prevents a whole kind.
+    pub(super) error: Option<MirrorError>,
+}
+
+/// Checks that ACLs can be read and changed, if they are to be copied.
+pub(super) async fn check_acls(
+    config: &MirrorConfig,
+    (source, target): (&Cluster, &Cluster),
+) -> Result<(), MirrorError> {
+    if config.acls {
+        let round = Round::new(config, (source, target), true);
+        acls::copy(&round, &Names::new(), &mut BTreeSet::new(), &mut Findings::default())
+            .await
+            .map_err(|failure| failure.error)?;
+    }
+    Ok(())
+}
+
 /// Returns the changes that a new mirror would make for these topics.
 pub(super) async fn plan(
     config: &MirrorConfig,
     (source, target): (&Cluster, &Cluster),
     topics: &Names,
-) -> Result<Vec<SecurityChange>, MirrorError> {
-    let (round, mut changes) = (Round { config, source, target, only_check: true }, Vec::new());
-    if config.acls {
-        acls::copy(&round, topics, &mut BTreeSet::new(), &mut changes).await?;
+) -> Planned {
+    let (round, mut planned) = (Round::new(config, (source, target), true), Planned::default());
+    for kind in requested(config) {
+        let mut findings = Findings::default();
+        let result = match kind {
+            Kind::Acl => acls::copy(&round, topics, &mut BTreeSet::new(), &mut findings).await.map(drop),
+            Kind::Quota => quotas::copy(&round, &mut BTreeMap::new(), &mut findings).await,
+            _ => users::compare(&round, &mut findings).await,
+        };
+        planned.items.extend(findings.items(kind, true));
+        planned.changes.extend(findings.changes);
+        if let Err(failure) = result {
+            planned.items.push(failure.item(kind));
+            planned.error.get_or_insert(failure.error);
+        }
     }
-    if config.quotas {
-        quotas::copy(&round, &mut BTreeMap::new(), &mut changes).await?;
-    }
-    if config.users {
-        users::compare(&round, &mut changes).await?;
-    }
-    Ok(changes)
+    planned
+}
+
+fn requested(config: &MirrorConfig) -> impl Iterator<Item = Kind> + use<> {
+    let all = [(Kind::Acl, config.acls), (Kind::Quota, config.quotas), (Kind::User, config.users)];
+    all.into_iter().filter_map(|(kind, is_requested)| is_requested.then_some(kind))
 }
 
 impl Security {
@@ -76,19 +128,16 @@ impl Security {
     /// Copies the settings once and reports the results. A failure of one kind does not affect the others.
     pub(super) async fn copy(&mut self, links: &Links, topics: &[Arc<Topic>]) -> Result<(), MirrorError> {
         let Links { config, source, target, board, .. } = links;
-        let round = Round { config, source, target, only_check: false };
-        let (mut results, mut changes) = (Vec::new(), Vec::new());
-        if config.acls {
-            let result = self.copy_acls(&round, topics, &mut changes).await;
-            results.push(report::publish(board, acls::KIND, &mut changes, result));
-        }
-        if config.quotas {
-            let result = quotas::copy(&round, &mut self.quotas, &mut changes).await;
-            results.push(report::publish(board, quotas::KIND, &mut changes, result));
-        }
-        if config.users {
-            let result = users::compare(&round, &mut changes).await;
-            results.push(report::publish(board, users::KIND, &mut changes, result));
+        let round = Round::new(config, (source, target), false);
+        let mut results = Vec::new();
+        for kind in requested(config) {
+            let mut findings = Findings::default();
+            let result = match kind {
+                Kind::Acl => self.copy_acls(&round, topics, &mut findings).await,
+                Kind::Quota => quotas::copy(&round, &mut self.quotas, &mut findings).await,
+                _ => users::compare(&round, &mut findings).await,
+            };
+            results.push(report::publish(board, kind, &findings, result));
         }
         results.into_iter().collect()
     }
@@ -97,15 +146,22 @@ impl Security {
         &mut self,
         round: &Round<'_>,
         topics: &[Arc<Topic>],
-        changes: &mut Vec<SecurityChange>,
-    ) -> Result<(), MirrorError> {
+        findings: &mut Findings,
+    ) -> Result<(), Failure> {
         self.protected.clear();
-        let names = still_copies(round.target, topics).await.map_err(MirrorError::Target)?;
-        let refused = acls::copy(round, &names, &mut self.acls, changes).await?;
-        self.protected =
-            names.into_values().filter(|copy| !refused.contains_key(&(Acl::TOPIC, copy.clone()))).collect();
-        match refused.into_values().next() {
-            Some(reason) => Err(MirrorError::Security { option: acls::OPTION, reason }),
+        let names = still_copies(round.target, topics).await.map_err(failed(
+            acls::OPTION,
+            Side::Target,
+            "DescribeConfigs",
+        ))?;
+        let refused = acls::copy(round, &names, &mut self.acls, findings).await?;
+        let is_refused = |copy: &String| refused.iter().any(|(acl, _)| acls::covers(acl, Acl::TOPIC, copy));
+        self.protected = names.into_values().filter(|copy| !is_refused(copy)).collect();
+        match refused.into_iter().next() {
+            Some((_, reason)) => Err(Failure {
+                state: State::Failed,
+                error: MirrorError::Security { option: acls::OPTION, reason },
+            }),
             None => Ok(()),
         }
     }
@@ -124,7 +180,7 @@ async fn still_copies(target: &Cluster, topics: &[Arc<Topic>]) -> Result<Names, 
 }
 
 /// Returns a function that explains the failure of a request, which needs this operation on the cluster.
-fn failed(option: &'static str, side: Side, operation: &'static str) -> impl Fn(ClusterError) -> MirrorError {
+fn failed(option: &'static str, side: Side, operation: &'static str) -> impl Fn(ClusterError) -> Failure {
     let (side, enable) = match side {
         Side::Source => ("source", ""),
         Side::Target => ("destination", "start the host with --authorizer, or "),
@@ -144,6 +200,9 @@ fn failed(option: &'static str, side: Side, operation: &'static str) -> impl Fn(
             ClusterError::Unsupported(_) => format!("{side}: {error}; remedy: upgrade it, or omit {option}"),
             _ => format!("{side}: {}", error.explained()),
         };
-        MirrorError::Security { option, reason }
+        Failure {
+            state: Item::failed(Kind::Acl, "", side, &error).state,
+            error: MirrorError::Security { option, reason },
+        }
     }
 }

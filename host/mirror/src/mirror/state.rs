@@ -1,7 +1,11 @@
 //! The states of a mirror and its partitions, each with a reason and a remedy.
 
-use serde::Serialize;
+use serde::ser::SerializeMap as _;
+use serde::{Serialize, Serializer};
 use verbatim_wire::names::first_of;
+
+/// The name of the state of a [promoted](PartitionStatus::is_promoted) partition.
+pub const PROMOTED: &str = "promoted";
 
 /// The state of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -13,7 +17,7 @@ pub enum State {
     Mirroring,
     /// The copy has reached the end of the source, or did a moment ago.
     CaughtUp,
-    /// The configuration excludes it from copying.
+    /// The configuration excludes it from copying, or its copy [was promoted](PartitionStatus::is_promoted).
     Paused,
     /// A temporary failure; there will be another attempt after a pause.
     Waiting,
@@ -27,7 +31,8 @@ pub enum State {
     SourceRecreated,
     /// The source was truncated below the copy's end.
     SourceTruncated,
-    /// Source and copy have different data at the same offset, or no common history.
+    /// Source and copy have different data at the same offset, or no common history. Or the source has records that
+    /// the promoted copy lacks.
     Diverged,
     /// The destination's topic is not exact, is the copy of another topic, or does not belong to a Verbatim
     /// host.
@@ -105,7 +110,7 @@ impl std::fmt::Display for State {
 }
 
 /// The status of one partition.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionStatus {
     /// The topic's name at the source.
     pub topic: String,
@@ -149,6 +154,32 @@ pub struct PartitionStatus {
     pub skipped: Vec<Skipped>,
 }
 
+impl PartitionStatus {
+    /// Returns true if the copy was promoted and lacks nothing. Its state is then [`State::Paused`], with a reason.
+    pub fn is_promoted(&self) -> bool {
+        self.state == State::Paused && self.reason.is_some()
+    }
+
+    /// Returns the name of the state in JSON and metrics: [`PROMOTED`], or that of [`Self::state`].
+    pub fn state_name(&self) -> &'static str {
+        if self.is_promoted() { PROMOTED } else { self.state.name() }
+    }
+}
+
+impl Serialize for PartitionStatus {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        macro_rules! fields {
+            ($out:ident: $($field:ident),*) => { $($out.serialize_entry(stringify!($field), &self.$field)?;)* };
+        }
+        let mut out = serializer.serialize_map(None)?;
+        fields!(out: topic, target_topic, partition);
+        out.serialize_entry("state", self.state_name())?;
+        fields!(out: reason, remedy, end, source_start, source_end, source_epoch, lag_records, lag_ms);
+        fields!(out: batches, records, bytes, copied_bytes, remaining_bytes, skipped);
+        out.end()
+    }
+}
+
 /// Offsets that the copy lacks because the source had deleted them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Skipped {
@@ -167,7 +198,7 @@ pub struct TopicNote {
     pub topic: String,
     /// The message.
     pub text: String,
-    /// True if an action fails and is retried.
+    /// True if an action fails and is retried, or if something is not copied until an operator acts.
     #[serde(skip)]
     pub is_failure: bool,
 }
@@ -183,7 +214,7 @@ pub struct GroupStatus {
     pub target_topic: String,
     /// The partition's index.
     pub partition: i32,
-    /// The committed offset at the source.
+    /// The committed offset at the source; -1 if it was deleted there.
     pub source_offset: i64,
     /// The committed offset at the destination; -1 if there is none.
     pub offset: i64,
@@ -235,13 +266,6 @@ pub struct Problem {
     pub first: Vec<String>,
     /// The duration of the problem in seconds.
     pub seconds: u64,
-}
-
-impl Snapshot {
-    /// Returns the current problems, once per reason. `seconds` is not available here.
-    pub fn problems(&self) -> Vec<Problem> {
-        super::problems::of(&self.partitions)
-    }
 }
 
 impl Problem {

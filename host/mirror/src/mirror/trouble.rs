@@ -7,6 +7,7 @@ use verbatim_wire::exact_producer::{Apart, EpochEnd, ExactError};
 
 use super::state::State;
 use crate::cluster::{ClusterError, Partition, id_text};
+use crate::inventory::{self, Item};
 use crate::verify::{BatchHeader, Difference};
 
 /// The reason why a partition cannot continue.
@@ -26,11 +27,23 @@ pub(super) struct Pass {
     pub(super) reason: String,
     /// The remedy, if it is known.
     pub(super) remedy: Option<String>,
+    /// True if a permission is missing.
+    pub(super) is_denied: bool,
 }
 
 impl From<String> for Pass {
     fn from(reason: String) -> Self {
-        Self { reason, remedy: None }
+        Self { reason, remedy: None, is_denied: false }
+    }
+}
+
+impl Pass {
+    /// Returns the item of a topic with this problem.
+    pub(super) fn item(&self, topic: &str) -> Item {
+        let state = if self.is_denied { inventory::State::Denied } else { inventory::State::Unknown };
+        let mut item = Item::topic(topic, state).because(&self.reason);
+        item.remedy.clone_from(&self.remedy);
+        item
     }
 }
 
@@ -56,6 +69,11 @@ pub(super) enum Side {
 impl Halt {
     fn new(state: State, reason: String) -> Self {
         Self { state, reason, remedy: remedy(state), differs_at: None }
+    }
+
+    /// Returns the item of a topic with this problem.
+    pub(super) fn item(&self, topic: &str) -> Item {
+        Item::topic(topic, inventory::State::Failed).because(&self.reason).remedy(self.remedy)
     }
 
     pub(super) fn data_lost(end: i64, source_start: i64) -> Self {
@@ -200,7 +218,7 @@ impl Halt {
 
     /// Describes a copy that was created with another permission to rewrite records.
     pub(super) fn other_permission(topic: &str, found: &str, wanted: &str) -> Self {
-        let name = crate::verify::REWRITE.0;
+        let name = verbatim_wire::topic_properties::REWRITE;
         let reason = format!(
             "the destination's topic {topic} has {name}={found}, expected {wanted}, which can only be set \
              for a new topic"
@@ -250,14 +268,33 @@ impl Halt {
         Self::failed(format!("{failures} consecutive attempts failed: {last}"))
     }
 
-    /// Describes a write that the destination's policy refuses. If the reason is the rewriting of records,
-    /// only a new copy can permit it.
+    /// Describes a write that the destination's policy refuses. The refusal ends with the deciding property, as
+    /// `name=value`. Only a new copy can permit the rewriting of records.
     fn policy(message: String) -> Self {
-        let is_rewriting = message.contains(crate::verify::REWRITE.0);
+        let is_rewriting = message.contains(&format!("{}=", verbatim_wire::topic_properties::REWRITE));
         let halt = Self::not_exact(message);
         let remedy =
             "Delete the copy, then start again with --target-config produce.at.offset.rewrite=allow.";
         if is_rewriting { Self { remedy, ..halt } } else { halt }
+    }
+
+    /// Describes a copy that may keep keys which the source has deleted.
+    pub(super) fn missed_tombstones(finding: &str) -> Self {
+        let remedy = "Delete the copy and start the mirror again. To accept that deleted keys remain, start it with \
+            --on-data-lost skip.";
+        let reason =
+            format!("the source may have cleaned away tombstones before they were copied: {finding}");
+        Self { remedy, ..Self::new(State::SourceDataLost, reason) }
+    }
+
+    /// Describes records of the source that the promoted copy lacks.
+    pub(super) fn stranded(from: i64) -> Self {
+        let remedy = "Stop the producers at the source, for example by denying Write there. Then read these records at the \
+            source and produce them to the promoted topic.";
+        let reason = format!(
+            "records from offset {from} on have reached the source, but not the copy before its promotion"
+        );
+        Self { remedy, ..Self::new(State::Diverged, reason) }
     }
 
     fn too_large(message: String) -> Self {
@@ -322,11 +359,12 @@ impl Trouble {
         match (error, side) {
             // A certificate, user or permission can be renewed while the mirror runs, so do not end it.
             (ClusterError::Denied(ClientError::Denied { problem, remedy }), _) => {
-                Self::Pass(Pass { reason: format!("{who}: {problem}"), remedy: Some(remedy.clone()) })
+                Self::Pass(Pass { remedy: Some(remedy.clone()), ..format!("{who}: {problem}").into() })
             }
             (ClusterError::Refused { .. }, _) if let Some(remedy) = error.remedy() => {
-                Self::Pass(Pass { reason: said, remedy: Some(remedy.to_owned()) })
+                Self::Pass(Pass { reason: said, remedy: Some(remedy.to_owned()), is_denied: true })
             }
+            (ClusterError::Refused { .. }, _) if error.is_temporary() => Self::Pass(said.into()),
             (ClusterError::Denied(_) | ClusterError::Unavailable { .. }, _)
             | (ClusterError::Unknown(_), Side::Source) => Self::Pass(said.into()),
             (ClusterError::Unknown(_), Side::Target) => Self::Halt(Halt::not_exact(said)),

@@ -12,7 +12,7 @@ pub enum VerifyError {
     #[error("{0}")]
     Options(String),
     /// A cluster does not answer.
-    #[error("the {side} at {address} does not answer: {}", .error.explained())]
+    #[error("the {side} at {address} {}: {}", if .error.is_temporary() { "does not answer" } else { "cannot be used" }, .error.explained())]
     Cluster {
         /// The side of the cluster.
         side: Side,

@@ -7,10 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use regex::Regex;
-
-use super::report::{Both, Committed, GroupReport, Side, Verdict};
-use crate::cluster::{Cluster, ClusterError, GroupOffset};
+use super::report::{Both, Committed, GroupReport, Verdict};
+use crate::backoff::Patience;
+use crate::cluster::{Cluster, GroupOffset, Partition};
+use crate::groups::{AtSource, AtTarget, Found, Listing, Receipt, client, failed};
+use crate::inventory::{Item, Kind, State};
+use crate::selection::Patterns;
 
 /// Maximum number of rounds.
 const ROUNDS_MAX: u32 = 4;
@@ -24,71 +26,91 @@ type Commits = BTreeMap<Place, Committed>;
 /// The selected groups and topics.
 #[derive(Debug)]
 pub(super) struct Wanted<'a> {
-    pub(super) groups: &'a [Regex],
+    pub(super) groups: &'a Patterns,
     /// The topic names of each side, mapped to those of the source.
     pub(super) topics: Both<BTreeMap<String, String>>,
 }
 
+/// The results for all groups.
+#[derive(Debug, Default)]
+pub(super) struct Compared {
+    pub(super) reports: Vec<GroupReport>,
+    /// The offsets that differ because their group has read further at the target.
+    pub(super) moved: Vec<GroupReport>,
+    /// The items of groups that cannot be compared.
+    pub(super) failures: Vec<Item>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// The answers of one round.
+#[derive(Debug, Default)]
+struct Round {
+    commits: Both<Commits>,
+    /// The offsets of the target that consumers have committed there.
+    consumed: BTreeSet<Place>,
+    failures: Vec<Item>,
+    warnings: Vec<String>,
+}
+
 /// Compares the offsets that groups have committed for these topics.
-pub(super) async fn compare(clusters: Both<&Cluster>, wanted: &Wanted<'_>) -> Vec<GroupReport> {
-    let ask = || async {
-        let target = commits(clusters, Side::Target, wanted).await.map_err(|error| (Side::Target, error))?;
-        let source = commits(clusters, Side::Source, wanted).await.map_err(|error| (Side::Source, error))?;
-        Ok(Both { source, target })
-    };
-    match settled(ask).await {
-        Ok(reports) => reports,
-        Err((side, error)) => vec![GroupReport {
-            group: "*".to_owned(),
-            topic: "*".to_owned(),
-            target_topic: "*".to_owned(),
-            partition: -1,
-            verdict: Verdict::Undecided,
-            reason: format!("the {side} does not report its groups' offsets: {error}"),
-            committed: Both::default(),
-        }],
-    }
+pub(super) async fn compare(clusters: Both<&Cluster>, wanted: &Wanted<'_>) -> Compared {
+    let clusters =
+        &Both { source: client(clusters.source.config()), target: client(clusters.target.config()) };
+    settled(|| async {
+        let mut patience = Patience::new();
+        loop {
+            let round = ask(clusters, wanted).await;
+            if round.failures.iter().all(|item| item.state != State::Unknown) || !patience.waits().await {
+                return round;
+            }
+        }
+    })
+    .await
 }
 
 /// Repeats the requests until only offsets that are behind or missing differ, up to the maximum number of
 /// rounds.
-async fn settled<A>(ask: impl Fn() -> A) -> Result<Vec<GroupReport>, (Side, ClusterError)>
-where
-    A: Future<Output = Result<Both<Commits>, (Side, ClusterError)>>,
-{
-    let mut asked = vec![ask().await?];
+async fn settled<A: Future<Output = Round>>(ask: impl Fn() -> A) -> Compared {
+    let mut asked = vec![ask().await];
     loop {
-        let reports = reports(&asked);
-        let is_open =
-            reports.iter().any(|report| matches!(report.verdict, Verdict::Diverged | Verdict::Undecided));
+        let compared = reports(&asked);
+        let is_open = compared
+            .reports
+            .iter()
+            .any(|report| matches!(report.verdict, Verdict::Diverged | Verdict::Undecided));
         if !is_open || asked.len() >= usize::try_from(ROUNDS_MAX).unwrap_or(1) {
-            return Ok(reports);
+            return compared;
         }
         tokio::time::sleep(PAUSE).await;
-        asked.push(ask().await?);
+        asked.push(ask().await);
     }
 }
 
 /// Creates the reports from the last answers. Offsets that changed in every round remain undecided.
-fn reports(asked: &[Both<Commits>]) -> Vec<GroupReport> {
-    let Some(now) = asked.last() else { return Vec::new() };
-    let places: BTreeSet<&Place> = now.source.keys().chain(now.target.keys()).collect();
-    let report = |place: &Place| {
-        let of = |commits: &Both<Commits>| Both {
-            source: commits.source.get(place).cloned(),
-            target: commits.target.get(place).cloned(),
+fn reports(asked: &[Round]) -> Compared {
+    let Some(now) = asked.last() else { return Compared::default() };
+    let mut compared =
+        Compared { failures: now.failures.clone(), warnings: now.warnings.clone(), ..Compared::default() };
+    let places: BTreeSet<&Place> = now.commits.source.keys().chain(now.commits.target.keys()).collect();
+    for place in places {
+        let of = |round: &Round| Both {
+            source: round.commits.source.get(place).cloned(),
+            target: round.commits.target.get(place).cloned(),
         };
         let committed = of(now);
         let (mut verdict, mut reason) = judge(committed.source.as_ref(), committed.target.as_ref());
-        if verdict == Verdict::Diverged && asked.iter().any(|before| of(before) != committed) {
+        let has_moved =
+            now.consumed.contains(place) && matches!(verdict, Verdict::Diverged | Verdict::Missing);
+        if verdict == Verdict::Diverged && !has_moved && asked.iter().any(|before| of(before) != committed) {
             verdict = Verdict::Undecided;
             reason.push_str("; this changed while it was compared");
         }
         let (group, topic, partition) = place.clone();
-        let target_topic = topic.clone();
-        GroupReport { group, topic, target_topic, partition, verdict, reason, committed }
-    };
-    places.into_iter().map(report).collect()
+        let report =
+            GroupReport { group, target_topic: topic.clone(), topic, partition, verdict, reason, committed };
+        if has_moved { &mut compared.moved } else { &mut compared.reports }.push(report);
+    }
+    compared
 }
 
 fn judge(source: Option<&Committed>, target: Option<&Committed>) -> (Verdict, String) {
@@ -112,25 +134,111 @@ fn describe(committed: &Committed) -> String {
     format!("offset {}, leader epoch {}", committed.offset, committed.leader_epoch)
 }
 
-async fn commits(clusters: Both<&Cluster>, side: Side, wanted: &Wanted<'_>) -> Result<Commits, ClusterError> {
-    let (cluster, topics) = (clusters.of(side), wanted.topics.of(side));
-    let mut commits = Commits::new();
-    let groups = cluster.groups().await?.into_iter();
-    for (group, node) in groups.filter(|(group, _)| wanted.groups.iter().any(|one| one.is_match(group))) {
-        for GroupOffset { partition, offset, leader_epoch, metadata } in
-            cluster.group_offsets(node, &group).await?
-        {
-            if let Some(topic) = topics.get(&partition.topic) {
-                let place = (group.clone(), topic.clone(), partition.index);
-                commits.insert(place, Committed { offset, leader_epoch, metadata });
+async fn ask(clusters: &Both<Cluster>, wanted: &Wanted<'_>) -> Round {
+    let listing = Listing::of(&clusters.target).await;
+    let first = AtSource::read(&clusters.source, &listing, wanted.groups, &BTreeSet::new()).await;
+    let target = AtTarget::read(&clusters.target, &listing, &first.groups).await;
+    let source =
+        AtSource::again(&clusters.source, &Vec::from_iter(first.groups.keys().map(String::as_str))).await;
+    let failures = first.gap.into_iter().chain(listing.gap("target")).collect();
+    let mut round = Round { failures, warnings: first.warnings, ..Round::default() };
+    for (group, at_source) in &source {
+        let Some(at_target) = target.groups.get(group) else { continue };
+        let reads = |found: &Found, topics: &BTreeMap<_, _>| {
+            found.offsets.keys().any(|one| topics.contains_key(&one.topic))
+        };
+        match (at_source, at_target) {
+            (Ok(at_source), Ok(at_target)) => {
+                let receipts = target.receipts.get(group).and_then(|found| found.as_ref().ok());
+                round.add(group, Both { source: at_source, target: at_target }, receipts, wanted);
             }
+            (Ok(found), Err(error))
+                if !reads(found, &wanted.topics.source)
+                    && !first.requested.contains(group)
+                    && !error.is_temporary() => {}
+            (Err(error), Ok(found))
+                if !reads(found, &wanted.topics.target)
+                    && !first.requested.contains(group)
+                    && !error.is_temporary() => {}
+            (Err(error), _) => round.failures.push(failed(group, "source", error)),
+            (_, Err(error)) => round.failures.push(failed(group, "target", error)),
         }
     }
-    Ok(commits)
+    round
+}
+
+impl Round {
+    fn add(&mut self, group: &str, found: Both<&Found>, receipts: Option<&Found>, wanted: &Wanted<'_>) {
+        let place = |topics: &BTreeMap<String, String>, of: &Partition| {
+            Some((group.to_owned(), topics.get(&of.topic)?.clone(), of.index))
+        };
+        let committed = |one: &GroupOffset| Committed {
+            offset: one.offset,
+            leader_epoch: one.leader_epoch,
+            metadata: one.metadata.clone(),
+        };
+        for (partition, one) in &found.source.offsets {
+            self.commits
+                .source
+                .extend(place(&wanted.topics.source, partition).map(|place| (place, committed(one))));
+        }
+        let receipt = |copy: &Partition| receipts?.offsets.get(copy).map(Receipt::read);
+        let is_foreign =
+            |one: &GroupOffset| receipt(&one.partition).is_some_and(|receipt| !receipt.covers(one.offset));
+        let is_used = found.target.had_members() || found.target.offsets.values().any(is_foreign);
+        for (copy, one) in &found.target.offsets {
+            let Some(place) = place(&wanted.topics.target, copy) else { continue };
+            // If a mirror has committed the offset, a lower one at the source is a reset that the group would miss.
+            let is_reset = self.commits.source.get(&place).is_some_and(|theirs| theirs.offset < one.offset)
+                && receipt(copy).is_some_and(|receipt| receipt.covers(one.offset));
+            if is_used && !is_reset {
+                self.consumed.insert(place.clone());
+            }
+            self.commits.target.insert(place, committed(one));
+        }
+    }
+}
+
+impl Compared {
+    /// Returns an item for each group, with the state of its worst offset.
+    pub(super) fn items(&self) -> Vec<Item> {
+        let mut items: BTreeMap<&str, Item> = BTreeMap::new();
+        let moved = self.moved.iter().map(|report| (report, State::Moved));
+        for (report, state) in self.reports.iter().map(|report| (report, report.verdict.state())).chain(moved)
+        {
+            if items.get(report.group.as_str()).is_none_or(|item| item.state < state) {
+                let mut item = Item::new(Kind::Group, &report.group, state);
+                item.reason = (state != State::Copied)
+                    .then(|| format!("{}-{}: {}", report.topic, report.partition, report.reason));
+                items.insert(&report.group, item);
+            }
+        }
+        items.into_values().chain(self.failures.clone()).collect()
+    }
+
+    /// Returns the reports, with one for each group that cannot be compared.
+    pub(super) fn all_reports(&self) -> Vec<GroupReport> {
+        let failure = |item: &Item| {
+            let remedy = item.remedy.iter().map(|remedy| format!("; remedy: {remedy}"));
+            GroupReport {
+                group: item.name.clone(),
+                topic: "*".to_owned(),
+                target_topic: "*".to_owned(),
+                partition: -1,
+                verdict: Verdict::Undecided,
+                reason: item.reason.iter().cloned().chain(remedy).collect(),
+                committed: Both::default(),
+            }
+        };
+        let mut reports: Vec<GroupReport> =
+            self.reports.iter().cloned().chain(self.failures.iter().map(failure)).collect();
+        reports.sort_by(|one, other| one.group.cmp(&other.group));
+        reports
+    }
 }
 
 #[cfg(test)]
-#[expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
+#[expect(clippy::indexing_slicing, reason = "tests")]
 mod tests {
     use std::cell::Cell;
 
@@ -163,9 +271,12 @@ mod tests {
             let (source, target) = rounds[round.get().min(rounds.len() - 1)].clone();
             round.set(round.get() + 1);
             let commits = |committed| Commits::from([(("g".to_owned(), "t".to_owned(), 0), committed)]);
-            std::future::ready(Ok(Both { source: commits(source), target: commits(target) }))
+            std::future::ready(Round {
+                commits: Both { source: commits(source), target: commits(target) },
+                ..Round::default()
+            })
         };
-        (settled(ask).await.unwrap()[0].verdict, round.get())
+        (settled(ask).await.reports[0].verdict, round.get())
     }
 
     #[tokio::test(start_paused = true)]

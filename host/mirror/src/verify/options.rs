@@ -15,8 +15,8 @@ pub struct Options {
     pub source: ClusterConfig,
     /// The cluster with the copies.
     pub target: Option<ClusterConfig>,
-    /// Compares the topics that match one of these patterns; see [`whole_name`]. Internal topics are only
-    /// compared if a pattern is exactly their name.
+    /// Compares the topics that match one of these patterns; see [`whole_name`]. The rules of a
+    /// [`Selection`](crate::selection::Selection) apply.
     pub topics: Vec<Regex>,
     /// The names of copies that differ from the source's, as configured for the mirror.
     pub rename: Renames,
@@ -89,24 +89,4 @@ pub fn whole_name(pattern: &str) -> Result<Regex, regex::Error> {
     // Compile the original expression first, so that errors show the user's text.
     Regex::new(pattern)?;
     Regex::new(&format!("^(?:{pattern})$"))
-}
-
-/// Returns the pattern from which [`whole_name`] created an expression.
-pub(super) fn as_written(pattern: &Regex) -> &str {
-    let pattern = pattern.as_str();
-    pattern.strip_prefix("^(?:").and_then(|rest| rest.strip_suffix(")$")).unwrap_or(pattern)
-}
-
-#[cfg(test)]
-#[expect(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_expression_is_shown_as_it_was_written() {
-        for pattern in ["nope", "a|b", "^(?:x)$"] {
-            assert_eq!(as_written(&whole_name(pattern).unwrap()), pattern);
-        }
-        assert_eq!(as_written(&Regex::new("a.*").unwrap()), "a.*");
-    }
 }

@@ -6,24 +6,22 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
+use verbatim_wire::topic_properties::{MODULE, SOURCE_TOPIC_ID};
 
 use super::error::VerifyError;
 use super::logs::{Standing, both_bounds};
-use super::options::{Options, as_written};
+use super::options::Options;
 use super::pair::Pair;
 use super::redaction::REWRITE;
 use super::report::{Both, Bounds, PartitionReport, Side, Verdict};
 use super::shared::Shared;
 use crate::cluster::{Cluster, Partition, TopicConfig, TopicInfo, Topics, id_text};
+use crate::selection::{Selected, Selection};
 
 /// Number of partitions whose bounds are requested at the same time.
 const ASKED_MAX: usize = 32;
 /// The setting for compaction, and the value that enables it.
 const CLEANUP: (&str, &str) = ("cleanup.policy", "compact");
-/// The setting for the module that judges writes to a topic.
-const MODULE: &str = "produce.module";
-/// The setting with the id of the topic from which a copy was made.
-pub(crate) const SOURCE_TOPIC_ID: &str = "produce.at.offset.source.topic.id";
 
 /// A partition that both sides have.
 #[derive(Debug, Clone)]
@@ -66,44 +64,49 @@ pub(super) struct Plan {
     pub(super) reports: Vec<PartitionReport>,
 }
 
-type TopicsByName = BTreeMap<String, TopicInfo>;
+pub(super) type TopicsByName = BTreeMap<String, TopicInfo>;
 
-/// Returns the requested topics of the source.
-pub(super) async fn topics(options: &Options, source: &Cluster) -> Result<TopicsByName, VerifyError> {
-    let all = all(Side::Source, source).await?;
-    Ok(all.into_iter().filter(|(_, topic)| is_asked_for(options, topic)).collect())
+/// Returns the requested topics of a single cluster.
+pub(super) async fn topics(
+    selection: &Selection,
+    source: &Cluster,
+) -> Result<(TopicsByName, Selected), VerifyError> {
+    let mut all = all(Side::Source, source).await?;
+    let selected = selection.select(all.values().map(|topic| (topic.name.as_str(), topic.internal)));
+    all.retain(|name, _| selected.topics.contains(name));
+    Ok((all, selected))
 }
 
 /// Returns the requested topics of both sides by their names at the source. For the target, these are the
 /// copies of the source's topics, and other requested topics unless a topic of this name would be renamed.
 pub(super) async fn both_topics(
-    options: &Options,
+    (options, selection): (&Options, &Selection),
     clusters: Both<&Cluster>,
-) -> Result<Both<TopicsByName>, VerifyError> {
-    let (source, there) = tokio::join!(topics(options, clusters.source), all(Side::Target, clusters.target));
-    let (source, mut there) = (source?, there?);
+) -> Result<(Both<TopicsByName>, Selected), VerifyError> {
+    let (source, there) =
+        tokio::join!(all(Side::Source, clusters.source), all(Side::Target, clusters.target));
+    let (mut source, mut there) = (source?, there?);
+    let keeps_name = |topic: &&TopicInfo| {
+        !source.contains_key(&topic.name) && options.rename.target_name(&topic.name) == topic.name
+    };
+    let both = source.values().chain(there.values().filter(keeps_name));
+    let selected = selection.select(both.map(|topic| (topic.name.as_str(), topic.internal)));
+    let only_there: BTreeSet<&String> =
+        selected.topics.iter().filter(|name| !source.contains_key(*name)).collect();
+    source.retain(|name, _| selected.topics.contains(name));
     if let Some(reason) = options.rename.refused(source.keys().map(String::as_str)).into_values().next() {
         return Err(VerifyError::Options(format!("rename: {reason}")));
     }
     let copy = |name: &String| Some((name.clone(), there.remove(&*options.rename.target_name(name))?));
     let mut target: TopicsByName = source.keys().filter_map(copy).collect();
-    there.retain(|name, topic| is_asked_for(options, topic) && options.rename.target_name(name) == *name);
-    target.extend(there);
-    Ok(Both { source, target })
+    target.extend(there.into_iter().filter(|(name, _)| only_there.contains(name)));
+    Ok((Both { source, target }, selected))
 }
 
 async fn all(side: Side, cluster: &Cluster) -> Result<TopicsByName, VerifyError> {
     let all =
         cluster.topics(Topics::All).await.map_err(|error| VerifyError::cluster(side, cluster, error))?;
     Ok(all.into_iter().map(|topic| (topic.name.clone(), topic)).collect())
-}
-
-fn is_asked_for(options: &Options, topic: &TopicInfo) -> bool {
-    // Stock brokers do not know that the topic of joined hosts is internal.
-    let is_internal = topic.internal || topic.name == crate::HOSTS_TOPIC;
-    options.topics.iter().any(|pattern| {
-        if is_internal { as_written(pattern) == topic.name } else { pattern.is_match(&topic.name) }
-    })
 }
 
 /// Determines the partitions that both sides have, and requests their bounds: first those of the target,
@@ -170,7 +173,7 @@ fn about(topic: Option<&TopicInfo>, index: i32) -> (Uuid, i32) {
 impl Permits {
     /// Requests the settings. A topic whose settings are not available is treated as one that must not be
     /// rewritten.
-    async fn ask((source, topic): (&Cluster, &str), (target, copy): (&Cluster, &str)) -> Self {
+    pub(super) async fn ask((source, topic): (&Cluster, &str), (target, copy): (&Cluster, &str)) -> Self {
         let (source, target) = tokio::join!(source.topic_configs(topic), target.topic_configs(copy));
         Self::of(&source.unwrap_or_default(), &target.unwrap_or_default())
     }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use verbatim_batch::{Header, TimestampType};
 
 use super::digest::Digest;
+use crate::inventory::State;
 
 /// One of the two clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +85,16 @@ pub enum Verdict {
 }
 
 impl Verdict {
+    /// Returns the state of an item with this verdict.
+    pub(super) const fn state(self) -> State {
+        match self {
+            Self::Identical | Self::CompactedEqual | Self::Redacted | Self::Digest => State::Copied,
+            Self::Behind => State::Pending,
+            Self::Diverged | Self::Missing => State::Failed,
+            Self::Undecided => State::Unknown,
+        }
+    }
+
     const fn exit_code(self) -> u8 {
         match self {
             Self::Identical | Self::CompactedEqual | Self::Redacted | Self::Digest => 0,
@@ -391,7 +402,8 @@ pub struct Report {
     pub groups: Vec<GroupReport>,
     /// Notes about the whole run, such as omitted topics with the reason.
     pub notes: Vec<String>,
-    /// True if a pattern matches no topic or group, so that something expected was not compared.
+    /// True if a pattern matches no topic or group, so that something expected was not compared, or if
+    /// the settings of a copy are not current.
     #[serde(default)]
     pub unmatched: bool,
 }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use tokio::task::JoinSet;
 use verbatim::batch::{Batch, frames};
 use verbatim::broker::format_topic_id;
-use verbatim::client::cluster::{Cluster, ClusterConfig, Partition};
+use verbatim::client::cluster::{Cluster, ClusterConfig, Partition, check_member};
 use verbatim::client::fetch::{FetchOnce, Place, Stop};
 use verbatim::wire::ApiKey;
 use verbatim::wire::client::{ClientConfig, ClientError, Connection, Security};
@@ -73,11 +73,13 @@ pub(super) async fn survey(bootstrap: &Bootstrap) -> anyhow::Result<Status> {
         let has_replica = |copy: &&CopyStatus| copy.replicas.iter().any(|replica| replica.broker == id);
         let places = copies.iter().filter(has_replica).map(|copy| (copy.topic.clone(), copy.partition));
         let (places, security) = (places.collect(), bootstrap.security.clone());
-        asked.spawn(async move { (id, ask(id, &address, security, places).await) });
+        let cluster = (bootstrap.address.clone(), metadata.cluster_id.clone());
+        asked.spawn(async move { (id, ask(id, (&address, cluster), security, places).await) });
     }
     let mut answers = BTreeMap::new();
     while let Some(answered) = asked.join_next().await {
         let (id, answer) = answered?;
+        let answer = answer?;
         // A host would be counted as one of the stock replicas.
         let is_denied = answer.as_ref().is_ok_and(|answer| matches!(answer.kind, Kind::Unknown));
         ensure!(!is_denied || copies.is_empty(), denied("DescribeConfigs for the cluster"));
@@ -201,16 +203,28 @@ async fn read_records(bootstrap: &Bootstrap) -> anyhow::Result<Records> {
     }
 }
 
-/// Asks a broker whether it is a Verbatim host, and where its replicas of these partitions end.
+/// Asks a broker whether it is a Verbatim host, and where its replicas of these partitions end. Fails if it belongs
+/// to another cluster than the one with this address and id.
 async fn ask(
     id: i32,
-    address: &str,
+    (address, (origin, cluster_id)): (&str, (String, Option<StrBytes>)),
     security: Security,
     places: Vec<Named>,
-) -> Result<Answered, ClientError> {
+) -> anyhow::Result<Result<Answered, ClientError>> {
     let config = ClientConfig { connect_max: CONNECT_MAX, security, ..ClientConfig::default() };
-    let broker = Connection::connect(address, config).await?;
-    let is_host = is_host(&broker, id).await?;
+    let broker = match Connection::connect(address, config).await {
+        Ok(broker) => broker,
+        Err(error) => return Ok(Err(error)),
+    };
+    match check_member((&broker, address), (&origin, cluster_id.as_deref())).await {
+        Ok(()) => Ok(describe(&broker, id, places).await),
+        Err(stranger @ ClientError::Denied { .. }) => Err(stranger.into()),
+        Err(error) => Ok(Err(error)),
+    }
+}
+
+async fn describe(broker: &Connection, id: i32, places: Vec<Named>) -> Result<Answered, ClientError> {
+    let is_host = is_host(broker, id).await?;
     let mut topics: BTreeMap<String, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (topic, index) in places {
         let partition = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(LATEST);

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
+use verbatim::mirror::inventory::Inventory;
 use verbatim::mirror::mirror::state::{Event, PartitionStatus, Snapshot, State};
 
 use super::super::terminal::{self, Drawing};
@@ -55,11 +56,16 @@ impl Bars {
         }
     }
 
-    fn lines(&mut self, snapshot: &Snapshot, (columns, rows): (usize, usize)) -> Vec<String> {
+    fn lines(
+        &mut self,
+        snapshot: &Snapshot,
+        inventory: &Inventory,
+        (columns, rows): (usize, usize),
+    ) -> Vec<String> {
         let now = Instant::now();
         let mut totals = Totals::of(&snapshot.partitions);
         self.meter.measure(&mut totals, now);
-        let about_all = lines::progress(&totals, &snapshot.groups);
+        let about_all = lines::progress(&totals, &snapshot.groups, inventory);
         let mut about_all: Vec<String> = about_all.iter().flat_map(|line| wrapped(line, columns)).collect();
         let room = rows.saturating_sub(about_all.len()).min(ROWS_MAX);
         let (mut shown, left_out) = self::rows(&snapshot.partitions, room);
@@ -84,16 +90,16 @@ impl View for Bars {
         }
     }
 
-    fn update(&mut self, snapshot: &Snapshot) -> anyhow::Result<()> {
+    fn update(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()> {
         let Some(room) = self.drawing.as_ref().map(Drawing::room) else { return Ok(()) };
-        let lines = self.lines(snapshot, room);
+        let lines = self.lines(snapshot, inventory, room);
         self.drawing.as_ref().map_or(Ok(()), |drawing| drawing.draw(&lines))?;
         Ok(())
     }
 
-    fn end(&mut self, snapshot: &Snapshot) -> anyhow::Result<()> {
+    fn end(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()> {
         let columns = self.drawing.take().map(|drawing| drawing.room().0);
-        lines::print(lines::report(snapshot, columns))
+        lines::print(lines::report(snapshot, inventory, columns))
     }
 }
 
@@ -129,15 +135,15 @@ impl Row {
     /// Returns the most important information: a problem, otherwise the remaining time, otherwise the state.
     fn standing(&self) -> String {
         let Totals { partitions, states, .. } = &self.totals;
-        let worst = states.iter().rfind(|(state, _)| !is_healthy(**state));
+        let worst = states.iter().rfind(|(state, _)| !is_healthy(state.state()));
         let state = match (worst, self.totals.time_text()) {
             (Some(worst), _) => Some(worst),
             (None, Some(time)) => return time,
             (None, None) => states.iter().next(),
         };
         match state {
-            Some((state, count)) if count < partitions => format!("{count} {state}"),
-            Some((state, _)) => state.to_string(),
+            Some((state, count)) if count < partitions => format!("{count} {}", state.name()),
+            Some((state, _)) => state.name().to_owned(),
             None => String::new(),
         }
     }

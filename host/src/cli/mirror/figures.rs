@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
-use verbatim::mirror::mirror::state::{PartitionStatus, State};
+use verbatim::mirror::mirror::state::{PROMOTED, PartitionStatus, State};
 
 use super::super::text;
 use super::lines::counted;
@@ -18,7 +18,7 @@ pub(super) struct Totals {
     /// The number of partitions.
     pub(super) partitions: u64,
     /// The number of partitions in each state.
-    pub(super) states: BTreeMap<State, u64>,
+    pub(super) states: BTreeMap<Standing, u64>,
     /// The sum of all known lags.
     pub(super) lag_records: i64,
     /// The number of partitions whose lag is unknown.
@@ -46,6 +46,34 @@ pub(super) struct Totals {
     going_bytes: Option<u64>,
 }
 
+/// The state of a partition as it is shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Standing {
+    Of(State),
+    Promoted,
+}
+
+impl Standing {
+    pub(super) fn of(status: &PartitionStatus) -> Self {
+        if status.is_promoted() { Self::Promoted } else { Self::Of(status.state) }
+    }
+
+    /// Returns the state that counts for the progress.
+    pub(super) const fn state(self) -> State {
+        if let Self::Of(state) = self { state } else { State::CaughtUp }
+    }
+
+    pub(super) const fn name(self) -> &'static str {
+        if let Self::Of(state) = self { state.name() } else { PROMOTED }
+    }
+}
+
+impl Serialize for Standing {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
 /// Returns true for states without a problem.
 pub(super) fn is_healthy(state: State) -> bool {
     matches!(state, State::Aligning | State::Mirroring | State::CaughtUp | State::Paused)
@@ -65,7 +93,7 @@ impl Totals {
         let mut offsets = Offsets::default();
         for one in partitions {
             all.partitions = all.partitions.saturating_add(1);
-            let count = all.states.entry(one.state).or_default();
+            let count = all.states.entry(Standing::of(one)).or_default();
             *count = count.saturating_add(1);
             all.lag_records = all.lag_records.saturating_add(one.lag_records.max(0));
             all.lag_unknown = all.lag_unknown.saturating_add(u64::from(one.lag_records < 0));
@@ -73,7 +101,7 @@ impl Totals {
             all.batches = all.batches.saturating_add(one.batches);
             all.records = all.records.saturating_add(one.records);
             all.bytes = all.bytes.saturating_add(one.bytes);
-            if one.state != State::Paused {
+            if Standing::of(one).state() != State::Paused {
                 all.add_sizes(one);
                 offsets.add(one);
             }
@@ -113,20 +141,20 @@ impl Totals {
 
     /// Counts the partitions in states that match the condition.
     pub(super) fn count(&self, is_meant: impl Fn(State) -> bool) -> u64 {
-        let meant = self.states.iter().filter(|(state, _)| is_meant(**state));
+        let meant = self.states.iter().filter(|(state, _)| is_meant(state.state()));
         meant.map(|(_, count)| *count).fold(0, u64::saturating_add)
     }
 
     /// Formats the states, as in `10 caught-up, 1 mirroring`.
     pub(super) fn states_text(&self) -> String {
         let counts: Vec<String> =
-            self.states.iter().map(|(state, count)| format!("{count} {state}")).collect();
+            self.states.iter().map(|(state, count)| format!("{count} {}", state.name())).collect();
         counts.join(", ")
     }
 
     /// Formats the lag, as in `lag 12 records, 40 ms`.
     pub(super) fn lag_text(&self) -> String {
-        match self.states.get(&State::SourceUnreachable) {
+        match self.states.get(&Standing::Of(State::SourceUnreachable)) {
             Some(_) => format!("lag unknown, at least {} s", self.lag_ms / 1_000),
             None if self.lag_unknown >= self.partitions => "lag unknown".to_owned(),
             None => {

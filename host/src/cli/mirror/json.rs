@@ -1,11 +1,12 @@
 //! Output for programs: one JSON object per line, each with `time_ms` and `event`, which is also its `kind`.
 //!
 //! The events `state`, `problem`, `solved`, `note` and `topic` are written when they occur. `snapshot`, which is
-//! written periodically, and `final` contain the totals and the state of all partitions and groups.
+//! written periodically, and `final` contain the totals, the state of all partitions and groups, and the inventory.
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
+use verbatim::mirror::inventory::Inventory;
 use verbatim::mirror::mirror::state::{Event, Snapshot};
 
 use super::super::output::Output;
@@ -32,6 +33,9 @@ struct Everything<'a> {
     totals: Totals,
     #[serde(flatten)]
     snapshot: &'a Snapshot,
+    /// True if nothing is missing.
+    complete: bool,
+    inventory: &'a Inventory,
 }
 
 impl Json {
@@ -39,10 +43,15 @@ impl Json {
         Self { meter: Meter::new(Instant::now()) }
     }
 
-    fn everything<'a>(&mut self, event: &'static str, snapshot: &'a Snapshot) -> Everything<'a> {
+    fn everything<'a>(
+        &mut self,
+        event: &'static str,
+        snapshot: &'a Snapshot,
+        inventory: &'a Inventory,
+    ) -> Everything<'a> {
         let mut totals = Totals::of(&snapshot.partitions);
         self.meter.measure(&mut totals, Instant::now());
-        Everything { event, totals, snapshot }
+        Everything { event, totals, snapshot, complete: inventory.is_complete(), inventory }
     }
 }
 
@@ -58,12 +67,12 @@ impl View for Json {
         write(kind, event)
     }
 
-    fn update(&mut self, snapshot: &Snapshot) -> anyhow::Result<()> {
-        write("snapshot", self.everything("snapshot", snapshot))
+    fn update(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()> {
+        write("snapshot", self.everything("snapshot", snapshot, inventory))
     }
 
-    fn end(&mut self, snapshot: &Snapshot) -> anyhow::Result<()> {
-        write("final", self.everything("final", snapshot))
+    fn end(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()> {
+        write("final", self.everything("final", snapshot, inventory))
     }
 }
 
@@ -100,7 +109,8 @@ mod tests {
         let written = serde_json::to_value(Line { time_ms: 5, what: &note }).unwrap();
         assert_eq!(written, json!({ "time_ms": 5, "event": "note", "topic": "a", "text": "b" }));
         let snapshot = Snapshot { partitions: vec![status("a", 0, State::CaughtUp)], ..Snapshot::default() };
-        let written = serde_json::to_value(Json::new().everything("final", &snapshot)).unwrap();
+        let written =
+            serde_json::to_value(Json::new().everything("final", &snapshot, &Inventory::default())).unwrap();
         assert_eq!(written.get("event"), Some(&json!("final")));
         assert_eq!(written.pointer("/totals/states/caught-up"), Some(&json!(1)));
         assert_eq!(written.pointer("/partitions/0/end"), Some(&json!(90)));

@@ -1,9 +1,10 @@
 //! Output for people: a line for each change, a periodic summary, and a table at the end.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::time::Instant;
 
+use verbatim::mirror::inventory::{self, Inventory, Item, Kind};
 use verbatim::mirror::mirror::state::{Event, GroupStatus, PartitionStatus, Snapshot, TopicNote};
 
 use super::super::output::table;
@@ -34,14 +35,14 @@ impl View for Lines {
         describe(&mut self.filter, event).map_or(Ok(()), print)
     }
 
-    fn update(&mut self, snapshot: &Snapshot) -> anyhow::Result<()> {
+    fn update(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()> {
         let mut totals = Totals::of(&snapshot.partitions);
         self.meter.measure(&mut totals, Instant::now());
-        print(summary(&totals))
+        print(iter::once(summary(&totals)).chain(open_items(inventory)).collect::<Vec<_>>().join("; "))
     }
 
-    fn end(&mut self, snapshot: &Snapshot) -> anyhow::Result<()> {
-        print(report(snapshot, None))
+    fn end(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()> {
+        print(report(snapshot, inventory, None))
     }
 }
 
@@ -68,7 +69,7 @@ pub(super) fn state(status: &PartitionStatus) -> String {
         status.topic,
         status.partition,
         renamed.unwrap_or_default(),
-        status.state,
+        status.state_name(),
         status.end,
         status.source_start,
         offset(status.source_end)
@@ -98,7 +99,7 @@ pub(super) fn summary(totals: &Totals) -> String {
 }
 
 /// Formats the totals on several lines for a terminal, together with the groups.
-pub(super) fn progress(totals: &Totals, groups: &[GroupStatus]) -> Vec<String> {
+pub(super) fn progress(totals: &Totals, groups: &[GroupStatus], inventory: &Inventory) -> Vec<String> {
     if totals.partitions == 0 {
         return vec![summary(totals)];
     }
@@ -110,10 +111,38 @@ pub(super) fn progress(totals: &Totals, groups: &[GroupStatus]) -> Vec<String> {
     if !groups.is_empty() {
         let ids: BTreeSet<&str> = groups.iter().map(|status| status.group.as_str()).collect();
         let ids = counted(u64::try_from(ids.len()).unwrap_or(u64::MAX), "group");
-        let carried = groups.iter().filter(|status| status.reason.is_none()).count();
-        lines.push(format!("{ids}: {carried} of {} committed offsets copied", groups.len()));
+        let moved = inventory.items.iter().filter(|item| item.state == inventory::State::Moved);
+        let moved: BTreeSet<&str> = moved.map(|item| item.name.as_str()).collect();
+        let followed = groups.iter().filter(|status| !moved.contains(status.group.as_str()));
+        let carried = followed.clone().filter(|status| status.reason.is_none()).count();
+        let moved = if moved.is_empty() { String::new() } else { format!(", {} moved", moved.len()) };
+        lines.push(format!("{ids}{moved}: {carried} of {} committed offsets copied", followed.count()));
     }
+    lines.extend(open_items(inventory));
     lines
+}
+
+/// Counts the missing items other than partitions, if there are any.
+fn open_items(inventory: &Inventory) -> Option<String> {
+    Some(counts(inventory.missing().filter(|item| item.kind != Kind::Partition)))
+        .filter(|text| !text.is_empty())
+}
+
+/// Counts items by kind and state, as in `topics: 2 copied, 1 excluded; groups: 1 moved`.
+pub(in super::super) fn counts<'a>(items: impl Iterator<Item = &'a Item>) -> String {
+    let mut kinds: BTreeMap<Kind, BTreeMap<inventory::State, u64>> = BTreeMap::new();
+    // Each topic has one item for all its settings that are equal.
+    for item in items
+        .filter(|item| item.kind != Kind::Setting || item.name != inventory::ALL || !item.state.is_success())
+    {
+        let count = kinds.entry(item.kind).or_default().entry(item.state).or_default();
+        *count = count.saturating_add(1);
+    }
+    let kind = |(kind, states): (Kind, BTreeMap<inventory::State, u64>)| {
+        let states: Vec<String> = states.iter().map(|(state, count)| format!("{count} {state}")).collect();
+        format!("{}s: {}", if kind == Kind::Acl { "ACL" } else { kind.name() }, states.join(", "))
+    };
+    kinds.into_iter().map(kind).collect::<Vec<_>>().join("; ")
 }
 
 /// Formats a count, as in `1 partition` or `2 partitions`.
@@ -122,9 +151,9 @@ pub(super) fn counted(count: u64, what: &str) -> String {
     format!("{count} {what}{plural}")
 }
 
-/// Returns the final report: a table, followed by problems, notes and groups. With a terminal width, the table omits
+/// Returns the final report: a table, followed by problems, notes, groups and the totals. With a terminal width, the table omits
 /// columns that do not fit.
-pub(super) fn report(snapshot: &Snapshot, columns: Option<usize>) -> Vec<String> {
+pub(super) fn report(snapshot: &Snapshot, inventory: &Inventory, columns: Option<usize>) -> Vec<String> {
     let heading = [
         "TOPIC",
         "PARTITION",
@@ -161,6 +190,7 @@ pub(super) fn report(snapshot: &Snapshot, columns: Option<usize>) -> Vec<String>
     parts.extend(snapshot.notes.iter().map(note));
     let why = |group: &GroupStatus| group.reason.clone().unwrap_or_default();
     parts.extend(groups(&snapshot.groups, "REASON", why));
+    parts.extend((!inventory.items.is_empty()).then(|| counts(inventory.items.iter())));
     parts
 }
 
@@ -205,7 +235,7 @@ fn row(status: &PartitionStatus) -> Vec<String> {
     vec![
         status.topic.clone(),
         status.partition.to_string(),
-        status.state.to_string(),
+        status.state_name().to_owned(),
         status.source_start.to_string(),
         offset(status.source_end),
         status.end.to_string(),
@@ -221,13 +251,14 @@ fn group_row(group: &GroupStatus, last: String) -> Vec<String> {
         group.group.clone(),
         group.topic.clone(),
         group.partition.to_string(),
-        group.source_offset.to_string(),
-        match group.offset {
-            -1 => "none".to_owned(),
-            offset => offset.to_string(),
-        },
+        committed(group.source_offset),
+        committed(group.offset),
         last,
     ]
+}
+
+fn committed(offset: i64) -> String {
+    if offset < 0 { "none".to_owned() } else { offset.to_string() }
 }
 
 fn offset(offset: i64) -> String {
@@ -344,8 +375,8 @@ orders-1 skipped offsets 5..=9: deleted at the source
 a: min.insync.replicas stays
 GROUP  TOPIC  PARTITION  SOURCE OFFSET  OFFSET  REASON
 g      a      0          7              none    it is live here";
-        assert_eq!(report(&snapshot, None).join("\n"), expected);
-        let narrow = report(&snapshot, Some(79)).join("\n");
+        assert_eq!(report(&snapshot, &Inventory::default(), None).join("\n"), expected);
+        let narrow = report(&snapshot, &Inventory::default(), Some(79)).join("\n");
         let expected = "\
 TOPIC   PARTITION  STATE      SOURCE END  END  LAG  RECORDS  BYTES
 a       0          caught-up  100         90   10   80       1500000

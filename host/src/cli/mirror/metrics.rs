@@ -6,9 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use verbatim::broker::metrics::{Family, Kind, More, Out, Section};
+use verbatim::mirror::inventory::Inventory;
+use verbatim::mirror::mirror as library;
 use verbatim::mirror::mirror::state::{BrokerStatus, PartitionStatus, Snapshot, State};
 
-use super::figures::{Meter, Totals};
+use super::figures::{Meter, Standing, Totals};
 use super::status;
 
 /// The maximum number of partitions with series of their own, over all mirrors.
@@ -19,6 +21,18 @@ const PARTITIONS: Family = Family {
     kind: Kind::Gauge,
     labels: &["mirror", "state"],
     help: "Number of partitions in each state.",
+};
+const ITEMS: Family = Family {
+    name: "verbatim_mirror_items",
+    kind: Kind::Gauge,
+    labels: &["mirror", "type", "state"],
+    help: "Number of requested topics, partitions, settings, groups, ACLs, quotas and users in each state that occurs.",
+};
+const MISSING: Family = Family {
+    name: "verbatim_mirror_items_missing",
+    kind: Kind::Gauge,
+    labels: &["mirror"],
+    help: "Number of requested items that are not copied or cannot be confirmed.",
 };
 const LEFT_OUT: Family = Family {
     name: "verbatim_mirror_partitions_left_out",
@@ -110,13 +124,14 @@ struct Entry {
 pub(super) struct Mirrored {
     pub(super) snapshot: Snapshot,
     pub(super) totals: Totals,
+    pub(super) inventory: Inventory,
     /// The reason for which the mirror ended, until it works again.
     pub(super) failure: Option<String>,
 }
 
 impl Mirrored {
     pub(super) fn new(snapshot: Snapshot) -> Self {
-        Self { totals: Totals::of(&snapshot.partitions), snapshot, failure: None }
+        Self { totals: Totals::of(&snapshot.partitions), snapshot, ..Self::default() }
     }
 }
 
@@ -125,9 +140,12 @@ impl Figures {
         Self { place, ..Self::default() }
     }
 
-    /// Replaces the snapshot of a mirror.
-    pub(in super::super) fn set(&self, mirror: &str, snapshot: Snapshot) {
-        let (now, mut latest) = (Instant::now(), Mirrored::new(snapshot));
+    /// Replaces the state of a mirror.
+    pub(in super::super) fn set(&self, mirror: &str, running: &library::Mirror) {
+        let (now, mut latest) = (
+            Instant::now(),
+            Mirrored { inventory: running.inventory(), ..Mirrored::new(running.snapshot()) },
+        );
         let mut all = self.lock();
         let entry = all.entry(mirror.to_owned()).or_default();
         entry.meter.get_or_insert_with(|| Meter::new(now)).measure(&mut latest.totals, now);
@@ -172,6 +190,7 @@ impl More for Figures {
 struct Mirror<'a> {
     name: &'a str,
     totals: &'a Totals,
+    inventory: &'a Inventory,
     skipped: u64,
     brokers: &'a [BrokerStatus],
     shown: &'a [PartitionStatus],
@@ -180,7 +199,11 @@ struct Mirror<'a> {
 
 impl<'a> Mirror<'a> {
     /// Reduces `room` by the number of partitions that get series of their own.
-    fn new(name: &'a str, Mirrored { snapshot, totals, .. }: &'a Mirrored, room: &mut usize) -> Self {
+    fn new(
+        name: &'a str,
+        Mirrored { snapshot, totals, inventory, .. }: &'a Mirrored,
+        room: &mut usize,
+    ) -> Self {
         let all = &snapshot.partitions;
         let shown = all.get(..*room).unwrap_or(all);
         *room = room.saturating_sub(shown.len());
@@ -189,6 +212,7 @@ impl<'a> Mirror<'a> {
         Self {
             name,
             totals,
+            inventory,
             skipped: offsets.fold(0, u64::saturating_add),
             brokers: &snapshot.brokers,
             shown,
@@ -203,14 +227,25 @@ type Figure = fn(&Mirror<'_>) -> u64;
 fn by_mirror(out: &mut Out<'_>, mirrors: &[Mirror<'_>]) -> fmt::Result {
     out.family(&PARTITIONS, |series| {
         for mirror in mirrors {
-            for state in State::ALL {
+            for state in State::ALL.map(Standing::Of).into_iter().chain([Standing::Promoted]) {
                 let count = mirror.totals.states.get(&state).copied().unwrap_or_default();
                 series.number(&[mirror.name, state.name()], count)?;
             }
         }
         Ok(())
     })?;
-    let numbers: [(&Family, Figure); 5] = [
+    out.family(&ITEMS, |series| {
+        for mirror in mirrors {
+            for (kind, states) in mirror.inventory.counts() {
+                states.into_iter().try_for_each(|(state, count)| {
+                    series.number(&[mirror.name, kind.name(), state.name()], count)
+                })?;
+            }
+        }
+        Ok(())
+    })?;
+    let numbers: [(&Family, Figure); 6] = [
+        (&MISSING, |mirror| u64::try_from(mirror.inventory.missing().count()).unwrap_or(u64::MAX)),
         (&LEFT_OUT, |mirror| mirror.left_out),
         (&RECORDS, |mirror| mirror.totals.records),
         (&BATCHES, |mirror| mirror.totals.batches),
@@ -245,7 +280,7 @@ fn by_partition(out: &mut Out<'_>, mirrors: &[Mirror<'_>]) -> fmt::Result {
     out.family(&STATE, |series| {
         each().try_for_each(|(mirror, status)| {
             let partition = status.partition.to_string();
-            series.gauge(&[mirror, &status.topic, &partition, status.state.name()], 1)
+            series.gauge(&[mirror, &status.topic, &partition, status.state_name()], 1)
         })
     })?;
     out.family(&LAG_RECORDS, |series| {
@@ -286,6 +321,8 @@ mod tests {
         let page = include_str!("../../../../docs/reference/metrics.md");
         let families = [
             &PARTITIONS,
+            &ITEMS,
+            &MISSING,
             &LEFT_OUT,
             &RECORDS,
             &BATCHES,

@@ -1,39 +1,81 @@
 //! `verbatim mirror --dry-run`: shows what would be created and copied, and with which settings.
 
+use serde::Serialize;
+use verbatim::mirror::inventory::{Inventory, Kind, State};
+use verbatim::mirror::mirror::security::SecurityChange;
 use verbatim::mirror::mirror::state::GroupStatus;
-use verbatim::mirror::mirror::{MirrorConfig, PlannedTopic, Step, plan};
+use verbatim::mirror::mirror::{MirrorConfig, Plan, PlannedTopic, Step, dry_run};
 
 use super::super::connect::reach;
 use super::super::output::{Output, table};
-use super::lines::{groups, print};
+use super::lines::{counts, groups, print};
+use super::result::describe;
 
 /// The maximum number of open transactions to list for each topic in text output.
 const TRANSACTIONS_MAX: usize = 10;
 
-/// Shows the plan. Returns an error if a topic cannot be mirrored.
+/// Shows the plan. Returns an error if the mirror would not copy everything.
 pub(super) async fn show(config: &MirrorConfig, output: Output) -> anyhow::Result<()> {
     reach(&config.source).await?;
     reach(&config.target).await?;
-    let planned = plan(config).await?;
-    for topic in &planned.topics {
-        output.write("topic", topic, || text(topic))?;
-    }
+    let (planned, inventory) = dry_run(config).await?;
     match output {
-        Output::Text if planned.groups.is_empty() => {}
-        Output::Text => print(groups(&planned.groups, "RESULT", carried))?,
-        Output::Json => {
-            planned.groups.iter().try_for_each(|group| output.write("group", group, String::new))?
-        }
+        Output::Text => show_text(&planned, &inventory)?,
+        Output::Json => show_json(&planned, &inventory)?,
     }
-    for change in &planned.security {
-        output.write_as_is(change, || change.text(true))?;
-    }
-    for note in &planned.notes {
-        output.write("note", &serde_json::json!({ "note": note }), || note.clone())?;
-    }
-    let stopped = planned.topics.iter().filter(|topic| topic.step == Step::Stop).count();
-    anyhow::ensure!(stopped == 0, "{stopped} of {} topics cannot be mirrored", planned.topics.len());
+    let stopped: Vec<_> =
+        planned.topics.iter().filter(|topic| topic.step == Step::Stop).map(|topic| &topic.topic).collect();
+    let of_topics = (!stopped.is_empty())
+        .then(|| format!("{} of {} topics cannot be mirrored", stopped.len(), planned.topics.len()));
+    // A mirror without --once waits for topics and groups that do not exist yet.
+    let others = inventory.missing().filter(|item| config.once || item.state != State::Unmatched);
+    let others = describe(others.filter(|item| item.kind != Kind::Topic || !stopped.contains(&&item.name)));
+    let texts: Vec<String> = of_topics.into_iter().chain(others).collect();
+    anyhow::ensure!(texts.is_empty(), "{}", texts.join("; "));
     Ok(())
+}
+
+fn show_text(planned: &Plan, inventory: &Inventory) -> anyhow::Result<()> {
+    let mut lines: Vec<String> = planned.topics.iter().flat_map(text).collect();
+    if !planned.groups.is_empty() {
+        lines.extend(groups(&planned.groups, "RESULT", carried));
+    }
+    lines.extend(planned.security.iter().map(|change| change.text(true)));
+    lines.extend(planned.notes.iter().cloned());
+    lines.push(counts(inventory.items.iter()));
+    print(lines)
+}
+
+/// One line of JSON output.
+#[derive(Serialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+enum Object<'a> {
+    Topic(&'a PlannedTopic),
+    Group(&'a GroupStatus),
+    Note {
+        note: &'a str,
+    },
+    #[serde(untagged)]
+    Security(&'a SecurityChange),
+}
+
+/// The last line also has the inventory, so that the plan for one topic is one JSON value.
+#[derive(Serialize)]
+struct Last<'a> {
+    #[serde(flatten)]
+    object: Object<'a>,
+    complete: bool,
+    inventory: &'a Inventory,
+}
+
+fn show_json(planned: &Plan, inventory: &Inventory) -> anyhow::Result<()> {
+    let mut objects = (planned.topics.iter().map(Object::Topic))
+        .chain(planned.groups.iter().map(Object::Group))
+        .chain(planned.security.iter().map(Object::Security))
+        .chain(planned.notes.iter().map(|note| Object::Note { note }));
+    let Some(object) = objects.next_back() else { return Ok(()) };
+    objects.try_for_each(|object| Output::Json.write_as_is(&object, String::new))?;
+    Output::Json.write_as_is(&Last { object, complete: inventory.is_complete(), inventory }, String::new)
 }
 
 /// Describes what would happen to a committed offset.
@@ -41,6 +83,7 @@ fn carried(group: &GroupStatus) -> String {
     match &group.reason {
         Some(reason) => format!("would not be copied: {reason}"),
         None if group.offset == group.source_offset => "already copied".to_owned(),
+        None if group.source_offset < 0 => "would be deleted".to_owned(),
         None => "would be copied".to_owned(),
     }
 }
@@ -91,12 +134,6 @@ fn text(planned: &PlannedTopic) -> Vec<String> {
         Some(value) => format!("{topic}: {name}={value}"),
         None => format!("{topic}: {name} would be removed"),
     }));
-    parts.extend(
-        planned
-            .secret
-            .iter()
-            .map(|name| format!("{topic}: {name} would not be copied: the source does not reveal its value")),
-    );
     parts.extend(planned.notes.iter().map(|note| format!("{topic}: {note}")));
     parts.extend(transactions(planned));
     let heading = ["TOPIC", "PARTITION", "SOURCE START", "SOURCE END", "END", "OFFSETS TO COPY"];
@@ -134,6 +171,7 @@ fn what(planned: &PlannedTopic) -> String {
         Step::Create => format!("{there}: would be created and copied, partitions {wanted}"),
         Step::GoOn if more > 0 => format!("{there}: copying would continue, partitions added {more}"),
         Step::GoOn => format!("{there}: copying would continue"),
+        Step::Pause if planned.reason.is_some() => format!("{there}: would not be copied"),
         Step::Pause => format!("{there}: paused, would not be copied"),
         Step::Stop => format!("{there}: cannot be mirrored"),
     }
@@ -177,7 +215,6 @@ mod tests {
 a (id ID) exists, exact, partitions 1: copying would continue, partitions added 2
 a: cleanup.policy=compact
 a: segment.ms would be removed
-a: hidden would not be copied: the source does not reveal its value
 a: partition 0: something
 TOPIC  PARTITION  SOURCE START  SOURCE END  END   OFFSETS TO COPY
 a      0          10            100         60    40

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use verbatim::client::cluster::ClusterConfig;
 use verbatim::mirror::mirror::{MirrorConfig, OnDataLost, OnDivergence, TargetConfig};
 use verbatim::wire::server::Protection;
+use verbatim::wire::topic_properties::COMPACTION;
 
 use super::super::Usage;
 use super::super::client::ClientProperties;
@@ -63,7 +64,7 @@ pub(in super::super) struct MirrorOptions {
     /// Consumer groups whose committed offsets are copied, in the same format as --topics [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_GROUPS", value_name = "PATTERN,..")]
     groups: Vec<String>,
-    /// Copy the ACLs that cover the copied topics and groups
+    /// Copy the ACLs that cover the copied topics and groups, and those of their users for transactional ids
     #[arg(long, env = "VERBATIM_MIRROR_ACLS")]
     acls: bool,
     /// List the SCRAM users that the target lacks, with commands to create them; Kafka does not reveal passwords
@@ -77,11 +78,14 @@ pub(in super::super) struct MirrorOptions {
     /// Can be repeated. In the environment variable, each property is on a separate line.
     #[arg(long, env = "VERBATIM_MIRROR_TARGET_CONFIG", value_delimiter = '\n', value_name = "KEY=VALUE")]
     target_config: Vec<String>,
-    /// Number of replicas of new copies on stock brokers if the target has joined a cluster [default: the cluster's
-    /// default.replication.factor]
+    /// Number of replicas of new copies on stock brokers if the target has joined a cluster [default: that of
+    /// the source, at least the cluster's default.replication.factor]
     #[arg(long, env = "VERBATIM_MIRROR_REPLICATION_FACTOR", value_name = "N")]
     replication_factor: Option<i16>,
-    /// Exit once all partitions have caught up or stopped
+    /// Compact the copies of compacted topics, so that they do not keep replaced and deleted values
+    #[arg(long, env = "VERBATIM_MIRROR_COMPACT")]
+    compact: bool,
+    /// Exit once everything is copied or has failed
     #[arg(long, env = "VERBATIM_MIRROR_ONCE")]
     once: bool,
     /// Action if the source deleted data before it was copied: stop the partition, or skip the missing offsets
@@ -159,6 +163,7 @@ impl MirrorOptions {
             quotas: self.quotas || file.quotas,
             target_config: several(self.target_config, file.target_config),
             replication_factor: self.replication_factor.or(file.replication_factor),
+            compact: self.compact || file.compact,
             once: self.once || file.once,
             on_data_lost: self.on_data_lost.or(file.on_data_lost),
             on_divergence: self.on_divergence.or(file.on_divergence),
@@ -256,7 +261,7 @@ impl MirrorOptions {
         config.rename = renames(place, &self.rename)?;
         config.bytes_per_second = self.bytes_per_second.map(|bytes| bytes.0);
         config.groups = patterns(place, "groups", &self.groups)?;
-        config.target_config = target_config(place, &self.target_config)?;
+        config.target_config = target_config(place, &self.target_config, self.compact)?;
         config.replication_factor = self.replication_factor;
         if let Some(replicas) = self.replication_factor.filter(|replicas| *replicas < 1) {
             return Err(wrong(place, "replication-factor", &replicas.to_string(), "1 or more"));
@@ -291,9 +296,9 @@ impl MirrorOptions {
 }
 
 /// Parses properties in the format KEY=VALUE. Everything after the first equals sign is the value.
-fn target_config(place: &str, texts: &[String]) -> Result<TargetConfig, Usage> {
+fn target_config(place: &str, texts: &[String], compact: bool) -> Result<TargetConfig, Usage> {
     let mut config = TargetConfig::default();
-    for text in texts {
+    for text in compact.then(|| format!("{COMPACTION}=true")).iter().chain(texts) {
         let invalid = |expected: &str| wrong(place, "target-config", text, expected);
         let (key, value) = text.split_once('=').ok_or_else(|| invalid("KEY=VALUE"))?;
         config.set(key, value).map_err(|expected| invalid(&expected.to_string()))?;

@@ -1,22 +1,22 @@
 //! The section of the status page about mirrors, both inside a host and of `verbatim mirror`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use verbatim::broker::metrics::{Listed, Problem, Section};
-use verbatim::mirror::mirror::state::{
-    self, BrokerStatus, GroupStatus, PartitionStatus, Snapshot, TopicNote,
-};
+use verbatim::mirror::inventory::{self, Item, Kind};
+use verbatim::mirror::mirror::state::{BrokerStatus, GroupStatus, PartitionStatus, Snapshot, TopicNote};
 use verbatim::wire::names::first_of;
 
 use super::figures::Totals;
 use super::metrics::{Mirrored, Place};
 
-/// The maximum numbers of listed partitions, offsets, brokers and notes for each mirror.
+/// The maximum numbers of listed partitions, offsets, brokers, notes and items for each mirror.
 const PARTITIONS_MAX: usize = 50;
 const OFFSETS_MAX: usize = 20;
 const BROKERS_MAX: usize = 20;
 const NOTES_MAX: usize = 10;
+const ITEMS_MAX: usize = 20;
 
 #[derive(Serialize)]
 struct Mirror<'a> {
@@ -28,6 +28,10 @@ struct Mirror<'a> {
     partitions: Listed<Partition<'a>>,
     groups: Groups<'a>,
     notes: Listed<&'a TopicNote>,
+    /// The number of items for each kind and state.
+    items: BTreeMap<Kind, BTreeMap<inventory::State, u64>>,
+    /// The missing items other than partitions.
+    missing: Listed<&'a Item>,
 }
 
 #[derive(Serialize)]
@@ -35,7 +39,7 @@ struct Partition<'a> {
     topic: &'a str,
     target_topic: &'a str,
     partition: i32,
-    state: state::State,
+    state: &'static str,
     end: i64,
     source_end: i64,
     lag_records: i64,
@@ -90,6 +94,11 @@ fn describe<'a>(name: &'a str, mirror: &'a Mirrored) -> Mirror<'a> {
             held_back: Listed::new(held_back, OFFSETS_MAX),
         },
         notes: Listed::new(&snapshot.notes, NOTES_MAX),
+        items: mirror.inventory.counts(),
+        missing: Listed::new(
+            mirror.inventory.missing().filter(|item| item.kind != Kind::Partition),
+            ITEMS_MAX,
+        ),
     }
 }
 
@@ -98,7 +107,7 @@ fn partition(one: &PartitionStatus) -> Partition<'_> {
         topic: &one.topic,
         target_topic: &one.target_topic,
         partition: one.partition,
-        state: one.state,
+        state: one.state_name(),
         end: one.end,
         source_end: one.source_end,
         lag_records: one.lag_records,
@@ -130,10 +139,12 @@ fn problems(name: &str, mirror: &Mirrored, place: Place) -> Vec<Problem> {
         let problem = format!("the {} {} does not answer{error}", broker.cluster, broker.address);
         of_mirror("", problem, "Make the broker reachable again, or correct the address.")
     });
+    let subject =
+        |note: &TopicNote| if note.topic.is_empty() { String::new() } else { format!(", {}", note.topic) };
     let is_silent = |text: &str| silent_brokers(snapshot).any(|broker| text.contains(&broker.address));
     let failing = snapshot.notes.iter().filter(|note| note.is_failure && !is_silent(&note.text));
-    let failing =
-        failing.map(|note| of_mirror("", note.text.clone(), "Resolve the cause that the text names."));
+    let failing = failing
+        .map(|note| of_mirror(&subject(note), note.text.clone(), "Resolve the cause that the text names."));
     failure.chain(of_partitions).chain(silent).chain(failing).collect()
 }
 

@@ -196,7 +196,7 @@ impl Keeper {
                     return None;
                 }
                 _ = measures.tick() => if let Some(figures) = &self.figures {
-                    figures.set(&self.name, mirror.snapshot());
+                    figures.set(&self.name, &mirror);
                 },
                 event = mirror.event() => match event {
                     Some(event) => {

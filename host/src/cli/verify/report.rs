@@ -1,30 +1,96 @@
-//! The report for people: a table, followed by details.
+//! The report for people, a table followed by details, and the one for programs.
 
 use std::collections::HashMap;
 
-use verbatim::mirror::verify::{BatchHeader, Difference, PartitionReport, Report, Verdict};
+use serde::Serialize;
+use verbatim::mirror::inventory::{Inventory, Kind, State};
+use verbatim::mirror::verify::{
+    BatchHeader, Both, Committed, Difference, GroupReport, PartitionReport, Verdict, Verification,
+};
 use verbatim::wire::names::first_of;
 
 use super::super::output::table;
 
-pub(super) fn text(report: &Report) -> Vec<String> {
+/// The report for programs.
+#[derive(Serialize)]
+pub(super) struct Json<'a> {
+    partitions: &'a [PartitionReport],
+    groups: Vec<Group<'a>>,
+    notes: &'a [String],
+    unmatched: bool,
+    /// True if nothing is missing.
+    complete: bool,
+    inventory: &'a Inventory,
+}
+
+/// The report on a committed offset, whose verdict may also be `moved`.
+#[derive(Serialize)]
+struct Group<'a> {
+    group: &'a str,
+    topic: &'a str,
+    target_topic: &'a str,
+    partition: i32,
+    verdict: String,
+    reason: &'a str,
+    committed: &'a Both<Option<Committed>>,
+}
+
+impl<'a> Json<'a> {
+    pub(super) fn of(found: &'a Verification) -> Self {
+        let Verification { report, inventory, .. } = found;
+        let unmatched = inventory.missing().any(|item| item.state == State::Unmatched);
+        let complete = inventory.is_complete();
+        Self {
+            partitions: &report.partitions,
+            groups: groups(found),
+            notes: &report.notes,
+            unmatched,
+            complete,
+            inventory,
+        }
+    }
+}
+
+fn groups(found: &Verification) -> Vec<Group<'_>> {
+    fn group(report: &GroupReport, verdict: String) -> Group<'_> {
+        let GroupReport { group, topic, target_topic, partition, reason, committed, .. } = report;
+        Group { group, topic, target_topic, partition: *partition, verdict, reason, committed }
+    }
+    let moved = found.moved.iter().map(|report| group(report, State::Moved.to_string()));
+    let mut all: Vec<Group<'_>> = found
+        .report
+        .groups
+        .iter()
+        .map(|report| group(report, report.verdict.to_string()))
+        .chain(moved)
+        .collect();
+    all.sort_by_key(|one| (one.group, one.topic, one.partition));
+    all
+}
+
+pub(super) fn text(found: &Verification) -> Vec<String> {
+    let (report, groups) = (&found.report, groups(found));
     let heading = ["PARTITION", "VERDICT", "RANGE", "BATCHES", "RECORDS", "BYTES", "DIGEST"];
     let mut rows = vec![heading.map(ToOwned::to_owned).to_vec()];
     rows.extend(report.partitions.iter().map(row));
     let mut parts = vec![table(&rows)];
     parts.extend(all_details(&report.partitions));
-    if !report.groups.is_empty() {
+    if !groups.is_empty() {
         let heading = ["GROUP", "PARTITION", "VERDICT", "REASON"].map(ToOwned::to_owned).to_vec();
-        let rows = report.groups.iter().map(|group| {
-            let partition = name((&group.topic, &group.target_topic), group.partition);
-            vec![group.group.clone(), partition, group.verdict.to_string(), group.reason.clone()]
+        let rows = groups.into_iter().map(|group| {
+            let partition = if group.partition < 0 {
+                "*".to_owned()
+            } else {
+                name((group.topic, group.target_topic), group.partition)
+            };
+            vec![group.group.to_owned(), partition, group.verdict, group.reason.to_owned()]
         });
         parts.push(table(&std::iter::once(heading).chain(rows).collect::<Vec<_>>()));
     }
     if !report.notes.is_empty() {
         parts.push(report.notes.iter().map(|note| format!("note: {note}")).collect());
     }
-    parts.push(vec![summary(report)]);
+    parts.push(vec![summary(found)]);
     parts.join(&String::new())
 }
 
@@ -153,7 +219,8 @@ fn kinds(header: &BatchHeader) -> String {
 }
 
 /// Counts the partitions and groups with each verdict. The worst verdict comes last, where it is most visible.
-fn summary(report: &Report) -> String {
+fn summary(found: &Verification) -> String {
+    let report = &found.report;
     let verdicts = [
         Verdict::Digest,
         Verdict::Identical,
@@ -172,7 +239,14 @@ fn summary(report: &Report) -> String {
         let count = all().filter(|one| *one == verdict).count();
         (count > 0).then(|| format!("{count} {verdict}"))
     });
-    counts.collect::<Vec<_>>().join(", ")
+    let moved = (!found.moved.is_empty()).then(|| format!("{} {}", found.moved.len(), State::Moved));
+    let others = found
+        .inventory
+        .missing()
+        .filter(|item| matches!(item.kind, Kind::Topic | Kind::Setting) || item.state == State::Unmatched);
+    let others = Some(super::super::mirror::counts(others)).filter(|text| !text.is_empty());
+    let verdicts = moved.into_iter().chain(counts).collect::<Vec<_>>().join(", ");
+    [verdicts].into_iter().chain(others).filter(|text| !text.is_empty()).collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]

@@ -37,6 +37,9 @@ pub(in super::super) struct VerifyOptions {
     /// [required]
     #[arg(long, env = "VERBATIM_VERIFY_TOPICS", value_name = "PATTERN,..")]
     topics: Vec<String>,
+    /// Topics to exclude from --topics, in the same format [default: none]
+    #[arg(long, env = "VERBATIM_VERIFY_EXCLUDE", value_name = "PATTERN,..")]
+    exclude: Vec<String>,
     /// Rule by which copies were renamed, as in `mirror --rename` [default: none]
     ///
     /// Can be repeated. In the environment variable, each rule is on a separate line.
@@ -92,6 +95,7 @@ impl VerifyOptions {
             source_command_config: self.source_command_config.or(file.source_command_config),
             target: self.target.or(file.target),
             topics: several(self.topics, file.topics),
+            exclude: several(self.exclude, file.exclude),
             rename: several(self.rename, file.rename),
             groups: several(self.groups, file.groups),
             from_offset: self.from_offset.or(file.from_offset),
@@ -107,6 +111,10 @@ impl VerifyOptions {
             inflate_bytes_max: self.inflate_bytes_max.or(file.inflate_bytes_max),
             keys_max: self.keys_max.or(file.keys_max),
         }
+    }
+
+    pub(super) fn exclude(&self) -> Result<Vec<Regex>, Usage> {
+        patterns(PLACE, "exclude", &self.exclude)
     }
 
     /// Returns the library's options, which check the ranges of numbers themselves. `of_target` contains the security

@@ -8,7 +8,7 @@ use std::task::ready;
 use verbatim_wire::exact_producer::{ExactError, Receipt};
 
 use crate::fetch::Piece;
-use crate::mirror::progress::Amount;
+use crate::mirror::status::Amount;
 
 /// An unacknowledged write.
 #[derive(Debug)]

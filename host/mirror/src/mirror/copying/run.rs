@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use verbatim_batch::{FramesEnd, Header, frames};
 
-use crate::mirror::progress::Amount;
+use crate::mirror::status::Amount;
 
 /// The position at which the copy continues.
 #[derive(Debug, Clone, Copy)]
@@ -83,6 +83,13 @@ pub(super) fn select(piece: &[u8], start: Start, high_watermark: i64) -> Result<
     match all.end() {
         None | Some(FramesEnd::Complete) => Ok(Selected { run, leaves_some }),
         Some(end) => Err(Bad::Format(format!("the source's data ends with {end:?}"))),
+    }
+}
+
+impl Run {
+    /// Returns true if an offset from `from` on has no record.
+    pub(super) fn has_gaps(&self, from: i64) -> bool {
+        u64::try_from(self.end.saturating_sub(from)).is_ok_and(|offsets| offsets > self.amount.records)
     }
 }
 

@@ -1,22 +1,25 @@
-//! Copies the ACLs of topics and groups.
+//! Copies the ACLs of topics, groups and transactional ids.
 //!
-//! Every ACL that covers a mirrored topic or group at the source becomes a literal ACL for its name at the
-//! destination. A prefix or wildcard would also cover other resources there, and could miss a renamed copy.
+//! A prefix remains a prefix, so that it also covers future topics and groups. It becomes a literal ACL for each copy
+//! where it would otherwise miss a renamed copy, or cover one that it does not cover at the source. So does `*`, which
+//! would cover everything else at the destination.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{CHANGES_MAX, Names, Round, SecurityAction, SecurityChange, failed};
+use verbatim_wire::topic_properties::EXACT;
+
+use super::{CHANGES_MAX, Failure, Findings, Names, Round, SecurityAction, SecurityChange, failed};
 use crate::HOSTS_TOPIC;
 use crate::cluster::Acl;
-use crate::mirror::MirrorError;
-use crate::mirror::config::Patterns;
-use crate::mirror::target::EXACT;
+use crate::groups::receipt_group;
+use crate::inventory::State;
+use crate::mirror::error::MirrorError;
 use crate::mirror::trouble::Side;
 
 #[cfg(test)]
 mod tests;
 
-pub(super) const KIND: &str = "ACL";
+const KIND: &str = "ACL";
 pub(super) const OPTION: &str = "--acls";
 /// The name of all resources, and the address of all clients.
 const ALL: &str = "*";
@@ -39,27 +42,33 @@ struct Steps {
     kept: Vec<SecurityChange>,
 }
 
-/// Creates missing ACLs, and deletes those in `own` that the source no longer has. Returns the resources for which
-/// the destination refused a change, with the reason. Their later steps are omitted.
+/// Creates missing ACLs, and deletes those in `own` that the source no longer has. Returns the ACLs for which the
+/// destination refused a change, with the reason. The later steps for their resources are omitted.
 pub(super) async fn copy(
     round: &Round<'_>,
     topics: &Names,
     own: &mut BTreeSet<Acl>,
-    changes: &mut Vec<SecurityChange>,
-) -> Result<BTreeMap<Resource, String>, MirrorError> {
+    findings: &mut Findings,
+) -> Result<Vec<(Acl, String)>, Failure> {
     let source = read_source(round, topics).await?;
     let found = round.target.acls().await.map_err(failed(OPTION, Side::Target, "Alter"))?;
     if round.only_check {
         round.target.check_may_change_acls().await.map_err(failed(OPTION, Side::Target, "Alter"))?;
     }
     let scope = scope(topics, groups(round, source.iter().chain(own.iter()).collect()).await?);
-    let wanted = translate(&source, &scope)?;
+    let mut wanted = translate(&source, &scope)?;
+    wanted.extend(
+        source.iter().filter(|acl| is_for_future(acl, round) && may_stay_prefix(acl, &scope)).cloned(),
+    );
+    add_transactional_ids(&source, &scope, &mut wanted, findings);
     own.retain(|acl| found.contains(acl) || wanted.contains(acl));
+    findings.same.extend(wanted.intersection(&found).map(ToString::to_string));
     let Steps { ordered, kept } = steps(&scope, &wanted, &found, own);
+    let changes = &mut findings.changes;
     changes.extend(kept);
-    let mut refused = BTreeMap::new();
+    let mut refused: Vec<(Acl, String)> = Vec::new();
     for (creates, mut acls) in ordered {
-        acls.retain(|acl| !refused.contains_key(&resource(acl)));
+        acls.retain(|acl| !refused.iter().any(|(other, _)| overlap(acl, other)));
         for part in acls.chunks(CHANGES_MAX) {
             let outcomes = match creates {
                 _ if round.only_check => Ok(vec![Ok(()); part.len()]),
@@ -71,7 +80,7 @@ pub(super) async fn copy(
                 match change.action {
                     SecurityAction::Copy => _ = own.insert(acl.clone()),
                     SecurityAction::Delete => _ = own.remove(acl),
-                    _ => _ = refused.insert(resource(acl), change.text(false)),
+                    _ => refused.push((acl.clone(), change.text(false))),
                 }
                 changes.push(change);
             }
@@ -81,25 +90,28 @@ pub(super) async fn copy(
 }
 
 /// Returns the source's ACLs, except for those with which its hosts protect their own copies.
-async fn read_source(round: &Round<'_>, topics: &Names) -> Result<BTreeSet<Acl>, MirrorError> {
+async fn read_source(round: &Round<'_>, topics: &Names) -> Result<BTreeSet<Acl>, Failure> {
     let mut acls = round.source.acls().await.map_err(failed(OPTION, Side::Source, "Describe"))?;
     let protected = acls.iter().filter(|acl| is_protection(acl) && topics.contains_key(&acl.name));
     let protected: Vec<&str> = protected.map(|acl| acl.name.as_str()).collect();
-    let copies = round.source.enabled_at_any_broker(&protected, EXACT).await.map_err(MirrorError::Source)?;
+    let copies = round.source.enabled_at_any_broker(&protected, EXACT).await.map_err(failed(
+        OPTION,
+        Side::Source,
+        "Describe",
+    ))?;
     acls.retain(|acl| !(is_protection(acl) && copies.contains(&acl.name)));
     Ok(acls)
 }
 
 /// Returns the selected groups that exist at the source, or that one of these ACLs names.
-async fn groups(round: &Round<'_>, acls: Vec<&Acl>) -> Result<Vec<String>, MirrorError> {
+async fn groups(round: &Round<'_>, acls: Vec<&Acl>) -> Result<Vec<String>, Failure> {
     if round.config.groups.is_empty() {
         return Ok(Vec::new());
     }
-    let listed = round.source.groups().await.map_err(MirrorError::Source)?;
+    let listed = round.source.groups().await.map_err(failed(OPTION, Side::Source, "Describe"))?;
     let named = acls.into_iter().filter(|acl| acl.resource == Acl::GROUP && !acl.is_prefix);
     let all = listed.into_iter().map(|(group, _)| group).chain(named.map(|acl| acl.name.clone()));
-    let patterns = Patterns::new(&round.config.groups);
-    Ok(all.filter(|group| patterns.matches(group)).collect())
+    Ok(all.filter(|group| round.groups.matches(group)).collect())
 }
 
 fn scope(topics: &Names, groups: Vec<String>) -> Scope {
@@ -110,41 +122,120 @@ fn scope(topics: &Names, groups: Vec<String>) -> Scope {
     topics.chain(groups.map(|group| ((Acl::GROUP, group.clone()), group))).collect()
 }
 
-/// Returns the literal ACLs that give each resource the same rules as at the source.
-fn translate(source: &BTreeSet<Acl>, scope: &Scope) -> Result<BTreeSet<Acl>, MirrorError> {
+/// Returns the ACLs that give each resource the same rules as at the source.
+fn translate(source: &BTreeSet<Acl>, scope: &Scope) -> Result<BTreeSet<Acl>, Failure> {
     let mut by_pattern: BTreeMap<(i8, bool, &str), Vec<&Acl>> = BTreeMap::new();
     for acl in source {
         by_pattern.entry((acl.resource, acl.is_prefix, &acl.name)).or_default().push(acl);
     }
-    let mut wanted = BTreeSet::new();
+    let (mut wanted, mut stays) = (BTreeSet::new(), BTreeMap::new());
     for ((kind, copy), name) in scope {
         let prefixes = (0..=name.len()).filter_map(|length| Some((*kind, true, name.get(..length)?)));
         let patterns = prefixes.chain([(*kind, false, name.as_str()), (*kind, false, ALL)]);
         let covering = patterns.filter_map(|pattern| by_pattern.get(&pattern)).flatten();
-        wanted.extend(covering.map(|acl| Acl { name: copy.clone(), is_prefix: false, ..(*acl).clone() }));
+        for acl in covering {
+            let stays =
+                covers(acl, *kind, copy) && *stays.entry(*acl).or_insert_with(|| may_stay_prefix(acl, scope));
+            wanted.insert(if stays {
+                (*acl).clone()
+            } else {
+                Acl { name: copy.clone(), is_prefix: false, ..(*acl).clone() }
+            });
+        }
         if wanted.len() > WANTED_MAX {
             let reason = format!(
                 "the topics and groups need more than the maximum of {WANTED_MAX} ACLs; remedy: select fewer, or \
                  omit {OPTION} and create ACLs with prefixes"
             );
-            return Err(MirrorError::Security { option: OPTION, reason });
+            return Err(Failure {
+                state: State::Failed,
+                error: MirrorError::Security { option: OPTION, reason },
+            });
         }
     }
     Ok(wanted)
 }
 
+/// Returns true for an ACL with a prefix that covers nothing at the destination that it does not cover at the source.
+fn may_stay_prefix(acl: &Acl, scope: &Scope) -> bool {
+    let covered = scope
+        .range((acl.resource, acl.name.clone())..)
+        .take_while(|((kind, copy), _)| covers(acl, *kind, copy));
+    let covers_own = covers(acl, Acl::TOPIC, HOSTS_TOPIC) || covers(acl, Acl::GROUP, &receipt_group(""));
+    acl.is_prefix && !covers_own && covered.into_iter().all(|((kind, _), name)| covers(acl, *kind, name))
+}
+
+/// Returns true for an ACL with a prefix whose future topics or groups would be mirrored under their names.
+fn is_for_future(acl: &Acl, round: &Round<'_>) -> bool {
+    let example = || format!("{}0", acl.name);
+    match acl.resource {
+        _ if !acl.is_prefix => false,
+        Acl::TOPIC => {
+            round.selection.may_select(&example()) && round.config.rename.target_name(&example()) == example()
+        }
+        Acl::GROUP => round.groups.matches(&example()),
+        _ => false,
+    }
+}
+
+/// Adds the ACLs of transactional ids for the users that may have access to a mirrored topic.
+fn add_transactional_ids(
+    source: &BTreeSet<Acl>,
+    scope: &Scope,
+    wanted: &mut BTreeSet<Acl>,
+    findings: &mut Findings,
+) {
+    let of_topics = wanted.iter().filter(|acl| acl.resource == Acl::TOPIC);
+    let users: BTreeSet<String> =
+        of_topics.clone().filter(|acl| acl.allows).map(|acl| acl.principal.clone()).collect();
+    let mut topics = scope.keys().filter(|(kind, _)| *kind == Acl::TOPIC).peekable();
+    if topics.peek().is_none() {
+        return;
+    }
+    // Without any ACL, a topic may be open to everyone.
+    let (prefixes, literal): (Vec<&Acl>, Vec<&Acl>) = of_topics.partition(|acl| acl.is_prefix);
+    let literal: BTreeSet<&String> = literal.into_iter().map(|acl| &acl.name).collect();
+    let is_open = users.contains(EVERYONE)
+        || topics.any(|(kind, copy)| {
+            !literal.contains(copy) && !prefixes.iter().any(|acl| covers(acl, *kind, copy))
+        });
+    for acl in source.iter().filter(|acl| acl.resource == Acl::TRANSACTIONAL_ID) {
+        if is_open || acl.principal == EVERYONE || users.contains(&acl.principal) {
+            wanted.insert(acl.clone());
+        } else {
+            findings.excluded.push((acl.to_string(), "the user has no permission for a mirrored topic"));
+        }
+    }
+}
+
+/// Returns true if an ACL applies to the resource with this type and name.
+pub(super) fn covers(acl: &Acl, kind: i8, name: &str) -> bool {
+    acl.resource == kind && if acl.is_prefix { name.starts_with(&acl.name) } else { acl.name == name }
+}
+
+/// Returns true if both ACLs apply to some resource.
+fn overlap(one: &Acl, other: &Acl) -> bool {
+    covers(one, other.resource, &other.name) || covers(other, one.resource, &one.name)
+}
+
 fn steps(scope: &Scope, wanted: &BTreeSet<Acl>, found: &BTreeSet<Acl>, own: &BTreeSet<Acl>) -> Steps {
     let (allow, deny) = wanted.difference(found).cloned().partition(|acl| acl.allows);
-    let extra = found.difference(wanted).filter(|acl| !acl.is_prefix && scope.contains_key(&resource(acl)));
+    let covered = |acl: &Acl| {
+        scope.range(resource(acl)..).next().is_some_and(|((kind, copy), _)| covers(acl, *kind, copy))
+    };
+    let is_own_id =
+        |acl: &Acl| acl.resource == Acl::TRANSACTIONAL_ID && own.contains(acl) && !scope.is_empty();
+    let extra = found
+        .difference(wanted)
+        .filter(|acl| is_own_id(acl) || covered(acl) && (!acl.is_prefix || own.contains(*acl)));
     // An earlier run may have created these permissions, and the source may have removed them together with a denial.
-    let mut allowed: BTreeMap<Resource, BTreeSet<&str>> = BTreeMap::new();
-    for acl in extra.clone().filter(|acl| acl.allows && !own.contains(*acl)) {
-        allowed.entry(resource(acl)).or_default().insert(&acl.principal);
-    }
+    let allowed: Vec<&Acl> =
+        found.difference(wanted).filter(|acl| acl.allows && !own.contains(*acl)).collect();
     let restricts = |denial: &Acl| {
-        let user = denial.principal.as_str();
-        let users = allowed.get(&resource(denial));
-        users.is_some_and(|users| user == EVERYONE || users.contains(EVERYONE) || users.contains(user))
+        let is_user = |acl: &Acl| {
+            denial.principal == EVERYONE || acl.principal == EVERYONE || acl.principal == denial.principal
+        };
+        allowed.iter().any(|acl| overlap(acl, denial) && is_user(acl))
     };
     let (mut revoke, mut lift, mut kept) = (Vec::new(), Vec::new(), Vec::new());
     for acl in extra {

@@ -2,22 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use super::{CHANGES_MAX, Round, SecurityAction, SecurityChange, failed};
+use super::{CHANGES_MAX, Failure, Findings, Round, SecurityAction, SecurityChange, failed};
 use crate::cluster::Quota;
-use crate::mirror::MirrorError;
 use crate::mirror::trouble::Side;
 
-pub(super) const KIND: &str = "quota";
+const KIND: &str = "quota";
 const OPTION: &str = "--quotas";
 
 /// Sets the missing quotas, and updates or removes those in `own`.
 pub(super) async fn copy(
     round: &Round<'_>,
     own: &mut BTreeMap<Quota, f64>,
-    changes: &mut Vec<SecurityChange>,
-) -> Result<(), MirrorError> {
+    findings: &mut Findings,
+) -> Result<(), Failure> {
     let wanted = round.source.quotas().await.map_err(failed(OPTION, Side::Source, "DescribeConfigs"))?;
     let found = round.target.quotas().await.map_err(failed(OPTION, Side::Target, "DescribeConfigs"))?;
+    let same = wanted.iter().filter(|(quota, value)| found.get(*quota) == Some(*value));
+    findings.same.extend(same.map(|(quota, value)| change(quota, Some(*value), SecurityAction::Copy).entry));
+    let changes = &mut findings.changes;
     own.retain(|quota, _| wanted.contains_key(quota) || found.contains_key(quota));
     // A different value may be the operator's, or the previous one at a broker that lags behind.
     let is_own = |quota: &Quota| own.get(quota) == found.get(quota);

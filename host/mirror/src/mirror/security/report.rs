@@ -2,11 +2,26 @@
 
 use serde::Serialize;
 
-use crate::mirror::MirrorError;
-use crate::mirror::progress::Board;
+use crate::inventory::{ALL, Item, Kind, State};
+use crate::mirror::error::MirrorError;
+use crate::mirror::status::Board;
 
-/// The maximum number of notes of each kind in a running mirror.
-const NOTES_MAX: usize = 200;
+/// The results of a round for ACLs, quotas or users.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// The descriptions of the entries that both clusters had.
+    pub(super) same: Vec<String>,
+    /// The descriptions of entries that the selection leaves out, each with the reason.
+    pub(super) excluded: Vec<(String, &'static str)>,
+    pub(super) changes: Vec<SecurityChange>,
+}
+
+/// An error that affects all entries of a kind.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) state: State,
+    pub(super) error: MirrorError,
+}
 
 /// A difference in an ACL, a quota or a user, and its treatment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -60,30 +75,62 @@ impl SecurityAction {
     }
 }
 
-/// Moves changes to the board as events, and remaining differences as notes. Returns the result of the round.
+impl Findings {
+    /// Returns an item for each entry, as a fact or as part of a plan.
+    pub(super) fn items(&self, kind: Kind, is_planned: bool) -> Vec<Item> {
+        let changed = self.changes.iter().filter_map(|change| {
+            let item = |state, reason| {
+                Item::new(kind, &change.entry, state).because(reason).worded(change.text(is_planned))
+            };
+            match &change.action {
+                SecurityAction::Copy => Some(Item::new(
+                    kind,
+                    &change.entry,
+                    if is_planned { State::Planned } else { State::Copied },
+                )),
+                SecurityAction::Delete => None,
+                SecurityAction::Skip(reason) => Some(item(State::Failed, reason)),
+                SecurityAction::Keep(reason) => Some(item(State::Different, reason)),
+            }
+        });
+        let same = self.same.iter().map(|entry| Item::new(kind, entry, State::Copied));
+        let excluded = self
+            .excluded
+            .iter()
+            .map(|(entry, reason)| Item::new(kind, entry, State::Excluded).because(*reason));
+        same.chain(changed).chain(excluded).collect()
+    }
+}
+
+impl Failure {
+    pub(super) fn item(&self, kind: Kind) -> Item {
+        Item::new(kind, ALL, self.state).because(self.error.to_string()).worded(self.error.to_string())
+    }
+}
+
+/// Reports changes as events, and updates the inventory. Returns the result of the round.
 pub(super) fn publish(
     board: &Board,
-    kind: &str,
-    changes: &mut Vec<SecurityChange>,
-    result: Result<(), MirrorError>,
+    kind: Kind,
+    findings: &Findings,
+    result: Result<(), Failure>,
 ) -> Result<(), MirrorError> {
-    let mut notes = Vec::new();
-    for change in changes.drain(..) {
-        match change.action {
-            SecurityAction::Copy | SecurityAction::Delete => board.done("", change.text(false)),
-            SecurityAction::Skip(_) | SecurityAction::Keep(_) => notes.push(change.text(false)),
-        }
+    let made = findings
+        .changes
+        .iter()
+        .filter(|change| matches!(change.action, SecurityAction::Copy | SecurityAction::Delete));
+    made.for_each(|change| board.done("", change.text(false)));
+    let items = findings.items(kind, false);
+    if result.is_ok() || !items.is_empty() {
+        board.set_items(kind, items);
     }
-    let more = notes.len().saturating_sub(NOTES_MAX);
-    notes.truncate(NOTES_MAX);
-    notes.extend((more > 0).then(|| format!("{kind} differences: {more} more; --dry-run lists all")));
-    if result.is_ok() || !notes.is_empty() {
-        board.note_all(&format!("{kind} "), notes);
-    }
-    let what = format!("mirroring {kind}s");
+    let what = format!("mirroring {}s", if kind == Kind::Acl { "ACL" } else { kind.name() });
     match &result {
         Ok(()) => board.works(&what),
-        Err(error) => board.fails(&what, error),
+        Err(failure) => {
+            board.fails(&what, &failure.error);
+            board.outdate(kind, failure.item(kind));
+        }
     }
-    result
+    result.map_err(|failure| failure.error)
 }

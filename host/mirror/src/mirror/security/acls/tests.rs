@@ -60,3 +60,33 @@ fn foreign_acls_protections_and_needed_denials_are_not_deleted() {
         assert_eq!(steps.kept.len(), reported, "{steps:?}");
     }
 }
+
+#[test]
+fn a_prefix_remains_unless_it_would_cover_another_copy() {
+    let names = |topics: &[(&str, &str)]| {
+        scope(
+            &topics.iter().map(|(name, copy)| ((*name).to_owned(), (*copy).to_owned())).collect(),
+            Vec::new(),
+        )
+    };
+    let source = [acl(true, "a", "ord+"), acl(true, "b", "_+")].into();
+    let plain = names(&[("orders", "orders"), ("_schemas", "_schemas")]);
+    assert_eq!(
+        translate(&source, &plain).ok(),
+        Some([acl(true, "a", "ord+"), acl(true, "b", "_schemas")].into())
+    );
+    let renamed = names(&[("orders", "orders"), ("salaries", "ordinary")]);
+    assert_eq!(translate(&source, &renamed).ok(), Some([acl(true, "a", "orders")].into()));
+}
+
+#[test]
+fn transactional_ids_are_copied_for_the_users_of_mirrored_topics() {
+    let id = |user| Acl { resource: Acl::TRANSACTIONAL_ID, ..acl(true, user, "tx-+") };
+    let (source, mut findings) = ([id("a"), id("b")].into(), Findings::default());
+    let mut wanted = [acl(true, "a", "copy")].into();
+    add_transactional_ids(&source, &renamed(), &mut wanted, &mut findings);
+    assert_eq!((wanted, findings.excluded.len()), ([acl(true, "a", "copy"), id("a")].into(), 1));
+    let mut open = BTreeSet::new();
+    add_transactional_ids(&source, &renamed(), &mut open, &mut findings);
+    assert_eq!(open, source);
+}

@@ -3,19 +3,24 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
+
 const FIRST: Duration = Duration::from_millis(100);
 const LONGEST: Duration = Duration::from_secs(30);
+/// The time for which a run that ends repeats a request with temporary errors. A new cluster needs some seconds to get
+/// its first coordinator.
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The number of consecutive failures and the pause after each: from 100 ms doubling to 30 s, shortened by a
 /// random part of up to a quarter, so that tasks that failed together do not retry together.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
+pub(crate) struct Backoff {
     failures: u32,
 }
 
 impl Backoff {
     /// Counts a failure and returns the pause after it.
-    pub(super) fn fail(&mut self) -> Duration {
+    pub(crate) fn fail(&mut self) -> Duration {
         let longest = FIRST.saturating_mul(1_u32 << self.failures.min(20)).min(LONGEST);
         self.failures = self.failures.saturating_add(1);
         let quarter = u64::try_from(longest.as_millis()).unwrap_or(u64::MAX) / 4;
@@ -25,13 +30,31 @@ impl Backoff {
     }
 
     /// Resets the number of failures.
-    pub(super) fn succeed(&mut self) {
+    pub(crate) fn succeed(&mut self) {
         self.failures = 0;
     }
 
     /// Returns the number of consecutive failures.
-    pub(super) fn failures(&self) -> u32 {
+    pub(crate) fn failures(&self) -> u32 {
         self.failures
+    }
+}
+
+/// The pauses between the attempts of a run that must end.
+pub(crate) struct Patience(Instant, Backoff);
+
+impl Patience {
+    pub(crate) fn new() -> Self {
+        Self(Instant::now() + PATIENCE, Backoff::default())
+    }
+
+    /// Pauses and returns true, unless the time is over.
+    pub(crate) async fn waits(&mut self) -> bool {
+        let is_left = Instant::now() < self.0;
+        if is_left {
+            sleep(self.1.fail().min(PATIENCE / 10)).await;
+        }
+        is_left
     }
 }
 

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientError, Connection};
 use verbatim_wire::error::{ErrorCode, describe};
+use verbatim_wire::in_cluster::set_source_replicas;
 use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -19,10 +20,11 @@ use verbatim_wire::messages::{
 };
 use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::tag::Marked;
+use verbatim_wire::topic_properties::{EXACT, SOURCE_TOPIC_ID};
 
-use super::config::TargetConfig;
-use super::target::{EXACT, SOURCE_TOPIC_ID};
-use crate::cluster::{ClusterConfig, id_text};
+use crate::cluster::{ClusterConfig, TopicSettings, id_text};
+use crate::mirror::config::TargetConfig;
+use crate::settings::Change;
 
 const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
@@ -51,12 +53,22 @@ impl std::fmt::Display for Denied {
     }
 }
 
-/// A setting with its new value, or `None` to remove the setting.
-pub(super) type Change = (String, Option<String>);
+/// A copy to create.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NewCopy<'a> {
+    pub(super) name: &'a str,
+    pub(super) partitions: i32,
+    pub(super) source_id: Uuid,
+    pub(super) source_replicas: Option<i16>,
+    /// Properties in addition to those that make it a copy.
+    pub(super) wanted: &'a TargetConfig,
+    /// The number of replicas, unless the host decides.
+    pub(super) replicas: Option<i16>,
+}
 
 /// A connection to the destination, opened on demand.
 #[derive(Debug)]
-pub(super) struct Admin {
+pub(in crate::mirror) struct Admin {
     config: ClusterConfig,
     connection: Mutex<Option<Arc<Connection>>>,
     /// The number of the address that is tried first.
@@ -64,32 +76,29 @@ pub(super) struct Admin {
 }
 
 impl Admin {
-    pub(super) fn new(config: ClusterConfig) -> Self {
+    pub(in crate::mirror) fn new(config: ClusterConfig) -> Self {
         Self { config, connection: Mutex::new(None), first: AtomicUsize::new(0) }
     }
 
-    /// Creates an exact topic as the copy of another one, with these additional properties and the default
-    /// number of replicas if none is given, or only checks whether this is possible. Returns false if a topic
-    /// with this name exists.
+    /// Creates a copy, or only checks whether this is possible. Returns its settings and its number of replicas, or `None`
+    /// if a topic with this name exists.
     pub(super) async fn create_topic(
         &self,
-        name: &str,
-        partitions: i32,
-        source_id: Uuid,
-        wanted: &TargetConfig,
-        replicas: Option<i16>,
+        new: NewCopy<'_>,
         only_check: bool,
-    ) -> Result<bool, Denied> {
+    ) -> Result<Option<(TopicSettings, i16)>, Denied> {
+        let NewCopy { name, partitions, source_id, source_replicas, wanted, replicas } = new;
         let config = |name: &str, value: &str| {
             CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
         };
         let own = [config(EXACT, "true"), config(SOURCE_TOPIC_ID, &id_text(source_id))];
         let configs = own.into_iter().chain(wanted.iter().map(|(name, value)| config(name, value))).collect();
-        let topic = CreatableTopic::default()
+        let mut topic = CreatableTopic::default()
             .with_name(TopicName(text(name)))
             .with_num_partitions(partitions)
             .with_replication_factor(replicas.unwrap_or(-1))
             .with_configs(configs);
+        source_replicas.into_iter().for_each(|replicas| set_source_replicas(&mut topic, replicas));
         let request = CreateTopicsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(vec![topic])
@@ -97,9 +106,10 @@ impl Admin {
         let answer = self.call(&*self.connection().await?, &request, 2).await?;
         let topic = answer.topics.into_iter().next().ok_or_else(incomplete)?;
         if topic.error_code == ErrorCode::TopicAlreadyExists.number() {
-            return Ok(false);
+            return Ok(None);
         }
-        judge(topic.error_code, topic.error_message).map(|()| true)
+        judge(topic.error_code, topic.error_message)?;
+        Ok(Some((TopicSettings::of_created(topic.configs.unwrap_or_default()), topic.replication_factor)))
     }
 
     /// Increases a topic's number of partitions to `count`.

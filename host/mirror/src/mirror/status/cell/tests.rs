@@ -1,6 +1,9 @@
 //! Tests the states, lags, skips and notes of a mirror.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+use tokio::sync::broadcast;
+
+use super::super::Board;
 use super::*;
 
 fn place() -> (Board, broadcast::Receiver<Event>, Arc<Cell>) {

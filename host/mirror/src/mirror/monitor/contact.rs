@@ -11,25 +11,12 @@ use std::time::SystemTime;
 use tokio::time::{Instant, sleep, timeout};
 use verbatim_wire::client::ClientError;
 
-use super::links::Links;
-use super::state::{BrokerStatus, State};
-use super::trouble::remedy_of;
 use crate::cluster::{Cluster, Partition, Topics};
+use crate::mirror::links::Links;
+use crate::mirror::state::{BrokerStatus, State};
+use crate::mirror::status::Silence;
+use crate::mirror::trouble::remedy_of;
 use crate::outages::{Brokers, Heard, LISTEN_INTERVAL, SILENCE_MAX, last_to_fail, time};
-
-/// The reason why the last known state of a partition is outdated.
-#[derive(Debug, Clone)]
-pub(super) struct Silence {
-    /// [`State::SourceUnreachable`], [`State::TargetUnreachable`], or [`State::Waiting`] if the broker
-    /// refuses the client.
-    pub(super) state: State,
-    /// True if the broker belongs to the source.
-    pub(super) is_source: bool,
-    pub(super) reason: String,
-    pub(super) remedy: Option<String>,
-    /// The time of the broker's last answer.
-    pub(super) since: Instant,
-}
 
 /// The brokers of one cluster.
 struct SideBrokers<'a> {

@@ -13,10 +13,10 @@ const CONNECT_MAX: Duration = Duration::from_secs(3);
 
 /// A producer for each address of the destination.
 #[derive(Clone, Debug)]
-pub(super) struct Writers(Vec<ExactProducer>);
+pub(in crate::mirror) struct Writers(Vec<ExactProducer>);
 
 impl Writers {
-    pub(super) fn start(mut config: Config) -> Self {
+    pub(in crate::mirror) fn start(mut config: Config) -> Self {
         if config.bootstrap.len() > 1 {
             (config.retry, config.client.connect_max) = (RETRY, CONNECT_MAX);
         }
@@ -30,7 +30,7 @@ impl Writers {
     ///
     /// # Errors
     /// No host accepts it. The error is temporary if that of any host is.
-    pub(super) async fn open(&self, target: Target) -> Result<ExactPartition, ExactError> {
+    pub(in crate::mirror) async fn open(&self, target: Target) -> Result<ExactPartition, ExactError> {
         let mut asked = JoinSet::new();
         for producer in &self.0 {
             let (producer, target) = (producer.clone(), target.clone());

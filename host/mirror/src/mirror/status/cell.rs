@@ -1,42 +1,41 @@
-//! The observable state of a running mirror: the status of each partition, notes, and events.
+//! The status of one partition.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use tokio::sync::broadcast;
 use verbatim_wire::exact_producer::SourcePosition;
 
-use super::contact::Silence;
+use super::events::Events;
+use super::lock;
 use super::sizes::{Offsets, Sizes};
-use super::state::{BrokerStatus, Event, GroupStatus, PartitionStatus, Skipped, Snapshot, State, TopicNote};
-use super::trouble::{Halt, Pass, remedy_of};
 use crate::cluster::Partition;
+use crate::inventory::{self, Item, Kind, now_ms};
+use crate::mirror::state::{Event, PartitionStatus, Skipped, State};
+use crate::mirror::trouble::{Halt, Pass, remedy_of};
 
-/// Number of buffered events. A slower receiver loses the oldest ones.
-const EVENTS_MAX: usize = 8_192;
 /// Number of source positions that are remembered until the copy reaches them.
 const AHEAD_MAX: usize = 64;
 /// A copy that is behind for less than this time still counts as caught up.
 const A_MOMENT: Duration = Duration::from_secs(1);
 
-/// The status of all partitions, groups and brokers.
-#[derive(Debug)]
-pub(super) struct Board {
-    partitions: Mutex<BTreeMap<Partition, Arc<Cell>>>,
-    notes: Mutex<Vec<TopicNote>>,
-    groups: Mutex<Vec<GroupStatus>>,
-    brokers: Mutex<Vec<BrokerStatus>>,
-    events: Arc<Events>,
+/// The reason why the last known state of a partition is outdated.
+#[derive(Debug, Clone)]
+pub(in crate::mirror) struct Silence {
+    /// [`State::SourceUnreachable`], [`State::TargetUnreachable`], or [`State::Waiting`] if the broker
+    /// refuses the client.
+    pub(in crate::mirror) state: State,
+    /// True if the broker belongs to the source.
+    pub(in crate::mirror) is_source: bool,
+    pub(in crate::mirror) reason: String,
+    pub(in crate::mirror) remedy: Option<String>,
+    /// The time of the broker's last answer.
+    pub(in crate::mirror) since: tokio::time::Instant,
 }
-
-/// The sender of events, or `None` once the mirror has ended.
-#[derive(Debug)]
-struct Events(Mutex<Option<broadcast::Sender<Event>>>);
 
 /// The status of one partition.
 #[derive(Debug)]
-pub(super) struct Cell {
+pub(in crate::mirror) struct Cell {
     inner: Mutex<Inner>,
     events: Arc<Events>,
 }
@@ -56,199 +55,95 @@ struct Inner {
     sizes: Sizes,
     /// True if a mirror with `once` has copied the partition, which then needs no broker any more.
     is_complete: bool,
+    is_promoted: bool,
+    /// True while the partition waits for a permission.
+    is_denied: bool,
+    /// The time at which the source last reported its position, in milliseconds since 1970.
+    confirmed_ms: Option<u64>,
 }
 
 /// The amount of data in an acknowledged write.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Amount {
-    pub(super) batches: u64,
-    pub(super) records: u64,
-    pub(super) bytes: u64,
+pub(in crate::mirror) struct Amount {
+    pub(in crate::mirror) batches: u64,
+    pub(in crate::mirror) records: u64,
+    pub(in crate::mirror) bytes: u64,
     /// The time of the last record in milliseconds since 1970; 0 if unknown.
-    pub(super) last_ms: i64,
-}
-
-impl Board {
-    /// Creates an empty board and a receiver of all events.
-    pub(super) fn new() -> (Self, broadcast::Receiver<Event>) {
-        let (sender, receiver) = broadcast::channel(EVENTS_MAX);
-        let events = Arc::new(Events(Mutex::new(Some(sender))));
-        (
-            Self {
-                partitions: Mutex::default(),
-                notes: Mutex::default(),
-                groups: Mutex::default(),
-                brokers: Mutex::default(),
-                events,
-            },
-            receiver,
-        )
-    }
-
-    /// Returns the status of a partition whose topic has the name `copy` at the destination. Creates it on
-    /// first use.
-    pub(super) fn cell(&self, partition: &Partition, copy: &str) -> Arc<Cell> {
-        let mut partitions = lock(&self.partitions);
-        let cell = partitions.entry(partition.clone()).or_insert_with(|| {
-            let inner = Inner {
-                status: unknown(partition, copy),
-                ahead: VecDeque::new(),
-                silence: None,
-                has_reached: false,
-                copied_ms: None,
-                is_complete: false,
-                sizes: Sizes::default(),
-            };
-            Arc::new(Cell { inner: Mutex::new(inner), events: Arc::clone(&self.events) })
-        });
-        Arc::clone(cell)
-    }
-
-    /// Adds a note about a topic unless it already exists.
-    pub(super) fn note(&self, topic: &str, text: impl Into<String>) {
-        let note = TopicNote { topic: topic.to_owned(), text: text.into(), is_failure: false };
-        let mut notes = lock(&self.notes);
-        if !notes.contains(&note) {
-            notes.push(note.clone());
-            self.events.send(Event::Note(note));
-        }
-    }
-
-    /// Adds a note about all topics, and removes earlier notes with the same beginning.
-    pub(super) fn replace_note(&self, beginning: &str, text: Option<String>) {
-        let is_known = |note: &TopicNote| note.topic.is_empty() && Some(&note.text) == text.as_ref();
-        if !lock(&self.notes).iter().any(is_known) {
-            self.forget_notes("", beginning);
-            text.into_iter().for_each(|text| self.note("", text));
-        }
-    }
-
-    /// Adds these notes about all topics, and removes earlier notes with the same beginning.
-    pub(super) fn note_all(&self, beginning: &str, texts: Vec<String>) {
-        let stays = |note: &TopicNote| {
-            !note.topic.is_empty() || !note.text.starts_with(beginning) || texts.contains(&note.text)
-        };
-        lock(&self.notes).retain(stays);
-        texts.into_iter().for_each(|text| self.note("", text));
-    }
-
-    /// Adds a note about an action that fails and is retried, unless there is an outage, which is already
-    /// reported. An existing note is updated without an event.
-    pub(super) fn fails(&self, what: &str, why: &dyn std::fmt::Display) {
-        tracing::debug!(what, %why, "there will be another attempt");
-        let is_outage = lock(&self.partitions).values().any(|cell| cell.state().is_outage());
-        if is_outage {
-            return;
-        }
-        let text = format!("{what} fails: {why}; there will be another attempt");
-        let mut notes = lock(&self.notes);
-        match notes.iter_mut().find(|note| note.is_failure && note.text.starts_with(what)) {
-            Some(note) => note.text = text,
-            None => {
-                let note = TopicNote { topic: String::new(), text, is_failure: true };
-                notes.push(note.clone());
-                self.events.send(Event::Note(note));
-            }
-        }
-    }
-
-    /// Removes the note about a failed action once it succeeds.
-    pub(super) fn works(&self, what: &str) {
-        if lock(&self.notes).iter().any(|note| note.text.starts_with(what)) {
-            self.forget_notes("", what);
-            self.done("", format!("{what} works again"));
-        }
-    }
-
-    /// Removes the notes about a topic that begin with this text.
-    pub(super) fn forget_notes(&self, topic: &str, beginning: &str) {
-        lock(&self.notes).retain(|note| note.topic != topic || !note.text.starts_with(beginning));
-    }
-
-    /// Sends an event about a change to a topic.
-    pub(super) fn done(&self, topic: &str, text: impl Into<String>) {
-        self.events.send(Event::Topic(TopicNote {
-            topic: topic.to_owned(),
-            text: text.into(),
-            is_failure: false,
-        }));
-    }
-
-    pub(super) fn snapshot(&self) -> Snapshot {
-        let partitions = lock(&self.partitions).values().map(|cell| cell.status()).collect();
-        let mut notes = lock(&self.notes).clone();
-        notes.sort_by(|a, b| a.topic.cmp(&b.topic));
-        Snapshot {
-            partitions,
-            notes,
-            groups: lock(&self.groups).clone(),
-            brokers: lock(&self.brokers).clone(),
-        }
-    }
-
-    /// Returns all partitions that are currently not copied, except for paused ones.
-    pub(super) fn uncopied(&self) -> BTreeMap<Partition, PartitionStatus> {
-        let cells = lock(&self.partitions);
-        let is_copied = |state| matches!(state, State::Mirroring | State::CaughtUp | State::Paused);
-        let found = cells.iter().filter(|(_, cell)| !is_copied(cell.state()));
-        found.map(|(partition, cell)| (partition.clone(), cell.status())).collect()
-    }
-
-    /// Sends an event.
-    pub(super) fn tell(&self, event: Event) {
-        self.events.send(event);
-    }
-
-    /// Returns the status of a partition if it is mirrored.
-    pub(super) fn find(&self, partition: &Partition) -> Option<PartitionStatus> {
-        lock(&self.partitions).get(partition).map(|cell| cell.status())
-    }
-
-    /// Returns the statuses of all partitions.
-    pub(super) fn cells(&self) -> Vec<(Partition, Arc<Cell>)> {
-        lock(&self.partitions).iter().map(|(of, cell)| (of.clone(), Arc::clone(cell))).collect()
-    }
-
-    /// Replaces the status of the groups' offsets.
-    pub(super) fn set_groups(&self, groups: Vec<GroupStatus>) {
-        *lock(&self.groups) = groups;
-    }
-
-    /// Updates the partitions whose brokers do not answer.
-    pub(super) fn set_silence(&self, mut of: impl FnMut(&Partition) -> Option<Silence>) {
-        for (partition, cell) in self.cells() {
-            cell.set_silence(of(&partition));
-        }
-    }
-
-    /// Replaces the status of all brokers.
-    pub(super) fn set_brokers(&self, brokers: Vec<BrokerStatus>) {
-        *lock(&self.brokers) = brokers;
-    }
-
-    /// Ends the events.
-    pub(super) fn close(&self) {
-        lock(&self.events.0).take();
-    }
-}
-
-impl Events {
-    fn send(&self, event: Event) {
-        if let Some(sender) = lock(&self.0).as_ref() {
-            // There may be no receiver.
-            let _ = sender.send(event);
-        }
-    }
+    pub(in crate::mirror) last_ms: i64,
 }
 
 impl Cell {
+    /// Creates the status of a partition whose topic has the name `copy` at the destination.
+    pub(super) fn new(partition: &Partition, copy: &str, events: Arc<Events>) -> Self {
+        let inner = Inner {
+            status: unknown(partition, copy),
+            ahead: VecDeque::new(),
+            silence: None,
+            has_reached: false,
+            copied_ms: None,
+            sizes: Sizes::default(),
+            is_complete: false,
+            is_promoted: false,
+            is_denied: false,
+            confirmed_ms: None,
+        };
+        Self { inner: Mutex::new(inner), events }
+    }
+
+    /// Returns the partition's item of the inventory.
+    pub(in crate::mirror) fn item(&self) -> Item {
+        let status = self.status();
+        let inner = lock(&self.inner);
+        let state = match status.state {
+            State::Paused if inner.is_promoted => inventory::State::Promoted,
+            State::Diverged if inner.is_promoted => inventory::State::Stranded,
+            State::Paused => inventory::State::Paused,
+            State::CaughtUp if status.skipped.is_empty() => inventory::State::Copied,
+            State::CaughtUp => inventory::State::Different,
+            State::Aligning | State::Mirroring => inventory::State::Pending,
+            State::Waiting if inner.is_denied => inventory::State::Denied,
+            state if state.is_stopped() => inventory::State::Failed,
+            _ => inventory::State::Unknown,
+        };
+        let skipped = status.skipped.first().map(|skipped| skipped.reason.clone());
+        let mut item = Item::new(Kind::Partition, format!("{}-{}", status.topic, status.partition), state)
+            .of(&status.topic);
+        (item.reason, item.remedy, item.confirmed_ms) =
+            (status.reason.or(skipped), status.remedy, inner.confirmed_ms);
+        item
+    }
+
+    /// Returns the end of the copy if it was verified to contain the source's records, even during an outage.
+    pub(in crate::mirror) fn verified_end(&self) -> Option<i64> {
+        let inner = lock(&self.inner);
+        (inner.is_promoted || matches!(inner.status.state, State::Mirroring | State::CaughtUp))
+            .then_some(inner.status.end)
+    }
+
+    pub(in crate::mirror) fn is_promoted(&self) -> bool {
+        lock(&self.inner).is_promoted
+    }
+
+    /// Records that the copy was promoted with this end. `stranded` describes records of the source that it lacks.
+    pub(in crate::mirror) fn promoted(&self, end: i64, stranded: Option<Halt>) {
+        let mut inner = lock(&self.inner);
+        (inner.is_promoted, inner.status.end) = (true, end);
+        inner.measure();
+        inner.ahead.clear();
+        drop(inner);
+        match stranded {
+            Some(halt) => self.halt(halt),
+            None => self.change(State::Paused, Some("the copy was promoted".to_owned()), None),
+        }
+    }
+
     /// Returns the same state as [`Self::status`].
-    fn state(&self) -> State {
+    pub(in crate::mirror) fn state(&self) -> State {
         let inner = lock(&self.inner);
         inner.shown_silence().map_or(inner.status.state, |silence| silence.state)
     }
 
-    pub(super) fn status(&self) -> PartitionStatus {
+    pub(in crate::mirror) fn status(&self) -> PartitionStatus {
         let inner = lock(&self.inner);
         let mut status = inner.status.clone();
         let mut behind = inner.behind();
@@ -257,7 +152,7 @@ impl Cell {
             status.remedy.clone_from(&silence.remedy);
             behind = behind.max(silence.since.elapsed());
         }
-        if !matches!(status.state, State::Mirroring | State::CaughtUp | State::Paused) {
+        if !matches!(status.state, State::Mirroring | State::CaughtUp | State::Paused) && !inner.is_promoted {
             // The source may have grown since.
             status.lag_records = -1;
         }
@@ -269,28 +164,35 @@ impl Cell {
     }
 
     /// Changes the state and sends an event about a new one.
-    pub(super) fn enter(&self, state: State, reason: Option<String>) {
+    pub(in crate::mirror) fn enter(&self, state: State, reason: Option<String>) {
         self.change(state, reason, remedy_of(state));
     }
 
+    /// Records that a mirror with `once` copies the partition again.
+    pub(in crate::mirror) fn reopen(&self) {
+        lock(&self.inner).is_complete = false;
+        self.enter(State::Aligning, None);
+    }
+
     /// Records that a mirror with `once` has copied the partition.
-    pub(super) fn complete(&self) {
+    pub(in crate::mirror) fn complete(&self) {
         self.enter(State::CaughtUp, None);
         lock(&self.inner).is_complete = true;
         self.set_silence(None);
     }
 
     /// Records a temporary failure.
-    pub(super) fn wait(&self, pass: Pass) {
+    pub(in crate::mirror) fn wait(&self, pass: Pass) {
+        lock(&self.inner).is_denied = pass.is_denied;
         let remedy = pass.remedy.or_else(|| remedy_of(State::Waiting));
         self.change(State::Waiting, Some(pass.reason), remedy);
     }
 
-    pub(super) fn halt(&self, halt: Halt) {
+    pub(in crate::mirror) fn halt(&self, halt: Halt) {
         self.change(halt.state, Some(halt.reason), Some(halt.remedy.to_owned()));
     }
 
-    fn set_silence(&self, silence: Option<Silence>) {
+    pub(super) fn set_silence(&self, silence: Option<Silence>) {
         let mut inner = lock(&self.inner);
         let hidden_by = |inner: &Inner| inner.shown_silence().map(|silence| silence.state);
         let before = hidden_by(&inner);
@@ -306,8 +208,9 @@ impl Cell {
     }
 
     /// Updates the state of the source.
-    pub(super) fn source(&self, source: SourcePosition) {
+    pub(in crate::mirror) fn source(&self, source: SourcePosition) {
         let mut inner = lock(&self.inner);
+        inner.confirmed_ms = Some(now_ms());
         inner.status.source_start = source.start;
         inner.status.source_end = source.end;
         inner.status.source_epoch = source.epoch;
@@ -316,7 +219,7 @@ impl Cell {
     }
 
     /// Updates the end of the copy after an alignment or truncation.
-    pub(super) fn end(&self, end: i64) {
+    pub(in crate::mirror) fn end(&self, end: i64) {
         let mut inner = lock(&self.inner);
         inner.status.end = end;
         inner.sizes.found(end);
@@ -326,7 +229,7 @@ impl Cell {
     }
 
     /// Records an acknowledged write.
-    pub(super) fn acknowledged(&self, end: i64, amount: Amount) {
+    pub(in crate::mirror) fn acknowledged(&self, end: i64, amount: Amount) {
         let mut inner = lock(&self.inner);
         let moved = end.saturating_sub(inner.status.end);
         inner.sizes.copied(amount.bytes, moved);
@@ -343,38 +246,38 @@ impl Cell {
     }
 
     /// Updates the size of the copy in bytes.
-    pub(super) fn copy_is(&self, bytes: u64) {
+    pub(in crate::mirror) fn copy_is(&self, bytes: u64) {
         lock(&self.inner).sizes.copy_is(bytes);
     }
 
     /// Updates the size of the source's log in bytes.
-    pub(super) fn source_is(&self, bytes: u64) {
+    pub(in crate::mirror) fn source_is(&self, bytes: u64) {
         let mut inner = lock(&self.inner);
         let offsets = inner.offsets();
         inner.sizes.source_is(bytes, offsets);
     }
 
-    pub(super) fn sizes(&self) -> Sizes {
+    pub(in crate::mirror) fn sizes(&self) -> Sizes {
         lock(&self.inner).sizes
     }
 
     /// Returns true if the source does not answer or refuses the mirror, so that its last known state may be outdated.
-    pub(super) fn is_source_silent(&self) -> bool {
+    pub(in crate::mirror) fn is_source_silent(&self) -> bool {
         lock(&self.inner).silence.as_ref().is_some_and(|silence| silence.is_source)
     }
 
-    pub(super) fn is_behind(&self) -> bool {
+    pub(in crate::mirror) fn is_behind(&self) -> bool {
         lock(&self.inner).offsets().behind() > 0
     }
 
     /// Returns true from the first alignment on until the partition stops.
-    pub(super) fn is_active(&self) -> bool {
+    pub(in crate::mirror) fn is_active(&self) -> bool {
         let status = &lock(&self.inner).status;
         status.source_end >= 0 && !status.state.is_stopped()
     }
 
     /// Records skipped offsets. Replaces an earlier entry with the same start, which was retried.
-    pub(super) fn skipped(&self, skipped: Skipped) {
+    pub(in crate::mirror) fn skipped(&self, skipped: Skipped) {
         let all = &mut lock(&self.inner).status.skipped;
         all.retain(|before| before.from != skipped.from);
         all.push(skipped);
@@ -472,10 +375,6 @@ pub(super) fn unknown(partition: &Partition, copy: &str) -> PartitionStatus {
         remaining_bytes: -1,
         skipped: Vec::new(),
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -7,27 +7,13 @@
 //! That is only a fallback, because it can be wrong by any factor if the topic is compacted or if its records
 //! have grown over time.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
-
-use tokio::time::{Instant, sleep};
-
-use super::links::Links;
-use super::progress::Cell;
-use crate::cluster::{Cluster, ClusterError, Partition};
-
-/// The interval at which sizes that are still unknown are requested.
-const LOOK_INTERVAL: Duration = Duration::from_millis(250);
-/// The interval at which the sizes of partitions that are behind are requested.
-const ASK_INTERVAL: Duration = Duration::from_secs(10);
 /// The remaining offsets are assumed to have at most this multiple of the log's average size. Larger values
 /// result from sizes that include other data.
 const DENSITY_MAX: u64 = 4;
 
 /// The known sizes of one partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Sizes {
+pub(in crate::mirror) struct Sizes {
     /// The size of the copy before this mirror wrote to it.
     before: Option<u64>,
     /// The size in bytes and the number of offsets of comparable data, for the estimate.
@@ -38,39 +24,39 @@ pub(super) struct Sizes {
 
 /// The offsets of a partition.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Offsets {
-    pub(super) end: i64,
-    pub(super) source_start: i64,
-    pub(super) source_end: i64,
+pub(in crate::mirror) struct Offsets {
+    pub(in crate::mirror) end: i64,
+    pub(in crate::mirror) source_start: i64,
+    pub(in crate::mirror) source_end: i64,
 }
 
 impl Offsets {
-    pub(super) fn behind(self) -> u64 {
+    pub(in crate::mirror) fn behind(self) -> u64 {
         u64::try_from(self.source_end.saturating_sub(self.end.max(self.source_start))).unwrap_or(0)
     }
 }
 
 impl Sizes {
     /// Records the end of the copy at the time of an alignment.
-    pub(super) fn found(&mut self, end: i64) {
+    pub(in crate::mirror) fn found(&mut self, end: i64) {
         if end == 0 {
             self.before = Some(self.before.unwrap_or(0));
         }
     }
 
     /// Adds copied data.
-    pub(super) fn copied(&mut self, bytes: u64, offsets: i64) {
+    pub(in crate::mirror) fn copied(&mut self, bytes: u64, offsets: i64) {
         self.copied.0 = self.copied.0.saturating_add(bytes);
         self.copied.1 = self.copied.1.saturating_add(u64::try_from(offsets).unwrap_or(0));
     }
 
     /// Updates the size of the copy. Writes in flight cause only a small error.
-    pub(super) fn copy_is(&mut self, bytes: u64) {
+    pub(in crate::mirror) fn copy_is(&mut self, bytes: u64) {
         self.before = Some(self.before.unwrap_or_else(|| bytes.saturating_sub(self.copied.0)));
     }
 
     /// Updates the size of the source's log.
-    pub(super) fn source_is(&mut self, bytes: u64, at: Offsets) {
+    pub(in crate::mirror) fn source_is(&mut self, bytes: u64, at: Offsets) {
         let all = u64::try_from(at.source_end.saturating_sub(at.source_start)).unwrap_or(0);
         let Some(average) = bytes.checked_div(all) else { return };
         let lacking = bytes.saturating_sub(self.copy_bytes().unwrap_or(0));
@@ -83,12 +69,12 @@ impl Sizes {
     }
 
     /// Returns the size of the data that was copied by this mirror and before it.
-    pub(super) fn copy_bytes(&self) -> Option<u64> {
+    pub(in crate::mirror) fn copy_bytes(&self) -> Option<u64> {
         self.before.map(|before| before.saturating_add(self.copied.0))
     }
 
     /// Estimates the number of remaining bytes.
-    pub(super) fn lacking_bytes(&self, at: Offsets) -> Option<u64> {
+    pub(in crate::mirror) fn lacking_bytes(&self, at: Offsets) -> Option<u64> {
         let behind = at.behind();
         if at.source_end < 0 {
             return None;
@@ -102,74 +88,13 @@ impl Sizes {
     }
 
     /// Returns true while the size of the copy is unknown.
-    pub(super) fn lacks_copy(&self) -> bool {
+    pub(in crate::mirror) fn lacks_copy(&self) -> bool {
         self.before.is_none()
     }
 
     /// Returns true while the size of the source is unknown.
-    pub(super) fn lacks_source(&self) -> bool {
+    pub(in crate::mirror) fn lacks_source(&self) -> bool {
         self.like.is_none()
-    }
-}
-
-/// Requests sizes from both clusters while partitions are behind, until this future is dropped.
-pub(super) async fn watch(links: Arc<Links>) {
-    let (mut target, mut source) = (Asked::default(), Asked::default());
-    loop {
-        sleep(LOOK_INTERVAL).await;
-        let cells = links.board.cells();
-        let lacks_size = |cell: &&(Partition, Arc<Cell>)| cell.1.is_active() && cell.1.sizes().lacks_copy();
-        let copies: Vec<_> = cells
-            .iter()
-            .filter(lacks_size)
-            .map(|(partition, cell)| (links.config.rename.target(partition), Arc::clone(cell)))
-            .collect();
-        target.ask(&links.target, copies, Sizes::lacks_copy, Cell::copy_is).await;
-        let behind = cells.into_iter().filter(|(_, cell)| cell.is_active() && cell.is_behind());
-        source.ask(&links.source, behind.collect(), Sizes::lacks_source, Cell::source_is).await;
-    }
-}
-
-/// The last request for sizes to a cluster.
-#[derive(Default)]
-struct Asked {
-    at: Option<Instant>,
-    /// Number of partitions without a size at that time.
-    lacking: usize,
-    /// True if the cluster refuses the request.
-    refused: bool,
-}
-
-impl Asked {
-    /// Requests the sizes of these partitions if the interval has elapsed, or if there are new partitions
-    /// without a size.
-    async fn ask(
-        &mut self,
-        cluster: &Cluster,
-        cells: Vec<(Partition, Arc<Cell>)>,
-        lacks: impl Fn(&Sizes) -> bool,
-        tell: impl Fn(&Cell, u64),
-    ) {
-        let lacking = cells.iter().filter(|(_, cell)| lacks(&cell.sizes())).count();
-        let is_due = self.at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL) || lacking > self.lacking;
-        self.lacking = self.lacking.min(lacking);
-        if self.refused || !is_due || cells.is_empty() {
-            return;
-        }
-        (self.at, self.lacking) = (Some(Instant::now()), lacking);
-        let cells: BTreeMap<Partition, Arc<Cell>> = cells.into_iter().collect();
-        let partitions: Vec<Partition> = cells.keys().cloned().collect();
-        match cluster.log_sizes(&partitions).await {
-            Ok(sizes) => {
-                for (partition, bytes) in sizes {
-                    cells.get(&partition).into_iter().for_each(|cell| tell(cell, bytes));
-                }
-            }
-            Err(error) => {
-                tracing::debug!(%error, "sizes are unknown, so the remaining data is estimated from offsets");
-                self.refused = !matches!(error, ClusterError::Unavailable { .. });
-            }
-        }
     }
 }
 

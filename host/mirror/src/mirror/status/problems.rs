@@ -4,34 +4,19 @@
 //! the same state and reason are collected, and reported once no more are added.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use verbatim_wire::names::NAMED_MAX;
 
-use super::links::Links;
-use super::state::{Event, PartitionStatus, Problem, State};
 use crate::cluster::Partition;
+use crate::mirror::state::{Event, PartitionStatus, Problem, Snapshot, State};
 
-/// The interval between two checks. Problems that disappear within it are not reported.
-const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of reasons that are reported for one outage, such as brokers that do not answer.
 const REASONS_MAX: usize = 3;
 
-/// Reports problems until this future is dropped.
-pub(super) async fn watch(links: Arc<Links>) {
-    let mut problems = Problems::default();
-    loop {
-        sleep(INTERVAL).await;
-        let events = problems.look(&links.board.uncopied(), Instant::now());
-        events.into_iter().for_each(|event| links.board.tell(event));
-    }
-}
-
 /// The current problems.
 #[derive(Debug, Default)]
-struct Problems(BTreeMap<Cause, Found>);
+pub(in crate::mirror) struct Problems(BTreeMap<Cause, Found>);
 
 /// The common properties of partitions with the same problem.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,7 +60,11 @@ impl Found {
 
 impl Problems {
     /// Returns the changes since the last check, given all partitions that are currently not copied.
-    fn look(&mut self, uncopied: &BTreeMap<Partition, PartitionStatus>, now: Instant) -> Vec<Event> {
+    pub(in crate::mirror) fn look(
+        &mut self,
+        uncopied: &BTreeMap<Partition, PartitionStatus>,
+        now: Instant,
+    ) -> Vec<Event> {
         for found in self.0.values_mut() {
             found.grows = false;
             found.forget_short(uncopied);
@@ -149,8 +138,15 @@ impl Problems {
     }
 }
 
+impl Snapshot {
+    /// Returns the current problems, once per reason. `seconds` is not available here.
+    pub fn problems(&self) -> Vec<Problem> {
+        of(&self.partitions)
+    }
+}
+
 /// Returns the problems of these partitions, once per reason.
-pub(super) fn of(partitions: &[PartitionStatus]) -> Vec<Problem> {
+fn of(partitions: &[PartitionStatus]) -> Vec<Problem> {
     let now = Instant::now();
     let mut causes: BTreeMap<Cause, BTreeSet<Partition>> = BTreeMap::new();
     for status in partitions.iter().filter(|status| status.state.is_problem()) {
@@ -223,7 +219,7 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use super::super::progress::unknown;
+    use super::super::cell::unknown;
     use super::*;
 
     type Uncopied = BTreeMap<Partition, PartitionStatus>;

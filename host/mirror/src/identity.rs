@@ -1,0 +1,57 @@
+//! Checks that source and target are two clusters.
+
+use crate::cluster::{Cluster, ClusterError, TopicInfo, Topics};
+use crate::verify::Side;
+
+/// The evidence that both sides are one cluster.
+#[derive(Debug)]
+pub(crate) enum Same {
+    /// This topic has the same id at both.
+    Topic(String),
+    /// Another fact, as a sentence.
+    Cluster(String),
+}
+
+/// Checks the brokers of both sides, and returns the evidence if they are the same. An equal cluster id alone is none:
+/// many installations take theirs from an example.
+pub(crate) async fn compare(
+    source: &Cluster,
+    target: &Cluster,
+) -> Result<Option<Same>, (Side, ClusterError)> {
+    let ask = async |side, cluster: &Cluster| {
+        let asked = async {
+            cluster.check_brokers().await?;
+            Ok((cluster.topics(Topics::All).await?, cluster.brokers().await?, cluster.id().await?))
+        };
+        asked.await.map_err(|error| (side, error))
+    };
+    let (ours, brokers, id) = ask(Side::Source, source).await?;
+    let (theirs, other_brokers, other_id) = ask(Side::Target, target).await?;
+    if let Some(topic) = shared_topic(&ours, &theirs) {
+        return Ok(Some(Same::Topic(topic.name.clone())));
+    }
+    if let Some(broker) =
+        brokers.iter().find(|one| other_brokers.iter().any(|other| one.address == other.address))
+    {
+        return Ok(Some(Same::Cluster(format!("both have a broker with the address {}", broker.address))));
+    }
+    let has_no_ids = !ours.is_empty() && ours == theirs && ours.iter().all(|topic| topic.id.is_nil());
+    Ok(id
+        .filter(|id| has_no_ids && other_id.as_ref() == Some(id))
+        .map(|id| Same::Cluster(format!("both have the cluster id {id}"))))
+}
+
+fn shared_topic<'a>(ours: &'a [TopicInfo], theirs: &[TopicInfo]) -> Option<&'a TopicInfo> {
+    let theirs: std::collections::HashSet<_> = theirs.iter().map(|topic| topic.id).collect();
+    let shared = ours.iter().filter(|topic| !topic.id.is_nil() && theirs.contains(&topic.id));
+    shared.min_by_key(|topic| topic.internal)
+}
+
+impl std::fmt::Display for Same {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Topic(topic) => write!(out, "topic {topic} has the same id at both"),
+            Self::Cluster(fact) => out.write_str(fact),
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! The state of the copies, as far as committed offsets depend on it.
+
+use std::collections::HashMap;
+
+use uuid::Uuid;
+
+use crate::cluster::Partition;
+use crate::mirror::state::State;
+use crate::mirror::status::Board;
+
+/// The offsets that may be committed for the copy of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::mirror) enum Reach {
+    /// The copy has the source's records up to this end.
+    To(i64),
+    /// The same holds for a promoted copy, whose offsets only move forward.
+    Promoted(i64),
+    /// None, because the configuration pauses the partition.
+    Paused,
+    /// None, because the copy is being aligned or has a problem.
+    Unknown,
+}
+
+/// The copies of all mirrored partitions.
+#[derive(Debug, Clone, Default)]
+pub(in crate::mirror) struct Copies {
+    /// The name of the copy and the reach of its partitions, by source topic.
+    topics: HashMap<String, (String, HashMap<i32, Reach>)>,
+    /// The source topics by the names of their copies.
+    sources: HashMap<String, String>,
+    /// The ids of the source topics.
+    ids: HashMap<String, Uuid>,
+}
+
+impl Copies {
+    pub(super) fn of_board(board: &Board) -> Self {
+        let mut copies = Self { ids: board.topic_ids(), ..Self::default() };
+        for (partition, cell) in board.cells() {
+            let status = cell.status();
+            let reach = match cell.verified_end() {
+                Some(end) if cell.is_promoted() => Reach::Promoted(end),
+                Some(end) => Reach::To(end),
+                None if status.state == State::Paused => Reach::Paused,
+                None => Reach::Unknown,
+            };
+            copies.add(&partition, &status.target_topic, reach);
+        }
+        copies
+    }
+
+    pub(in crate::mirror) fn add(&mut self, partition: &Partition, copy: &str, reach: Reach) {
+        let topic =
+            self.topics.entry(partition.topic.clone()).or_insert_with(|| (copy.to_owned(), HashMap::new()));
+        topic.1.insert(partition.index, reach);
+        // Topics that would get the same name are not copied.
+        if reach != Reach::Unknown || !self.sources.contains_key(copy) {
+            self.sources.insert(copy.to_owned(), partition.topic.clone());
+        }
+    }
+
+    /// Returns the copy of a partition if its topic is mirrored.
+    pub(super) fn of(&self, source: &Partition) -> Option<(Partition, Reach)> {
+        let (topic, partitions) = self.topics.get(&source.topic)?;
+        let reach = partitions.get(&source.index).copied().unwrap_or(Reach::Unknown);
+        Some((Partition { topic: topic.clone(), index: source.index }, reach))
+    }
+
+    pub(super) fn source_of(&self, copy: &Partition) -> Option<Partition> {
+        Some(Partition { topic: self.sources.get(&copy.topic)?.clone(), index: copy.index })
+    }
+
+    pub(super) fn id(&self, topic: &str) -> Option<Uuid> {
+        self.ids.get(topic).copied()
+    }
+}

@@ -1,0 +1,78 @@
+//! Tests of the decisions about one group.
+#![expect(clippy::unwrap_used, reason = "tests")]
+
+use super::*;
+use crate::cluster::ListedGroup;
+
+/// A group with an offset for each of its partitions; -1 stands for none.
+fn found(topic: &str, offsets: &[i64]) -> Found {
+    let commit = |(index, offset): (i32, &i64)| {
+        let partition = Partition { topic: topic.to_owned(), index };
+        (
+            partition.clone(),
+            GroupOffset { partition, offset: *offset, leader_epoch: 3, metadata: String::new() },
+        )
+    };
+    Found {
+        offsets: (0..).zip(offsets).filter(|(_, offset)| **offset >= 0).map(commit).collect(),
+        ..Found::default()
+    }
+}
+
+fn listed(found: Found, protocol: &str, has_members: bool) -> Found {
+    let mut listed = ListedGroup::default();
+    (listed.protocol, listed.has_members) = (protocol.to_owned(), has_members);
+    Found { listed: Some(listed), ..found }
+}
+
+/// Returns the state of a group and its changes, given its commits at the source in each round. -1 is a deletion.
+fn decide(rounds: &[&[i64]], target: Found, receipts: &[i64], reach: Reach) -> (State, Vec<i64>) {
+    let (mut copies, mut memory) =
+        (Copies::default(), Memory { renewed: Some(Instant::now()), ..Memory::default() });
+    (0..2).for_each(|index| copies.add(&Partition { topic: "t".to_owned(), index }, "copy", reach));
+    rounds.iter().for_each(|offsets| memory.history.observe(&found("t", offsets).offsets));
+    let (source, target, receipts) =
+        (&Ok(found("t", rounds.last().unwrap())), &Ok(target), &Ok(found("copy", receipts)));
+    let facts = Facts { group: "g", is_requested: true, source, target, receipts, copies: &copies };
+    let decision = facts.decide(&mut memory, Duration::MAX).unwrap();
+    let change = |row: &Row| match row.action.as_ref()? {
+        Action::Commit(commit) => Some(commit.offset).filter(|_| commit.partition.topic == "copy"),
+        Action::Delete(_) => Some(-1),
+        Action::Adopt(_) => None,
+    };
+    (decision.item().state, decision.rows.iter().filter_map(change).collect())
+}
+
+const END: Reach = Reach::To(100);
+
+#[test]
+fn a_copy_gets_the_newest_commit_that_it_has_reached() {
+    let at = |offset| found("copy", &[offset]);
+    assert_eq!(decide(&[&[100]], at(-1), &[], END), (State::Copied, vec![100]));
+    assert_eq!(decide(&[&[101]], at(-1), &[], END), (State::Pending, vec![]));
+    assert_eq!(decide(&[&[60], &[90], &[120], &[150]], at(10), &[10], END), (State::Pending, vec![90]));
+    assert_eq!(decide(&[&[90], &[120]], at(95), &[95], END), (State::Pending, vec![]));
+    assert_eq!(decide(&[&[50]], at(-1), &[], Reach::Unknown), (State::Pending, vec![]));
+    assert_eq!(decide(&[&[50]], at(-1), &[], Reach::Paused), (State::Paused, vec![]));
+    assert_eq!(decide(&[&[50]], listed(at(10), "consumer", true), &[10], END), (State::Pending, vec![]));
+    assert_eq!(decide(&[&[50]], at(10), &[10], Reach::Promoted(100)), (State::Copied, vec![50]));
+}
+
+#[test]
+fn resets_and_deletions_are_followed_unless_the_group_has_been_used() {
+    let unused = || found("copy", &[90, 40]);
+    assert_eq!(decide(&[&[20, -1]], unused(), &[90, 40], END), (State::Copied, vec![20, -1]));
+    for (target, receipts, reach) in [
+        (unused(), [90, 30], END),
+        (listed(unused(), "consumer", false), [90, 40], END),
+        (unused(), [90, 40], Reach::Promoted(100)),
+    ] {
+        assert_eq!(decide(&[&[20, -1]], target, &receipts, reach), (State::Moved, vec![]));
+    }
+    assert_eq!(decide(&[&[90, 40]], found("copy", &[5, 40]), &[90, 40], END), (State::Moved, vec![]));
+}
+
+#[test]
+fn a_larger_offset_without_a_receipt_is_no_success() {
+    assert_eq!(decide(&[&[20]], found("copy", &[90]), &[], END), (State::Failed, vec![]));
+}

@@ -1,0 +1,34 @@
+//! The tasks that observe a mirror and update its status. They change neither cluster.
+
+mod contact;
+mod sizes;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use super::links::Links;
+use super::status::Problems;
+
+/// The interval between two checks for problems. Those that disappear within it are not reported.
+const PROBLEMS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Starts all tasks. They run until the result is dropped.
+pub(super) fn start(links: &Arc<Links>) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(contact::watch(Arc::clone(links)));
+    tasks.spawn(sizes::watch(Arc::clone(links)));
+    tasks.spawn(report_problems(Arc::clone(links)));
+    tasks
+}
+
+async fn report_problems(links: Arc<Links>) {
+    let mut problems = Problems::default();
+    loop {
+        sleep(PROBLEMS_INTERVAL).await;
+        let events = problems.look(&links.board.uncopied(), Instant::now());
+        events.into_iter().for_each(|event| links.board.tell(event));
+    }
+}

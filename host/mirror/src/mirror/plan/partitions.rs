@@ -1,0 +1,97 @@
+//! Requests the state of partitions for a dry run.
+
+use std::time::Duration;
+
+use verbatim_client::BoxFuture;
+
+use super::types::{OpenTransaction, PlannedPartition, PlannedTopic};
+use crate::cluster::{At, Cluster, ClusterError, Partition, TopicInfo};
+use crate::concurrently;
+use crate::fetch::{FetchOnce, Place, Stop};
+use crate::mirror::trouble::{Side, Trouble};
+
+/// Number of partitions that are queried at the same time.
+const ASKING_MAX: usize = 64;
+
+/// Returns the current state of all partitions of a topic.
+pub(super) async fn of(
+    (source, target): (&Cluster, &Cluster),
+    info: &TopicInfo,
+    planned: &PlannedTopic,
+) -> Result<Vec<PlannedPartition>, Trouble> {
+    let copied = planned.copy.map_or(0, |copy| copy.partitions);
+    let mut asking: Vec<BoxFuture<'_, _>> = Vec::new();
+    for (place, index) in info.partitions.iter().map(|partition| partition.index).enumerate() {
+        let partition = Partition { topic: info.name.clone(), index };
+        let target =
+            (place < copied).then(|| (target, Partition { topic: planned.target_topic.clone(), index }));
+        asking.push(Box::pin(look((source, partition), target)));
+    }
+    concurrently(ASKING_MAX, asking).await.into_iter().collect()
+}
+
+/// Returns an error if this user may not read the records of a topic.
+pub(super) async fn check_readable(source: &Cluster, planned: &PlannedTopic) -> Result<(), Trouble> {
+    let Some(first) = planned.partitions.first() else { return Ok(()) };
+    let partition = Partition { topic: planned.topic.clone(), index: first.partition };
+    let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1, read_committed: false };
+    match source.fetch_once(&partition, Place { offset: first.source_end, last_epoch: -1 }, -1, how).await {
+        Err(Stop::Failed(error)) if error.is_unauthorized() => Err(Trouble::of_cluster(Side::Source, &error)),
+        _ => Ok(()),
+    }
+}
+
+async fn look(
+    (source, partition): (&Cluster, Partition),
+    target: Option<(&Cluster, Partition)>,
+) -> Result<PlannedPartition, Trouble> {
+    let of_source = |error| Trouble::of_cluster(Side::Source, &error);
+    let source_start = offset(source, &partition, At::Earliest).await.map_err(of_source)?;
+    let source_end = offset(source, &partition, At::Latest).await.map_err(of_source)?;
+    let end = match target {
+        Some((target, copy)) => offset(target, &copy, At::Latest)
+            .await
+            .map_err(|error| Trouble::of_cluster(Side::Target, &error))?,
+        None => -1,
+    };
+    let open_transactions = open(source, &partition, source_end).await.map_err(of_source)?;
+    Ok(PlannedPartition { partition: partition.index, source_start, source_end, end, open_transactions })
+}
+
+/// Returns the open transactions of a partition whose high watermark was `end` a moment ago. Most partitions
+/// have none, which the last stable offset shows without a request for all producers.
+async fn open(
+    source: &Cluster,
+    partition: &Partition,
+    end: i64,
+) -> Result<Vec<OpenTransaction>, ClusterError> {
+    let stable = match source.list_offset(partition, At::Latest, true).await {
+        Ok(listed) => listed.map_or(end, |listed| listed.offset),
+        // This version does not support transactions yet.
+        Err(ClusterError::Unsupported(_)) => end,
+        Err(error) => return Err(error),
+    };
+    if stable >= end {
+        return Ok(Vec::new());
+    }
+    let producers = match source.producers(partition).await {
+        Err(ClusterError::Unsupported(_)) => {
+            return Ok(vec![OpenTransaction { first_offset: stable, producer_id: -1, last_timestamp: -1 }]);
+        }
+        producers => producers?,
+    };
+    let open = producers.iter().filter(|producer| producer.transaction_start >= 0);
+    let mut open: Vec<_> = open
+        .map(|producer| OpenTransaction {
+            first_offset: producer.transaction_start,
+            producer_id: producer.id,
+            last_timestamp: producer.last_timestamp,
+        })
+        .collect();
+    open.sort_unstable();
+    Ok(open)
+}
+
+async fn offset(cluster: &Cluster, partition: &Partition, at: At) -> Result<i64, ClusterError> {
+    Ok(cluster.list_offset(partition, at, false).await?.map_or(-1, |listed| listed.offset))
+}

@@ -1,0 +1,93 @@
+//! Watches the source of a promoted partition. Records that reach it now exist only there.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use verbatim_wire::exact_producer::SourcePosition;
+
+use super::task::Task;
+use super::trouble::{Halt, Side, Trouble};
+use crate::cluster::{At, Cluster, ClusterError, Partition};
+
+/// The interval between two checks.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Runs until this future is dropped or, with `once`, checks the source one time.
+pub(super) async fn watch(task: &Task) {
+    let known = task.cell.status();
+    let mut promoted_at = None;
+    if known.source_end >= 0 && !task.cell.is_promoted() {
+        task.cell.promoted(known.end, None);
+    }
+    loop {
+        match check(task, (known.end, known.source_epoch), &mut promoted_at).await {
+            Ok(()) => {}
+            // The old topic is deleted sooner or later.
+            Err(ClusterError::Unknown(_)) => task.cell.promoted(promoted_at.unwrap_or(known.end), None),
+            Err(error) if task.links.config.once => task.cell.halt(Halt::failed(error.cause())),
+            Err(error) => {
+                if let (false, Trouble::Pass(pass)) =
+                    (task.cell.is_promoted(), Trouble::of_cluster(Side::Source, &error))
+                {
+                    task.cell.wait(pass);
+                }
+            }
+        }
+        if task.links.config.once {
+            return;
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// Compares the end of the source with that at the promotion. `known` contains the end of the copy and the leader epoch
+/// of the source as this mirror saw them last.
+async fn check(task: &Task, known: (i64, i32), promoted_at: &mut Option<i64>) -> Result<(), ClusterError> {
+    let (source, target) = (&task.links.source, &task.links.target);
+    let start = offset(source, &task.partition, At::Earliest).await?;
+    let end = offset(source, &task.partition, At::Latest).await?;
+    let info = source.partition(&task.partition, false).await?;
+    let at = match *promoted_at {
+        // A client has created the topic again.
+        _ if info.topic_id != task.topic.id && !task.topic.id.is_nil() => 0,
+        Some(at) => at,
+        None => *promoted_at
+            .insert(end_at_promotion((source, &task.partition), (target, &task.copy), known).await?),
+    };
+    task.cell.source(SourcePosition { start, end, epoch: info.leader_epoch });
+    task.cell.promoted(at, is_stranded(at, start..end).then(|| Halt::stranded(at)));
+    Ok(())
+}
+
+/// Returns whether records have reached a source with these offsets after a promotion `at` an offset, even if they have
+/// been deleted since. An empty copy does not show where its source ended.
+pub(super) fn is_stranded(at: i64, source: Range<i64>) -> bool {
+    source.end > at && (at > 0 || !source.is_empty())
+}
+
+/// Returns the offset at which the source's records end in a promoted partition. Later ones have a higher leader epoch.
+pub(super) async fn end_at_promotion(
+    (source, partition): (&Cluster, &Partition),
+    (target, copy): (&Cluster, &Partition),
+    (known_end, known_epoch): (i64, i32),
+) -> Result<i64, ClusterError> {
+    let (epoch, at_least) = if known_epoch >= 0 {
+        (known_epoch, known_end)
+    } else {
+        let end = offset(source, partition, At::Latest).await?;
+        let (_, entries) = source.epochs(partition, -1).await?;
+        let Some(last) = entries.into_iter().rfind(|entry| entry.start < end) else { return Ok(end) };
+        (last.epoch, 0)
+    };
+    match target.epoch_end(copy, epoch).await {
+        Ok(ended) => Ok(ended.end.max(at_least)),
+        // The partition was added after the promotion.
+        Err(ClusterError::Unknown(_)) => Ok(at_least),
+        Err(error) => Err(error),
+    }
+}
+
+async fn offset(cluster: &Cluster, partition: &Partition, at: At) -> Result<i64, ClusterError> {
+    Ok(cluster.list_offset(partition, at, false).await?.map_or(0, |listed| listed.offset))
+}

@@ -1,0 +1,178 @@
+//! One check of the source for new, changed and deleted topics, their settings, and the security settings.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio_util::sync::CancellationToken;
+
+use super::topics::{Facts, Topics};
+use crate::cluster::{LEFT_OUT, TopicInfo};
+use crate::inventory::{Item, Kind};
+use crate::mirror::discover::{Discovered, check_clusters, discover};
+use crate::mirror::error::MirrorError;
+use crate::mirror::links::Links;
+use crate::mirror::security::{self, Security};
+use crate::selection::Selection;
+use crate::settings;
+
+/// The beginning of all warnings about patterns for topics.
+const WARNING: &str = "warning: ";
+
+/// The reason why a check has failed.
+pub(super) enum Failure {
+    /// The mirror cannot continue.
+    Final(MirrorError),
+    Passing(MirrorError),
+}
+
+impl From<MirrorError> for Failure {
+    fn from(error: MirrorError) -> Self {
+        match error {
+            MirrorError::NoTopic { .. } | MirrorError::SameCluster { .. } => Self::Final(error),
+            _ => Self::Passing(error),
+        }
+    }
+}
+
+/// The state that a mirror keeps between checks.
+pub(super) struct Looker {
+    links: Arc<Links>,
+    selection: Selection,
+    pub(super) topics: Topics,
+    security: Security,
+    /// The result of the last copying of security settings.
+    secured: Result<(), MirrorError>,
+    /// The items of requested topics that are not copied.
+    left_out: Vec<Item>,
+    /// The cluster id of the destination, once both clusters have answered.
+    reached: Option<Option<String>>,
+    /// True if the last check has completed.
+    is_current: bool,
+}
+
+impl Looker {
+    pub(super) fn new(links: Arc<Links>, stop: CancellationToken) -> Self {
+        Self {
+            selection: links.config.selection(),
+            topics: Topics::new(Arc::clone(&links), stop),
+            security: Security::default(),
+            secured: Ok(()),
+            left_out: Vec::new(),
+            reached: None,
+            is_current: false,
+            links,
+        }
+    }
+
+    /// Returns true once both clusters have answered.
+    pub(super) fn has_reached(&self) -> bool {
+        self.reached.is_some()
+    }
+
+    pub(super) async fn look(&mut self) -> Result<(), Failure> {
+        self.is_current = false;
+        self.check_clusters().await?;
+        let links = Arc::clone(&self.links);
+        let Links { config, source, target, board, .. } = &*links;
+        let found =
+            discover(config, &self.selection, (source, target), |name| self.topics.knows(name)).await?;
+        let Discovered { wanted, paused, names, items, warnings } = found;
+        board.replace_note(LEFT_OUT, source.topics_left_out());
+        board.note_all(WARNING, warnings);
+        let is_hidden = items.iter().any(|item| item.state > crate::inventory::State::Unmatched);
+        if config.once && wanted.is_empty() && self.topics.partitions() == 0 && !is_hidden {
+            return Err(MirrorError::NoTopic { patterns: self.selection.patterns() }.into());
+        }
+        self.left_out = items;
+        paused.iter().for_each(|info| self.topics.pause(info));
+        self.keep(&wanted).await?;
+        self.topics.absent(&names).await;
+        self.secure_and_begin(&wanted).await;
+        self.is_current = true;
+        self.publish();
+        Ok(())
+    }
+
+    /// Checks both clusters at first, and later that the destination is still the same.
+    async fn check_clusters(&mut self) -> Result<(), Failure> {
+        let Links { config, source, target, .. } = &*self.links;
+        if self.reached.is_none() {
+            check_clusters(source, target).await?;
+            if !config.waits_for_clusters {
+                // No records may be copied without their ACLs, so find missing permissions before anything is changed.
+                security::check_acls(config, (source, target)).await?;
+            }
+        }
+        let id = target.id().await.map_err(MirrorError::Target)?;
+        match (self.reached.get_or_insert_with(|| id.clone()), id) {
+            (Some(before), Some(now)) if *before != now => {
+                Err(Failure::Final(MirrorError::replaced(before, &now)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the settings of both sides, and lets each copy follow its source.
+    async fn keep(&mut self, wanted: &[TopicInfo]) -> Result<(), MirrorError> {
+        let links = Arc::clone(&self.links);
+        let Links { config, source, target, .. } = &*links;
+        let names: Vec<&str> = wanted.iter().map(|info| info.name.as_str()).collect();
+        let refused = config.rename.refused(names.iter().copied());
+        let running = self.topics.running_copies();
+        let running: Vec<&str> = running.iter().map(String::as_str).collect();
+        let mut copies = target.settings(None, &running).await.map_err(MirrorError::Target)?;
+        let cluster = settings::cluster_defaults(target, running.first().copied())
+            .await
+            .map_err(MirrorError::Target)?;
+        let mut sources: BTreeMap<_, _> =
+            settings::read(source, &names).await.map_err(MirrorError::Source)?;
+        for info in wanted {
+            let Some(source) = sources.remove(&info.name) else { continue };
+            let copy = copies.remove(&*config.rename.target_name(&info.name)).and_then(Result::ok);
+            let facts = Facts { source, copy, cluster: cluster.as_ref(), refused: refused.get(&info.name) };
+            self.topics.keep(info, facts).await;
+        }
+        Ok(())
+    }
+
+    /// Copies the security settings, and starts the topics that have waited for their ACLs.
+    async fn secure_and_begin(&mut self, wanted: &[TopicInfo]) {
+        self.secured = self.security.copy(&self.links, &self.topics.checked()).await;
+        let failure = self.secured.as_ref().err().map(|error| format!(": {error}")).unwrap_or_default();
+        for info in wanted {
+            match self.topics.waits_for_acls(&info.name).map(|topic| self.security.protects(topic)) {
+                Some(true) => self.topics.begin_new_partitions(info),
+                Some(false) => self.topics.wait(info, format!("the ACLs are not copied yet{failure}").into()),
+                None => {}
+            }
+        }
+    }
+
+    /// Returns the error of the last copying of security settings.
+    pub(super) fn security_failure(&mut self) -> Result<(), MirrorError> {
+        std::mem::replace(&mut self.secured, Ok(()))
+    }
+
+    /// Stops the topics that are still waiting, so that a mirror with `once` can end.
+    pub(super) fn give_up(&mut self, failures: u32) {
+        self.topics.give_up(failures);
+        self.publish();
+    }
+
+    /// Updates the items of topics and settings in the inventory, unless they are outdated.
+    pub(super) fn publish(&self) {
+        if self.is_current {
+            let mut items = self.left_out.clone();
+            items.extend(
+                self.topics
+                    .items()
+                    .filter(|item| !self.left_out.iter().any(|other| is_same_topic(item, other))),
+            );
+            self.links.board.set_items(Kind::Topic, items);
+        }
+    }
+}
+
+fn is_same_topic(one: &Item, other: &Item) -> bool {
+    other.state.needs_operator() && (one.kind, &one.name) == (other.kind, &other.name)
+}

@@ -1,0 +1,83 @@
+//! Keeps the report of a copy up to date. It contains what a promotion must know: differences of settings, and
+//! partitions that lack records.
+
+use std::collections::BTreeMap;
+
+use verbatim_wire::topic_properties::REPORT;
+
+use crate::cluster::{Partition, TopicSettings};
+use crate::inventory::{self, ALL, Inventory, Item, Kind};
+use crate::mirror::state::{PartitionStatus, State};
+use crate::mirror::target::Keeper;
+use crate::mirror::topic::Topic;
+
+/// The report of one copy.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    /// The text that the host has. `None` until it is known, and if the host does not support reports.
+    stored: Option<String>,
+    /// The failed partitions of an earlier mirror. Each remains until this one knows better.
+    inherited: Vec<Item>,
+    /// True if the source was still written to at the end of a mirror with `once`.
+    pub(super) grows: bool,
+}
+
+impl Report {
+    /// Takes note of the report in the settings of the copy.
+    pub(super) fn found(&mut self, copy: &TopicSettings, is_first: bool) {
+        self.stored = copy.value(REPORT).map(str::to_owned);
+        if is_first {
+            self.inherited =
+                self.stored.as_deref().and_then(Inventory::from_report).unwrap_or_default().items;
+            self.inherited.retain(|item| item.kind == Kind::Partition);
+        }
+    }
+
+    /// Returns true if an earlier mirror has reported that this partition lacks records.
+    pub(super) fn had_failed(&self, partition: &Partition) -> bool {
+        self.inherited.iter().any(|item| item.name == partition.to_string())
+    }
+
+    /// Writes the report if it has changed. `uncopied` contains all partitions that are currently not copied.
+    pub(super) async fn update(
+        &mut self,
+        keeper: &Keeper<'_>,
+        topic: &Topic,
+        settings: &[Item],
+        uncopied: &BTreeMap<Partition, PartitionStatus>,
+    ) {
+        let Some(stored) = &self.stored else { return };
+        let place = |index| Partition { topic: topic.name.clone(), index };
+        let uncopied: BTreeMap<String, _> =
+            uncopied.range(place(0)..=place(i32::MAX)).map(|(of, one)| (of.to_string(), one)).collect();
+        self.inherited.retain(|item| uncopied.get(&item.name).is_some_and(|status| !lacks_records(status)));
+        let failed = uncopied.iter().filter(|(_, status)| lacks_records(status)).map(|(name, status)| {
+            let mut item = Item::new(Kind::Partition, name, inventory::State::Failed).of(&topic.name);
+            (item.reason, item.remedy) = (status.reason.clone(), status.remedy.clone());
+            item
+        });
+        let growth = self.grows.then(|| {
+            let item = Item::topic(&topic.name, inventory::State::Pending);
+            item.because("producers still wrote to the source when the mirror ended")
+                .remedy("Stop them, and mirror again.")
+        });
+        let differences = settings.iter().filter(|item| item.name != ALL).cloned();
+        let report = Inventory::report(
+            differences.chain(failed).chain(growth).chain(self.inherited.clone()).collect(),
+        );
+        if report != *stored {
+            match keeper.report(topic, &report).await {
+                Ok(()) => self.stored = Some(report),
+                Err(reason) => {
+                    tracing::debug!(topic = topic.name, reason, "the report is written after the next check");
+                    self.stored = None;
+                }
+            }
+        }
+    }
+}
+
+/// Returns false for problems after which the copy has everything that its source has, such as a deleted source.
+fn lacks_records(status: &PartitionStatus) -> bool {
+    matches!(status.state, State::SourceDataLost | State::Diverged | State::Failed)
+}

@@ -1,0 +1,307 @@
+//! Maintains topics at the destination: creates missing ones, checks existing ones before the first write,
+//! and updates their settings.
+
+use std::collections::BTreeMap;
+
+use tokio::sync::OnceCell;
+use uuid::Uuid;
+use verbatim_wire::error::ErrorCode;
+use verbatim_wire::topic_properties::{EXACT, REPORT, REWIND, REWRITE, SOURCE_TOPIC_ID};
+
+use super::admin::{Admin, Denied, NewCopy};
+use crate::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, Topics, id_text};
+use crate::inventory::Item;
+use crate::mirror::config::TargetConfig;
+use crate::mirror::status::Board;
+use crate::mirror::topic::Topic;
+use crate::mirror::trouble::{Halt, Side, Trouble};
+use crate::settings::{self, Change, is_copy, shapes_records, words};
+
+/// Maintains topics at the destination.
+pub(in crate::mirror) struct Keeper<'a> {
+    pub(in crate::mirror) admin: &'a Admin,
+    pub(in crate::mirror) target: &'a Cluster,
+    pub(in crate::mirror) board: &'a Board,
+    /// Properties of new topics, in addition to those that make them copies.
+    pub(in crate::mirror) wanted: &'a TargetConfig,
+    /// The number of replicas of new topics, if it is not the default.
+    pub(in crate::mirror) replicas: Option<i16>,
+    pub(in crate::mirror) copies: &'a Copies,
+}
+
+/// The source topic ids of the destination's topics by name, as of the first request.
+#[derive(Debug, Default)]
+pub(in crate::mirror) struct Copies(OnceCell<BTreeMap<String, String>>);
+
+impl Keeper<'_> {
+    /// Ensures that there is an exact copy of a source topic with its partitions: checks the existing topic
+    /// or creates one. Returns its settings. A promoted copy is not changed.
+    pub(in crate::mirror) async fn prepare(
+        &self,
+        topic: &Topic,
+        partitions: i32,
+        replicas: Option<i16>,
+    ) -> Result<TopicSettings, Trouble> {
+        let found = match self.find(topic).await? {
+            Some(found) => found,
+            None => {
+                self.note_other_copy(topic).await;
+                if self.create(topic, (partitions, replicas), false).await?.is_some() {
+                    let id = id_text(topic.id);
+                    let own = self.wanted.iter().map(|(key, value)| format!(", {key}={value}"));
+                    let own: String = own.collect();
+                    let partitions = if partitions == 1 {
+                        "1 partition".to_owned()
+                    } else {
+                        format!("{partitions} partitions")
+                    };
+                    let name = topic.renamed().map_or_else(String::new, |copy| format!(" as {copy}"));
+                    let text = format!("created{name} with {partitions}, a copy of topic id {id}{own}");
+                    self.board.done(&topic.name, text);
+                }
+                let found = self.find(topic).await?;
+                found.ok_or_else(|| {
+                    Trouble::Pass("destination: the new topic is not listed yet".to_owned().into())
+                })?
+            }
+        };
+        let settings = self.configs(topic).await?;
+        if !is_promoted(topic, &settings) {
+            self.check(topic, &settings)?;
+            self.grow_from(topic, count(&found), partitions).await?;
+        }
+        Ok(settings)
+    }
+
+    /// Creates the copy of a topic with these numbers of partitions and replicas, or only checks whether this is possible.
+    /// Returns the settings and the number of replicas of the copy, or `None` if it exists.
+    pub(in crate::mirror) async fn create(
+        &self,
+        topic: &Topic,
+        (partitions, source_replicas): (i32, Option<i16>),
+        only_check: bool,
+    ) -> Result<Option<(TopicSettings, i16)>, Trouble> {
+        let (wanted, replicas) = (self.wanted, self.replicas);
+        let new =
+            NewCopy { name: &topic.copy, partitions, source_id: topic.id, source_replicas, wanted, replicas };
+        self.admin.create_topic(new, only_check).await.map_err(|denied| not_created(&denied, self.wanted))
+    }
+
+    /// Adds a note if the topic already has a copy with another name than the current one.
+    pub(in crate::mirror) async fn note_other_copy(&self, topic: &Topic) {
+        let ask = async || self.target.property(SOURCE_TOPIC_ID).await;
+        let copies = match self.copies.0.get_or_try_init(ask).await {
+            Ok(copies) => copies,
+            Err(error) => return tracing::debug!(%error, "other copies are unknown"),
+        };
+        let id = id_text(topic.id);
+        let is_other = |(name, of): &(&String, &String)| **of == id && **name != topic.copy;
+        if let Some((name, _)) = copies.iter().find(is_other).filter(|_| !topic.id.is_nil()) {
+            let text = format!(
+                "the destination already has a copy of this topic, named {name}, which this mirror does not \
+                 continue: it creates another one, named {}",
+                topic.copy
+            );
+            self.board.note(&topic.name, text);
+        }
+    }
+
+    /// Adds missing partitions to a copy. Does not re-create a copy that was deleted.
+    pub(in crate::mirror) async fn grow(&self, topic: &Topic, partitions: i32) -> Result<(), Trouble> {
+        let Some(found) = self.find(topic).await? else {
+            let reason = format!("the destination's topic {} was deleted while it was mirrored", topic.copy);
+            return Err(Trouble::Halt(Halt::not_exact(reason)));
+        };
+        self.grow_from(topic, count(&found), partitions).await
+    }
+
+    async fn grow_from(&self, topic: &Topic, present: i32, wanted: i32) -> Result<(), Trouble> {
+        if wanted < present {
+            let text = format!(
+                "the copy has {present} partitions, the source {wanted}: the additional ones are ignored"
+            );
+            self.board.note(&topic.name, text);
+        }
+        if wanted > present {
+            if let Err(denied) = self.admin.create_partitions(&topic.copy, wanted).await {
+                // Another mirror may have added them.
+                return match self.find(topic).await? {
+                    Some(found) if count(&found) >= wanted => Ok(()),
+                    _ => Err(refused("partitions were not added", &denied)),
+                };
+            }
+            self.board.done(&topic.name, format!("{wanted} partitions, {present} before"));
+        }
+        Ok(())
+    }
+
+    /// Changes the settings of the copy. Returns an item for each change that the destination refuses.
+    pub(in crate::mirror) async fn settle(
+        &self,
+        topic: &Topic,
+        changes: &[Change],
+    ) -> Result<Vec<Item>, Trouble> {
+        let mut refused = Vec::new();
+        if !changes.is_empty() && self.try_changes(topic, changes).await?.is_some() {
+            for change in changes {
+                let refusal = self.try_changes(topic, std::slice::from_ref(change)).await?;
+                refused.extend(refusal.map(|denied| settings::refused(change, &denied.to_string())));
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Makes all these changes, or returns the reason for their refusal.
+    async fn try_changes(&self, topic: &Topic, changes: &[Change]) -> Result<Option<Denied>, Trouble> {
+        match self.admin.alter(&topic.copy, changes).await {
+            Ok(()) => self.board.done(&topic.name, format!("settings: {}", words(changes))),
+            Err(Denied::Passing(text)) => return Err(Trouble::Pass(format!("destination: {text}").into())),
+            Err(denied) => return Ok(Some(denied)),
+        }
+        Ok(None)
+    }
+
+    /// Replaces the report that the copy has.
+    pub(in crate::mirror) async fn report(&self, topic: &Topic, report: &str) -> Result<(), String> {
+        let change = (REPORT.to_owned(), (!report.is_empty()).then(|| report.to_owned()));
+        self.admin.alter(&topic.copy, &[change]).await.map_err(|denied| denied.to_string())
+    }
+
+    /// Permits truncation of the copy. Returns the change that restores the previous setting, if it was
+    /// different.
+    pub(in crate::mirror) async fn allow_rewind(&self, topic: &Topic) -> Result<Option<Change>, Trouble> {
+        let set = self.configs(topic).await?;
+        let before = set.all.get(REWIND);
+        if before.is_some_and(|config| config.value.as_deref() == Some("truncate")) {
+            return Ok(None);
+        }
+        self.set_rewind(topic, (REWIND.to_owned(), Some("truncate".to_owned()))).await?;
+        let own = before.filter(|config| config.is_override).and_then(|config| config.value.clone());
+        Ok(Some((REWIND.to_owned(), own)))
+    }
+
+    /// Changes the permission for truncation.
+    pub(in crate::mirror) async fn set_rewind(&self, topic: &Topic, change: Change) -> Result<(), Trouble> {
+        let changes = [change];
+        let altered = self.admin.alter(&topic.copy, &changes).await;
+        altered.map_err(|denied| refused("truncations cannot be followed", &denied))?;
+        self.board.done(&topic.name, format!("settings: {}", words(&changes)));
+        Ok(())
+    }
+
+    /// Returns true if the topic allows a module to rewrite records.
+    pub(in crate::mirror) async fn may_rewrite(&self, topic: &Topic) -> Result<bool, Trouble> {
+        Ok(self.configs(topic).await?.value(REWRITE) == Some("allow"))
+    }
+
+    /// Verifies that the topic is exact, is the copy of this source topic, and has the configured permission
+    /// to rewrite records.
+    pub(in crate::mirror) fn check(&self, topic: &Topic, configs: &TopicSettings) -> Result<(), Trouble> {
+        let Some(found) = configs.value(EXACT) else {
+            return Err(Trouble::Halt(Halt::ordinary_topic(&topic.copy, EXACT)));
+        };
+        if found != "true" {
+            let reason = format!("the destination's topic {} has {EXACT}={found}, expected true", topic.copy);
+            return Err(Trouble::Halt(Halt::not_exact(reason)));
+        }
+        self.check_wanted(topic, configs)?;
+        if topic.id.is_nil() {
+            return Ok(());
+        }
+        let unknown = id_text(Uuid::nil());
+        let (ours, theirs) = (configs.value(SOURCE_TOPIC_ID).unwrap_or(&unknown), id_text(topic.id));
+        if ours == unknown {
+            self.board.note(
+                &topic.name,
+                "the destination's topic does not report the topic from which it was copied",
+            );
+        } else if ours != theirs {
+            return Err(Trouble::Halt(match topic.renamed() {
+                Some(copy) => Halt::copy_of_another(copy, ours, &topic.name, &theirs),
+                None => Halt::other_copy(ours, &theirs),
+            }));
+        }
+        Ok(())
+    }
+
+    /// Verifies that the topic has the configured properties that determine the stored records. Otherwise the mirror
+    /// copies nothing, because a missing rule could reveal data that it should remove.
+    pub(in crate::mirror) fn check_wanted(&self, topic: &Topic, copy: &TopicSettings) -> Result<(), Trouble> {
+        let differs =
+            |(key, wanted): &(&str, &str)| shapes_records(key) && copy.value(key) != Some(wanted.trim());
+        match self.wanted.iter().find(differs) {
+            None => Ok(()),
+            Some((REWRITE, wanted)) => Err(Trouble::Halt(Halt::other_permission(
+                &topic.copy,
+                copy.value(REWRITE).unwrap_or("unknown"),
+                wanted,
+            ))),
+            Some((key, wanted)) => {
+                Err(Trouble::Halt(Halt::other_rule(&topic.copy, key, copy.value(key), wanted)))
+            }
+        }
+    }
+
+    async fn find(&self, topic: &Topic) -> Result<Option<TopicInfo>, Trouble> {
+        let named = [topic.copy.clone()];
+        let found = self.target.topics(Topics::Named(&named)).await;
+        let found = found.map_err(|error| Trouble::of_cluster(Side::Target, &error))?;
+        Ok(found.into_iter().find(|found| found.name == topic.copy))
+    }
+
+    /// Returns the settings of the copy.
+    pub(in crate::mirror) async fn configs(&self, topic: &Topic) -> Result<TopicSettings, Trouble> {
+        let found = self.target.settings(None, &[&topic.copy]).await.map(|mut all| all.remove(&topic.copy));
+        match found.and_then(Option::transpose) {
+            Ok(Some(settings)) => Ok(settings),
+            Ok(None) | Err(ClusterError::Unknown(_)) => {
+                Err(Trouble::Pass(format!("destination: there is no topic {}", topic.copy).into()))
+            }
+            Err(error) => Err(Trouble::of_cluster(Side::Target, &error)),
+        }
+    }
+}
+
+/// Returns true if a topic with these settings was the copy of this source topic until its promotion.
+pub(in crate::mirror) fn is_promoted(topic: &Topic, copy: &TopicSettings) -> bool {
+    let is_source = |id: &str| topic.id.is_nil() || id == id_text(topic.id) || id == id_text(Uuid::nil());
+    let source = copy
+        .all
+        .get(SOURCE_TOPIC_ID)
+        .filter(|source| source.is_override)
+        .and_then(|source| source.value.as_deref());
+    match copy.recorded {
+        Some(recorded) => recorded.is_promoted && is_source(&id_text(recorded.source_topic_id)),
+        None => !is_copy(copy) && source.is_some_and(is_source),
+    }
+}
+
+/// Returns a topic's number of partitions.
+pub(in crate::mirror) fn count(topic: &TopicInfo) -> i32 {
+    i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
+}
+
+fn refused(what: &str, denied: &Denied) -> Trouble {
+    let text = format!("destination: {what}: {denied}");
+    match denied {
+        Denied::Passing(_) => Trouble::Pass(text.into()),
+        Denied::Refused { .. } => Trouble::Halt(Halt::failed(text)),
+        Denied::Unsupported(_) => Trouble::Halt(Halt::not_exact(text)),
+    }
+}
+
+/// Evaluates a failed creation. Both unknown properties, on brokers without exact topics, and invalid values
+/// cause the same error code.
+fn not_created(denied: &Denied, wanted: &TargetConfig) -> Trouble {
+    match (refused("topic was not created", denied), denied) {
+        (Trouble::Halt(halt), Denied::Refused { code, .. }) if *code == ErrorCode::InvalidConfig.number() => {
+            let is_plain = wanted.iter().next().is_none();
+            Trouble::Halt(if is_plain {
+                Halt::not_a_host(&denied.to_string())
+            } else {
+                Halt::not_taken(halt.reason)
+            })
+        }
+        (trouble, _) => trouble,
+    }
+}

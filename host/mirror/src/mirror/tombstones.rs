@@ -1,0 +1,155 @@
+//! Detects tombstones that the source has cleaned away before they were copied. The copy would keep their keys.
+//!
+//! A tombstone remains for `delete.retention.ms` after the cleaner has removed the values before it. A gap at the source
+//! is therefore harmless if the copy was empty or complete within this time. Otherwise, the mirror compares the keys of
+//! both sides: before it passes the gap, so that a restart finds the gap again, and once more when it has caught up,
+//! because the cleaner continues meanwhile.
+
+use std::time::{Duration, SystemTime};
+
+use super::config::OnDataLost;
+use super::peek::batch_at;
+use super::task::Task;
+use super::trouble::{Halt, Side, Trouble};
+use crate::cluster::At;
+use crate::inventory::now_ms;
+use crate::verify::{Verdict, compare_partition};
+
+/// Number of comparisons without a result after which the timestamps decide.
+const UNDECIDED_MAX: u32 = 3;
+
+/// The knowledge about the tombstones of one partition.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Tombstones {
+    stage: Stage,
+    /// A time at which the copy was empty or lacked nothing. The wall clock also advances while a machine is suspended.
+    complete_at: Option<SystemTime>,
+    /// The time of the last alignment, whose end of the source the copy is about to reach.
+    aligned_at: Option<SystemTime>,
+    undecided: u32,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    Watching,
+    FirstCheck,
+    CatchingUp,
+    LastCheck,
+    /// The operator accepts missing tombstones.
+    Accepted,
+}
+
+impl Tombstones {
+    /// Returns the state for a partition that is checked before anything is copied.
+    pub(super) fn suspect() -> Self {
+        Self { stage: Stage::FirstCheck, ..Self::default() }
+    }
+
+    /// Records an alignment that began this long ago.
+    pub(super) fn begin(&mut self, is_empty: bool, ago: Duration) {
+        self.aligned_at = SystemTime::now().checked_sub(ago);
+        if is_empty {
+            self.complete_at = self.aligned_at;
+        }
+    }
+
+    /// Returns true if the copy may pass a gap. Otherwise, a check becomes due.
+    pub(super) fn may_skip(&mut self, retention: Duration) -> bool {
+        let is_recent =
+            self.complete_at.and_then(|at| at.elapsed().ok()).is_some_and(|age| is_within(age, retention));
+        if self.stage == Stage::Watching && !is_recent {
+            self.stage = Stage::FirstCheck;
+        }
+        !self.is_due()
+    }
+
+    /// Records that the copy has reached the end that the source had at the last alignment.
+    pub(super) fn caught_up(&mut self) {
+        self.complete_at = self.complete_at.max(self.aligned_at);
+        if self.stage == Stage::CatchingUp {
+            self.stage = Stage::LastCheck;
+        }
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        matches!(self.stage, Stage::FirstCheck | Stage::LastCheck)
+    }
+
+    /// Checks that the source has each key that is alive in the copy.
+    pub(super) async fn check(&mut self, task: &Task) -> Result<(), Trouble> {
+        let links = &task.links;
+        // The semaphore is closed only when the whole mirror is dropped.
+        let _turn = links.comparing.acquire().await;
+        let clusters = (&links.source, &links.target);
+        let report =
+            compare_partition(clusters, &links.config.rename, &task.partition, links.config.bytes_per_second)
+                .await;
+        let report = report.map_err(|error| {
+            Trouble::Pass(format!("the keys cannot be compared: {}", error.cause()).into())
+        })?;
+        let is_missed = match report.verdict {
+            Verdict::Undecided if self.undecided < UNDECIDED_MAX => {
+                self.undecided = self.undecided.saturating_add(1);
+                return Err(Trouble::Pass(format!("the keys cannot be compared: {}", report.reason).into()));
+            }
+            Verdict::Undecided => !is_last_record_recent(task).await?,
+            verdict => verdict == Verdict::Diverged,
+        };
+        self.undecided = 0;
+        self.stage = match (is_missed, links.config.on_data_lost) {
+            (false, _) if self.stage == Stage::FirstCheck => Stage::CatchingUp,
+            (false, _) => Stage::Watching,
+            (true, OnDataLost::Stop) => return Err(Trouble::Halt(Halt::missed_tombstones(&report.reason))),
+            (true, OnDataLost::Skip) => {
+                let reason = Halt::missed_tombstones(&report.reason).reason;
+                links.board.note(&task.topic.name, format!("partition {}: {reason}", task.partition.index));
+                Stage::Accepted
+            }
+        };
+        Ok(())
+    }
+}
+
+/// Returns true if a tombstone cannot have expired within this time. Half of its retention is left for different clocks.
+fn is_within(age: Duration, retention: Duration) -> bool {
+    age < retention / 2
+}
+
+/// Returns true if no tombstone after the copy's last record can have expired, according to the record's timestamp.
+async fn is_last_record_recent(task: &Task) -> Result<bool, Trouble> {
+    let target = &task.links.target;
+    let end = target.list_offset(&task.copy, At::Latest, false).await;
+    let end = end.map_err(|error| Trouble::of_cluster(Side::Target, &error))?.map_or(0, |end| end.offset);
+    let last = batch_at(Side::Target, target, &task.copy, end.saturating_sub(1).max(0)).await?;
+    let age_ms = last.and_then(|last| now_ms().checked_sub(u64::try_from(last.max_timestamp).ok()?));
+    let retention = task.topic.tombstone_retention().unwrap_or(Duration::MAX);
+    Ok(age_ms.is_some_and(|age_ms| is_within(Duration::from_millis(age_ms), retention)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    #[test]
+    fn a_gap_needs_a_check_unless_the_copy_was_recently_empty_or_complete() {
+        let after = |is_empty, has_caught_up, ago| {
+            let mut tombstones = Tombstones::default();
+            tombstones.begin(is_empty, ago);
+            if has_caught_up {
+                tombstones.caught_up();
+            }
+            (tombstones.may_skip(HOUR), tombstones.is_due())
+        };
+        assert_eq!(
+            [after(true, false, Duration::ZERO), after(false, true, Duration::ZERO)],
+            [(true, false); 2]
+        );
+        assert_eq!(
+            [after(false, false, Duration::ZERO), after(true, false, HOUR), after(false, true, HOUR)],
+            [(false, true); 3]
+        );
+    }
+}

@@ -1,0 +1,94 @@
+//! A mirrored topic.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Duration;
+
+use tokio::sync::{Mutex, watch};
+use uuid::Uuid;
+
+use super::trouble::Halt;
+use crate::cluster::TopicSettings;
+use crate::settings;
+
+/// The reason why the partitions of a topic are no longer copied.
+#[derive(Debug, Clone)]
+pub(super) enum End {
+    Halt(Halt),
+    Promoted,
+}
+
+/// A mirrored topic, shared by the tasks of its partitions.
+#[derive(Debug)]
+pub(super) struct Topic {
+    /// Its name at the source.
+    pub(super) name: String,
+    /// The copy's name at the destination.
+    pub(super) copy: String,
+    /// Its id when the mirror first saw it; nil if the source does not support topic ids.
+    pub(super) id: Uuid,
+    is_copy: AtomicBool,
+    /// Locked by the partition for which the topic temporarily allows truncation.
+    pub(super) rewinding: Mutex<()>,
+    /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
+    tombstones_ms: AtomicI64,
+    end: watch::Sender<Option<End>>,
+}
+
+impl Topic {
+    pub(super) fn new(name: &str, copy: &str, id: Uuid) -> Self {
+        Self {
+            name: name.to_owned(),
+            copy: copy.to_owned(),
+            id,
+            is_copy: AtomicBool::new(false),
+            rewinding: Mutex::new(()),
+            tombstones_ms: AtomicI64::new(-1),
+            end: watch::Sender::new(None),
+        }
+    }
+
+    /// Returns the copy's name if it differs from the source's.
+    pub(super) fn renamed(&self) -> Option<&str> {
+        (self.copy != self.name).then_some(&self.copy)
+    }
+
+    /// Returns true if the source's topic is a copy itself. It may then report a leader epoch before it has
+    /// the data of this epoch or of earlier ones.
+    pub(super) fn is_copy(&self) -> bool {
+        self.is_copy.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time for which the source keeps tombstones, if it is compacted.
+    pub(super) fn tombstone_retention(&self) -> Option<Duration> {
+        u64::try_from(self.tombstones_ms.load(Ordering::Relaxed)).ok().map(Duration::from_millis)
+    }
+
+    /// Updates the facts that depend on the settings of the source.
+    pub(super) fn learn(&self, source: &TopicSettings) {
+        self.is_copy.store(settings::is_copy(source), Ordering::Relaxed);
+        let retention = source.value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0);
+        self.tombstones_ms
+            .store(if settings::is_compacted(source) { retention } else { -1 }, Ordering::Relaxed);
+    }
+
+    /// Ends the copying of all partitions of the topic.
+    pub(super) fn end(&self, end: End) {
+        self.end.send_replace(Some(end));
+    }
+
+    pub(super) fn is_promoted(&self) -> bool {
+        matches!(*self.end.borrow(), Some(End::Promoted))
+    }
+
+    /// Waits until the topic is no longer copied.
+    pub(super) async fn ended(&self) -> End {
+        let mut end = self.end.subscribe();
+        loop {
+            if let Some(end) = end.borrow_and_update().clone() {
+                return end;
+            }
+            // The sender lives as long as this topic.
+            let _ = end.changed().await;
+        }
+    }
+}

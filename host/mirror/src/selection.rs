@@ -1,0 +1,217 @@
+//! Selects topics by patterns, in the same way for mirrors, verifications and promotions.
+
+mod patterns;
+
+use std::collections::BTreeSet;
+
+use regex::Regex;
+
+use crate::cluster::{Cluster, ClusterError};
+use crate::inventory::{Inventory, Item, Kind, State};
+
+pub(crate) use patterns::{Patterns, as_written};
+
+/// The topics of brokers that they do not always mark as internal.
+const INTERNAL: [&str; 6] = [
+    "__cluster_metadata",
+    "__consumer_offsets",
+    "__remote_log_metadata",
+    "__share_group_state",
+    "__transaction_state",
+    crate::HOSTS_TOPIC,
+];
+
+/// Patterns for topics. A pattern must match the whole name. If it is the name of an existing topic, it matches no
+/// other one. Internal topics are only selected by their names.
+///
+/// ```
+/// use regex::Regex;
+/// use verbatim_mirror::selection::Selection;
+///
+/// let selection = Selection::new(&[Regex::new("audit.events")?], &[]);
+/// let selected = selection.select([("audit.events", false), ("audit-events", false)]);
+/// assert_eq!(Vec::from_iter(selected.topics), ["audit.events"]);
+/// # Ok::<(), regex::Error>(())
+/// ```
+#[derive(Debug, Clone)]
+pub struct Selection {
+    topics: Patterns,
+    exclude: Patterns,
+    paused: Patterns,
+}
+
+/// The result of a selection.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Selected {
+    /// The selected topics, except for paused ones.
+    pub topics: BTreeSet<String>,
+    /// The selected topics that are paused.
+    pub paused: BTreeSet<String>,
+    /// The topics that match a pattern but are left out, with the reason.
+    pub excluded: Inventory,
+    /// The patterns that match no topic.
+    pub unmatched: Vec<String>,
+    /// Warnings about patterns that may be meant as globs.
+    pub warnings: Vec<String>,
+}
+
+impl Selection {
+    /// Selects the topics that match a pattern of `topics`, but none of `exclude`.
+    pub fn new(topics: &[Regex], exclude: &[Regex]) -> Self {
+        Self::of(Patterns::new(topics), exclude, &[])
+    }
+
+    pub(crate) fn of(topics: Patterns, exclude: &[Regex], paused: &[Regex]) -> Self {
+        Self { topics, exclude: Patterns::new(exclude), paused: Patterns::new(paused) }
+    }
+
+    /// Selects among these topics, each with its name and true if it is marked as internal.
+    pub fn select<'a>(&self, all: impl IntoIterator<Item = (&'a str, bool)>) -> Selected {
+        let all: Vec<(&str, bool)> = all.into_iter().collect();
+        let names: BTreeSet<&str> = all.iter().map(|(name, _)| *name).collect();
+        let mut selected = Selected::default();
+        for (name, is_marked) in all.into_iter().filter(|(name, _)| self.topics.matches(name)) {
+            let left_out = if self.exclude.matches_among(name, &names) {
+                Some("--exclude matches")
+            } else if !self.topics.matches_among(name, &names) {
+                Some("the pattern is the name of another topic")
+            } else if (is_marked || INTERNAL.contains(&name)) && !self.topics.is_named(name) {
+                Some("an internal topic is only selected by its name")
+            } else {
+                None
+            };
+            match left_out {
+                Some(reason) => {
+                    selected.excluded.items.push(Item::topic(name, State::Excluded).because(reason))
+                }
+                None if self.paused.matches_among(name, &names) => {
+                    _ = selected.paused.insert(name.to_owned())
+                }
+                None => _ = selected.topics.insert(name.to_owned()),
+            }
+        }
+        let is_excluded_internal = |name: &&str| INTERNAL.contains(name) && !self.topics.is_named(name);
+        selected.unmatched =
+            self.topics.unmatched(names.iter().copied().filter(|name| !is_excluded_internal(name)));
+        let ordinary: Vec<&str> = names.into_iter().filter(|name| !INTERNAL.contains(name)).collect();
+        let patterns = [&self.topics, &self.exclude, &self.paused];
+        selected.warnings = patterns.iter().flat_map(|patterns| patterns.globs(&ordinary)).collect();
+        selected
+    }
+
+    /// Returns the names that the patterns spell out and that are not excluded.
+    pub fn names(&self) -> impl Iterator<Item = String> {
+        self.topics.names().filter(|name| !self.exclude.matches(name))
+    }
+
+    /// Returns true if a topic with this name would be selected on its own.
+    pub(crate) fn may_select(&self, name: &str) -> bool {
+        self.topics.matches(name) && !self.exclude.matches(name) && !INTERNAL.contains(&name)
+    }
+
+    /// Returns the items of selected topics that the source does not list, although it may have them. Apart from those
+    /// in `likely`, these are the topics that a pattern names or of which brokers have logs.
+    pub(crate) async fn hidden(
+        &self,
+        source: &Cluster,
+        is_listed: impl Fn(&str) -> bool,
+        mut likely: BTreeSet<String>,
+    ) -> Result<Vec<Item>, ClusterError> {
+        likely.extend(self.names());
+        if !self.topics.are_names() {
+            likely.extend(source.stored_topics().await);
+        }
+        likely.retain(|name| !is_listed(name) && self.may_select(name));
+        let errors = source.unreadable_topics(&Vec::from_iter(likely)).await?;
+        let item = |(name, error): (&String, &ClusterError)| {
+            let item = Item::failed(Kind::Topic, name, "source", error).of(name);
+            let remedy =
+                "Grant this user Read, Describe and DescribeConfigs on it there, or exclude it (--exclude).";
+            if error.is_unauthorized() { item.remedy(remedy) } else { item }
+        };
+        Ok(errors.iter().filter(|(name, _)| !is_listed(name) && self.may_select(name)).map(item).collect())
+    }
+
+    /// Describes the patterns of the topics.
+    pub(crate) fn patterns(&self) -> String {
+        self.topics.to_string()
+    }
+}
+
+/// Returns the items of patterns without a match, except for those that name one of the `hidden` items. `text` precedes
+/// the pattern in the sentence.
+pub(crate) fn unmatched(kind: Kind, patterns: &[String], hidden: &[Item], text: &str) -> Vec<Item> {
+    let patterns =
+        patterns.iter().filter(|pattern| hidden.iter().all(|item| item.name != pattern.replace('\\', "")));
+    let item = |pattern: &String| {
+        let item = Item::new(kind, pattern, State::Unmatched).because(format!("{text} {pattern}"));
+        item.remedy("Correct the pattern, or grant this user Describe.").worded(format!("{text} {pattern}"))
+    };
+    patterns.map(item).collect()
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    const TOPICS: [&str; 9] = [
+        "__connect-offsets",
+        "__consumer_offsets",
+        "marked",
+        "order",
+        "orders",
+        "orders-eu2",
+        "orders.eu",
+        "ordersXeu",
+        "orders_us",
+    ];
+
+    fn select(topics: &[&str], exclude: &[&str]) -> Selected {
+        let patterns = |all: &[&str]| all.iter().map(|one| Regex::new(one).unwrap()).collect::<Vec<_>>();
+        let selection =
+            Selection::of(Patterns::new(&patterns(topics)), &patterns(exclude), &patterns(&["order"]));
+        selection.select(TOPICS.map(|name| (name, name == "marked")))
+    }
+
+    fn excluded(selected: &Selected) -> Vec<&str> {
+        selected.excluded.items.iter().map(|item| item.name.as_str()).collect()
+    }
+
+    #[test]
+    fn only_the_topics_of_brokers_are_internal_and_all_that_are_left_out_are_listed() {
+        let all = select(&[".*"], &["orders.*"]);
+        assert_eq!(
+            (Vec::from_iter(&all.topics), Vec::from_iter(&all.paused)),
+            (vec![&TOPICS[0].to_owned()], vec![&"order".to_owned()])
+        );
+        assert_eq!(excluded(&all).len(), 7);
+        assert_eq!(select(&[".*", "__consumer_offsets", "marked"], &[]).topics.len(), 8);
+        assert_eq!(select(&["__cons.*", "nope", "orders"], &[]).unmatched, ["__cons.*", "nope"]);
+    }
+
+    #[test]
+    fn the_name_of_a_topic_matches_no_other_one() {
+        let named = select(&["orders.eu"], &[]);
+        assert_eq!((named.topics.len(), excluded(&named)), (1, vec!["ordersXeu"]));
+        assert_eq!(excluded(&select(&["orders.+"], &["orders.eu"])), ["orders.eu"]);
+        assert_eq!(select(&["orders.eu|order"], &[]).topics.len(), 1);
+        assert_eq!(select(&["orders..u"], &[]).topics.len(), 2);
+    }
+
+    #[test]
+    fn a_glob_that_would_select_other_topics_is_a_warning_with_both_sets() {
+        let [warning] = select(&["orders*"], &[]).warnings.try_into().unwrap();
+        for part in [
+            "`orders*`",
+            "matches order, orders;",
+            "orders, orders-eu2, orders.eu, ordersXeu, orders_us",
+            "`orders.*`",
+        ] {
+            assert!(warning.contains(part), "{warning}");
+        }
+        assert_eq!(select(&["orders.*"], &["orders_*"]).warnings.len(), 1);
+        assert_eq!(select(&["orders.*", ".*", "marked*", "[a-z]*", r"orders\.eu"], &[]).warnings, [""; 0]);
+    }
+}

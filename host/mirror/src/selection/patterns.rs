@@ -1,0 +1,185 @@
+//! Regular expressions for names.
+
+use std::collections::BTreeSet;
+
+use regex::Regex;
+
+/// The maximum number of names in each set of a warning.
+const NAMED_MAX: usize = 10;
+
+/// Patterns of which one must match.
+#[derive(Debug, Clone)]
+pub(crate) struct Patterns(Vec<Pattern>);
+
+#[derive(Debug, Clone)]
+struct Pattern {
+    text: String,
+    regex: Regex,
+    /// True if a match must cover the whole name.
+    is_whole: bool,
+    /// The names that the pattern spells out, if it is nothing but names.
+    names: Vec<String>,
+}
+
+impl Patterns {
+    /// Creates patterns that must match the whole name.
+    pub(crate) fn new(patterns: &[Regex]) -> Self {
+        // A valid pattern is usually also valid in a group. If it is not, `is_whole` has the same effect.
+        let whole = |given: &Regex| Regex::new(&format!("^(?:{given})$")).unwrap_or_else(|_| given.clone());
+        Self(patterns.iter().map(|given| Pattern::new(given, whole(given), true)).collect())
+    }
+
+    /// Creates patterns that match as they are.
+    pub(crate) fn as_given(patterns: &[Regex]) -> Self {
+        Self(patterns.iter().map(|given| Pattern::new(given, given.clone(), false)).collect())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.0.iter().any(|pattern| pattern.matches(name))
+    }
+
+    /// Does the same as [`Self::matches`], except that the name of one of `all` matches nothing else.
+    pub(super) fn matches_among(&self, name: &str, all: &BTreeSet<&str>) -> bool {
+        self.0.iter().any(|pattern| {
+            let may_be = |own: &String| {
+                own == name || !all.contains(own.as_str()) && is_same_except_for_dots(own, name)
+            };
+            let is_meant =
+                !pattern.is_whole_text() || pattern.names.is_empty() || pattern.names.iter().any(may_be);
+            is_meant && pattern.matches(name)
+        })
+    }
+
+    /// Returns true if a pattern spells out this name.
+    pub(super) fn is_named(&self, name: &str) -> bool {
+        self.0.iter().any(|pattern| pattern.names.iter().any(|own| own == name))
+    }
+
+    /// Returns true if the patterns are nothing but names.
+    pub(super) fn are_names(&self) -> bool {
+        self.0.iter().all(|pattern| !pattern.names.is_empty())
+    }
+
+    /// Returns the names that the patterns spell out.
+    pub(crate) fn names(&self) -> impl Iterator<Item = String> {
+        self.0.iter().flat_map(|pattern| pattern.names.clone())
+    }
+
+    /// Returns the patterns that match none of these names.
+    pub(crate) fn unmatched<'a>(&self, names: impl Iterator<Item = &'a str> + Clone) -> Vec<String> {
+        let unmatched = self.0.iter().filter(|pattern| !names.clone().any(|name| pattern.matches(name)));
+        unmatched.map(|pattern| pattern.text.clone()).collect()
+    }
+
+    /// Returns a warning for each pattern that looks like a glob, and would match other names as one.
+    pub(crate) fn globs(&self, names: &[&str]) -> Vec<String> {
+        let warning = |pattern: &Pattern| {
+            let meant = pattern.as_glob()?;
+            let glob = Regex::new(&format!("^(?:{meant})$")).ok()?;
+            let found: Vec<&str> = names.iter().copied().filter(|name| pattern.matches(name)).collect();
+            let as_glob: Vec<&str> = names.iter().copied().filter(|name| glob.is_match(name)).collect();
+            (found != as_glob).then(|| {
+                format!(
+                    "warning: `{}` is a regular expression, which matches {}; as a glob, it would match {}; write `{meant}` for that",
+                    pattern.text,
+                    listed(&found),
+                    listed(&as_glob)
+                )
+            })
+        };
+        self.0.iter().filter_map(warning).collect()
+    }
+}
+
+impl Pattern {
+    fn new(given: &Regex, regex: Regex, is_whole: bool) -> Self {
+        let text = as_written(given).to_owned();
+        let inner = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')).unwrap_or(&text);
+        let names = inner.split('|').map(|name| name.replace(r"\.", ".").replace(r"\-", "-"));
+        let names = names.map(|name| (!name.is_empty() && name.chars().all(is_plain)).then_some(name));
+        Self { names: names.collect::<Option<_>>().unwrap_or_default(), text, regex, is_whole }
+    }
+
+    /// Returns false for an expression of a program that may match a part of a name.
+    fn is_whole_text(&self) -> bool {
+        self.is_whole || self.text != self.regex.as_str()
+    }
+
+    fn matches(&self, name: &str) -> bool {
+        self.regex.find(name).is_some_and(|found| !self.is_whole || found.range() == (0..name.len()))
+    }
+
+    /// Returns the expression with the meaning that the pattern has as a glob, if it looks like one.
+    fn as_glob(&self) -> Option<String> {
+        let is_wild = |char: char| matches!(char, '*' | '?');
+        let mut pairs = self.text.chars().zip(self.text.chars().skip(1));
+        let repeats_letter = pairs.any(|(before, char)| is_wild(char) && is_plain(before) && before != '.');
+        let looks_like = repeats_letter && self.text.chars().all(|char| is_plain(char) || is_wild(char));
+        looks_like.then(|| self.text.replace('.', r"\.").replace('*', ".*").replace('?', "."))
+    }
+}
+
+/// Returns true for the characters of topic names.
+fn is_plain(char: char) -> bool {
+    char.is_ascii_alphanumeric() || matches!(char, '.' | '_' | '-')
+}
+
+fn is_same_except_for_dots(pattern: &str, name: &str) -> bool {
+    pattern.len() == name.len()
+        && pattern.bytes().zip(name.bytes()).all(|(own, other)| own == b'.' || own == other)
+}
+
+fn listed(names: &[&str]) -> String {
+    let first = names.get(..NAMED_MAX).unwrap_or(names).join(", ");
+    match names.len().saturating_sub(NAMED_MAX) {
+        _ if names.is_empty() => "nothing".to_owned(),
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}
+
+/// Returns the pattern from which [`whole_name`](crate::verify::whole_name) created an expression.
+pub(crate) fn as_written(pattern: &Regex) -> &str {
+    let pattern = pattern.as_str();
+    pattern.strip_prefix("^(?:").and_then(|rest| rest.strip_suffix(")$")).unwrap_or(pattern)
+}
+
+impl std::fmt::Display for Patterns {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(&self.0.iter().map(|pattern| pattern.text.as_str()).collect::<Vec<_>>().join(", "))
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use crate::verify::whole_name;
+
+    #[test]
+    fn a_pattern_must_match_the_whole_name() {
+        let patterns = Patterns::new(&[Regex::new("a|ab").unwrap(), Regex::new("x.*").unwrap()]);
+        assert!(["a", "ab", "x", "xyz"].iter().all(|name| patterns.matches(name)));
+        assert!(!["", "b", "aba", "ba", "yx"].iter().any(|name| patterns.matches(name)));
+        assert_eq!(patterns.unmatched(["ba", "xyz"].into_iter()), ["a|ab"]);
+    }
+
+    #[test]
+    fn only_literal_patterns_spell_out_names() {
+        let given =
+            ["__.*", "plain", r"dotted\.name", "(a|b.c)", "d|e+"].map(|text| whole_name(text).unwrap());
+        let patterns = Patterns::as_given(&given);
+        assert_eq!(Vec::from_iter(patterns.names()), ["plain", "dotted.name", "a", "b.c"]);
+        assert_eq!(patterns.to_string(), r"__.*, plain, dotted\.name, (a|b.c), d|e+");
+    }
+
+    #[test]
+    fn an_expression_of_a_program_may_match_a_part_of_a_name() {
+        let patterns = Patterns::as_given(&[Regex::new("orders").unwrap()]);
+        assert!(patterns.matches_among("eu.orders", &["orders", "eu.orders"].into()));
+    }
+}

@@ -1,0 +1,370 @@
+//! Compares the effective settings of a topic with those that its copy will have after a promotion.
+
+mod read;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use verbatim_wire::topic_properties::{COMPACTION, EXACT, PREFIX, REWIND};
+
+use crate::cluster::{Setting, TopicSettings};
+use crate::inventory::{Item, Kind, State};
+
+pub(crate) use read::{cluster_defaults, is_protected, read};
+
+/// The settings that decide which records a topic accepts and keeps. A copy without them is incomplete.
+const ESSENTIAL: [&str; 11] = [
+    CLEANUP_POLICY,
+    COMPRESSION_TYPE,
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    AFTER_MAX,
+    BEFORE_MAX,
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+/// Further settings that a copy follows whatever their origin. All others are only copied if the topic overrides them,
+/// because they belong to the operation of a cluster.
+const FOLLOWED: [&str; 6] = [
+    "compression.gzip.level",
+    "compression.lz4.level",
+    "compression.zstd.level",
+    "min.cleanable.dirty.ratio",
+    "segment.bytes",
+    "segment.ms",
+];
+/// Settings that name the brokers of one cluster.
+const THROTTLES: [&str; 2] =
+    ["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"];
+/// The prefixes of Kafka's own settings, which determine how a log is stored but not its contents.
+const KEEPING: [&str; 17] = [
+    "cleanup.",
+    "compression.",
+    "delete.",
+    "file.",
+    "flush.",
+    "follower.",
+    "index.",
+    "leader.",
+    "local.",
+    "max.",
+    "message.",
+    "min.",
+    "preallocate",
+    "remote.",
+    "retention.",
+    "segment.",
+    "unclean.",
+];
+
+const CLEANUP_POLICY: &str = "cleanup.policy";
+const COMPRESSION_TYPE: &str = "compression.type";
+const MIN_INSYNC: &str = "min.insync.replicas";
+const AFTER_MAX: &str = "message.timestamp.after.max.ms";
+const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+/// The setting that stands for both limits of timestamps before Kafka 4.
+const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
+const UNLIMITED: &str = "9223372036854775807";
+/// The name of the item for the replication factor.
+pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
+
+/// A topic at one side.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Topic<'a> {
+    pub(crate) settings: &'a TopicSettings,
+    /// Its replication factor, for a copy the one after the promotion.
+    pub(crate) replicas: Option<i16>,
+}
+
+impl<'a> Topic<'a> {
+    /// Describes a copy with these settings at its host. `cluster` is that of its [`Destination`].
+    pub(crate) fn copy(settings: &'a TopicSettings, cluster: Option<&TopicSettings>) -> Self {
+        Self {
+            settings,
+            replicas: settings.recorded.map(|copy| copy.replicas).or(cluster.is_none().then_some(1)),
+        }
+    }
+}
+
+/// The circumstances of a copy.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Destination<'a> {
+    /// The defaults of the Kafka cluster that the host has joined, as far as they are known. `None` for a standalone
+    /// host.
+    pub(crate) cluster: Option<&'a TopicSettings>,
+    /// The properties that the user has chosen.
+    pub(crate) chosen: &'a BTreeMap<String, String>,
+    /// The replication factor that the user has chosen.
+    pub(crate) chosen_replicas: Option<i16>,
+}
+
+/// A setting with its new value, or `None` to remove the override.
+pub(crate) type Change = (String, Option<String>);
+
+/// The result of a comparison.
+#[derive(Debug, Default)]
+pub(crate) struct Comparison {
+    /// The changes with which the copy follows its source.
+    pub(crate) changes: Vec<Change>,
+    /// The differences that remain after these changes.
+    pub(crate) differences: Vec<Item>,
+}
+
+/// Compares a topic with its copy.
+pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, destination: Destination<'_>) -> Comparison {
+    let mut found = Comparison::default();
+    let effective = effective(source.settings);
+    for (name, theirs) in effective.iter().filter(|(name, _)| !destination.chosen.contains_key(*name)) {
+        match theirs.value.as_deref() {
+            Some(value) if name == MIN_INSYNC => {
+                found.min_insync((value, theirs.is_override), copy, destination)
+            }
+            Some(value) => found.setting((name, value), theirs.is_override, copy.settings, destination),
+            None if theirs.is_override => {
+                let item =
+                    Item::new(Kind::Setting, name, State::Different).because("the source hides its value");
+                found
+                    .differences
+                    .push(item.worded(format!("setting {name} is not copied: the source hides its value")));
+            }
+            None => {}
+        }
+    }
+    for (name, wanted) in destination.chosen {
+        found.chosen(
+            (name, wanted.trim()),
+            effective.get(name).and_then(|one| one.value.as_deref()),
+            copy.settings,
+        );
+    }
+    found.replicas(source.replicas, copy.replicas, destination);
+    if destination.cluster.is_none() {
+        found.standalone(source.settings, copy.settings, destination);
+    }
+    found
+}
+
+impl Comparison {
+    fn setting(
+        &mut self,
+        (name, value): (&str, &str),
+        is_override: bool,
+        copy: &TopicSettings,
+        at: Destination<'_>,
+    ) {
+        let ours = copy.all.get(name);
+        let default = ours.and_then(|ours| ours.default.as_deref());
+        let is_followed = ours.is_some() && (ESSENTIAL.contains(&name) || FOLLOWED.contains(&name));
+        let is_needed = is_override || is_followed && default.is_none_or(|default| !is_same(default, value));
+        self.set(name, is_needed.then_some(value), copy);
+        let default = at.cluster.and_then(|cluster| cluster.all.get(name)?.default.as_deref()).or(default);
+        if let Some(default) =
+            default.filter(|default| !is_needed && !is_followed && !is_same(default, value))
+        {
+            self.differs(name, (value, default), "each cluster has its own default");
+        }
+    }
+
+    fn min_insync(&mut self, (value, is_override): (&str, bool), copy: Topic<'_>, at: Destination<'_>) {
+        // Hosts of earlier releases do not report the replicas of a copy.
+        let (Ok(theirs), Some(replicas)) = (value.parse::<i32>(), copy.replicas) else { return };
+        let default =
+            at.cluster.and_then(|cluster| cluster.all.get(MIN_INSYNC)?.default.as_deref()?.parse().ok());
+        let possible = theirs.min(replicas.into());
+        // The default of the source does not weaken that of the destination.
+        let ours = if is_override { possible } else { possible.max(default.unwrap_or(1)) };
+        let is_needed = at.cluster.is_some() && (is_override || ours != default.unwrap_or(1));
+        self.set(MIN_INSYNC, is_needed.then(|| ours.to_string()).as_deref(), copy.settings);
+        let why = if ours < theirs {
+            "the copy has too few replicas"
+        } else {
+            "the destination's default is higher"
+        };
+        if ours != theirs {
+            self.differs(MIN_INSYNC, (value, &ours.to_string()), why);
+        }
+    }
+
+    /// Reports the effect of a property that the user has chosen.
+    fn chosen(&mut self, (name, wanted): (&str, &str), theirs: Option<&str>, copy: &TopicSettings) {
+        let ours = copy.value(name).unwrap_or("unknown");
+        let source_value = theirs.map(str::to_owned);
+        let item = Item { source_value, ..Item::new(Kind::Setting, name, State::Different) };
+        let mut reasons = Vec::new();
+        if name == COMPACTION {
+            return self.set(name, Some(wanted), copy);
+        } else if !is_same(ours, wanted) {
+            let text = format!("the destination's topic has {name}={ours}, not {wanted}, and is not changed");
+            let item = item.because(&text).remedy("Change it at the host, or delete the copy.");
+            return self.differences.push(item.worded(text));
+        } else if let Some(theirs) = theirs.filter(|theirs| !is_same(theirs, ours)) {
+            reasons.push(format!("{theirs} at the source, {ours} at the copy because of --target-config"));
+        }
+        if name.starts_with("retention.") || name == CLEANUP_POLICY {
+            reasons.push(
+                "it has no effect until the promotion: a copy deletes the records that its source deletes"
+                    .to_owned(),
+            );
+        } else if is_kafkas(name)
+            && !["segment.", "index.", MIN_INSYNC].iter().any(|applied| name.starts_with(applied))
+        {
+            reasons.push("it has no effect on a copy before its promotion".to_owned());
+        }
+        self.differences.extend((!reasons.is_empty()).then(|| item.because(reasons.join("; "))));
+    }
+
+    fn replicas(&mut self, theirs: Option<i16>, ours: Option<i16>, at: Destination<'_>) {
+        let Some(ours) = ours else { return };
+        let why = match at.chosen_replicas {
+            _ if at.cluster.is_none() => "a standalone host has one replica",
+            Some(chosen) if chosen == ours => "--replication-factor says so",
+            Some(_) => "--replication-factor does not change an existing copy",
+            None if theirs < Some(ours) => "the destination's default is higher",
+            None => {
+                "the destination had too few brokers when the copy was created, or another number was requested"
+            }
+        };
+        let is_ignored = at.chosen_replicas.is_some_and(|chosen| chosen != ours);
+        if let Some(theirs) = theirs.filter(|theirs| *theirs != ours || is_ignored) {
+            self.differs(REPLICATION_FACTOR, (&theirs.to_string(), &ours.to_string()), why);
+        }
+    }
+
+    /// Reports the settings that a standalone host stores but does not apply.
+    fn standalone(&mut self, source: &TopicSettings, copy: &TopicSettings, at: Destination<'_>) {
+        let value = |name: &str| source.value(name).filter(|_| !at.chosen.contains_key(name));
+        if let Some(codec) = value(COMPRESSION_TYPE).filter(|codec| *codec != "producer") {
+            self.differs(
+                COMPRESSION_TYPE,
+                (codec, "producer"),
+                "a standalone host stores new batches as it receives them",
+            );
+        }
+        let compacts =
+            at.chosen.get(COMPACTION).map(String::as_str).or(copy.value(COMPACTION)) == Some("true");
+        if let Some(policy) = value(CLEANUP_POLICY).filter(|_| is_compacted(source) && !compacts) {
+            let item = Item {
+                source_value: Some(policy.to_owned()),
+                ..Item::new(Kind::Setting, "compaction", State::Different)
+            };
+            let item = item.because("the source is compacted, but the copy keeps all records");
+            self.differences.push(item.remedy("Start the mirror with --compact."));
+        }
+    }
+
+    /// Adds the change that gives the copy this override, or none, unless it already has it.
+    fn set(&mut self, name: &str, wanted: Option<&str>, copy: &TopicSettings) {
+        let present =
+            copy.all.get(name).filter(|ours| ours.is_override).and_then(|ours| ours.value.as_deref());
+        let is_done =
+            present.zip(wanted).map_or(present == wanted, |(present, wanted)| is_same(present, wanted));
+        if !is_done {
+            self.changes.push((name.to_owned(), wanted.map(str::to_owned)));
+        }
+    }
+
+    fn differs(&mut self, name: &str, (theirs, ours): (&str, &str), why: &str) {
+        let item = Item {
+            source_value: Some(theirs.to_owned()),
+            ..Item::new(Kind::Setting, name, State::Different)
+        };
+        self.differences
+            .push(item.because(format!("{theirs} at the source, {ours} at the destination: {why}")));
+    }
+}
+
+/// Returns the item of a change that the destination refuses.
+pub(crate) fn refused((name, value): &Change, reason: &str) -> Item {
+    let state = if ESSENTIAL.contains(&name.as_str()) || name == COMPACTION {
+        State::Failed
+    } else {
+        State::Different
+    };
+    let item = Item { source_value: value.clone(), ..Item::new(Kind::Setting, name, state) };
+    let text = format!("setting {} is not copied: {reason}", words(&[(name.clone(), value.clone())]));
+    item.because(format!("the destination refuses it: {reason}"))
+        .remedy("Change it at the source, or choose a value for new copies with --target-config.")
+        .worded(text)
+}
+
+/// Returns the item of a change that has not been made. It is [`State::Copied`] if only the origin of the value differs.
+pub(crate) fn pending(
+    (name, value): &Change,
+    source: &TopicSettings,
+    copy: &TopicSettings,
+    state: State,
+) -> Item {
+    let ours = copy.all.get(name);
+    let wanted = value
+        .as_deref()
+        .or(ours.and_then(|ours| ours.default.as_deref()))
+        .or(source.value(name))
+        .unwrap_or("unknown");
+    let ours = copy.value(name).unwrap_or("unknown");
+    let source_value = source.value(name).map(str::to_owned);
+    let item = Item { source_value, ..Item::new(Kind::Setting, name, State::Copied) };
+    if is_same(wanted, ours) {
+        return item;
+    }
+    Item { state, ..item.because(format!("{wanted} at the source, {ours} at the destination")) }
+}
+
+/// Returns the settings of a source that matter for another cluster, under the names of today's Kafka.
+pub(crate) fn effective(source: &TopicSettings) -> BTreeMap<String, Setting> {
+    let mut all = source.all.clone();
+    all.retain(|name, _| !name.starts_with(PREFIX) && !THROTTLES.contains(&name.as_str()));
+    if let Some(both) = all.remove(DIFFERENCE_MAX) {
+        for name in [AFTER_MAX, BEFORE_MAX] {
+            let own = all.entry(name.to_owned()).or_insert_with(|| both.clone());
+            if own.value.as_deref() == Some(UNLIMITED) && both.value != own.value {
+                own.clone_from(&both);
+            }
+        }
+    }
+    all
+}
+
+/// Returns true if two texts are the same value.
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
+    let words = |text: &str| {
+        text.split(',').map(|word| word.trim().to_owned()).collect::<std::collections::BTreeSet<_>>()
+    };
+    let fraction = |text: &str| text.parse::<f64>().ok().filter(|number| (0.0..=1.0).contains(number));
+    one == other
+        || words(one) == words(other)
+        || fraction(one).is_some_and(|one| Some(one) == fraction(other))
+}
+
+/// Describes changes, as in `retention.ms=1, segment.ms removed`.
+pub(crate) fn words(changes: &[Change]) -> String {
+    let word = |(name, value): &Change| match value {
+        Some(value) => format!("{name}={value}"),
+        None => format!("{name} removed"),
+    };
+    changes.iter().map(word).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns true if the topic is exact. It is then a copy, although it may be the source of another one.
+pub(crate) fn is_copy(topic: &TopicSettings) -> bool {
+    topic.value(EXACT) == Some("true")
+}
+
+pub(crate) fn is_compacted(topic: &TopicSettings) -> bool {
+    topic
+        .value(CLEANUP_POLICY)
+        .is_some_and(|policies| policies.split(',').any(|policy| policy.trim() == "compact"))
+}
+
+/// Returns true for settings that determine the stored records, such as a module and its rules. These are all
+/// settings that are not known to be harmless.
+pub(crate) fn shapes_records(name: &str) -> bool {
+    name != REWIND && name != COMPACTION && !is_kafkas(name)
+}
+
+fn is_kafkas(name: &str) -> bool {
+    KEEPING.iter().any(|beginning| name.starts_with(beginning))
+}

@@ -1,0 +1,66 @@
+//! Reads settings from the brokers that know them. In a cluster, only the host of a copy knows its settings, and only
+//! the other brokers know the cluster's defaults.
+
+use std::collections::BTreeMap;
+
+use verbatim_wire::topic_properties::MODULE;
+
+use crate::cluster::{Cluster, ClusterError, Partition, TopicSettings};
+
+/// The setting with which hosts protect a copy at stock brokers.
+const PROTECTION: (&str, &str) = ("max.message.bytes", "78");
+/// The maximum number of brokers that are asked for the defaults.
+const ASKED_MAX: usize = 4;
+
+/// Returns the settings of these topics. For a copy in a cluster, these are the settings at its leader,
+/// which are those of its [protection](is_protected) if no host leads it.
+pub(crate) async fn read(
+    cluster: &Cluster,
+    topics: &[&str],
+) -> Result<BTreeMap<String, Result<TopicSettings, ClusterError>>, ClusterError> {
+    let mut all = cluster.settings(None, topics).await?;
+    let mut by_leader: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
+    for topic in topics {
+        let is_protected = matches!(all.get(*topic), Some(Ok(found)) if is_protected(found));
+        let first = Partition { topic: (*topic).to_owned(), index: 0 };
+        if is_protected && let Ok(info) = cluster.partition(&first, false).await {
+            by_leader.entry(info.leader).or_default().push(topic);
+        }
+    }
+    for (leader, topics) in by_leader {
+        all.extend(cluster.settings(Some(leader), &topics).await.into_iter().flatten());
+    }
+    Ok(all)
+}
+
+/// Returns true if a stock broker has reported these settings of a copy.
+pub(crate) fn is_protected(settings: &TopicSettings) -> bool {
+    settings.value(PROTECTION.0) == Some(PROTECTION.1) && !is_of_host(settings)
+}
+
+fn is_of_host(settings: &TopicSettings) -> bool {
+    settings.all.contains_key(MODULE)
+}
+
+/// Returns the settings of any topic at a stock broker of the host's cluster, which contain that cluster's defaults. They
+/// are empty if this user may read none, and `None` for a standalone host. `copy` is a topic that it may read if it exists.
+pub(crate) async fn cluster_defaults(
+    target: &Cluster,
+    copy: Option<&str>,
+) -> Result<Option<TopicSettings>, ClusterError> {
+    let brokers = target.brokers().await?;
+    if brokers.len() < 2 {
+        return Ok(None);
+    }
+    let topics: Vec<&str> = copy.into_iter().chain([crate::HOSTS_TOPIC]).collect();
+    // A host passes on the question about a topic that is not its copy.
+    let nodes = [None].into_iter().chain(brokers.iter().take(ASKED_MAX).map(|broker| Some(broker.id)));
+    for node in nodes {
+        let mut found =
+            target.settings(node, &topics).await.into_iter().flatten().filter_map(|(_, found)| found.ok());
+        if let Some(stock) = found.find(|found| !is_of_host(found)) {
+            return Ok(Some(stock));
+        }
+    }
+    Ok(Some(TopicSettings::default()))
+}

@@ -1,0 +1,96 @@
+//! Tests of the comparison of settings.
+
+use super::*;
+
+/// Returns settings, each with its override and its default.
+fn settings(rows: &[(&str, Option<&str>, Option<&str>)]) -> TopicSettings {
+    let mut settings = TopicSettings::default();
+    settings
+        .all
+        .extend(rows.iter().map(|(name, own, default)| ((*name).to_owned(), Setting::new(*own, *default))));
+    settings
+}
+
+/// Returns the changes and the names of the differences.
+fn compared(
+    source: (&TopicSettings, i16),
+    copy: (&TopicSettings, i16),
+    at: Destination<'_>,
+) -> (String, Vec<String>) {
+    let [source, copy] =
+        [source, copy].map(|(settings, replicas)| Topic { settings, replicas: Some(replicas) });
+    let found = compare(source, copy, at);
+    (words(&found.changes), found.differences.into_iter().map(|item| item.name).collect())
+}
+
+const NOTHING: &BTreeMap<String, String> = &BTreeMap::new();
+const STANDALONE: Destination<'_> = Destination { cluster: None, chosen: NOTHING, chosen_replicas: None };
+
+#[test]
+fn a_copy_follows_the_effective_values_whatever_their_origin() {
+    let source = settings(&[
+        // This is how Kafka reports log.retention.hours.
+        ("retention.ms", None, Some("315360000000")),
+        ("retention.bytes", None, Some("-1")),
+        ("segment.ms", Some("604800000"), Some("604800000")),
+        ("cleanup.policy", Some("delete,compact"), None),
+        ("flush.ms", None, Some("5")),
+        ("message.timestamp.difference.max.ms", None, Some("1000")),
+        ("message.downconversion.enable", None, Some("true")),
+        ("leader.replication.throttled.replicas", Some("*"), None),
+        ("produce.at.offset", Some("true"), None),
+    ]);
+    let copy = settings(&[
+        ("retention.ms", None, Some("604800000")),
+        ("retention.bytes", Some("9"), Some("-1")),
+        ("segment.ms", None, Some("604800000")),
+        ("cleanup.policy", Some("compact, delete"), Some("delete")),
+        ("flush.ms", None, Some("7")),
+        ("message.timestamp.after.max.ms", None, Some("3600000")),
+        ("message.timestamp.before.max.ms", Some("1000"), Some(UNLIMITED)),
+        ("redact.mask.json", Some("$.card"), None),
+    ]);
+    let changes = "message.timestamp.after.max.ms=1000, retention.bytes removed, retention.ms=315360000000, segment.ms=604800000";
+    assert_eq!(
+        compared((&source, 1), (&copy, 1), STANDALONE),
+        (changes.to_owned(), vec!["flush.ms".into(), "compaction".into()])
+    );
+}
+
+#[test]
+fn min_insync_replicas_follows_as_far_as_the_replicas_allow() {
+    let min = |own, default| settings(&[(MIN_INSYNC, own, Some(default))]);
+    let copy = min(None, "1");
+    for (source, replicas, default, changes, differences) in [
+        (min(None, "2"), 3, "1", "min.insync.replicas=2", 0),
+        (min(Some("3"), "1"), 2, "1", "min.insync.replicas=2", 2),
+        (min(Some("1"), "1"), 3, "2", "min.insync.replicas=1", 0),
+        (min(None, "1"), 3, "2", "", 1),
+        (min(None, "2"), 3, "2", "", 0),
+    ] {
+        let cluster = min(None, default);
+        let found =
+            compared((&source, 3), (&copy, replicas), Destination { cluster: Some(&cluster), ..STANDALONE });
+        assert_eq!(
+            (found.0.as_str(), found.1.len()),
+            (changes, differences),
+            "{source:?}, {replicas}, {default}"
+        );
+    }
+    let alone = compared((&min(Some("2"), "1"), 3), (&copy, 1), STANDALONE);
+    assert_eq!(alone, (String::new(), vec![MIN_INSYNC.to_owned(), REPLICATION_FACTOR.to_owned()]));
+}
+
+#[test]
+fn a_chosen_property_is_kept_and_its_missing_effect_is_reported() {
+    let source = settings(&[("retention.ms", Some("1"), None), ("segment.ms", Some("1"), None)]);
+    let copy = settings(&[
+        ("retention.ms", Some("1"), None),
+        ("segment.ms", Some("1"), None),
+        (COMPACTION, None, Some("false")),
+    ]);
+    let chosen = [("retention.ms", "1"), ("segment.ms", "1"), (COMPACTION, "true")];
+    let chosen = chosen.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let found = compared((&source, 1), (&copy, 1), Destination { chosen: &chosen, ..STANDALONE });
+    assert_eq!(found, (format!("{COMPACTION}=true"), vec!["retention.ms".to_owned()]));
+}

@@ -1,0 +1,111 @@
+//! Compares the effective settings of the topics that both sides have.
+
+use std::collections::BTreeMap;
+
+use verbatim_wire::topic_properties::{REPORT, SOURCE_TOPIC_ID};
+
+use super::plan::TopicsByName;
+use super::report::Both;
+use crate::cluster::{Cluster, TopicInfo, TopicSettings, id_text};
+use crate::inventory::{ALL, Inventory, Item, Kind, State};
+use crate::settings::{self, Destination, Topic};
+
+/// Returns the items of all settings.
+pub(super) async fn compare(clusters: Both<&Cluster>, topics: &Both<TopicsByName>) -> Vec<Item> {
+    let pairs: Vec<(&TopicInfo, &TopicInfo)> =
+        topics.source.values().filter_map(|one| Some((one, topics.target.get(&one.name)?))).collect();
+    let (ours, theirs): (Vec<&str>, Vec<&str>) =
+        pairs.iter().map(|(one, copy)| (one.name.as_str(), copy.name.as_str())).unzip();
+    let (source, target) =
+        tokio::join!(settings::read(clusters.source, &ours), settings::read(clusters.target, &theirs));
+    let has_copies = target.iter().flat_map(BTreeMap::values).flatten().any(settings::is_copy);
+    let cluster = match has_copies {
+        true => {
+            settings::cluster_defaults(clusters.target, theirs.first().copied()).await.unwrap_or_default()
+        }
+        false => None,
+    };
+    let mut items = Vec::new();
+    for (info, copy) in pairs {
+        let of = |all: &Result<BTreeMap<String, Result<TopicSettings, _>>, _>, name: &String, side| {
+            let found = all.as_ref().map(|all| all.get(name)).transpose()?.and_then(Result::as_ref);
+            Some(found.cloned().map_err(|error| Box::new(Item::failed(Kind::Setting, ALL, side, error))))
+        };
+        let found = match (of(&source, &info.name, "source"), of(&target, &copy.name, "target")) {
+            (Some(Ok(source)), Some(Ok(target)))
+                if [&source, &target].into_iter().any(settings::is_protected) =>
+            {
+                vec![
+                    Item::new(Kind::Setting, ALL, State::Excluded)
+                        .because("only a host knows those of a copy, and none leads it"),
+                ]
+            }
+            (Some(Ok(source)), Some(Ok(target))) => {
+                let source =
+                    Topic { settings: &source, replicas: clusters.source.replication_factor(&info.name) };
+                if is_mirrored(info, &target) {
+                    of_copy(source, &target, cluster.as_ref())
+                } else {
+                    of_topic(
+                        source,
+                        Topic { settings: &target, replicas: clusters.target.replication_factor(&copy.name) },
+                    )
+                }
+            }
+            (Some(Err(item)), _) | (_, Some(Err(item))) => vec![*item],
+            _ => continue,
+        };
+        items.extend(found.into_iter().map(|item| item.of(&info.name)));
+    }
+    items
+}
+
+/// Returns true if the target's topic is a copy that a mirror has made of this topic.
+fn is_mirrored(source: &TopicInfo, target: &TopicSettings) -> bool {
+    settings::is_copy(target) && target.value(SOURCE_TOPIC_ID) == Some(&id_text(source.id))
+}
+
+/// Compares a copy. A setting that a mirror would change is pending, unless the last one has explained the difference.
+fn of_copy(source: Topic<'_>, copy: &TopicSettings, cluster: Option<&TopicSettings>) -> Vec<Item> {
+    let report = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
+    let destination = Destination { cluster, chosen: &BTreeMap::new(), chosen_replicas: None };
+    let compared = settings::compare(source, Topic::copy(copy, cluster), destination);
+    let pending = compared.changes.iter().map(|change| {
+        let item = settings::pending(change, source.settings, copy, State::Pending);
+        // Hosts of earlier releases store no reports, and none has all settings of Kafka.
+        if item.state == State::Pending && !copy.all.contains_key(&item.name) {
+            return settings::refused(change, "a host does not have this setting");
+        }
+        item.remedy("Run the mirror again, with the same --target-config as before.")
+    });
+    let explained = |item: Item| {
+        let value = source.settings.value(&item.name);
+        let is_about = |known: &&Item| (known.kind, &known.name) == (item.kind, &item.name);
+        let is_current =
+            |known: &&Item| known.source_value.as_deref() == value.or(item.source_value.as_deref());
+        let mut item = report.items.iter().find(is_about).filter(is_current).cloned().unwrap_or(item);
+        item.confirmed_ms = Some(crate::inventory::now_ms());
+        item
+    };
+    let items = pending.filter(|item| item.state != State::Copied).chain(compared.differences);
+    items.map(explained).chain([Item::new(Kind::Setting, ALL, State::Copied)]).collect()
+}
+
+/// Compares a topic that no mirror maintains. Its operator decides about its settings, so differences are only reported.
+fn of_topic(source: Topic<'_>, target: Topic<'_>) -> Vec<Item> {
+    let (theirs, ours) = (settings::effective(source.settings), settings::effective(target.settings));
+    let values = theirs
+        .iter()
+        .filter_map(|(name, one)| Some((name.as_str(), one.value.clone()?, ours.get(name)?.value.clone()?)));
+    let replicas = source
+        .replicas
+        .zip(target.replicas)
+        .map(|(theirs, ours)| (settings::REPLICATION_FACTOR, theirs.to_string(), ours.to_string()));
+    let different = values.chain(replicas).filter(|(_, theirs, ours)| !settings::is_same(theirs, ours)).map(
+        |(name, theirs, ours)| {
+            Item::new(Kind::Setting, name, State::Different)
+                .because(format!("{theirs} at the source, {ours} at the target"))
+        },
+    );
+    different.chain([Item::new(Kind::Setting, ALL, State::Copied)]).collect()
+}

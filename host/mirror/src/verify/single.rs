@@ -1,0 +1,42 @@
+//! Compares one partition, for a mirror.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+
+use super::logs::Standing;
+use super::options::Options;
+use super::pair::Pair;
+use super::partition::{self, Job};
+use super::plan::Permits;
+use super::report::{Both, PartitionReport, Side};
+use super::shared::{Counters, Shared};
+use super::state::Store;
+use crate::cluster::{Cluster, ClusterError, Partition};
+use crate::fetch::Pace;
+use crate::rename::Renames;
+
+/// Compares a partition of the source with its copy, and accepts redacted records.
+pub(crate) async fn compare_partition(
+    (source, target): (&Cluster, &Cluster),
+    rename: &Renames,
+    partition: &Partition,
+    bytes_per_second: Option<NonZeroU64>,
+) -> Result<PartitionReport, ClusterError> {
+    let options = Options::new(source.config().clone(), target.config().clone(), Vec::new());
+    let options = Options { rename: rename.clone(), allow_redacted: true, ..options };
+    let shared = Shared {
+        store: Store::open(&options).map_err(ClusterError::Contradictory)?,
+        options,
+        source: source.clone(),
+        target: Some(target.clone()),
+        pace: Arc::new(Pace::new(bytes_per_second)),
+        progress: Counters::default(),
+    };
+    let pair = Pair::new(&shared, target, partition);
+    let permits =
+        Permits::ask((source, &partition.topic), (target, &rename.target_name(&partition.topic))).await;
+    let of_target = Standing::of(&pair, Side::Target).await?;
+    let stood = Both { source: Standing::of(&pair, Side::Source).await?, target: of_target };
+    Ok(partition::compare(&shared, &pair, Job { partition: partition.clone(), stood, permits, saved: None })
+        .await)
+}

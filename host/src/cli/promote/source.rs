@@ -1,0 +1,128 @@
+//! Compares copies with their source before a promotion, by the dry run of a mirror.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use clap::Args;
+use regex::Regex;
+use verbatim::client::cluster::{Cluster, Topics};
+use verbatim::mirror::inventory::{Item, Kind, State};
+use verbatim::mirror::mirror::{MirrorConfig, Plan, dry_run};
+
+use super::super::Usage;
+use super::super::client::{Bootstrap, ClientProperties};
+use super::super::connect::reach;
+use super::super::mirror::cluster;
+use super::super::values::{addresses, patterns, renames};
+use super::select::Selected;
+
+const PLACE: &str = "promote";
+
+#[derive(Debug, Args)]
+pub(super) struct SourceOptions {
+    /// Bootstrap servers of the source, to check that the copies lack nothing now [default: rely on the mirror's reports]
+    #[arg(long, value_name = "HOST:PORT,..")]
+    source: Option<String>,
+    /// File with Kafka client properties for the source [default: none]
+    #[arg(long, value_name = "FILE", requires = "source")]
+    source_command_config: Option<ClientProperties>,
+    /// Consumer groups whose committed offsets must be copied, as in `mirror --groups` [default: none]
+    #[arg(long, value_name = "PATTERN,..", requires = "source")]
+    groups: Vec<String>,
+    /// Rule by which copies were renamed, as in `mirror --rename`; can be repeated [default: none]
+    #[arg(long, value_name = "REGEX=REPLACEMENT", requires = "source")]
+    rename: Vec<String>,
+}
+
+impl SourceOptions {
+    /// Returns the configuration of a mirror without topics, if a source is given.
+    pub(super) fn config(&self, bootstrap: &Bootstrap) -> Result<Option<MirrorConfig>, Usage> {
+        let Some(source) = &self.source else { return Ok(None) };
+        let target = addresses(PLACE, "bootstrap-server", &bootstrap.address)?;
+        let mut config = MirrorConfig::new(cluster(addresses(PLACE, "source", source)?), cluster(target));
+        config.source.client.security = ClientProperties::security(
+            self.source_command_config.as_ref(),
+            "promote: source-command-config",
+        )?;
+        config.target.client.security = bootstrap.security.clone();
+        (config.groups, config.rename) =
+            (patterns(PLACE, "groups", &self.groups)?, renames(PLACE, &self.rename)?);
+        Ok(Some(config))
+    }
+}
+
+/// Adds to each copy what it lacks now. Returns the copies whose source has grown within the time `quiet`.
+pub(super) async fn compare(
+    mut config: MirrorConfig,
+    topics: &mut BTreeMap<String, Selected>,
+    quiet: Duration,
+) -> anyhow::Result<BTreeSet<String>> {
+    reach(&config.source).await?;
+    let listed = Cluster::new(config.source.clone()).topics(Topics::All).await?;
+    let mut sources = BTreeMap::new();
+    for (copy, _) in topics.iter().filter(|(_, selected)| selected.is_copy()) {
+        let source = listed.iter().find(|topic| config.rename.target_name(&topic.name) == **copy);
+        let source = source.ok_or_else(|| {
+            anyhow::anyhow!(
+                "the source lists no topic whose copy is {copy}; check --source and --rename, or exclude it"
+            )
+        })?;
+        config.topics.push(Regex::new(&regex::escape(&source.name))?);
+        sources.insert(copy.clone(), &source.name);
+    }
+    if sources.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let before = ends(&dry_run(&config).await?.0);
+    tokio::time::sleep(quiet).await;
+    let (plan, inventory) = dry_run(&config).await?;
+    for (copy, selected) in topics.iter_mut() {
+        let Some(source) = sources.get(copy) else { continue };
+        let reads = |group: &str| {
+            let mut offsets = plan.groups.iter().filter(|offset| offset.group == group).peekable();
+            offsets.peek().is_none() || offsets.any(|offset| offset.topic == **source)
+        };
+        let is_its = |item: &&Item| {
+            if item.kind == Kind::Group { reads(&item.name) } else { item.topic.as_ref() == Some(*source) }
+        };
+        let current = inventory
+            .items
+            .iter()
+            .filter(|item| item.state == State::Planned || item.state >= State::Different)
+            .filter(is_its);
+        update(&mut selected.differences, current.cloned().collect());
+    }
+    Ok(ends(&plan)
+        .into_iter()
+        .filter(|(copy, ends)| before.get(copy) != Some(ends))
+        .map(|(copy, _)| copy)
+        .collect())
+}
+
+/// Replaces the differences that a mirror has reported with the current ones. Only the mirror knows the settings that its
+/// user has chosen, and the partitions whose records differ.
+fn update(reported: &mut Vec<Item>, current: Vec<Item>) {
+    let mut all: Vec<Item> = reported.iter().filter(|item| item.kind == Kind::Partition).cloned().collect();
+    for mut item in current {
+        let is_same = |known: &&Item| {
+            item.kind == Kind::Setting
+                && (known.kind, &known.name, &known.source_value)
+                    == (item.kind, &item.name, &item.source_value)
+        };
+        if let Some(known) = reported.iter().find(is_same) {
+            item = known.clone();
+        } else if item.state == State::Planned {
+            item.state = State::Pending;
+        }
+        all.push(item);
+    }
+    *reported = all;
+}
+
+/// Returns the ends of the source's partitions by the name of the copy.
+fn ends(plan: &Plan) -> BTreeMap<String, Vec<i64>> {
+    let ends = plan.topics.iter().map(|topic| {
+        (topic.target_topic.clone(), topic.partitions.iter().map(|one| one.source_end).collect())
+    });
+    ends.collect()
+}

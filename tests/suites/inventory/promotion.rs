@@ -1,0 +1,50 @@
+//! A promotion while the source still grows, and a mirror that continues after it.
+
+use super::*;
+use verbatim_tests::kafka::maker::Maker;
+
+#[test]
+fn a_promotion_waits_for_a_quiet_source_and_later_records_raise_an_alarm() -> anyhow::Result<()> {
+    let Some(mut scene) = Scene::start(&[])? else { return Ok(()) };
+    let mut producer = Maker::start(&scene.kafka.bootstrap(), 1)?.context("no Kafka")?;
+    scene.old.run("create orders 2 1 \n write orders 0 5")?;
+    let mirror = scene.spawn("mirror --topics orders --groups late")?;
+    mirror.says("orders-0 is caught-up")?;
+    producer.run("stream orders 2")?;
+    for options in ["", " --dry-run", " --allow-unresponsive-brokers", " --source SOURCE --quiet-ms 2000"] {
+        let refused = scene.json(&format!("promote orders{options}"), 1)?;
+        let token = refused.pointer("/0/reasons/0").and_then(Value::as_str);
+        ensure!(matches!(token, Some("source-grows" | "behind")), "{refused}");
+    }
+    let waiting = scene.spawn("promote orders --open-transactions wait")?;
+    waiting.says("cannot be promoted yet")?;
+    producer.run("halt")?;
+    check(waiting.end(None)?, 0, &["promoted"])?;
+    mirror.says("orders-1 is promoted")?;
+    // Consumers may move after the producers.
+    scene.old.run("commit late orders 0 4")?;
+    scene.wait_until("offset late orders 0", 4)?;
+    scene.new.run("write orders 0 7")?;
+    check(mirror.end(Some(Signal::INT))?, 0, &["partitions: 2 promoted"])?;
+    let again = scene.json("mirror --once --topics orders", 0)?;
+    assert_eq!(again.pointer("/totals/states/promoted"), Some(&2.into()), "{again}");
+
+    let mirror = scene.spawn("mirror --topics orders")?;
+    mirror.says("orders-1 is promoted")?;
+    let end = scene.old.number("write orders 0 3")?;
+    let alarm = format!("records from offset {} on have reached the source", end - 3);
+    mirror.says(&alarm)?;
+    check(mirror.end(Some(Signal::INT))?, 1, &[])?;
+    for command in ["mirror --dry-run", "mirror --once"] {
+        has_items(
+            &scene.json(&format!("{command} --topics orders"), 1)?,
+            &["partition orders-0 stranded", "partition orders-1 promoted"],
+        )?;
+    }
+
+    scene.old.run("create forced 1 1")?;
+    producer.run("stream forced 1")?;
+    scene.expect("mirror --once --topics forced", 0, &["producers still write to the source"])?;
+    scene.expect("promote forced", 1, &["producers still wrote to the source"])?;
+    scene.expect("promote forced --allow-missing-records", 0, &["promoted"]).map(drop)
+}
