@@ -11,6 +11,7 @@ pub(crate) mod refused;
 mod returned;
 mod second;
 mod secured;
+mod settings;
 mod spread;
 mod strangers;
 mod takeover;

@@ -5,6 +5,7 @@
 //! copies. All other requests are passed on ([`forward`]) to [`peers`]. The module [`steward`](crate::steward) uses all of them.
 
 mod copy;
+mod defaults;
 mod follow;
 mod forward;
 mod isr;
@@ -46,7 +47,7 @@ pub(crate) use self::join::{check_join, hand_over, join};
 pub use self::leave::{Departure, LeaveError};
 pub(crate) use self::placement::{Place, check_uncordoned, spare_of};
 pub(crate) use self::security::follow as follow_security;
-pub(crate) use self::settings::has_settings_of_copies;
+pub(crate) use self::settings::{describe_settings, has_settings_of_copies};
 
 /// The cluster that this host has joined.
 pub(crate) struct Cluster {
@@ -348,7 +349,7 @@ impl Cluster {
             return Ok(());
         }
         self.check_unsealed(topic)?;
-        self.share_settings(&record, &topic.values).await?;
+        self.share_settings(&record, topic).await?;
         self.store(&[(topic.id, Some(CopyRecord { properties: topic.values.clone(), ..record }))]).await
     }
 

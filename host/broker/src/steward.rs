@@ -20,7 +20,7 @@ use verbatim_metadata::image::Partition;
 use verbatim_wire::error::ErrorCode;
 
 use crate::catalogue::{Catalogue, PartitionId, Topic};
-use crate::cluster::{Cluster, Place, Problem, has_settings_of_copies, propose};
+use crate::cluster::{Cluster, Place, Problem, describe_settings, has_settings_of_copies, propose};
 use crate::errors::ApiError;
 use crate::partition::{Assignment, Leadership, PartitionView, Partitions, Worker};
 use crate::topics::Topics;
@@ -195,8 +195,9 @@ impl Steward {
             {
                 tracing::error!(
                     topic = topic.name,
-                    "the settings of a copy were changed, so stock brokers may delete its data or accept writes; set cleanup.policy=delete, \
-                     retention.bytes=-1, retention.ms=-1 and max.message.bytes=78 through a stock broker"
+                    settings = describe_settings(&topic.values),
+                    "the settings of a copy were changed, so stock brokers may delete its data or accept writes; set these \
+                     through a stock broker"
                 );
             }
         }

@@ -21,11 +21,11 @@ use verbatim_wire::messages::{DescribeClusterRequest, InitProducerIdRequest};
 /// The topics of the source to which a promotion adds nothing.
 const UNCHANGED: &str = "codecs|compacted|idempotent|stamped|large|huge|empty|retained|trimmed|emptied";
 /// The host must not lose its session on a busy machine, because producers would then reach a copy at a stock broker.
-const PATIENT: &str = "broker.session.timeout.ms=6000";
+pub(super) const PATIENT: &str = "broker.session.timeout.ms=6000";
 /// A producer id of a source that has been running for years.
 const HIGH_ID: i64 = 5_000_000;
 /// The options for a source that is lost.
-const FORCED: [&str; 3] = ["--force", "--open-transactions", "abort"];
+pub(super) const FORCED: [&str; 3] = ["--force", "--open-transactions", "abort"];
 
 #[test]
 fn copies_become_ordinary_topics() -> anyhow::Result<()> {
@@ -232,7 +232,7 @@ impl Trial {
     }
 
     /// Runs `verbatim promote`. On a busy machine, the host may have lost its session for a moment.
-    fn promote(&self, pattern: &str, options: &[&str]) -> anyhow::Result<Output> {
+    pub(super) fn promote(&self, pattern: &str, options: &[&str]) -> anyhow::Result<Output> {
         wait_for("host that leads its copies", PATIENCE, || {
             let output = self.host.verbatim(&[&["promote", pattern], options].concat(), b"")?;
             Ok(Some(output).filter(|output| !output.stdout.contains("does not lead")))

@@ -11,7 +11,7 @@ use verbatim_wire::topic_properties as names;
 use crate::errors::ApiError;
 
 pub(crate) use verbatim_wire::promotion::HAND_OVER;
-pub(crate) use verbatim_wire::topic_properties::{PREFIX as OWN_PREFIX, REPORT};
+pub(crate) use verbatim_wire::topic_properties::{COMPACTION, PREFIX as OWN_PREFIX, REPORT};
 
 /// The name of the property that makes a topic exact.
 pub const EXACT: &str = names::EXACT;
@@ -198,7 +198,8 @@ impl Property {
     }
 }
 
-const FOREVER: &str = "9223372036854775807";
+/// The value of an unlimited time.
+pub(crate) const FOREVER: &str = "9223372036854775807";
 const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
 /// All topic properties, sorted by name.

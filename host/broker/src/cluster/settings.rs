@@ -9,61 +9,137 @@ use verbatim_wire::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
+use super::defaults::Defaults;
 use super::placement::{code, refused, text, unavailable};
 use super::{Cluster, CopyRecord};
-use crate::catalogue::properties;
+use crate::catalogue::Topic;
+use crate::catalogue::properties::{self, FOREVER};
 use crate::catalogue::settings::{self, Values};
 use crate::errors::ApiError;
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
-/// The settings of a copy on stock brokers. They must neither delete nor compact data that its source still has, and clients
+const POLICY: &str = "cleanup.policy";
+const MIN_LAG: &str = "min.compaction.lag.ms";
+const MAX_LAG: &str = "max.compaction.lag.ms";
+/// The settings of every copy on stock brokers. They must not delete data that its source still has, and clients
 /// must not be able to write while a stock broker leads the partition: 78 bytes are enough for transaction markers, which
 /// every broker accepts, but not for a batch with a value of more than a few bytes.
-const OF_COPIES: [(&str, &str); 4] = [
-    ("cleanup.policy", "delete"),
-    ("retention.bytes", "-1"),
-    ("retention.ms", "-1"),
-    (MAX_MESSAGE_BYTES, "78"),
-];
+const OF_COPIES: [(&str, &str); 3] =
+    [("retention.bytes", "-1"), ("retention.ms", "-1"), (MAX_MESSAGE_BYTES, "78")];
 /// The properties of the source that stock brokers apply to a copy.
 const SHARED: [&str; 2] = ["min.insync.replicas", "segment.bytes"];
+/// The settings that determine when Kafka's log cleaner works on a compacted topic.
+const OF_CLEANER: [&str; 5] =
+    ["delete.retention.ms", MAX_LAG, "min.cleanable.dirty.ratio", MIN_LAG, "segment.ms"];
+/// The settings whose effective values a promoted topic keeps, whatever the cluster's defaults are.
+const KEPT: [&str; 17] = [
+    POLICY,
+    "compression.gzip.level",
+    "compression.lz4.level",
+    "compression.type",
+    "compression.zstd.level",
+    "delete.retention.ms",
+    MAX_LAG,
+    MAX_MESSAGE_BYTES,
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.cleanable.dirty.ratio",
+    MIN_LAG,
+    "retention.bytes",
+    "retention.ms",
+    "segment.bytes",
+    "segment.ms",
+];
 
 /// The resource type of topics, and the operations of IncrementalAlterConfigs.
-const TOPIC_RESOURCE: i8 = 2;
+pub(super) const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
 /// New values of a topic's settings. `None` restores the default.
 type Changes<'a> = BTreeMap<&'a str, Option<&'a str>>;
 
-/// Returns true if a topic has all settings that hosts give to copies.
+/// Returns true if a topic has all settings that hosts give to copies. Earlier releases gave all copies the policy `delete`.
 pub(crate) fn has_settings_of_copies(image: &Image, topic: &str) -> bool {
-    OF_COPIES.iter().all(|(name, value)| image.topic_setting(topic, name) == Some(value))
+    let setting = |name: &str| image.topic_setting(topic, name);
+    let is_intended = |policy: &str| {
+        !is_compacted(policy)
+            || setting(MIN_LAG) == Some(FOREVER)
+            || OF_CLEANER.iter().all(|name| setting(name).is_some())
+    };
+    OF_COPIES.iter().all(|(name, value)| setting(name) == Some(value))
+        && setting(POLICY).is_some_and(is_intended)
 }
 
 /// Returns the settings of a new copy with these properties.
 pub(super) fn of_copy(values: &Values) -> Vec<(&str, &str)> {
     let shared = SHARED.iter().filter_map(|name| Some((*name, values.get(*name)?.as_str())));
-    OF_COPIES.into_iter().chain(shared).collect()
+    let cleanup = of_cleanup(values).into_iter().filter_map(|(name, value)| Some((name, value?)));
+    OF_COPIES.into_iter().chain(shared).chain(cleanup).collect()
 }
 
-/// Returns the settings of a promoted topic. Those that delete data do not depend on the cluster's defaults: a copy lacks them
-/// only if its source has Kafka's.
-fn of_promoted(values: &Values) -> Changes<'_> {
-    let copied = values.keys().map(String::as_str);
-    let copied = copied.filter(|name| !properties::is_own(name) && !SHARED.contains(name));
-    let names = copied.chain(OF_COPIES.map(|(name, _)| name));
-    let is_compacted = settings::text(values, "cleanup.policy").contains("compact");
-    let names = names.chain(is_compacted.then_some("delete.retention.ms"));
-    let is_set = |name: &str| name != MAX_MESSAGE_BYTES || values.contains_key(name);
-    names.map(|name| (name, is_set(name).then(|| settings::text(values, name)))).collect()
+/// Describes the settings that stock brokers must have for a copy, in the format of `kafka-configs`.
+pub(crate) fn describe_settings(values: &Values) -> String {
+    let settings = of_copy(values).into_iter().filter(|(name, _)| !SHARED.contains(name));
+    let describe = |(name, value): (&str, &str)| {
+        if value.contains(',') { format!("{name}=[{value}]") } else { format!("{name}={value}") }
+    };
+    settings.map(describe).collect::<Vec<_>>().join(",")
+}
+
+fn is_compacted(policy: &str) -> bool {
+    properties::items(policy).any(|word| word == "compact")
+}
+
+/// Returns the cleanup policy of a copy on stock brokers, and the settings of their cleaner.
+///
+/// Programs such as schema registries ask any broker for the policy, so a compacted copy keeps it. With an unlimited minimum lag,
+/// Kafka finds no segment that is old enough to be cleaned, even without timestamps. The maximum lag must not be lower.
+fn of_cleanup(values: &Values) -> Changes<'_> {
+    let policy = Some(settings::text(values, POLICY)).filter(|policy| is_compacted(policy));
+    let cleans = settings::text(values, properties::COMPACTION) == "true";
+    let value = |name: &str| match policy {
+        Some(_) if cleans => Some(settings::text(values, name)),
+        Some(_) if [MIN_LAG, MAX_LAG].contains(&name) => Some(FOREVER),
+        _ => None,
+    };
+    let cleaner = OF_CLEANER.into_iter().map(|name| (name, value(name)));
+    cleaner.chain([(POLICY, policy.or(Some("delete")))]).collect()
+}
+
+/// Returns the settings of a promoted topic. Those that delete data are always set, so that they do not depend on brokers that
+/// are stopped or added later.
+fn of_promoted<'a>(values: &'a Values, defaults: &Defaults) -> Changes<'a> {
+    let is_compacted = is_compacted(settings::text(values, POLICY));
+    let deletes = |name: &str| {
+        [POLICY, "retention.bytes", "retention.ms"].contains(&name)
+            || is_compacted && name == "delete.retention.ms"
+    };
+    let kept = KEPT.into_iter().filter(|name| defaults.knows(name)).map(|name| {
+        let value = settings::text(values, name);
+        (name, (deletes(name) || values.contains_key(name) || !defaults.is(name, value)).then_some(value))
+    });
+    let is_other = |name: &&str| !properties::is_own(name) && !SHARED.contains(name) && !KEPT.contains(name);
+    let others = values.keys().map(String::as_str).filter(is_other);
+    kept.chain(others.map(|name| (name, Some(settings::text(values, name))))).collect()
 }
 
 impl Cluster {
     /// Changes the properties of a copy that stock brokers apply as well.
-    pub(super) async fn share_settings(&self, before: &CopyRecord, values: &Values) -> Result<(), ApiError> {
+    pub(super) async fn share_settings(&self, before: &CopyRecord, topic: &Topic) -> Result<(), ApiError> {
+        let values = &topic.values;
         let changed = SHARED.into_iter().filter(|name| before.properties.get(*name) != values.get(*name));
-        let changes: Changes = changed.map(|name| (name, values.get(name).map(String::as_str))).collect();
+        let mut changes: Changes = changed.map(|name| (name, values.get(name).map(String::as_str))).collect();
+        let (cleanup, image) = (of_cleanup(values), self.member.image());
+        let is_outdated = has_settings_of_copies(&image, &topic.name)
+            && cleanup.iter().any(|(name, value)| image.topic_setting(&topic.name, name) != *value);
+        if is_outdated || cleanup != of_cleanup(&before.properties) {
+            // Another host may have promoted the topic, whose settings must then remain.
+            self.refresh().await?;
+            self.check_unsealed(topic)?;
+            changes.extend(cleanup);
+        }
         if changes.is_empty() {
             return Ok(());
         }
@@ -77,7 +153,18 @@ impl Cluster {
         copies: &[&CopyRecord],
         validate_only: bool,
     ) -> Result<BTreeMap<String, ApiError>, ApiError> {
-        let changes: Vec<_> = copies.iter().map(|copy| (&copy.name, of_promoted(&copy.properties))).collect();
+        let mut changes = Vec::new();
+        for (copy, defaults) in copies.iter().zip(self.defaults(copies, &KEPT).await?) {
+            let is_lost = |name: &&str| !defaults.knows(name) && copy.properties.contains_key(*name);
+            for setting in KEPT.into_iter().filter(is_lost).filter(|_| !validate_only) {
+                tracing::warn!(
+                    topic = copy.name,
+                    setting,
+                    "the cluster does not know a setting of the source"
+                );
+            }
+            changes.push((&copy.name, of_promoted(&copy.properties, &defaults)));
+        }
         self.configure(&changes, validate_only).await
     }
 
