@@ -2,6 +2,7 @@
 //! the leadership back.
 
 mod clients;
+mod compaction;
 mod faults;
 mod listeners;
 mod load;

@@ -10,6 +10,7 @@ mod clients;
 mod clients_foreign;
 mod clients_tools;
 mod cluster;
+mod compaction;
 mod crash;
 mod exact_property;
 mod exact_topic;

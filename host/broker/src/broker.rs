@@ -27,7 +27,7 @@ use crate::groups::{self, Groups};
 use crate::host::Host;
 use crate::listeners::Listener;
 use crate::metrics::{self, Endpoint, Monitor};
-use crate::partition::{self, Appender, Folder, Judges, Partitions, Setup, Worker, retention};
+use crate::partition::{self, Appender, Folder, Judges, Partitions, Setup, Worker, compaction, retention};
 use crate::steward::Steward;
 use crate::topics::{Choosing, Topics};
 
@@ -327,6 +327,11 @@ fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
     }
     upkeep.spawn(expire_producers_periodically(Arc::downgrade(host)));
     upkeep.spawn(retention::run_periodically(
+        Arc::clone(&host.catalogue),
+        Arc::downgrade(&host.partitions),
+        host.config.retention_check_interval,
+    ));
+    upkeep.spawn(compaction::run_periodically(
         Arc::clone(&host.catalogue),
         Arc::downgrade(&host.partitions),
         host.config.retention_check_interval,

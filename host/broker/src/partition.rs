@@ -2,11 +2,12 @@
 //!
 //! Each append thread ([`append`]) owns its partitions ([`own`]) and judges ([`judges`]), so no locks are needed.
 //! It opens partitions ([`open`]), judges and writes batches ([`produce`]), ends transactions ([`markers`]),
-//! promotes copies ([`promote`]) and removes old segments ([`retention`]). The [`role`] of this host determines the
-//! high watermark. Other threads find a partition in the [`table`] and read it through its [`reader`].
+//! promotes copies ([`promote`]), removes old segments ([`retention`]) and replaces compacted ones ([`compaction`]). The [`role`]
+//! of this host determines the high watermark. Other threads find a partition in the [`table`] and read it through its [`reader`].
 
 mod append;
 mod assign;
+pub(crate) mod compaction;
 mod health;
 pub(crate) mod judges;
 mod leadership;

@@ -42,7 +42,7 @@ struct Item<'a> {
 }
 
 /// The state of the log to which a failed append returns.
-struct Mark {
+pub(crate) struct Mark {
     count: usize,
     last: Arc<Segment>,
     length: u64,
@@ -406,7 +406,7 @@ impl Item<'_> {
 }
 
 impl Mark {
-    fn take(log: &Log) -> Result<Self, LogError> {
+    pub(crate) fn take(log: &Log) -> Result<Self, LogError> {
         let offline = || LogError::Offline { reason: "the log has no segment".to_owned() };
         let last = Arc::clone(log.segments.last().ok_or_else(offline)?);
         let index = match &*last.index() {
@@ -430,7 +430,7 @@ impl Mark {
     }
 
     /// Undoes a failed append (I6). If this fails too, the state of the partition is unknown.
-    fn undo_append(self, log: &mut Log) -> Result<(), LogError> {
+    pub(crate) fn undo_append(self, log: &mut Log) -> Result<(), LogError> {
         log.check_online()?;
         log.producers.rollback();
         log.unused.clear();

@@ -27,7 +27,11 @@ enum Place<'a> {
 
 pub(crate) fn compare(log: &Log, head: &[u8], payload: &[u8], base: i64) -> Result<Comparison, LogError> {
     let header = Header::read(head).map(|header| Header { base_offset: base, ..header });
-    let (segment, stored) = match place(log, header.as_ref())? {
+    let place = place(log, header.as_ref())?;
+    if header.is_some_and(|header| was_compacted(log, &header, &place)) {
+        return Ok(Comparison::Same);
+    }
+    let (segment, stored) = match place {
         Place::Batch(segment, stored) => (segment, stored),
         Place::Other(comparison) => return Ok(comparison),
     };
@@ -39,6 +43,26 @@ pub(crate) fn compare(log: &Log, head: &[u8], payload: &[u8], base: i64) -> Resu
         return Ok(Comparison::Differs(first_difference(segment, &stored, head, payload)?));
     }
     Ok(Comparison::Same)
+}
+
+/// Returns true if compaction of this log can have removed a batch, or left the stored one. A writer may repeat it after a lost
+/// answer, and its bytes are then unknown.
+fn was_compacted(log: &Log, header: &Header, place: &Place<'_>) -> bool {
+    let identity = |one: &Header| {
+        (one.last_offset_delta, one.leader_epoch, one.producer_id, one.producer_epoch, one.base_sequence)
+    };
+    header.next_offset().is_some_and(|next| log.facts.start < next && next <= log.progress.reach)
+        && match place {
+            Place::Batch(_, Stored { header: stored, .. }) => {
+                let is_changed =
+                    stored.record_count < header.record_count || stored.attributes.has_delete_horizon();
+                is_changed && identity(stored) == identity(header)
+            }
+            Place::Other(Comparison::Absent) => {
+                log.facts.epochs.at(header.base_offset) == Some(header.leader_epoch)
+            }
+            Place::Other(_) => false,
+        }
 }
 
 /// Compares a batch by the digest of the received batch, if the log keeps it.

@@ -43,6 +43,11 @@ fn cut_and_resume(log: &mut Log, to: i64, start: i64, end: i64) -> Result<(), Ap
         log.sync_last()?;
         let batches_end = batches_end(log, to)?;
         if cuts {
+            if to > start && to < log.progress.reach.min(log.batches_end) {
+                let folder = log.folder.display();
+                tracing::warn!(%folder, to, "compacted records are truncated; earlier values of their keys do not return");
+            }
+            log.limit_progress(to)?;
             log.persist(facts)?;
         }
         Ok((position, batches_end))

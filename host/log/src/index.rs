@@ -81,6 +81,12 @@ impl Age {
         self.created_ms = self.created_ms.or(created_ms);
     }
 
+    /// Returns the time since the segment's first timestamp or its creation, whichever is earlier.
+    pub(crate) fn by_clock(&self, now_ms: i64) -> Option<i64> {
+        let began = self.first.filter(|first| *first >= 0).into_iter().chain(self.created_ms).min()?;
+        Some(now_ms.saturating_sub(began))
+    }
+
     /// Returns the age of the segment when a batch with this largest timestamp arrives.
     pub(crate) fn at(&self, timestamp: i64, now_ms: Option<i64>) -> Option<i64> {
         match self.first.filter(|first| *first >= 0) {
@@ -157,12 +163,18 @@ impl Growing {
 
     /// Writes the current state of both files durably.
     pub(crate) fn write(&self, io: &dyn Io, offsets: &Path, times: &Path) -> Result<(), LogError> {
-        let mut bytes = Vec::with_capacity(self.offsets.len().saturating_mul(OFFSET_ENTRY_LEN));
+        let (offset_bytes, time_bytes) = self.to_bytes();
+        write_file(io, offsets, &offset_bytes, true)?;
+        write_file(io, times, &time_bytes, true)
+    }
+
+    /// Returns the content of the offset index and of the time index.
+    pub(crate) fn to_bytes(&self) -> (Vec<u8>, Vec<u8>) {
+        let mut offsets = Vec::with_capacity(self.offsets.len().saturating_mul(OFFSET_ENTRY_LEN));
         for entry in &self.offsets {
-            bytes.extend(entry.offset.to_be_bytes());
-            bytes.extend(entry.position.to_be_bytes());
+            offsets.extend(entry.offset.to_be_bytes());
+            offsets.extend(entry.position.to_be_bytes());
         }
-        write_file(io, offsets, &bytes, true)?;
         let last = self.times.last().copied();
         let closing = self.latest.filter(|latest| last.is_none_or(|last| last.timestamp < latest.timestamp));
         let mut bytes = Vec::with_capacity(self.times.len().saturating_add(1).saturating_mul(TIME_ENTRY_LEN));
@@ -170,7 +182,7 @@ impl Growing {
             bytes.extend(entry.timestamp.to_be_bytes());
             bytes.extend(entry.offset.to_be_bytes());
         }
-        write_file(io, times, &bytes, true)
+        (offsets, bytes)
     }
 
     /// Reads the indexes of a last segment as written by [`Self::write`]. `log_len` is the length of the

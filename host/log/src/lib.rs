@@ -25,6 +25,7 @@ mod boot;
 mod checked;
 mod checksums;
 mod commit;
+mod compact;
 mod compare;
 mod config;
 mod cut;
@@ -56,6 +57,7 @@ mod view;
 mod walk;
 
 pub use commit::{Commit, Placed};
+pub use compact::{Compaction, Deflate, Pass};
 pub use config::Config;
 pub use error::{ApplyError, LogError, ReadError};
 #[doc(hidden)]

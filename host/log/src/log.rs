@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use verbatim_contract::{Comparison, CutPreview, EpochHistory, Position, ProducerState, SourcePosition};
 
+use crate::compact::progress::Progress;
 use crate::facts::{Checkpoint, Facts};
 use crate::flushed::Flushed;
 use crate::producers::Producers;
@@ -63,6 +64,7 @@ pub struct Log {
     pub(crate) dirty: bool,
     /// The mark of flushed bytes, as last written since the log was opened.
     pub(crate) flushed: Option<Flushed>,
+    pub(crate) progress: Progress,
     pub(crate) generation: u64,
     pub(crate) offline: Option<Arc<str>>,
     pub(crate) shared: Arc<ArcSwap<Published>>,
@@ -189,7 +191,8 @@ impl Log {
     }
 
     /// Compares a batch, including its header, with the data stored at `base`. All bytes except the base
-    /// offset count. Holes and offsets below the start contain nothing.
+    /// offset count. Holes and offsets below the start contain nothing. Where the log was compacted, a batch also counts as
+    /// stored if compaction can have removed it or left the stored one.
     ///
     /// # Errors
     /// Fails if stored data cannot be read.
@@ -421,6 +424,7 @@ impl Log {
             high_watermark,
             dirty: false,
             flushed: None,
+            progress: Progress::default(),
             generation: 0,
             offline: None,
             shared: Arc::new(ArcSwap::from_pointee(published)),

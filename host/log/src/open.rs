@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crate::checked::{remove_file, sync_parent};
+use crate::compact::progress::Progress;
 use crate::facts::{self, Facts};
 use crate::flushed::Flushed;
 use crate::index::{Growing, OffsetEntry, Sealed};
@@ -71,6 +72,7 @@ pub(crate) fn create(folder: &Path, config: Config, io: Arc<dyn Io>) -> Result<L
 pub(crate) fn open(folder: &Path, config: Config, io: Arc<dyn Io>) -> Result<(Log, Recovery), LogError> {
     let mut facts = read_facts(folder, &config, &*io)?;
     let source = SourceFile::read(&*io, folder)?;
+    let progress = Progress::recover(&*io, folder)?;
     if let Some(to) = facts.cut {
         cut::cut_files(&*io, folder, to, 0, facts.keeps_received)?;
     }
@@ -101,7 +103,9 @@ pub(crate) fn open(folder: &Path, config: Config, io: Arc<dyn Io>) -> Result<(Lo
     }
     let parts = (facts, source);
     let mut log = Log::assemble(io, folder, config, parts, stored.segments, tail.producers, end);
-    log.batches_end = tail.end.min(end);
+    (log.batches_end, log.progress) = (tail.end.min(end), progress);
+    // A repair may have shortened the log.
+    log.limit_progress(end)?;
     if !goes_on {
         log.roll(end)?;
     }

@@ -3,7 +3,8 @@
 //! A read uses one published view. Appended bytes never change, and deleted files remain readable while they
 //! are open. Only a truncation can replace stored data with different data. Before it modifies a file, it
 //! publishes the shorter log under a new generation. If the generation is unchanged after a read, the bytes
-//! belong to the view; otherwise the read is repeated.
+//! belong to the view; otherwise the read is repeated. Compaction also publishes its segments under a new
+//! generation before it replaces their files.
 
 use std::sync::Arc;
 

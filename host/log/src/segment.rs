@@ -1,7 +1,7 @@
 //! Segments with their files, indexes and aborted transactions. Shared with readers.
 
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use verbatim_batch::{HEADER_LEN, crc32c, crc32c_append};
@@ -35,6 +35,8 @@ pub(crate) struct Segment {
     /// The digests of received batches, if the log keeps them. They may be missing for a segment below the
     /// start.
     received: Option<Received>,
+    /// Whether compaction has given its file names to another segment.
+    is_retired: AtomicBool,
 }
 
 pub(crate) enum Index {
@@ -83,7 +85,14 @@ impl Names {
 impl Segment {
     pub(crate) fn new(names: Names, base: i64, file: Arc<dyn File>, length: u64, index: Index) -> Self {
         let (length, index) = (AtomicU64::new(length), RwLock::new(index));
-        Self { base, names, file, length, index, aborted: RwLock::new(Vec::new()), received: None }
+        let (aborted, is_retired) = (RwLock::default(), AtomicBool::new(false));
+        Self { base, names, file, length, index, aborted, received: None, is_retired }
+    }
+
+    /// Keeps readers with an earlier view from rebuilding the index files, and waits for one that has begun.
+    pub(crate) fn retire(&self) {
+        let _index = self.index_mut();
+        self.is_retired.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn with_received(self, received: Option<Received>) -> Self {
@@ -220,6 +229,7 @@ impl Segment {
     fn rebuild_indexes(&self, still: impl FnOnce(&Index) -> Result<bool, LogError>) -> Result<(), LogError> {
         let mut index = self.index_mut();
         if let Index::Sealed(sealed) = &*index
+            && !self.is_retired.load(Ordering::Relaxed)
             && still(&index)?
         {
             let (io, file) = (Arc::clone(&sealed.io), self.names.offsets.display());

@@ -207,7 +207,7 @@ pub const PROPERTIES: &[Property] = &[
     property("cleanup.policy", Kind::Words(&["compact", "delete"]), "delete", "log.cleanup.policy")
         .shapes_data()
         .acted_on()
-        .doc("delete: old segments are removed. compact: records need a key; compaction itself is not supported."),
+        .doc("delete: old segments are removed. compact: records need a key, and are compacted with produce.at.offset.compaction."),
     property("compression.gzip.level", Kind::Int(-1, 9), "-1", "compression.gzip.level")
         .shapes_data()
         .doc("Compression level of gzip."),
@@ -223,7 +223,8 @@ pub const PROPERTIES: &[Property] = &[
         .doc("Compression level of zstd."),
     property("delete.retention.ms", Kind::Long(0, i64::MAX), "86400000", "log.cleaner.delete.retention.ms")
         .shapes_data()
-        .doc("Time that tombstones of a compacted topic are kept."),
+        .acted_on()
+        .doc("Time that tombstones of a compacted topic are kept. Applies with produce.at.offset.compaction."),
     property("file.delete.delay.ms", Kind::Long(0, i64::MAX), "60000", "log.segment.delete.delay.ms")
         .doc("Time that a removed file remains on disk."),
     property("flush.messages", Kind::Long(1, i64::MAX), FOREVER, "log.flush.interval.messages")
@@ -239,7 +240,8 @@ pub const PROPERTIES: &[Property] = &[
         .doc("Replicas throttled as leaders."),
     property("max.compaction.lag.ms", Kind::Long(1, i64::MAX), FOREVER, "log.cleaner.max.compaction.lag.ms")
         .shapes_data()
-        .doc("Maximum time that a record remains uncompacted."),
+        .acted_on()
+        .doc("Maximum time that a record remains uncompacted. Applies with produce.at.offset.compaction."),
     property("max.message.bytes", Kind::Int(0, i32::MAX), "1048588", "message.max.bytes")
         .shapes_data()
         .acted_on()
@@ -273,10 +275,12 @@ pub const PROPERTIES: &[Property] = &[
     .doc("Whether timestamps are set by the producer or by the broker. Ignored on an exact topic."),
     property("min.cleanable.dirty.ratio", Kind::Double(0.0, 1.0), "0.5", "log.cleaner.min.cleanable.ratio")
         .shapes_data()
-        .doc("Minimum ratio of uncompacted data for a compaction."),
+        .acted_on()
+        .doc("Minimum ratio of uncompacted data for a compaction. Applies with produce.at.offset.compaction."),
     property("min.compaction.lag.ms", Kind::Long(0, i64::MAX), "0", "log.cleaner.min.compaction.lag.ms")
         .shapes_data()
-        .doc("Minimum time that a record remains uncompacted."),
+        .acted_on()
+        .doc("Minimum time that a record remains uncompacted. Applies with produce.at.offset.compaction."),
     property("min.insync.replicas", Kind::Int(1, i32::MAX), "1", "min.insync.replicas")
         .acted_on()
         .doc("Minimum number of in-sync replicas for acks=all."),
@@ -288,8 +292,11 @@ pub const PROPERTIES: &[Property] = &[
     property(EXACT, Kind::Boolean, "false", "").change(Change::RemoveOnly).acted_on().doc(
         "Whether the writer chooses offsets and leader epochs. Set at creation; removing it promotes the topic.",
     ),
+    property(COMPACTION, Kind::Boolean, "false", "").acted_on().doc(
+        "Whether the topic is compacted if cleanup.policy contains compact. Without it, a copy keeps every record that it has received.",
+    ),
     property(PROMOTION, Kind::Words(&[ABORT, BEHIND, HAND_OVER, MISSING_RECORDS, UNRESPONSIVE_BROKERS]), "", "").acted_on().doc(
-        "What a promotion accepts. abort: open transactions are aborted. missing-records: records that the copy lacks are omitted. unresponsive-brokers: brokers that do not answer are not checked. behind: both of these. hand-over: set by `verbatim promote` in a cluster.",
+        "The obstacles that a promotion accepts. abort: open transactions are aborted. missing-records: records that the copy lacks are omitted. unresponsive-brokers: brokers that do not answer are not checked. behind: both of these. hand-over: set by `verbatim promote` in a cluster.",
     ),
     property(REPORT, Kind::List, "", "")
         .acted_on()

@@ -32,6 +32,8 @@ pub(crate) struct Settings {
     pub(crate) deletes: bool,
     /// `cleanup.policy` contains `compact`.
     pub(crate) compacted: bool,
+    /// `compacted`, and `produce.at.offset.compaction`.
+    pub(crate) compacts: bool,
     /// `message.timestamp.type` = `LogAppendTime`.
     pub(crate) log_append_time: bool,
     /// `max.message.bytes`.
@@ -70,6 +72,7 @@ impl Settings {
             }
         }
         module_keys::check_form(values)?;
+        let compacted = properties::items(text(values, "cleanup.policy")).any(|word| word == "compact");
         let settings = Self {
             exact: text(values, properties::EXACT) == "true",
             rewind_truncate: text(values, properties::REWIND) == "truncate",
@@ -79,7 +82,8 @@ impl Settings {
                 .unwrap_or_default(),
             module: text(values, properties::MODULE).to_owned(),
             deletes: properties::items(text(values, "cleanup.policy")).any(|word| word == "delete"),
-            compacted: properties::items(text(values, "cleanup.policy")).any(|word| word == "compact"),
+            compacted,
+            compacts: compacted && text(values, properties::COMPACTION) == "true",
             log_append_time: text(values, "message.timestamp.type") == "LogAppendTime",
             max_message_bytes: number(values, "max.message.bytes")?,
             segment_bytes: number(values, "segment.bytes")?,
@@ -126,6 +130,14 @@ impl Settings {
                  because batches are stored as received, value=`{codec}`"
             )));
         }
+        if self.exact && self.may_rewrite && self.compacts {
+            return Err(ApiError::config(format!(
+                "a copy with {}=allow cannot be compacted, because a module may give different records the same key; \
+                 mirror it without compaction, {}=`true`",
+                properties::REWRITE,
+                properties::COMPACTION
+            )));
+        }
         Ok(())
     }
 }
@@ -162,7 +174,8 @@ pub(crate) fn text<'a>(values: &'a Values, name: &str) -> &'a str {
     values.get(name).map_or_else(default, |value| value.trim())
 }
 
-fn number<T: std::str::FromStr>(values: &Values, name: &str) -> Result<T, ApiError> {
+/// Returns the value of a numeric property.
+pub(crate) fn number<T: std::str::FromStr>(values: &Values, name: &str) -> Result<T, ApiError> {
     let value = text(values, name);
     value
         .parse()

@@ -19,7 +19,7 @@ use crate::errors::ApiError;
 /// The maximum number of segments that one call removes.
 const SEGMENTS_MAX: usize = 16;
 /// The maximum delay of the first check after a start, as in Kafka.
-const FIRST_CHECK_MAX: Duration = Duration::from_secs(30);
+pub(super) const FIRST_CHECK_MAX: Duration = Duration::from_secs(30);
 
 /// Checks retention periodically while the host runs.
 pub(crate) async fn run_periodically(

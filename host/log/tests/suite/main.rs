@@ -13,6 +13,7 @@
 
 mod batches;
 mod cases;
+mod compaction;
 mod damage;
 mod disk;
 mod files;

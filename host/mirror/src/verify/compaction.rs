@@ -8,6 +8,9 @@
 //! A record that one side lacks is therefore *owed* until a later record with the same key is found on the
 //! other side. Only owed keys are stored, as 128 bits of their SHA-256. A tombstone may remain owed. The
 //! compacted side must then not have an earlier record with this key, which is checked by reading it again.
+//!
+//! If both sides were compacted independently, each may lack records. The last record of a key on either side
+//! then decides.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
@@ -18,7 +21,7 @@ use verbatim_batch::{Codec, ControlKey, ControlType, Header, TimestampType, crc_
 use super::compare::{Head, Stop};
 use super::records::{Inflated, Pair, Placed, Unreadable, differing, pairs};
 use super::redaction::{MIXED, Rewriting};
-use super::report::{Both, Difference, Side};
+use super::report::{Both, Compacted, Difference, Side};
 use super::words;
 
 /// Limits, and the start of the comparison.
@@ -41,33 +44,46 @@ pub(super) struct Rules {
 struct Owed {
     offset: i64,
     tombstone: bool,
+    lacks: Side,
+}
+
+/// The extent of what a side lacks.
+#[derive(Debug, Clone, Copy, Default)]
+struct Lacking {
+    records: u64,
+    /// Number of batches that are missing completely.
+    batches: u64,
 }
 
 /// The records that one side lacks.
 #[derive(Debug)]
 pub(super) struct Compaction {
     rules: Rules,
-    /// The side that lacks records, once there is a missing record.
-    pub(super) side: Option<Side>,
+    /// The missing records of each side, once it is known to be compacted.
+    lacking: Both<Option<Lacking>>,
     owed: HashMap<u128, Owed>,
     /// Producers with batches of a transaction since their last marker, per side.
     pub(super) open: Both<BTreeSet<i64>>,
-    /// Number of missing records.
-    pub(super) records: u64,
-    /// Number of batches that are missing completely.
-    pub(super) batches: u64,
 }
 
 impl Compaction {
     pub(super) fn new(rules: Rules) -> Self {
         Self {
             rules,
-            side: None,
+            lacking: Both::default(),
             owed: HashMap::new(),
             open: Both { source: BTreeSet::new(), target: BTreeSet::new() },
-            records: 0,
-            batches: 0,
         }
+    }
+
+    /// Returns the side that was compacted, or the target if both were.
+    pub(super) fn side(&self) -> Option<Side> {
+        [Side::Target, Side::Source].into_iter().find(|side| self.lacking.of(*side).is_some())
+    }
+
+    /// Returns what a side lacks, if it was compacted.
+    pub(super) fn of(&self, side: Side) -> Option<Compacted> {
+        self.lacking.of(side).map(|Lacking { records, batches }| Compacted { side, records, batches })
     }
 
     /// Records the producers of open transactions for a batch that a side has.
@@ -90,10 +106,10 @@ impl Compaction {
         if !self.rules.may_compact {
             return Err(Stop::Differs(words::lacking(lacks, &head.batch, next.map(|head| &head.batch))));
         }
-        self.set_side(lacks, head.batch.header.base_offset)?;
+        let lacking = self.compacted(lacks, head.batch.header.base_offset)?;
+        lacking.batches = lacking.batches.saturating_add(1);
         let records = head.batch.inflated(self.rules.inflate_bytes_max).map_err(Stop::from)?;
         records.records().try_for_each(|placed| self.missing(lacks, head, &placed))?;
-        self.batches = self.batches.saturating_add(1);
         self.holds(lacks.other(), &head.batch.header);
         if head.batch.header.attributes.is_control() {
             self.open.of_mut(lacks).remove(&head.batch.header.producer_id);
@@ -101,7 +117,7 @@ impl Compaction {
         Ok(())
     }
 
-    /// Compares two different batches at the same offset. One may be the compacted form of the other.
+    /// Compares two different batches at the same offset. Both may be compacted forms of the same batch.
     pub(super) fn rewritten(&mut self, source: &Head, target: &Head) -> Result<(), Stop> {
         let max = self.rules.inflate_bytes_max;
         let unequal = || Stop::Differs(words::unequal(&source.batch, &target.batch, max));
@@ -121,7 +137,7 @@ impl Compaction {
         let (left, right) = (inflated(source)?, inflated(target)?);
         let is_mixed =
             self.rules.rewriting == Rewriting::Accepted && source_seems_compacted((s, &left), (t, &right));
-        let (before, mut is_redacted) = (self.records, false);
+        let (mut lacks, mut is_redacted) = (Both { source: false, target: false }, false);
         for pair in pairs(&left, &right) {
             match pair {
                 Pair::Both(s, t) => match differing(&s, &t).as_slice() {
@@ -132,23 +148,28 @@ impl Compaction {
                 // A module dropped the record, because a single compaction does not remove records from both
                 // sides.
                 Pair::Left(_) if is_mixed => return Err(Stop::Undecided(MIXED.to_owned())),
-                Pair::Left(s) => self.missing(Side::Target, source, &s)?,
-                Pair::Right(t) => self.missing(Side::Source, target, &t)?,
+                Pair::Left(s) => lacks.target = self.missing(Side::Target, source, &s).map(|()| true)?,
+                Pair::Right(t) => lacks.source = self.missing(Side::Source, target, &t).map(|()| true)?,
             }
         }
-        if self.records == before {
-            // No record was removed, so compaction can only have set the delete horizon.
-            let horizons = [s, t].map(|header| header.attributes.has_delete_horizon());
-            match horizons {
-                [true, false] => self.set_side(Side::Source, s.base_offset)?,
-                [false, true] => self.set_side(Side::Target, s.base_offset)?,
-                _ => return Err(unequal()),
-            }
+        if !lacks.source && !lacks.target {
+            // Compaction can only have set a delete horizon, or have left the same records on both sides.
+            let horizons =
+                Both { source: s.attributes.has_delete_horizon(), target: t.attributes.has_delete_horizon() };
+            let are_thinned = self.rules.rewriting == Rewriting::Refused && is_thinned(s) && is_thinned(t);
+            lacks = match (horizons.source, horizons.target) {
+                (false, false) if are_thinned => Both { source: true, target: true },
+                (true, true) if self.rules.rewriting != Rewriting::Refused => return Err(unequal()),
+                (false, false) => return Err(unequal()),
+                _ => horizons,
+            };
         }
-        let sides = ((s, &left), (t, &right));
-        let (compacted, full) = if self.side == Some(Side::Source) { sides } else { (sides.1, sides.0) };
-        if !max_timestamp_fits(compacted, full) {
-            return Err(unequal());
+        let sides = Both { source: (s, &left), target: (t, &right) };
+        for side in [Side::Source, Side::Target].into_iter().filter(|side| *lacks.of(*side)) {
+            self.compacted(side, s.base_offset)?;
+            if !max_timestamp_fits(*sides.of(side), *sides.of(side.other())) {
+                return Err(unequal());
+            }
         }
         if is_redacted {
             return Err(Stop::Undecided(MIXED.to_owned()));
@@ -181,30 +202,32 @@ impl Compaction {
 
     /// Returns the first owed record that is not a tombstone.
     pub(super) fn first_owed(&self) -> Option<Difference> {
-        let offset = self.owed.values().filter(|owed| !owed.tombstone).map(|owed| owed.offset).min()?;
-        let side = self.side.unwrap_or(Side::Target);
+        let Owed { offset, lacks, .. } =
+            *self.owed.values().filter(|owed| !owed.tombstone).min_by_key(|owed| owed.offset)?;
         Some(Difference::new(
             offset,
-            format!("the {side} lacks the record at offset {offset}, which is the last of its key"),
+            format!("the {lacks} lacks the record at offset {offset}, which is the last of its key"),
         ))
     }
 
-    /// Returns the offsets of the removed tombstones by key, and the last of these offsets.
-    pub(super) fn tombstones(&self) -> (HashMap<u128, i64>, i64) {
-        let tombstones = self.owed.iter().filter(|(_, owed)| owed.tombstone);
+    /// Returns the offsets of the tombstones that a side lacks by key, and the last of these offsets.
+    pub(super) fn tombstones(&self, side: Side) -> (HashMap<u128, i64>, i64) {
+        let tombstones = self.owed.iter().filter(|(_, owed)| owed.tombstone && owed.lacks == side);
         let tombstones: HashMap<u128, i64> = tombstones.map(|(key, owed)| (*key, owed.offset)).collect();
         let last = tombstones.values().max().copied().unwrap_or(-1);
         (tombstones, last)
     }
 
-    fn set_side(&mut self, lacks: Side, offset: i64) -> Result<(), Stop> {
-        match *self.side.get_or_insert(lacks) {
-            side if side == lacks => Ok(()),
-            side => Err(Stop::Differs(Difference::new(
+    /// Records that a side was compacted, and returns what it lacks. A host never compacts a copy that may be redacted.
+    fn compacted(&mut self, lacks: Side, offset: i64) -> Result<&mut Lacking, Stop> {
+        let side = lacks.other();
+        if self.rules.rewriting != Rewriting::Refused && self.lacking.of(side).is_some() {
+            return Err(Stop::Differs(Difference::new(
                 offset,
                 format!("the {lacks} lacks offset {offset}, although the {side} was compacted below it"),
-            ))),
+            )));
         }
+        Ok(self.lacking.of_mut(lacks).get_or_insert_default())
     }
 
     fn present(&mut self, head: &Head, placed: &Placed<'_>) {
@@ -230,8 +253,8 @@ impl Compaction {
                 lacks.other()
             )));
         }
-        self.set_side(lacks, placed.offset)?;
-        self.records = self.records.saturating_add(1);
+        let lacking = self.compacted(lacks, placed.offset)?;
+        lacking.records = lacking.records.saturating_add(1);
         let header = &head.batch.header;
         if header.attributes.is_control() {
             return self.marker_missing(lacks, header, placed);
@@ -240,7 +263,7 @@ impl Compaction {
         if head.aborted {
             return Ok(());
         }
-        let owed = Owed { offset: placed.offset, tombstone: placed.record.value.is_none() };
+        let owed = Owed { offset: placed.offset, tombstone: placed.record.value.is_none(), lacks };
         self.owed.insert(hash(key), owed);
         if self.owed.len() <= self.rules.keys_max {
             return Ok(());
@@ -297,13 +320,18 @@ fn source_seems_compacted((s, held): (&Header, &Inflated), (t, left): (&Header, 
     is_marked || pairs(held, left).any(|pair| matches!(pair, Pair::Right(_)))
 }
 
+/// Returns true if a batch has fewer records than offsets.
+fn is_thinned(header: &Header) -> bool {
+    header.record_count <= header.last_offset_delta
+}
+
 /// Checks the largest timestamp. Compaction recalculates it from the remaining records. If none remain, it
 /// keeps the value of an earlier compaction.
 fn max_timestamp_fits((compacted, left): (&Header, &Inflated), (full, held): (&Header, &Inflated)) -> bool {
     let reported = compacted.max_timestamp;
     let fits = match left.records().map(|placed| placed.timestamp).max() {
         Some(largest) => reported == largest,
-        None => held.records().any(|placed| placed.timestamp == reported),
+        None => is_thinned(full) || held.records().any(|placed| placed.timestamp == reported),
     };
     fits || reported == full.max_timestamp
 }

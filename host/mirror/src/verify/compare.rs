@@ -107,6 +107,8 @@ pub(super) struct Comparison {
     pub(super) times: Vec<i64>,
     /// The leader epoch of the last batch that both sides have; -1 if there is none.
     pub(super) last_epoch: i32,
+    /// The first batch whose records only one side lists as aborted.
+    pub(super) disputed: Option<Difference>,
 }
 
 impl Comparison {
@@ -119,12 +121,13 @@ impl Comparison {
             digest: Both::default(),
             times: Vec::new(),
             last_epoch: -1,
+            disputed: None,
         }
     }
 
     /// Returns true while neither side lacks records.
     pub(super) fn is_whole(&self) -> bool {
-        self.compaction.side.is_none()
+        self.compaction.side().is_none()
     }
 
     /// Compares the next batches; `None` means that a side has ended.
@@ -146,6 +149,7 @@ impl Comparison {
 
     fn same_place(&mut self, source: &Head, target: &Head) -> Result<(), Stop> {
         if (source.aborted, source.unstable) != (target.aborted, target.unstable) {
+            self.note_dispute(source, target);
             return self.same_place(&source.informed_by(target), &target.informed_by(source));
         }
         if source.batch.bytes == target.batch.bytes {
@@ -165,6 +169,17 @@ impl Comparison {
         Ok(())
     }
 
+    fn note_dispute(&mut self, source: &Head, target: &Head) {
+        if [source, target].iter().all(|head| !head.unstable && head.batch.header.record_count > 0) {
+            let side = if source.aborted { Side::Source } else { Side::Target };
+            let Header { base_offset, producer_id, .. } = source.batch.header;
+            let what = format!(
+                "only the {side} lists an aborted transaction of producer {producer_id} at offset {base_offset}"
+            );
+            self.disputed.get_or_insert(Difference::new(base_offset, what));
+        }
+    }
+
     fn equal(&mut self, source: &Head, target: &Head) -> Result<(), Stop> {
         let header = &source.batch.header;
         if !crc_matches(&source.batch.bytes) {
@@ -172,8 +187,7 @@ impl Comparison {
             let damaged = Stop::Differs(Difference::new(header.base_offset, what));
             return Err(with_headers(damaged, Some(source), Some(target)));
         }
-        let full = if self.compaction.side == Some(Side::Source) { target } else { source };
-        self.compaction.supersede(full)?;
+        self.compaction.supersede(source)?;
         self.done_with(header);
         Ok(())
     }

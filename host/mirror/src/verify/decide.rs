@@ -51,7 +51,6 @@ pub(super) fn decide(mut report: PartitionReport, findings: Findings) -> Partiti
     if let Some(what) = facts.ahead.into_iter().next() {
         return report.with_verdict(Verdict::Behind, format!("{what}; the target does not know it yet"));
     }
-    // If both sides lacked records, the comparison would have stopped, so only one side does.
     if let Some(reason) = lacking {
         return report.with_verdict(Verdict::CompactedEqual, reason);
     }
@@ -61,7 +60,8 @@ pub(super) fn decide(mut report: PartitionReport, findings: Findings) -> Partiti
     }
 }
 
-fn compacted_text(Compacted { side, records, batches }: Compacted) -> String {
+/// Describes what a side lacks.
+pub(super) fn compacted_text(Compacted { side, records, batches }: Compacted) -> String {
     let (records, batches) = (counted(records, "record", "records"), counted(batches, "batch", "batches"));
     format!("compaction removed {records} from the {side}, and {batches} completely")
 }
@@ -75,8 +75,8 @@ fn doubt_text(compacted: Compacted, cleanup: Cleanup) -> Option<String> {
             compacted_text(compacted)
         )),
         Cleanup::OnlyCopySays if compacted.side == Side::Target => Some(format!(
-            "the target lacks {} that the source has, and may have lost data: a Verbatim host does not \
-             compact, and the source's cleanup.policy is not known to contain compact",
+            "the target lacks {} that the source has, and may have lost data: its host does not \
+             compact it, and the source's cleanup.policy is not known to contain compact",
             counted(compacted.records, "record", "records")
         )),
         _ => None,

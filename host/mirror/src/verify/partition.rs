@@ -3,16 +3,14 @@
 use super::aborted::Aborted;
 use super::compaction::Rules;
 use super::compare::Comparison;
-use super::decide::{Findings, decide, unreadable};
+use super::decide::{Findings, compacted_text, decide, unreadable};
 use super::facts::{self, Compared, Scope};
 use super::logs::{Logs, ReadError, Standing};
 use super::noted::Noted;
 use super::options::{Options, Sample};
 use super::plan::{Cleanup, Permits};
 use super::redaction::{REWRITE, Redaction, Rewriting};
-use super::report::{
-    Both, Bounds, Compacted, Difference, PartitionReport, Range, Redacted, Sampled, Side, Verdict,
-};
+use super::report::{Both, Bounds, Difference, PartitionReport, Range, Redacted, Sampled, Side, Verdict};
 use super::shared::Shared;
 use super::span::Span;
 use super::state::Saved;
@@ -251,7 +249,11 @@ impl<'a, L: Logs> Work<'a, L> {
         let walked = walked.unwrap_or_else(|(side, error)| unreadable(side, error));
         self.range = range;
         self.finish(&comparison, &walked);
-        self.aborted = aborted.difference(range, self.stable(), comparison.compaction.side);
+        self.aborted = aborted.difference(range, self.stable(), comparison.compaction.side());
+        if self.job.permits.cleanup != Cleanup::Keeps {
+            // Cleaners forget an aborted transaction at different times once its records are gone.
+            self.aborted = comparison.disputed.or(self.aborted.take().filter(|_| saved.is_some()));
+        }
         walked
     }
 
@@ -345,11 +347,10 @@ impl<'a, L: Logs> Work<'a, L> {
         }
         self.redaction.add(comparison.redaction);
         let compaction = &comparison.compaction;
-        self.report.compacted = compaction.side.map(|side| Compacted {
-            side,
-            records: compaction.records,
-            batches: compaction.batches,
-        });
+        self.report.compacted = compaction.side().and_then(|side| compaction.of(side));
+        if let (Some(source), Some(_)) = (compaction.of(Side::Source), compaction.of(Side::Target)) {
+            self.report.notes.push(format!("both sides are compacted: {}", compacted_text(source)));
+        }
         self.times.extend(&comparison.times);
     }
 

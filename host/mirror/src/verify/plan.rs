@@ -39,7 +39,7 @@ pub(super) enum Cleanup {
     Keeps,
     /// A side is compacted.
     Compacts,
-    /// Only the copy on a Verbatim host has this policy. That host does not compact, so only the source can
+    /// Only the copy on a Verbatim host has this policy. That host does not compact it, so only the source can
     /// lack records.
     OnlyCopySays,
     /// This side does not report its policy, and the other one is not compacted.
@@ -185,11 +185,12 @@ impl Permits {
         };
         // Every topic of a Verbatim host has a module.
         let module = value(target, MODULE);
+        let is_cleaned = value(target, verbatim_wire::topic_properties::COMPACTION) == Some("true");
         let nothing = id_text(Uuid::nil());
         Self {
             cleanup: match (compacts(source), compacts(target)) {
                 (Some(true), _) => Cleanup::Compacts,
-                (_, Some(true)) if module.is_some() => Cleanup::OnlyCopySays,
+                (_, Some(true)) if module.is_some() && !is_cleaned => Cleanup::OnlyCopySays,
                 (_, Some(true)) => Cleanup::Compacts,
                 (None, _) => Cleanup::Unreported(Side::Source),
                 (_, None) => Cleanup::Unreported(Side::Target),

@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 
+mod independent;
 mod model;
 mod moving;
 mod planted;
@@ -121,7 +122,7 @@ const RULES: Rules = Rules {
 fn judge(source: &Log, target: &Log, rules: Rules) -> (Walked, Option<Side>) {
     let range = Range { from: rules.from, to: source.end().max(target.end()) };
     let (walked, comparison) = compared(heads(source), heads(target), range, rules);
-    (walked, comparison.compaction.side)
+    (walked, comparison.compaction.side())
 }
 
 fn compared(source: Vec<Head>, target: Vec<Head>, range: Range, rules: Rules) -> (Walked, Comparison) {
@@ -192,7 +193,9 @@ proptest! {
             return Ok(());
         };
         let walked = judge_both(&full, &spoiled);
-        prop_assert_eq!(differs_at(&walked), Some(at), "kind {} {:?}", kind, walked);
+        // Each side lacks the other's version of a single record that was shifted.
+        let places = at..=at + i64::from(kind == 1);
+        prop_assert!(differs_at(&walked).is_some_and(|found| places.contains(&found)), "kind {} {:?}", kind, walked);
     }
 }
 
@@ -272,7 +275,7 @@ fn a_record_superseded_behind_the_range_is_not_missed() {
     compacted.entries.remove(0);
     let range = Range { from: 0, to: 2 };
     let (walked, comparison) = compared(heads(&compacted), heads(&full), range, RULES);
-    assert_eq!((walked, comparison.compaction.side), (Walked::Equal, Some(Side::Source)));
+    assert_eq!((walked, comparison.compaction.side()), (Walked::Equal, Some(Side::Source)));
 }
 
 /// A copy that was behind for longer than `delete.retention.ms` still has records that the source has

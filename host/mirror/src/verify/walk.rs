@@ -72,10 +72,10 @@ async fn settle<L: Logs>(
         Some(Stop::Differs(difference)) => Some(difference),
         None => None,
     };
-    let full = comparison.compaction.side.map(Side::other);
-    if let Some(side) = full {
-        let feed = if side == Side::Source { &mut source } else { &mut target };
-        redeem(comparison, side, feed).await?;
+    for (side, feed) in [(Side::Source, &mut source), (Side::Target, &mut target)] {
+        if comparison.compaction.of(side.other()).is_some() {
+            redeem(comparison, side, feed).await?;
+        }
     }
     for side in [Side::Source, Side::Target] {
         if comparison.compaction.is_owing() {
@@ -89,11 +89,13 @@ async fn settle<L: Logs>(
         }
     }
     let owed = comparison.compaction.first_owed();
-    let revived = match (&stopped, &owed) {
-        (None, None) => revived(logs, comparison, course).await?,
-        _ => None,
-    };
-    let first = [stopped, owed, revived].into_iter().flatten().min_by_key(|difference| difference.offset);
+    let mut found: Vec<Difference> = stopped.into_iter().chain(owed).collect();
+    if found.is_empty() {
+        for side in [Side::Source, Side::Target] {
+            found.extend(revived(logs, comparison, course, side).await?);
+        }
+    }
+    let first = found.into_iter().min_by_key(|difference| difference.offset);
     Ok(first.map_or(Walked::Equal, Walked::Differs))
 }
 
@@ -115,15 +117,18 @@ async fn redeem<F: Feed>(
     Ok(())
 }
 
-/// Searches for a key whose tombstone is missing on the compacted side although this side has an earlier
+/// Searches for a key whose tombstone is missing on a side although this side has an earlier
 /// record of the key, which would reappear there.
 async fn revived<L: Logs>(
     logs: &L,
     comparison: &Comparison,
     Course { range, stable }: Course,
+    side: Side,
 ) -> Result<Option<Difference>, (Side, ReadError)> {
-    let (tombstones, last) = comparison.compaction.tombstones();
-    let Some(side) = comparison.compaction.side.filter(|_| !tombstones.is_empty()) else { return Ok(None) };
+    let (tombstones, last) = comparison.compaction.tombstones(side);
+    if tombstones.is_empty() {
+        return Ok(None);
+    }
     let mut feed = logs.open(side, Range { from: range.from, to: last }, *stable.of(side));
     loop {
         feed.load().await.map_err(|error| (side, error))?;

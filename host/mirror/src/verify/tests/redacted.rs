@@ -129,7 +129,7 @@ fn is_control(head: &Head) -> bool {
 
 /// Returns true if the verdict would be `redacted`.
 fn is_redacted((walked, comparison): &(Walked, Comparison)) -> bool {
-    *walked == Walked::Equal && comparison.redaction.batches > 0 && comparison.compaction.side.is_none()
+    *walked == Walked::Equal && comparison.redaction.batches > 0 && comparison.compaction.side().is_none()
 }
 
 proptest! {
@@ -140,7 +140,7 @@ proptest! {
         let twins = Twins::random(&mut Random(seed));
         let (walked, comparison) = twins.judge(Rules { may_compact, ..ACCEPTED });
         prop_assert_eq!(walked, Walked::Equal);
-        prop_assert_eq!((comparison.redaction, comparison.compaction.side), (twins.count, None));
+        prop_assert_eq!((comparison.redaction, comparison.compaction.side()), (twins.count, None));
         let same = twins.source.iter().zip(&twins.target).all(|(s, t)| s.batch == t.batch);
         prop_assert_eq!(comparison.digest.source == comparison.digest.target, same);
     }
@@ -242,7 +242,7 @@ fn both_together_are_undecided() {
         });
         let mut twins = Twins { source, target, count: Redaction::default(), first: None };
         let (walked, comparison) = twins.judge(rules);
-        assert_eq!((walked, comparison.compaction.side), (Walked::Equal, Some(Side::Source)));
+        assert_eq!((walked, comparison.compaction.side()), (Walked::Equal, Some(Side::Source)));
 
         let whole = twins.target.clone();
         let masked = remade(&whole[redacted].batch, |_, records| records[0].record.value = Some(b"***"));
