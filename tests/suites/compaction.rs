@@ -62,7 +62,7 @@ fn a_copy_is_compacted_continued_and_verified() -> anyhow::Result<()> {
         shrinks_to(&home, ("compacted", 1), KEYS)?;
         let report = host.verbatim(&[&["verify"], &sides[..]].concat(), b"")?.success()?;
         ensure!(report.contains("2 compacted-equal"), "{report}");
-        if round % 2 == 0 {
+        if round.is_multiple_of(2) {
             host.stop()?
         } else {
             host.kill()?

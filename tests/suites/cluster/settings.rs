@@ -73,9 +73,10 @@ fn check(version: &[&str], has_levels: bool) -> anyhow::Result<()> {
         .compacted_copies_are_not_cleaned()
         .and_then(|()| trial.stock_brokers_follow_the_policy())
         .and_then(|()| trial.promoted_topics_keep_their_settings(has_levels))
-        .and_then(|()| trial.all_replicas_are_compacted())
-        .and_then(|()| Ok(ensure!(!trial.home.log().contains("the settings of a copy were changed"))));
-    done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
+        .and_then(|()| trial.all_replicas_are_compacted());
+    done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())?;
+    ensure!(!trial.home.log().contains("the settings of a copy were changed"));
+    Ok(())
 }
 
 impl Trial {
