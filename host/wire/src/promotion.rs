@@ -67,7 +67,7 @@ impl Obstacle {
     }
 }
 
-/// What a host has heard about the source of a copy. It is a tagged field in answers to IncrementalAlterConfigs that
+/// The knowledge of a host about the source of a copy. It is a tagged field in answers to IncrementalAlterConfigs that
 /// only validate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]

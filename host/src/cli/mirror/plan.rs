@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 use verbatim::mirror::inventory::{Inventory, Kind, State};
-use verbatim::mirror::mirror::security::SecurityChange;
+
 use verbatim::mirror::mirror::state::GroupStatus;
-use verbatim::mirror::mirror::{MirrorConfig, Plan, PlannedTopic, Step, dry_run};
+use verbatim::mirror::mirror::{MirrorConfig, Plan, PlannedTopic, SecurityChange, Step, dry_run};
 
 use super::super::connect::reach;
 use super::super::output::{Output, table};

@@ -27,7 +27,7 @@ const REASON_CHARS_MAX: usize = 4_000;
 /// The options that accept missing records.
 pub(super) const ALLOW_MISSING: &str = "--allow-missing-records or --force";
 
-/// What the operator accepts.
+/// The risks that the operator accepts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Accepted {
     pub(super) aborts: bool,

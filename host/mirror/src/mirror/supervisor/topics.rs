@@ -65,7 +65,7 @@ enum Stage {
     Stopped(Halt),
 }
 
-/// What a check has found out about a topic.
+/// The result of checking a topic.
 pub(super) struct Facts<'a> {
     pub(super) source: Result<TopicSettings, ClusterError>,
     /// The settings of a copy that has been started.
