@@ -28,6 +28,13 @@ const AUTHORIZER: [&str; 2] = [
     "allow.everyone.if.no.acl.found=true",
 ];
 
+/// Lets share groups work with one broker.
+const SHARE: [&str; 3] = [
+    "share.coordinator.state.topic.replication.factor=1",
+    "share.coordinator.state.topic.min.isr=1",
+    "share.coordinator.state.topic.num.partitions=1",
+];
+
 /// A source and a host, each with an operator.
 struct Scene {
     old: Operator,

@@ -164,6 +164,11 @@ impl Cluster {
         self.records.copy(topic)
     }
 
+    /// Does the same as [`Self::copy`], also for a promoted topic.
+    pub(crate) fn last_record(&self, topic: Uuid) -> Option<CopyRecord> {
+        self.records.last(topic)
+    }
+
     /// Returns true if the topic has a record.
     pub(crate) fn is_copy(&self, topic: Uuid) -> bool {
         self.records.get(topic, |_| ()).is_some()

@@ -96,6 +96,9 @@ pub struct Item {
     /// The source's value of a setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_value: Option<String>,
+    /// The destination's value of a setting that the user has chosen, or that the mirror has yet to change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target_value: Option<String>,
     /// The sentence for people, if the general one does not fit.
     #[serde(skip)]
     pub(crate) text: Option<String>,
@@ -177,6 +180,7 @@ impl Item {
             remedy: None,
             confirmed_ms,
             source_value,
+            target_value: None,
             text: None,
         }
     }
@@ -197,6 +201,17 @@ impl Item {
         };
         let item = Self::new(kind, name, state).because(format!("{side}: {}", error.cause()));
         Self { remedy: error.remedy().map(str::to_owned), ..item }
+    }
+
+    /// Returns true if this item of a report is about the same setting as a `current` one, and about the same values.
+    pub fn explains(&self, current: &Self) -> bool {
+        (self.kind, current.kind) == (Kind::Setting, Kind::Setting)
+            && (&self.name, &self.source_value) == (&current.name, &current.source_value)
+            && self
+                .target_value
+                .as_ref()
+                .zip(current.target_value.as_ref())
+                .is_none_or(|(then, now)| then == now)
     }
 
     pub(crate) fn of(self, topic: &str) -> Self {

@@ -21,8 +21,8 @@ const INTERNAL: [&str; 6] = [
     crate::HOSTS_TOPIC,
 ];
 
-/// Patterns for topics. A pattern must match the whole name. If it is the name of an existing topic, it matches no
-/// other one. Internal topics are only selected by their names.
+/// Patterns for topics. A pattern must match the whole name. If a single dot matches one in the name of an existing topic, it
+/// matches no other character there. Internal topics are only selected by their names.
 ///
 /// ```
 /// use regex::Regex;
@@ -75,7 +75,7 @@ impl Selection {
             let left_out = if self.exclude.matches_among(name, &names) {
                 Some("--exclude matches")
             } else if !self.topics.matches_among(name, &names) {
-                Some("the pattern is the name of another topic")
+                Some("the pattern matches it only because of a dot in the name of another topic")
             } else if (is_marked || INTERNAL.contains(&name)) && !self.topics.is_named(name) {
                 Some("an internal topic is only selected by its name")
             } else {
@@ -139,11 +139,14 @@ impl Selection {
     }
 }
 
-/// Returns the items of patterns without a match, except for those that name one of the `hidden` items. `text` precedes
+/// Returns the items of patterns without a match, except for those that match one of the `hidden` items. `text` precedes
 /// the pattern in the sentence.
 pub(crate) fn unmatched(kind: Kind, patterns: &[String], hidden: &[Item], text: &str) -> Vec<Item> {
-    let patterns =
-        patterns.iter().filter(|pattern| hidden.iter().all(|item| item.name != pattern.replace('\\', "")));
+    let is_hidden = |pattern: &str| {
+        Regex::new(&format!("^(?:{pattern})$"))
+            .is_ok_and(|regex| hidden.iter().any(|item| regex.is_match(&item.name)))
+    };
+    let patterns = patterns.iter().filter(|pattern| !is_hidden(pattern));
     let item = |pattern: &String| {
         let item = Item::new(kind, pattern, State::Unmatched).because(format!("{text} {pattern}"));
         item.remedy("Correct the pattern, or grant this user Describe.").worded(format!("{text} {pattern}"))
@@ -197,6 +200,12 @@ mod tests {
         assert_eq!((named.topics.len(), excluded(&named)), (1, vec!["ordersXeu"]));
         assert_eq!(excluded(&select(&["orders.+"], &["orders.eu"])), ["orders.eu"]);
         assert_eq!(select(&["orders.eu|order"], &[]).topics.len(), 1);
+        for pattern in
+            ["orders.eu|mark.*", "^orders.eu$", "orders.(eu|de)", "orders.e.*", "(?i)ORDERS.[d-e]u"]
+        {
+            assert!(excluded(&select(&[pattern], &[])).contains(&"ordersXeu"), "{pattern}");
+        }
+        assert_eq!(select(&["orders.eu|ordersXeu"], &[]).topics.len(), 2);
         assert_eq!(select(&["orders..u"], &[]).topics.len(), 2);
     }
 

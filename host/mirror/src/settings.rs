@@ -193,7 +193,8 @@ impl Comparison {
     fn chosen(&mut self, (name, wanted): (&str, &str), theirs: Option<&str>, copy: &TopicSettings) {
         let ours = copy.value(name).unwrap_or("unknown");
         let source_value = theirs.map(str::to_owned);
-        let item = Item { source_value, ..Item::new(Kind::Setting, name, State::Different) };
+        let target_value = copy.value(name).map(str::to_owned);
+        let item = Item { source_value, target_value, ..Item::new(Kind::Setting, name, State::Different) };
         let mut reasons = Vec::new();
         if name == COMPACTION {
             return self.set(name, Some(wanted), copy);
@@ -306,7 +307,8 @@ pub(crate) fn pending(
         .unwrap_or("unknown");
     let ours = copy.value(name).unwrap_or("unknown");
     let source_value = source.value(name).map(str::to_owned);
-    let item = Item { source_value, ..Item::new(Kind::Setting, name, State::Copied) };
+    let target_value = copy.value(name).map(str::to_owned);
+    let item = Item { source_value, target_value, ..Item::new(Kind::Setting, name, State::Copied) };
     if is_same(wanted, ours) {
         return item;
     }

@@ -250,6 +250,7 @@ impl Promote {
             match growth::judge(activity, watched, Duration::from_millis(self.quiet_ms)) {
                 _ if !matches!(outcome, Outcome::Done(_)) => refused = Some(outcome),
                 Growth::Grows => refused = Some(Outcome::Refused(growth::refusal(&name))),
+                Growth::PartlyObserved => refused = Some(Outcome::Refused(growth::partly_observed(&name))),
                 Growth::Undecided => return Ok(None),
                 Growth::Unobserved if !progress.unobserved.contains(&name) => progress.unobserved.push(name),
                 Growth::Quiet | Growth::Unobserved => {}

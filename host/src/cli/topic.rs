@@ -19,7 +19,7 @@ use verbatim::wire::messages::{
 use verbatim::wire::protocol::StrBytes;
 
 use super::client::Bootstrap;
-use super::connect::{check, connect};
+use super::connect::{check, connect, is_host};
 use super::output::{Output, table};
 
 /// The time limit for the broker, as sent in requests.
@@ -99,6 +99,14 @@ struct DescribedPartition {
     leader_epoch: i32,
 }
 
+/// Returns true if the broker is known to be no host. Hosts name themselves as the controller.
+async fn is_stock_broker(broker: &Connection) -> bool {
+    match broker.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await {
+        Ok(answer) => matches!(is_host(broker, answer.controller_id.0).await, Ok(Some(false))),
+        Err(_) => false,
+    }
+}
+
 async fn create(
     broker: &Connection,
     name: &str,
@@ -123,7 +131,8 @@ async fn create(
         .with_validate_only(dry_run);
     let answer = broker.call(&request).await?;
     let made = answer.topics.first().context("the broker's answer names no topic")?;
-    if made.error_message.as_ref().is_some_and(|text| text.contains("Unknown topic config name: produce.")) {
+    let needs_host = config.iter().any(|(key, _)| key.starts_with("produce."));
+    if needs_host && made.error_code == ErrorCode::InvalidConfig.number() && is_stock_broker(broker).await {
         anyhow::bail!(
             "only a Verbatim host can create this topic; use the address of one as --bootstrap-server"
         );

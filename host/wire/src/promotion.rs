@@ -76,25 +76,30 @@ pub struct SourceActivity {
     pub quiet: Duration,
     /// The time since the last report of a mirror.
     pub silent: Duration,
+    /// The same for the partition that has waited longest for a further report.
+    pub unconfirmed: Duration,
 }
 
 impl SourceActivity {
     /// Creates the value.
-    pub const fn new(quiet: Duration, silent: Duration) -> Self {
-        Self { quiet, silent }
+    pub const fn new(quiet: Duration, silent: Duration, unconfirmed: Duration) -> Self {
+        Self { quiet, silent, unconfirmed }
     }
 
     /// Reads the field. Returns `None` if the answer lacks it.
     pub fn of(answer: &AlterConfigsResourceResponse) -> Option<Self> {
-        let (quiet, rest) = answer.unknown_tagged_fields.get(&TAG)?.split_first_chunk()?;
-        let time = |bytes: &[u8; 8]| Duration::from_millis(u64::from_be_bytes(*bytes));
-        Some(Self::new(time(quiet), time(rest.first_chunk()?)))
+        let (fields, _) = answer.unknown_tagged_fields.get(&TAG)?.as_chunks();
+        let [quiet, silent, unconfirmed] =
+            fields.first_chunk()?.map(u64::from_be_bytes).map(Duration::from_millis);
+        Some(Self::new(quiet, silent, unconfirmed))
     }
 
     /// Adds the field to an answer.
     pub fn add_to(self, answer: &mut AlterConfigsResourceResponse) {
         let bytes = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX).to_be_bytes();
-        answer.unknown_tagged_fields.insert(TAG, [bytes(self.quiet), bytes(self.silent)].concat().into());
+        answer
+            .unknown_tagged_fields
+            .insert(TAG, [self.quiet, self.silent, self.unconfirmed].map(bytes).concat().into());
     }
 }
 
@@ -113,10 +118,14 @@ mod tests {
     fn the_activity_is_read_back_unless_it_is_missing_or_short() {
         let mut answer = AlterConfigsResourceResponse::default();
         assert_eq!(SourceActivity::of(&answer), None);
-        let activity = SourceActivity::new(Duration::from_millis(7_001), Duration::from_millis(3));
+        let activity = SourceActivity::new(
+            Duration::from_millis(7_001),
+            Duration::from_millis(3),
+            Duration::from_millis(9),
+        );
         activity.add_to(&mut answer);
         assert_eq!(SourceActivity::of(&answer), Some(activity));
-        answer.unknown_tagged_fields.insert(TAG, vec![0; 15].into());
+        answer.unknown_tagged_fields.insert(TAG, vec![0; 23].into());
         assert_eq!(SourceActivity::of(&answer), None);
     }
 }

@@ -3,12 +3,6 @@
 use super::*;
 use std::time::Instant;
 
-const SHARE: [&str; 3] = [
-    "share.coordinator.state.topic.replication.factor=1",
-    "share.coordinator.state.topic.min.isr=1",
-    "share.coordinator.state.topic.num.partitions=1",
-];
-
 #[test]
 fn copies_in_a_cluster_get_the_replicas_and_groups_of_their_source() -> anyhow::Result<()> {
     let Some(source) = Kafka::start_with(3, &[STEADY, &SHARE].concat())? else { return Ok(()) };

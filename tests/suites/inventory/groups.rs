@@ -5,7 +5,7 @@ use verbatim_tests::client::Client;
 
 #[test]
 fn groups_follow_their_source_until_they_are_used_at_the_target() -> anyhow::Result<()> {
-    let Some(mut scene) = Scene::start(&AUTHORIZER)? else { return Ok(()) };
+    let Some(mut scene) = Scene::start(&[&AUTHORIZER[..], &SHARE].concat())? else { return Ok(()) };
     scene.old.run("create orders 2 1 \n write orders 0 100 \n write orders 1 10")?;
     let steps =
         [resets_and_deletions, moved_groups, failures_of_single_groups, a_deleted_topic, a_lagging_copy];

@@ -2,6 +2,7 @@
 
 use super::*;
 use verbatim_tests::client::Client;
+use verbatim_tests::exact::EXACT;
 use verbatim_tests::proxy::{Faults, Proxy};
 
 fn command(line: &str, source: &str, target: &str) -> anyhow::Result<Command> {
@@ -38,8 +39,10 @@ fn source_and_target_must_be_two_clusters_with_their_own_brokers() -> anyhow::Re
 fn a_mirror_ends_with_a_remedy_if_its_host_is_replaced() -> anyhow::Result<()> {
     let (old, new) = (Home::new()?, Home::new()?);
     let (source, target) = (old.start()?, new.start()?);
-    source.create_topic("orders", 1, &[])?;
-    source.verbatim(&["produce", "--topic", "orders"], b"one\ntwo\n")?.success()?;
+    source.create_topic("orders", 1, &[EXACT])?;
+    source
+        .verbatim(&["produce", "--topic", "orders", "--offset", "0", "--epoch", "0"], b"one\ntwo\n")?
+        .success()?;
     let addresses = (source.bootstrap(), target.bootstrap());
     let mirror = Running::start(command("mirror", &addresses.0, &addresses.1)?)?;
     mirror.says("orders-0 is caught-up")?;

@@ -48,3 +48,28 @@ fn a_promotion_waits_for_a_quiet_source_and_later_records_raise_an_alarm() -> an
     scene.expect("promote forced", 1, &["producers still wrote to the source"])?;
     scene.expect("promote forced --allow-missing-records", 0, &["promoted"]).map(drop)
 }
+
+#[test]
+fn a_promotion_sees_what_the_mirror_cannot_copy() -> anyhow::Result<()> {
+    let Some(mut scene) = Scene::start(&AUTHORIZER)? else { return Ok(()) };
+    scene.old.run(
+        "create orders 1 1 \n write orders 0 100 \n commit replay orders 0 10 \n commit secret orders 0 1",
+    )?;
+    scene.old.run("acl ALLOW other READ GROUP secret")?;
+    scene.expect("mirror --once --topics orders --groups replay,secret", 1, &[])?;
+    scene.expect("promote orders", 1, &["group secret is denied"])?;
+
+    // The offset lies between two commits of the mirror.
+    let mirror = "mirror --once --topics orders --groups replay";
+    scene.old.run("commit replay orders 0 100")?;
+    scene.expect(mirror, 0, &["groups: 1 copied"])?;
+    scene.new.run("commit replay orders 0 50")?;
+    scene.expect(mirror, 0, &["groups: 1 moved"])?;
+    assert_eq!(scene.new.number("offset replay orders 0")?, 50);
+
+    let running = scene.spawn("mirror --topics orders --refresh-ms 600000")?;
+    running.says("orders-0 is caught-up")?;
+    scene.old.run("grow orders 2 \n write orders 1 3")?;
+    running.says("orders-1 is caught-up at 3")?;
+    scene.expect("promote orders", 0, &["promoted"]).map(drop)
+}

@@ -55,8 +55,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * </pre>
  */
 public final class Operator {
-    private static final List<String> COMPARED = List.of("cleanup.", "compression.", "delete.retention.", "max.", "message.timestamp.",
-            "min.compaction.", "retention.", "segment.ms");
+    private static final List<String> COMPARED = List.of("cleanup.", "compression.", "delete.retention.", "max.compaction.", "max.message.",
+            "message.timestamp.", "min.compaction.", "retention.", "segment.ms");
     private static final Duration PATIENCE = Duration.ofSeconds(60);
 
     private final String bootstrap;

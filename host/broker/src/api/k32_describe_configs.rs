@@ -65,7 +65,8 @@ pub(super) fn add_records(host: &Host, answer: &mut DescribeConfigsResponse) {
     for result in
         answer.results.iter_mut().filter(|one| one.resource_type == configs::TOPIC && one.error_code == 0)
     {
-        let Some(copy) = image.topic(&result.resource_name).and_then(|topic| cluster.copy(topic.id)) else {
+        let Some(copy) = image.topic(&result.resource_name).and_then(|topic| cluster.last_record(topic.id))
+        else {
             continue;
         };
         let source = topic_id::parse(settings::text(&copy.properties, SOURCE_TOPIC_ID)).unwrap_or_default();

@@ -132,6 +132,11 @@ impl CopyRecords {
         self.get(topic, CopyRecord::clone)
     }
 
+    /// Returns the record of a topic that is or was a copy.
+    pub(super) fn last(&self, topic: Uuid) -> Option<CopyRecord> {
+        self.known.borrow().copies.get(&topic).cloned()
+    }
+
     /// Returns a part of the record of a copy. A promoted topic is not a copy.
     pub(super) fn get<T>(&self, topic: Uuid, part: impl FnOnce(&CopyRecord) -> T) -> Option<T> {
         self.known.borrow().copies.get(&topic).filter(|copy| copy.stage() != Some(Stage::Done)).map(part)

@@ -82,7 +82,7 @@ impl Reader {
     }
 
     /// Returns true if a mirror has reported the end of the source since this host last became the leader.
-    pub(super) fn is_source_known(&self) -> bool {
+    pub(crate) fn is_source_known(&self) -> bool {
         self.health.is_source_known.load(Ordering::Relaxed)
     }
 

@@ -13,6 +13,8 @@
 //!    ended with ABORT markers under the new epoch.
 //! 5. The topic's state becomes `live`, and the partitions accept normal writes.
 
+use std::time::Duration;
+
 use verbatim_wire::promotion::{ABORT, BEHIND, MISSING_RECORDS, Obstacle, SourceActivity};
 
 use super::Topics;
@@ -92,9 +94,18 @@ impl Topics {
         let snapshot = self.catalogue.snapshot();
         let topic = snapshot.topic(name).filter(|topic| topic.settings.exact)?;
         let readers = (0..topic.partitions).filter_map(|index| self.partitions.opened(topic, index).ok());
-        let times = readers.map(|reader| (reader.source_quiet_for(), reader.unmirrored_for()));
-        let (quiet, silent) = times.reduce(|one, other| (one.0.min(other.0), one.1.min(other.1)))?;
-        Some(SourceActivity::new(quiet, silent))
+        let times = readers.map(|reader| {
+            let silent = reader.unmirrored_for();
+            // A mirror has nothing to report about a source without records and epochs.
+            (
+                reader.source_quiet_for(),
+                silent,
+                if reader.is_source_known() { silent } else { Duration::ZERO },
+            )
+        });
+        let (quiet, silent, unconfirmed) =
+            times.reduce(|one, other| (one.0.min(other.0), one.1.min(other.1), one.2.max(other.2)))?;
+        Some(SourceActivity::new(quiet, silent, unconfirmed))
     }
 
     /// Checks all partitions, and seals them if `seals` is true.

@@ -26,6 +26,9 @@ pub(crate) struct Progress {
     pub(crate) horizon: Option<i64>,
     /// The base offset of a segment that may have absorbed the following ones.
     pub(crate) merged: Option<i64>,
+    /// Whether the last pass has kept unreadable batches. Another limit may make them readable after a start, so the
+    /// file calls nothing clean.
+    pub(crate) has_skipped: bool,
 }
 
 impl Progress {
@@ -59,12 +62,14 @@ impl Progress {
             reach: value("reach")??,
             horizon: value("horizon")?,
             merged: value("merged")?,
+            has_skipped: false,
         })
     }
 
     fn to_text(self) -> String {
         let text = |value: Option<i64>| value.map_or_else(|| "none".to_owned(), |value| value.to_string());
-        let Self { clean, reach, horizon, merged } = self;
+        let Self { clean, reach, horizon, merged, has_skipped } = self;
+        let clean = if has_skipped { 0 } else { clean };
         format!("clean {clean}\nreach {reach}\nhorizon {}\nmerged {}\n", text(horizon), text(merged))
     }
 }

@@ -57,7 +57,8 @@ impl Log {
         if pass.sealed.is_empty() {
             let (clean, horizon) = pass.result();
             let (clean, reach) = (clean.max(self.progress.clean), clean.max(self.progress.reach));
-            self.store_progress(Progress { clean, reach, horizon, merged: None })?;
+            let has_skipped = pass.skipped_batches() > 0;
+            self.store_progress(Progress { clean, reach, horizon, merged: None, has_skipped })?;
             return Ok(false);
         }
         // Only this thread creates files, so that none appears while the partition is removed.

@@ -337,6 +337,26 @@ fn malformed_batches_remain_and_damage_is_reported() {
 }
 
 #[test]
+fn a_batch_that_becomes_readable_does_not_outlive_its_tombstone() {
+    let disk = Disk::default();
+    let mut log = create(&disk, &config());
+    let large = keyed(BatchBuilder::new(0).leader_epoch(1), 0, &[(1, Some(0))], Codec::Lz4);
+    append(&mut log, &[large, one(1, 1, None), one(2, 2, Some(2))]);
+    flush(&mut log).unwrap();
+    let mut pass = log.begin_compaction(NOW, &rules()).unwrap().unwrap();
+    while log.continue_compaction(&mut pass).unwrap() {
+        pass.work(&|_, _| Err("too large".to_owned()), &|_, plain| Ok(reversed(plain)), &|| false);
+    }
+    let mut log = restart(log, &disk, &mut Rng::new(0));
+    for round in 1..=3 {
+        append(&mut log, &[one(2 + round, 2, Some(3))]);
+        flush(&mut log).unwrap();
+        assert!(compact(&mut log, NOW + round * RETENTION, &rules()).unwrap());
+    }
+    assert_eq!(Vec::from_iter(consume(&log.reader()).0.into_keys()), [[2]]);
+}
+
+#[test]
 fn readers_see_the_same_values_during_a_compaction() {
     for seed in seeds(30) {
         println!("VERBATIM_SEED={seed}");

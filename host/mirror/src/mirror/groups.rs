@@ -118,10 +118,12 @@ impl Carrier {
         is_known
     }
 
-    /// Does the same as [`Self::write`], and repeats it after temporary errors of the destination.
+    /// Does the same as [`Self::write`], and repeats the round after temporary errors of the destination.
     pub(super) async fn write_patiently(&mut self) {
         let mut patience = Patience::new();
-        while !self.write().await && !is_incomplete(&self.source) && patience.waits().await {}
+        while !self.write().await && !is_incomplete(&self.source) && patience.waits().await {
+            self.read().await;
+        }
         self.links.board.forget_notes("", CARRYING);
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use verbatim_wire::exact_producer::SourcePosition;
 
+use super::state::State;
 use super::task::Task;
 use super::trouble::{Halt, Side, Trouble};
 use crate::cluster::{At, Cluster, ClusterError, Partition};
@@ -23,16 +24,16 @@ pub(super) async fn watch(task: &Task) {
     loop {
         match check(task, (known.end, known.source_epoch), &mut promoted_at).await {
             Ok(()) => {}
+            Err(_) if task.cell.is_promoted() && task.cell.state() == State::Diverged => {}
             // The old topic is deleted sooner or later.
             Err(ClusterError::Unknown(_)) => task.cell.promoted(promoted_at.unwrap_or(known.end), None),
             Err(error) if task.links.config.once => task.cell.halt(Halt::failed(error.cause())),
-            Err(error) => {
-                if let (false, Trouble::Pass(pass)) =
-                    (task.cell.is_promoted(), Trouble::of_cluster(Side::Source, &error))
-                {
-                    task.cell.wait(pass);
-                }
-            }
+            // Nobody writes to a source that is down.
+            Err(error) if task.cell.is_promoted() && !error.is_unauthorized() => {}
+            Err(error) => match Trouble::of_cluster(Side::Source, &error) {
+                Trouble::Pass(pass) => task.cell.wait(pass),
+                _ => task.cell.wait(error.cause().into()),
+            },
         }
         if task.links.config.once {
             return;

@@ -28,8 +28,11 @@ const FAILED_LOOKS_MAX: u32 = 2;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of last looks of a mirror with `once`. A source that is still written to changes before each one.
 const LAST_LOOKS_MAX: u32 = 3;
-/// The time for which the source must not change after it has changed during the run.
+/// The time for which the source must not change if it has changed during the run, or has a record of at most this age.
 const QUIET: Duration = Duration::from_secs(1);
+const RECENT: Duration = Duration::from_secs(5);
+/// The interval between two checks for new partitions, which a promotion must not miss, and their time limit.
+const PARTITIONS_INTERVAL: Duration = Duration::from_secs(2);
 /// The time limits for the last look of a mirror without `once`, for the records in it, and for the last reports.
 const FINISH_MAX: Duration = Duration::from_secs(8);
 const FINISH_RECORDS_MAX: Duration = Duration::from_secs(2);
@@ -159,7 +162,7 @@ impl Supervisor {
     async fn wait(&mut self, pause: Option<Duration>) -> bool {
         let next = sleep(pause.unwrap_or_default());
         tokio::pin!(next);
-        let mut reported = Instant::now();
+        let (mut reported, mut counted) = (Instant::now(), Instant::now());
         while pause.is_some() || self.looker.topics.has_tasks() {
             tokio::select! {
                 () = self.looker.topics.next_ended() => {}
@@ -168,6 +171,12 @@ impl Supervisor {
                 () = &mut next, if pause.is_some() => return true,
                 () = tokio::time::sleep_until(reported + REPORT_INTERVAL) => {
                     self.looker.topics.report().await;
+                    if !self.links.config.once && counted.elapsed() >= PARTITIONS_INTERVAL {
+                        if timeout(PARTITIONS_INTERVAL, self.looker.topics.has_new_partitions()).await == Ok(true) {
+                            return true;
+                        }
+                        counted = Instant::now();
+                    }
                     reported = Instant::now();
                 }
             }
@@ -179,6 +188,9 @@ impl Supervisor {
     /// written after them, so that the copies reach all their offsets.
     async fn last_looks(&mut self, mut has_looked: bool) -> Result<(), MirrorError> {
         let mut carrier = self.carrier().await;
+        if self.links.board.cells().iter().any(|(_, cell)| cell.has_copied_within(RECENT)) {
+            sleep(QUIET).await;
+        }
         for number in 1..=LAST_LOOKS_MAX {
             let partitions = self.looker.topics.partitions();
             has_looked = has_looked && self.look_until_done().await?;

@@ -19,6 +19,8 @@ struct Pattern {
     is_whole: bool,
     /// The names that the pattern spells out, if it is nothing but names.
     names: Vec<String>,
+    /// The pattern in which single dots match only dots, if it has any.
+    literal: Option<Regex>,
 }
 
 impl Patterns {
@@ -42,16 +44,9 @@ impl Patterns {
         self.0.iter().any(|pattern| pattern.matches(name))
     }
 
-    /// Does the same as [`Self::matches`], except that the name of one of `all` matches nothing else.
+    /// Does the same as [`Self::matches`], except that a dot in the name of one of `all` matches no other character.
     pub(super) fn matches_among(&self, name: &str, all: &BTreeSet<&str>) -> bool {
-        self.0.iter().any(|pattern| {
-            let may_be = |own: &String| {
-                own == name || !all.contains(own.as_str()) && is_same_except_for_dots(own, name)
-            };
-            let is_meant =
-                !pattern.is_whole_text() || pattern.names.is_empty() || pattern.names.iter().any(may_be);
-            is_meant && pattern.matches(name)
-        })
+        self.0.iter().any(|pattern| pattern.matches(name) && !pattern.means_other(name, all))
     }
 
     /// Returns true if a pattern spells out this name.
@@ -101,12 +96,19 @@ impl Pattern {
         let inner = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')).unwrap_or(&text);
         let names = inner.split('|').map(|name| name.replace(r"\.", ".").replace(r"\-", "-"));
         let names = names.map(|name| (!name.is_empty() && name.chars().all(is_plain)).then_some(name));
-        Self { names: names.collect::<Option<_>>().unwrap_or_default(), text, regex, is_whole }
+        // An expression of a program may match a part of a name.
+        let literal = Some(with_literal_dots(&text))
+            .filter(|literal| *literal != text && (is_whole || text != regex.as_str()));
+        let literal = literal.and_then(|literal| Regex::new(&format!("^(?:{literal})$")).ok());
+        Self { names: names.collect::<Option<_>>().unwrap_or_default(), text, regex, is_whole, literal }
     }
 
-    /// Returns false for an expression of a program that may match a part of a name.
-    fn is_whole_text(&self) -> bool {
-        self.is_whole || self.text != self.regex.as_str()
+    /// Returns true if the pattern matches this name only because of the dots in another one.
+    fn means_other(&self, name: &str, all: &BTreeSet<&str>) -> bool {
+        self.literal.as_ref().is_some_and(|literal| {
+            !literal.is_match(name)
+                && all.iter().any(|other| is_same_except_for_dots(other, name) && literal.is_match(other))
+        })
     }
 
     fn matches(&self, name: &str) -> bool {
@@ -126,6 +128,22 @@ impl Pattern {
 /// Returns true for the characters of topic names.
 fn is_plain(char: char) -> bool {
     char.is_ascii_alphanumeric() || matches!(char, '.' | '_' | '-')
+}
+
+/// Escapes each dot that is neither repeated nor in a class.
+fn with_literal_dots(pattern: &str) -> String {
+    let (mut escaped, mut chars, mut classes) = (String::new(), pattern.chars().peekable(), 0_usize);
+    while let Some(char) = chars.next() {
+        match char {
+            '[' => classes = classes.saturating_add(1),
+            ']' => classes = classes.saturating_sub(1),
+            '.' if classes == 0 && !matches!(chars.peek(), Some('*' | '+' | '?' | '{')) => escaped.push('\\'),
+            _ => {}
+        }
+        escaped.push(char);
+        escaped.extend(chars.next_if(|_| char == '\\'));
+    }
+    escaped
 }
 
 fn is_same_except_for_dots(pattern: &str, name: &str) -> bool {

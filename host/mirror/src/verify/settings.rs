@@ -79,11 +79,10 @@ fn of_copy(source: Topic<'_>, copy: &TopicSettings, cluster: Option<&TopicSettin
         item.remedy("Run the mirror again, with the same --target-config as before.")
     });
     let explained = |item: Item| {
-        let value = source.settings.value(&item.name);
-        let is_about = |known: &&Item| (known.kind, &known.name) == (item.kind, &item.name);
-        let is_current =
-            |known: &&Item| known.source_value.as_deref() == value.or(item.source_value.as_deref());
-        let mut item = report.items.iter().find(is_about).filter(is_current).cloned().unwrap_or(item);
+        let source_value =
+            source.settings.value(&item.name).map(str::to_owned).or_else(|| item.source_value.clone());
+        let current = Item { source_value, ..item };
+        let mut item = report.items.iter().find(|known| known.explains(&current)).cloned().unwrap_or(current);
         item.confirmed_ms = Some(crate::inventory::now_ms());
         item
     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use verbatim::wire::promotion::SourceActivity;
+use verbatim::wire::promotion::{Obstacle, SourceActivity};
 
 use super::request::{ALLOW_MISSING, Refusal};
 
@@ -11,12 +11,17 @@ const GRACE: Duration = Duration::from_secs(1);
 /// A running mirror reports every second.
 const SILENT_MAX: Duration = Duration::from_secs(3);
 
+/// The time for which a running mirror may leave out a partition.
+const UNCONFIRMED_MAX: Duration = Duration::from_secs(10);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Growth {
     Quiet,
     Grows,
     /// The source has changed recently, but not since the command began to watch.
     Undecided,
+    /// A mirror runs, but does not report the end of each partition.
+    PartlyObserved,
     /// No mirror reports the end of the source.
     Unobserved,
 }
@@ -27,7 +32,19 @@ pub(super) fn judge(activity: Option<SourceActivity>, watched: Duration, quiet: 
         Some(activity) if activity.quiet < quiet && watched.saturating_sub(activity.quiet) > GRACE => {
             Growth::Grows
         }
-        Some(activity) if activity.silent <= SILENT_MAX && activity.quiet >= quiet => Growth::Quiet,
+        Some(activity)
+            if activity.unconfirmed.max(activity.silent) <= SILENT_MAX && activity.quiet >= quiet =>
+        {
+            Growth::Quiet
+        }
+        // A mirror that has just ended becomes silent first.
+        Some(activity)
+            if activity.unconfirmed > UNCONFIRMED_MAX
+                && activity.silent <= SILENT_MAX
+                && watched > SILENT_MAX =>
+        {
+            Growth::PartlyObserved
+        }
         Some(activity) if activity.silent <= SILENT_MAX => Growth::Undecided,
         _ => Growth::Unobserved,
     }
@@ -39,6 +56,14 @@ pub(super) fn refusal(topic: &str) -> Refusal {
          with {ALLOW_MISSING}, topic=`{topic}`"
     );
     Refusal { text, tokens: vec!["source-grows"], may_pass: true }
+}
+
+pub(super) fn partly_observed(topic: &str) -> Refusal {
+    let text = format!(
+        "the topic cannot be promoted while the running mirror does not copy all its partitions: see the mirror's output, or accept \
+         missing records with {ALLOW_MISSING}, topic=`{topic}`"
+    );
+    Refusal { text, tokens: vec![Obstacle::SourceUnknown.name()], may_pass: true }
 }
 
 #[cfg(test)]
@@ -58,11 +83,20 @@ mod tests {
         ] {
             let [quiet, silent, watched] = [quiet, silent, watched].map(Duration::from_millis);
             assert_eq!(
-                judge(Some(SourceActivity::new(quiet, silent)), watched, Duration::from_secs(5)),
+                judge(Some(SourceActivity::new(quiet, silent, silent)), watched, Duration::from_secs(5)),
                 expected,
                 "{quiet:?}"
             );
         }
+        let seconds = Duration::from_secs;
+        let partly = |watched| {
+            judge(
+                Some(SourceActivity::new(seconds(60), seconds(1), seconds(30))),
+                seconds(watched),
+                seconds(5),
+            )
+        };
+        assert_eq!([partly(0), partly(4)], [Growth::Undecided, Growth::PartlyObserved]);
         assert_eq!(judge(None, Duration::ZERO, Duration::from_secs(5)), Growth::Unobserved);
     }
 }

@@ -104,12 +104,7 @@ pub(super) async fn compare(
 fn update(reported: &mut Vec<Item>, current: Vec<Item>) {
     let mut all: Vec<Item> = reported.iter().filter(|item| item.kind == Kind::Partition).cloned().collect();
     for mut item in current {
-        let is_same = |known: &&Item| {
-            item.kind == Kind::Setting
-                && (known.kind, &known.name, &known.source_value)
-                    == (item.kind, &item.name, &item.source_value)
-        };
-        if let Some(known) = reported.iter().find(is_same) {
+        if let Some(known) = reported.iter().find(|known| known.explains(&item)) {
             item = known.clone();
         } else if item.state == State::Planned {
             item.state = State::Pending;

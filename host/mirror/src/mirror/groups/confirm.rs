@@ -53,7 +53,9 @@ pub(super) async fn confirm(source: &Cluster, decisions: &mut [Decision], copies
                 }
                 _ if holds => {}
                 // Another mirror has already copied a later commit.
-                Some(offsets) if offsets.contains_key(&partition) => {
+                Some(offsets)
+                    if offsets.get(&partition).is_some_and(|now| now.offset == row.status.offset) =>
+                {
                     (row.action, row.status.source_offset) = (None, row.status.offset)
                 }
                 _ => row.hold(State::Unknown, "the source has not confirmed its reset or deletion"),

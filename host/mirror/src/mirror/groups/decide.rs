@@ -239,7 +239,8 @@ impl Place<'_> {
                 return held(State::Paused, "the partition is currently not being mirrored", None);
             }
             _ if found >= current.offset
-                && (standing.is_used || matches!(self.reach, Reach::Promoted(_))) =>
+                && (standing.is_used
+                    || matches!(self.reach, Reach::Promoted(_)) && self.receipt.is_none()) =>
             {
                 return held(
                     State::Moved,
@@ -280,8 +281,9 @@ impl Place<'_> {
         match self.reach {
             Reach::Paused => None,
             _ if self.receipt.is_none() && (standing.has_receipts || standing.is_used) => None,
-            _ if standing.is_used || matches!(self.reach, Reach::Promoted(_)) => {
-                held(State::Moved, "only the destination has an offset", None)
+            _ if standing.is_used => held(State::Moved, "only the destination has an offset", None),
+            Reach::Promoted(_) => {
+                held(State::Different, "a promoted topic keeps an offset that the source has deleted", None)
             }
             _ if !standing.is_current => held(State::Unknown, "only the destination has an offset", None),
             _ if self.receipt.is_none() => held(
@@ -297,7 +299,7 @@ impl Place<'_> {
     /// Returns the action for an offset that both sides have.
     fn keep(&self, current: &GroupOffset, standing: Standing) -> Option<Action> {
         let is_recorded = self.receipt.is_some_and(|receipt| {
-            receipt.offset == current.offset && receipt.before <= Some(current.offset)
+            receipt.offset == current.offset && receipt.before.is_none_or(|before| before == current.offset)
         });
         match self.reach {
             _ if standing.has_members || !standing.is_current => None,

@@ -74,7 +74,7 @@ async fn group(
             for row in decision
                 .rows
                 .iter_mut()
-                .filter(|row| row.action.is_some() && row.status.offset != row.status.source_offset)
+                .filter(|row| matches!(row.action, Some(Action::Commit(_) | Action::Delete(_))))
             {
                 row.hold(item.state, item.reason.clone().unwrap_or_default());
                 decision.failure = Some(item.clone());
@@ -104,17 +104,17 @@ async fn actions(
     let receipts: Unstored = decision.rows.iter().filter_map(receipt).collect();
     store(target, decision, receipts.clone(), unstored).await;
     commit(target, decision).await?;
-    // After a reset, consumers will reach the earlier offset again.
+    // From now on, only someone else can commit the earlier offset or one in between.
     let is_done = |copy: &Partition, offset| {
         decision.rows.iter().any(|Row { status, .. }| {
             (&status.target_topic, status.partition, status.offset) == (&copy.topic, copy.index, offset)
         })
     };
-    let reset = receipts
-        .into_iter()
-        .filter(|(copy, receipt)| receipt.before > Some(receipt.offset) && is_done(copy, receipt.offset));
-    let reset = reset.map(|(copy, receipt)| (copy, Receipt { before: None, ..receipt })).collect();
-    store(target, decision, reset, unstored).await;
+    let done = receipts.into_iter().filter(|(copy, receipt)| {
+        receipt.before.is_some_and(|before| before != receipt.offset) && is_done(copy, receipt.offset)
+    });
+    let done = done.map(|(copy, receipt)| (copy, Receipt { before: None, ..receipt })).collect();
+    store(target, decision, done, unstored).await;
     delete(target, decision, unstored).await
 }
 

@@ -35,7 +35,14 @@ pub(super) async fn check_readable(source: &Cluster, planned: &PlannedTopic) -> 
     let Some(first) = planned.partitions.first() else { return Ok(()) };
     let partition = Partition { topic: planned.topic.clone(), index: first.partition };
     let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1, read_committed: false };
-    match source.fetch_once(&partition, Place { offset: first.source_end, last_epoch: -1 }, -1, how).await {
+    let info = source
+        .partition(&partition, false)
+        .await
+        .map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+    match source
+        .fetch_once(&partition, Place { offset: first.source_end, last_epoch: -1 }, info.leader_epoch, how)
+        .await
+    {
         Err(Stop::Failed(error)) if error.is_unauthorized() => Err(Trouble::of_cluster(Side::Source, &error)),
         _ => Ok(()),
     }

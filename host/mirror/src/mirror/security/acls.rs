@@ -60,6 +60,8 @@ pub(super) async fn copy(
     wanted.extend(
         source.iter().filter(|acl| is_for_future(acl, round) && may_stay_prefix(acl, &scope)).cloned(),
     );
+    // Their users still need them after the promotion of their topics.
+    wanted.extend(own.intersection(&source).filter(|acl| acl.resource == Acl::TRANSACTIONAL_ID).cloned());
     add_transactional_ids(&source, &scope, &mut wanted, findings);
     own.retain(|acl| found.contains(acl) || wanted.contains(acl));
     findings.same.extend(wanted.intersection(&found).map(ToString::to_string));
@@ -202,7 +204,7 @@ fn add_transactional_ids(
     for acl in source.iter().filter(|acl| acl.resource == Acl::TRANSACTIONAL_ID) {
         if is_open || acl.principal == EVERYONE || users.contains(&acl.principal) {
             wanted.insert(acl.clone());
-        } else {
+        } else if !wanted.contains(acl) {
             findings.excluded.push((acl.to_string(), "the user has no permission for a mirrored topic"));
         }
     }

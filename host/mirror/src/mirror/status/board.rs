@@ -14,6 +14,9 @@ use crate::cluster::Partition;
 use crate::inventory::{self, Inventory, Item, Kind, Note, now_ms};
 use crate::mirror::state::{BrokerStatus, Event, GroupStatus, PartitionStatus, Snapshot, State, TopicNote};
 
+/// The maximum number of failed groups and ACLs in the reports of copies.
+const FAILED_MAX: usize = 100;
+
 /// The status of all partitions, groups and brokers.
 #[derive(Debug)]
 pub(in crate::mirror) struct Board {
@@ -105,6 +108,25 @@ impl Board {
         }
         items.extend(self.cells().iter().map(|(_, cell)| cell.item()));
         Inventory::new(items)
+    }
+
+    /// Returns the first groups and ACLs that need an operator, each with the topics that it is known to affect.
+    pub(in crate::mirror) fn failed_groups_and_acls(&self) -> Vec<(Item, HashSet<String>)> {
+        let failed: Vec<Item> = {
+            let sections = lock(&self.sections);
+            let items = [Kind::Group, Kind::Acl]
+                .into_iter()
+                .filter_map(|kind| sections.get(&kind))
+                .flat_map(|(items, _)| items);
+            items.filter(|item| item.state.needs_operator()).take(FAILED_MAX).cloned().collect()
+        };
+        let groups = lock(&self.groups);
+        let with_topics = |item: Item| {
+            let its = groups.iter().filter(|one| item.kind == Kind::Group && one.group == item.name);
+            let topics = its.map(|one| one.topic.clone()).collect();
+            (item, topics)
+        };
+        failed.into_iter().map(with_topics).collect()
     }
 
     /// Adds a note about a topic unless it already exists.

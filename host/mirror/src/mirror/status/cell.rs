@@ -50,6 +50,8 @@ struct Inner {
     has_reached: bool,
     /// The time of the last copied record in milliseconds since 1970, until the copy reaches the source.
     copied_ms: Option<i64>,
+    /// The same time, also afterwards.
+    newest_ms: i64,
     /// Replaces the state while the last known one may be outdated.
     silence: Option<Silence>,
     sizes: Sizes,
@@ -81,6 +83,7 @@ impl Cell {
             silence: None,
             has_reached: false,
             copied_ms: None,
+            newest_ms: 0,
             sizes: Sizes::default(),
             is_complete: false,
             is_promoted: false,
@@ -234,7 +237,7 @@ impl Cell {
         let moved = end.saturating_sub(inner.status.end);
         inner.sizes.copied(amount.bytes, moved);
         if amount.last_ms > 0 {
-            inner.copied_ms = Some(amount.last_ms);
+            (inner.copied_ms, inner.newest_ms) = (Some(amount.last_ms), amount.last_ms);
         }
         let status = &mut inner.status;
         status.end = status.end.max(end);
@@ -264,6 +267,12 @@ impl Cell {
     /// Returns true if the source does not answer or refuses the mirror, so that its last known state may be outdated.
     pub(in crate::mirror) fn is_source_silent(&self) -> bool {
         lock(&self.inner).silence.as_ref().is_some_and(|silence| silence.is_source)
+    }
+
+    /// Returns true if this mirror has copied a record whose timestamp is at most this old.
+    pub(in crate::mirror) fn has_copied_within(&self, age: Duration) -> bool {
+        let newest_ms = u64::try_from(lock(&self.inner).newest_ms).unwrap_or(0);
+        Duration::from_millis(now_ms().saturating_sub(newest_ms)) <= age
     }
 
     pub(in crate::mirror) fn is_behind(&self) -> bool {

@@ -1,12 +1,12 @@
-//! Keeps the report of a copy up to date. It contains what a promotion must know: differences of settings, and
-//! partitions that lack records.
+//! Keeps the report of a copy up to date. It contains what a promotion must know: differences of settings, partitions
+//! that lack records, and groups and ACLs that need an operator.
 
 use std::collections::BTreeMap;
 
 use verbatim_wire::topic_properties::REPORT;
 
 use crate::cluster::{Partition, TopicSettings};
-use crate::inventory::{self, ALL, Inventory, Item, Kind};
+use crate::inventory::{self, Inventory, Item, Kind};
 use crate::mirror::state::{PartitionStatus, State};
 use crate::mirror::target::Keeper;
 use crate::mirror::topic::Topic;
@@ -38,12 +38,13 @@ impl Report {
         self.inherited.iter().any(|item| item.name == partition.to_string())
     }
 
-    /// Writes the report if it has changed. `uncopied` contains all partitions that are currently not copied.
+    /// Writes the report if it has changed. `items` are those of its settings, groups and ACLs, and `uncopied` contains all
+    /// partitions that are currently not copied.
     pub(super) async fn update(
         &mut self,
         keeper: &Keeper<'_>,
         topic: &Topic,
-        settings: &[Item],
+        items: Vec<Item>,
         uncopied: &BTreeMap<Partition, PartitionStatus>,
     ) {
         let Some(stored) = &self.stored else { return };
@@ -61,15 +62,18 @@ impl Report {
             item.because("producers still wrote to the source when the mirror ended")
                 .remedy("Stop them, and mirror again.")
         });
-        let differences = settings.iter().filter(|item| item.name != ALL).cloned();
         let report = Inventory::report(
-            differences.chain(failed).chain(growth).chain(self.inherited.clone()).collect(),
+            items.into_iter().chain(failed).chain(growth).chain(self.inherited.clone()).collect(),
         );
         if report != *stored {
             match keeper.report(topic, &report).await {
                 Ok(()) => self.stored = Some(report),
                 Err(reason) => {
-                    tracing::debug!(topic = topic.name, reason, "the report is written after the next check");
+                    tracing::warn!(
+                        topic = topic.name,
+                        reason,
+                        "the report for a promotion cannot be stored with the copy"
+                    );
                     self.stored = None;
                 }
             }
@@ -79,5 +83,5 @@ impl Report {
 
 /// Returns false for problems after which the copy has everything that its source has, such as a deleted source.
 fn lacks_records(status: &PartitionStatus) -> bool {
-    matches!(status.state, State::SourceDataLost | State::Diverged | State::Failed)
+    matches!(status.state, State::SourceDataLost | State::SourceTruncated | State::Diverged | State::Failed)
 }

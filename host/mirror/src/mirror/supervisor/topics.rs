@@ -258,6 +258,9 @@ impl Topics {
                 self.begin(&partition.topic, partition.index);
             }
         }
+        for (partition, _) in self.links.board.cells().iter().filter(|(_, cell)| cell.is_promoted()) {
+            self.begin(&partition.topic, partition.index);
+        }
         grown.dedup();
         grown
     }
@@ -307,10 +310,28 @@ impl Topics {
 
     /// Updates the reports that the copies have.
     pub(super) async fn report(&mut self) {
-        let uncopied = self.links.board.uncopied();
-        for known in self.known.values_mut().filter(|known| !known.topic.is_promoted()) {
-            known.report.update(&self.links.keeper(), &known.topic, &known.settings, &uncopied).await;
+        let (uncopied, failed) = (self.links.board.uncopied(), self.links.board.failed_groups_and_acls());
+        for (name, known) in self.known.iter_mut().filter(|(_, known)| !known.topic.is_promoted()) {
+            let settings = known.settings.iter().filter(|item| item.name != ALL);
+            let failed = failed.iter().filter(|(_, topics)| topics.is_empty() || topics.contains(name));
+            let items: Vec<Item> = settings.chain(failed.map(|(item, _)| item)).cloned().collect();
+            known.report.update(&self.links.keeper(), &known.topic, items, &uncopied).await;
         }
+    }
+
+    /// Returns true if a topic of the source has partitions that have not been started.
+    pub(super) async fn has_new_partitions(&self) -> bool {
+        let current = self.known.iter().filter(|(_, known)| matches!(known.stage, Stage::Current));
+        let names: Vec<String> = current.map(|(name, _)| name.clone()).collect();
+        let is_grown =
+            |info: &TopicInfo| self.known.get(&info.name).is_some_and(|known| known.running < count(info));
+        !names.is_empty()
+            && self
+                .links
+                .source
+                .topics(cluster::Topics::Named(&names))
+                .await
+                .is_ok_and(|found| found.iter().any(is_grown))
     }
 
     /// Returns the items of all topics and their settings.

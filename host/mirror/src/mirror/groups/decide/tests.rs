@@ -4,7 +4,7 @@
 use super::*;
 use crate::cluster::ListedGroup;
 
-/// A group with an offset for each of its partitions; -1 stands for none.
+/// Returns a group with an offset for each of its partitions; -1 stands for none.
 fn found(topic: &str, offsets: &[i64]) -> Found {
     let commit = |(index, offset): (i32, &i64)| {
         let partition = Partition { topic: topic.to_owned(), index };
@@ -62,13 +62,12 @@ fn a_copy_gets_the_newest_commit_that_it_has_reached() {
 fn resets_and_deletions_are_followed_unless_the_group_has_been_used() {
     let unused = || found("copy", &[90, 40]);
     assert_eq!(decide(&[&[20, -1]], unused(), &[90, 40], END), (State::Copied, vec![20, -1]));
-    for (target, receipts, reach) in [
-        (unused(), [90, 30], END),
-        (listed(unused(), "consumer", false), [90, 40], END),
-        (unused(), [90, 40], Reach::Promoted(100)),
-    ] {
+    for (target, receipts, reach) in
+        [(unused(), [90, 30], END), (listed(unused(), "consumer", false), [90, 40], END)]
+    {
         assert_eq!(decide(&[&[20, -1]], target, &receipts, reach), (State::Moved, vec![]));
     }
+    assert_eq!(decide(&[&[20, -1]], unused(), &[90, 40], Reach::Promoted(100)), (State::Different, vec![20]));
     assert_eq!(decide(&[&[90, 40]], found("copy", &[5, 40]), &[90, 40], END), (State::Moved, vec![]));
 }
 
