@@ -21,7 +21,7 @@ use verbatim_tests::run::{self, Output};
 use verbatim_tests::{programs, wait_for};
 
 /// The time limit for each step.
-const PATIENCE: Duration = Duration::from_secs(180);
+const PATIENCE: Duration = Duration::from_secs(120);
 /// Everyone may do everything with a resource that has no ACL.
 const AUTHORIZER: [&str; 2] = [
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -112,10 +112,12 @@ impl Running {
         self.output.each_ref().map(|file| fs::read_to_string(file).unwrap_or_default())
     }
 
-    /// Waits until the output contains this text.
+    /// Waits until the output contains this text. An error has its last lines, beginning with the newest.
     fn says(&self, part: &str) -> anyhow::Result<()> {
         let said = wait_for(part, PATIENCE, || Ok(self.texts().concat().contains(part).then_some(())));
-        said.with_context(|| self.texts().concat())
+        said.with_context(|| {
+            self.texts().map(|text| text.lines().rev().take(20).collect::<Vec<_>>().join("\n")).concat()
+        })
     }
 
     /// Sends a signal, if there is one, and waits for the end.

@@ -113,8 +113,13 @@ impl Listing {
         all.filter(|group| patterns.matches(group) && !group.starts_with(RECEIPT_PREFIX))
     }
 
-    /// Returns an item if groups may be missing.
-    pub(crate) fn gap(&self, side: &str) -> Option<Item> {
+    /// Returns an item if selected groups may be missing. Those that a pattern names are requested anyway.
+    pub(crate) fn gap(&self, side: &str, patterns: &Patterns) -> Option<Item> {
+        if patterns
+            .are_names(|name| self.listed.as_ref().is_ok_and(|listed| listed.groups.contains_key(name)))
+        {
+            return None;
+        }
         let failed = match &self.listed {
             Ok(listed) => listed.failures.values().next(),
             Err(error) => Some(error),
@@ -220,7 +225,7 @@ impl AtSource {
         let names: BTreeSet<&str> =
             requested.iter().chain(target.selected(patterns)).map(String::as_str).collect();
         let groups = listing.fetch(source, &Vec::from_iter(names), &|_| false).await;
-        Self { requested, groups, gap: listing.gap("source"), warnings }
+        Self { requested, groups, gap: listing.gap("source", patterns), warnings }
     }
 
     /// Requests these groups again.

@@ -52,7 +52,7 @@ pub struct Selected {
     pub excluded: Inventory,
     /// The patterns that match no topic.
     pub unmatched: Vec<String>,
-    /// Warnings about patterns that may be meant as globs.
+    /// Warnings about patterns that may be meant as globs, or that exclude nothing.
     pub warnings: Vec<String>,
 }
 
@@ -97,6 +97,10 @@ impl Selection {
         let ordinary: Vec<&str> = names.into_iter().filter(|name| !INTERNAL.contains(name)).collect();
         let patterns = [&self.topics, &self.exclude, &self.paused];
         selected.warnings = patterns.iter().flat_map(|patterns| patterns.globs(&ordinary)).collect();
+        let unused = self.exclude.unmatched(ordinary.iter().copied().chain(INTERNAL));
+        selected
+            .warnings
+            .extend(unused.iter().map(|pattern| format!("warning: --exclude {pattern} matches no topic")));
         selected
     }
 
@@ -119,7 +123,7 @@ impl Selection {
         mut likely: BTreeSet<String>,
     ) -> Result<Vec<Item>, ClusterError> {
         likely.extend(self.names());
-        if !self.topics.are_names() {
+        if !self.topics.are_names(&is_listed) {
             likely.extend(source.stored_topics().await);
         }
         likely.retain(|name| !is_listed(name) && self.may_select(name));
@@ -221,6 +225,10 @@ mod tests {
             assert!(warning.contains(part), "{warning}");
         }
         assert_eq!(select(&["orders.*"], &["orders_*"]).warnings.len(), 1);
+        assert_eq!(
+            select(&["marked?"], &["odrers"]).warnings,
+            ["warning: --exclude odrers matches no topic"]
+        );
         assert_eq!(select(&["orders.*", ".*", "marked*", "[a-z]*", r"orders\.eu"], &[]).warnings, [""; 0]);
     }
 }

@@ -6,10 +6,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::topic_properties::{COMPACTION, EXACT, PREFIX, REWIND};
+use verbatim_wire::topic_properties::{COMPACTION, EXACT, PREFIX, REPORT, REWIND};
 
 use crate::cluster::{Setting, TopicSettings};
-use crate::inventory::{Item, Kind, State};
+use crate::inventory::{Inventory, Item, Kind, State};
 
 pub(crate) use read::{cluster_defaults, is_protected, read};
 
@@ -63,7 +63,7 @@ const KEEPING: [&str; 17] = [
 
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPRESSION_TYPE: &str = "compression.type";
-const MIN_INSYNC: &str = "min.insync.replicas";
+pub(crate) const MIN_INSYNC: &str = "min.insync.replicas";
 const AFTER_MAX: &str = "message.timestamp.after.max.ms";
 const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
 /// The setting that stands for both limits of timestamps before Kafka 4.
@@ -116,7 +116,9 @@ pub(crate) struct Comparison {
 
 /// Compares a topic with its copy.
 pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, destination: Destination<'_>) -> Comparison {
-    let mut found = Comparison::default();
+    let mut chosen = chosen_earlier(copy.settings);
+    chosen.extend(destination.chosen.clone());
+    let (mut found, destination) = (Comparison::default(), Destination { chosen: &chosen, ..destination });
     let effective = effective(source.settings);
     for (name, theirs) in effective.iter().filter(|(name, _)| !destination.chosen.contains_key(*name)) {
         match theirs.value.as_deref() {
@@ -146,6 +148,13 @@ pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, destination: Destinati
         found.standalone(source.settings, copy.settings, destination);
     }
     found
+}
+
+/// Returns the values that the user of an earlier mirror has chosen, and that the copy still has.
+fn chosen_earlier(copy: &TopicSettings) -> BTreeMap<String, String> {
+    let report = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
+    let chosen = report.items.into_iter().filter_map(|item| Some((item.name, item.target_value?)));
+    chosen.filter(|(name, value)| copy.value(name) == Some(value)).collect()
 }
 
 impl Comparison {
@@ -193,7 +202,7 @@ impl Comparison {
     fn chosen(&mut self, (name, wanted): (&str, &str), theirs: Option<&str>, copy: &TopicSettings) {
         let ours = copy.value(name).unwrap_or("unknown");
         let source_value = theirs.map(str::to_owned);
-        let target_value = copy.value(name).map(str::to_owned);
+        let target_value = is_same(ours, wanted).then(|| ours.to_owned());
         let item = Item { source_value, target_value, ..Item::new(Kind::Setting, name, State::Different) };
         let mut reasons = Vec::new();
         if name == COMPACTION {

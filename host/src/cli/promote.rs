@@ -116,7 +116,7 @@ impl Promote {
         let has_source = source.is_some();
         let grown = match source {
             Some(config) => {
-                source::compare(config, &mut topics, Duration::from_millis(self.quiet_ms)).await?
+                source::compare(config, &selection, &mut topics, Duration::from_millis(self.quiet_ms)).await?
             }
             None => BTreeSet::new(),
         };

@@ -75,7 +75,7 @@ fn failures_of_single_groups(scene: &mut Scene) -> anyhow::Result<()> {
     scene.old.run("permit").map(drop)
 }
 
-/// The source deletes the offsets together with their topic.
+/// Checks a topic that the source deletes together with its offsets.
 fn a_deleted_topic(scene: &mut Scene) -> anyhow::Result<()> {
     scene.old.run(
         "create doomed 1 1 \n write doomed 0 10 \n commit reader doomed 0 7 \n commit reader orders 0 1",

@@ -46,6 +46,10 @@ fn a_promotion_waits_for_a_quiet_source_and_later_records_raise_an_alarm() -> an
     producer.run("stream forced 1")?;
     scene.expect("mirror --once --topics forced", 0, &["producers still write to the source"])?;
     scene.expect("promote forced", 1, &["producers still wrote to the source"])?;
+    let mirror = scene.spawn("mirror --topics forced")?;
+    mirror.says("forced-0 is caught-up")?;
+    check(mirror.end(Some(Signal::TERM))?, 0, &["producers still write to the source"])?;
+    scene.expect("promote forced", 1, &[])?;
     scene.expect("promote forced --allow-missing-records", 0, &["promoted"]).map(drop)
 }
 
@@ -71,5 +75,33 @@ fn a_promotion_sees_what_the_mirror_cannot_copy() -> anyhow::Result<()> {
     running.says("orders-0 is caught-up")?;
     scene.old.run("grow orders 2 \n write orders 1 3")?;
     running.says("orders-1 is caught-up at 3")?;
-    scene.expect("promote orders", 0, &["promoted"]).map(drop)
+    scene.old.run("set orders retention.ms -1")?;
+    scene.wait_until("setting orders retention.ms", -1)?;
+    scene.old.run("acl ALLOW ANONYMOUS ALL TOPIC orders \n acl DENY ANONYMOUS READ TOPIC orders")?;
+    wait_for("a report", PATIENCE, || {
+        Ok(scene.new.run("setting orders produce.at.offset.report")?.contains("denied").then_some(()))
+    })?;
+    scene.expect("promote orders", 1, &["orders-1 are denied"])?;
+    drop(running);
+    scene.old.run("permit")?;
+    scene.expect("mirror --once --topics orders", 0, &[])?;
+
+    scene.old.run("acl ALLOW ANONYMOUS READ TOPIC orders")?;
+    scene.expect("mirror --once --topics orders", 1, &["partitions: 2 denied", "DescribeConfigs"])?;
+    scene.expect("promote orders", 1, &["orders-1 are denied"])?;
+    scene.old.run("permit \n create orders-eu 1 1")?;
+    scene.expect("mirror --once --topics orders", 0, &[])?;
+    scene.expect("promote orders.* --source SOURCE", 1, &["orders-eu matches and exists at the source"])?;
+    scene.expect("promote orders", 0, &["promoted"])?;
+
+    let mirror = "mirror --once --topics orders-eu";
+    scene.expect(
+        &format!("{mirror} --target-config min.insync.replicas=2"),
+        1,
+        &["not possible at a standalone host"],
+    )?;
+    scene.expect(&format!("{mirror} --target-config retention.ms=-1"), 0, &[])?;
+    scene.expect(mirror, 0, &["-1 at the copy because of --target-config"])?;
+    assert_eq!(scene.new.number("setting orders-eu retention.ms")?, -1);
+    Ok(())
 }

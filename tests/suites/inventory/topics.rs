@@ -101,7 +101,7 @@ fn missing_permissions(scene: &mut Scene) -> anyhow::Result<()> {
     scene.old.run("permit").map(drop)
 }
 
-/// The slow topic is still being copied when the others change.
+/// Changes the source while a slow topic is still being copied.
 fn changes_during_a_run(scene: &mut Scene) -> anyhow::Result<()> {
     scene.old.run(
         "create run-slow 1 1 \n write run-slow 0 600 1000 \n create run-quick 1 1 \n write run-quick 0 1",

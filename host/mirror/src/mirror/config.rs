@@ -7,10 +7,11 @@ use std::time::Duration;
 use regex::Regex;
 use verbatim_wire::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
+use super::trouble::{Halt, Trouble};
 use crate::cluster::{Cluster, ClusterConfig, TopicSettings};
 use crate::rename::Renames;
 use crate::selection::{Patterns, Selection};
-use crate::settings::Destination;
+use crate::settings::{Destination, MIN_INSYNC};
 
 /// The clusters and topics to mirror, and the policies.
 #[derive(Debug, Clone)]
@@ -71,6 +72,14 @@ impl MirrorConfig {
     /// Returns the circumstances of the copies, given the defaults of the destination's cluster.
     pub(super) fn destination<'a>(&'a self, cluster: Option<&'a TopicSettings>) -> Destination<'a> {
         Destination { cluster, chosen: &self.target_config.0, chosen_replicas: self.replication_factor }
+    }
+
+    /// Refuses properties with which the destination could not store anything. `cluster` is that of its [`Destination`].
+    pub(super) fn check_destination(&self, cluster: Option<&TopicSettings>) -> Result<(), Trouble> {
+        match self.target_config.0.get(MIN_INSYNC).and_then(|wanted| wanted.trim().parse().ok()) {
+            Some(wanted @ 2..) if cluster.is_none() => Err(Trouble::Halt(Halt::too_few_replicas(wanted))),
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn selection(&self) -> Selection {

@@ -203,7 +203,7 @@ impl Groups {
             };
             decisions.extend(facts.decide(memory, self.retention.renewal()));
         }
-        (decisions, listing.gap("destination"))
+        (decisions, listing.gap("destination", &self.patterns))
     }
 
     /// Returns the items and the offsets after a round. With `once`, a pattern must have matched in any round.

@@ -27,8 +27,6 @@ use super::topic::End;
 use super::trouble::{Halt, Trouble};
 use crate::backoff::Backoff;
 
-/// Number of consecutive failures after which a mirror with `once` gives up a partition or topic.
-pub(super) const ONCE_FAILURES_MAX: u32 = 8;
 /// An attempt that lasts longer than this resets the number of consecutive failures.
 const STEADY: Duration = Duration::from_secs(60);
 
@@ -158,8 +156,8 @@ impl Task {
             Trouble::Pass(pass) => pass,
             Trouble::Realign(reason) => reason.into(),
         };
-        if self.links.config.once && before >= ONCE_FAILURES_MAX {
-            return Err(Halt::gave_up(before, &pass.reason));
+        if let Some(halt) = pass.final_after(before).filter(|_| self.links.config.once) {
+            return Err(halt);
         }
         tracing::debug!(partition = %self.partition, pass.reason, ?pause, "a partition waits");
         self.cell.wait(pass);

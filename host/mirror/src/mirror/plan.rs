@@ -188,6 +188,7 @@ impl Planner<'_> {
         }
         planned.step = if copy.is_some() { Step::GoOn } else { Step::Create };
         let source = source.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+        self.config.check_destination(self.cluster.as_ref())?;
         partitions::check_readable(self.source, planned).await?;
         let source =
             settings::Topic { settings: &source, replicas: self.source.replication_factor(&info.name) };

@@ -28,7 +28,7 @@ pub(super) async fn watch(task: &Task) {
             // The old topic is deleted sooner or later.
             Err(ClusterError::Unknown(_)) => task.cell.promoted(promoted_at.unwrap_or(known.end), None),
             Err(error) if task.links.config.once => task.cell.halt(Halt::failed(error.cause())),
-            // Nobody writes to a source that is down.
+            // A source that is down gets no records.
             Err(error) if task.cell.is_promoted() && !error.is_unauthorized() => {}
             Err(error) => match Trouble::of_cluster(Side::Source, &error) {
                 Trouble::Pass(pass) => task.cell.wait(pass),

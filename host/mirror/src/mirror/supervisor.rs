@@ -15,7 +15,6 @@ use super::error::MirrorError;
 use super::groups::Carrier;
 use super::links::Links;
 use super::monitor;
-use super::partition::ONCE_FAILURES_MAX;
 use crate::backoff::Backoff;
 use crate::inventory::{ALL, Item, Kind, State};
 use look::{Failure, Looker};
@@ -31,8 +30,10 @@ const LAST_LOOKS_MAX: u32 = 3;
 /// The time for which the source must not change if it has changed during the run, or has a record of at most this age.
 const QUIET: Duration = Duration::from_secs(1);
 const RECENT: Duration = Duration::from_secs(5);
-/// The interval between two checks for new partitions, which a promotion must not miss, and their time limit.
-const PARTITIONS_INTERVAL: Duration = Duration::from_secs(2);
+/// The shortest interval between two checks for changes that a promotion must not miss, and their time limit.
+const CHANGES_INTERVAL: Duration = Duration::from_secs(2);
+/// The pause after such a check is at least this multiple of its duration.
+const CHANGES_PAUSE_FACTOR: u32 = 20;
 /// The time limits for the last look of a mirror without `once`, for the records in it, and for the last reports.
 const FINISH_MAX: Duration = Duration::from_secs(8);
 const FINISH_RECORDS_MAX: Duration = Duration::from_secs(2);
@@ -119,7 +120,7 @@ impl Supervisor {
                 self.groups =
                     Some(tokio::spawn(Carrier::new(Arc::clone(&self.links)).run(self.stop_groups.clone())));
             }
-            if once && backoff.failures() >= ONCE_FAILURES_MAX {
+            if once {
                 self.looker.give_up(backoff.failures());
             }
             let gives_up = once && failed >= FAILED_LOOKS_MAX && self.looker.has_reached();
@@ -162,7 +163,7 @@ impl Supervisor {
     async fn wait(&mut self, pause: Option<Duration>) -> bool {
         let next = sleep(pause.unwrap_or_default());
         tokio::pin!(next);
-        let (mut reported, mut counted) = (Instant::now(), Instant::now());
+        let (mut reported, mut changes_due) = (Instant::now(), Instant::now() + CHANGES_INTERVAL);
         while pause.is_some() || self.looker.topics.has_tasks() {
             tokio::select! {
                 () = self.looker.topics.next_ended() => {}
@@ -171,11 +172,12 @@ impl Supervisor {
                 () = &mut next, if pause.is_some() => return true,
                 () = tokio::time::sleep_until(reported + REPORT_INTERVAL) => {
                     self.looker.topics.report().await;
-                    if !self.links.config.once && counted.elapsed() >= PARTITIONS_INTERVAL {
-                        if timeout(PARTITIONS_INTERVAL, self.looker.topics.has_new_partitions()).await == Ok(true) {
+                    let began = Instant::now();
+                    if !self.links.config.once && began >= changes_due {
+                        if timeout(CHANGES_INTERVAL, self.looker.topics.have_changed()).await == Ok(true) {
                             return true;
                         }
-                        counted = Instant::now();
+                        changes_due = began + CHANGES_INTERVAL.max(began.elapsed().saturating_mul(CHANGES_PAUSE_FACTOR));
                     }
                     reported = Instant::now();
                 }
@@ -188,7 +190,7 @@ impl Supervisor {
     /// written after them, so that the copies reach all their offsets.
     async fn last_looks(&mut self, mut has_looked: bool) -> Result<(), MirrorError> {
         let mut carrier = self.carrier().await;
-        if self.links.board.cells().iter().any(|(_, cell)| cell.has_copied_within(RECENT)) {
+        if self.has_recent_records() {
             sleep(QUIET).await;
         }
         for number in 1..=LAST_LOOKS_MAX {
@@ -220,6 +222,14 @@ impl Supervisor {
         // So do the states of partitions that are behind.
         let _ = timeout(FINISH_RECORDS_MAX, self.looker.topics.caught_up()).await;
         carrier.write().await;
+        if self.has_recent_records() {
+            let grown = self.looker.topics.growing_within(QUIET).await;
+            self.looker.topics.note_growth(&grown);
+        }
+    }
+
+    fn has_recent_records(&self) -> bool {
+        self.links.board.cells().iter().any(|(_, cell)| cell.has_copied_within(RECENT))
     }
 
     /// Ends the periodic copying of committed offsets, and returns its state.

@@ -10,6 +10,12 @@ use crate::cluster::{ClusterError, Partition, id_text};
 use crate::inventory::{self, Item};
 use crate::verify::{BatchHeader, Difference};
 
+/// The numbers of consecutive failures, and of denials, after which a mirror with `once` gives up a partition or topic.
+const ONCE_FAILURES_MAX: u32 = 8;
+const ONCE_DENIALS_MAX: u32 = 4;
+const GRANT: &str = "Grant this user Read, Describe and DescribeConfigs on the topic at the source. At the destination, it also needs \
+    Create, Write, Alter and AlterConfigs on it, and ClusterAction on the cluster.";
+
 /// The reason why a partition cannot continue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Trouble {
@@ -45,6 +51,16 @@ impl Pass {
         item.remedy.clone_from(&self.remedy);
         item
     }
+
+    /// Returns the halt if a mirror with `once` gives up after this number of consecutive failures. A new permission needs
+    /// only a moment to reach all brokers.
+    pub(super) fn final_after(&self, failures: u32) -> Option<Halt> {
+        let halt = Halt { is_denied: self.is_denied, ..Halt::gave_up(failures, &self.reason) };
+        match self.is_denied {
+            true => (failures >= ONCE_DENIALS_MAX).then_some(Halt { remedy: GRANT, ..halt }),
+            false => (failures >= ONCE_FAILURES_MAX).then_some(halt),
+        }
+    }
 }
 
 /// A permanent state with its reason and remedy.
@@ -57,6 +73,8 @@ pub(super) struct Halt {
     /// mirror may have written them, and the source may have been compacted since. This is checked before the
     /// partition stops.
     pub(super) differs_at: Option<i64>,
+    /// True if a permission is missing.
+    pub(super) is_denied: bool,
 }
 
 /// The cluster that received a request.
@@ -68,12 +86,13 @@ pub(super) enum Side {
 
 impl Halt {
     fn new(state: State, reason: String) -> Self {
-        Self { state, reason, remedy: remedy(state), differs_at: None }
+        Self { state, reason, remedy: remedy(state), differs_at: None, is_denied: false }
     }
 
     /// Returns the item of a topic with this problem.
     pub(super) fn item(&self, topic: &str) -> Item {
-        Item::topic(topic, inventory::State::Failed).because(&self.reason).remedy(self.remedy)
+        let state = if self.is_denied { inventory::State::Denied } else { inventory::State::Failed };
+        Item::topic(topic, state).because(&self.reason).remedy(self.remedy)
     }
 
     pub(super) fn data_lost(end: i64, source_start: i64) -> Self {
@@ -109,6 +128,13 @@ impl Halt {
     pub(super) fn not_renamed(reason: impl Into<String>) -> Self {
         let remedy = "Correct --rename, or exclude one of the topics (--exclude).";
         Self { remedy, ..Self::failed(reason) }
+    }
+
+    /// Describes a chosen `min.insync.replicas` with which a standalone host would refuse every write.
+    pub(super) fn too_few_replicas(wanted: i32) -> Self {
+        Self::not_taken(format!(
+            "min.insync.replicas={wanted} is not possible at a standalone host, which has one replica"
+        ))
     }
 
     pub(super) fn too_many_partitions(count: i32, max: i32) -> Self {

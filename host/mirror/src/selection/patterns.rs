@@ -54,9 +54,10 @@ impl Patterns {
         self.0.iter().any(|pattern| pattern.names.iter().any(|own| own == name))
     }
 
-    /// Returns true if the patterns are nothing but names.
-    pub(super) fn are_names(&self) -> bool {
+    /// Returns true if the patterns are nothing but names. One with a dot is only a name if it `exists`.
+    pub(crate) fn are_names(&self, exists: impl Fn(&str) -> bool) -> bool {
         self.0.iter().all(|pattern| !pattern.names.is_empty())
+            && self.names().all(|name| !name.contains('.') || exists(&name))
     }
 
     /// Returns the names that the patterns spell out.
@@ -77,7 +78,7 @@ impl Patterns {
             let glob = Regex::new(&format!("^(?:{meant})$")).ok()?;
             let found: Vec<&str> = names.iter().copied().filter(|name| pattern.matches(name)).collect();
             let as_glob: Vec<&str> = names.iter().copied().filter(|name| glob.is_match(name)).collect();
-            (found != as_glob).then(|| {
+            (found != as_glob && !as_glob.is_empty()).then(|| {
                 format!(
                     "warning: `{}` is a regular expression, which matches {}; as a glob, it would match {}; write `{meant}` for that",
                     pattern.text,

@@ -140,7 +140,7 @@ async fn ask(clusters: &Both<Cluster>, wanted: &Wanted<'_>) -> Round {
     let target = AtTarget::read(&clusters.target, &listing, &first.groups).await;
     let source =
         AtSource::again(&clusters.source, &Vec::from_iter(first.groups.keys().map(String::as_str))).await;
-    let failures = first.gap.into_iter().chain(listing.gap("target")).collect();
+    let failures = first.gap.into_iter().chain(listing.gap("target", wanted.groups)).collect();
     let mut round = Round { failures, warnings: first.warnings, ..Round::default() };
     for (group, at_source) in &source {
         let Some(at_target) = target.groups.get(group) else { continue };

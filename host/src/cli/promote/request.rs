@@ -75,7 +75,7 @@ pub(super) async fn promote(
     };
     let obstacles = Obstacle::all_in(&refused.to_string());
     let may_pass = if obstacles.is_empty() && answer.error_code == ErrorCode::PolicyViolation.number() {
-        // Hosts of earlier releases send no tokens. What an operator could accept, a mirror can also resolve.
+        // Hosts of earlier releases send no tokens. A mirror can resolve every obstacle that an operator could accept.
         let all = Accepted { aborts: true, missing_records: true, unresponsive_brokers: true };
         send(topic, selected, all, true).await?.error_code == 0
     } else {

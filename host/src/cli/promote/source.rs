@@ -8,6 +8,7 @@ use regex::Regex;
 use verbatim::client::cluster::{Cluster, Topics};
 use verbatim::mirror::inventory::{Item, Kind, State};
 use verbatim::mirror::mirror::{MirrorConfig, Plan, dry_run};
+use verbatim::mirror::selection::Selection;
 
 use super::super::Usage;
 use super::super::client::{Bootstrap, ClientProperties};
@@ -54,11 +55,20 @@ impl SourceOptions {
 /// Adds to each copy what it lacks now. Returns the copies whose source has grown within the time `quiet`.
 pub(super) async fn compare(
     mut config: MirrorConfig,
+    selection: &Selection,
     topics: &mut BTreeMap<String, Selected>,
     quiet: Duration,
 ) -> anyhow::Result<BTreeSet<String>> {
     reach(&config.source).await?;
     let listed = Cluster::new(config.source.clone()).topics(Topics::All).await?;
+    let copies: Vec<_> = listed.iter().map(|topic| config.rename.target_name(&topic.name)).collect();
+    let selected =
+        selection.select(copies.iter().zip(&listed).map(|(copy, topic)| (&**copy, topic.internal)));
+    if let Some(lacking) = selected.topics.iter().find(|copy| !topics.contains_key(*copy)) {
+        anyhow::bail!(
+            "nothing was promoted: {lacking} matches and exists at the source, but has no copy; mirror or exclude it"
+        );
+    }
     let mut sources = BTreeMap::new();
     for (copy, _) in topics.iter().filter(|(_, selected)| selected.is_copy()) {
         let source = listed.iter().find(|topic| config.rename.target_name(&topic.name) == **copy);

@@ -226,6 +226,11 @@ impl Place<'_> {
         is_foreign && self.found != self.current.as_ref()
     }
 
+    /// Returns true if a mirror has committed the destination's offset.
+    fn is_mirrors(&self) -> bool {
+        self.found.zip(self.receipt).is_some_and(|(found, receipt)| receipt.covers(found.offset))
+    }
+
     /// Returns the verdict, or `None` if the offset is none of the source.
     fn judge(&self, standing: Standing) -> Option<Verdict> {
         let held = |state, reason: &str, remedy| Some((state, Some(reason.to_owned()), remedy, None));
@@ -237,6 +242,12 @@ impl Place<'_> {
             }
             Reach::Paused => {
                 return held(State::Paused, "the partition is currently not being mirrored", None);
+            }
+            _ if found > current.offset && standing.is_used && standing.is_current && self.is_mirrors() => {
+                let reason = format!(
+                    "the source was reset, but the group has been used at the destination and keeps {found}"
+                );
+                return held(State::Failed, &reason, Some(DECIDE));
             }
             _ if found >= current.offset
                 && (standing.is_used
@@ -272,7 +283,8 @@ impl Place<'_> {
         if current.offset <= end {
             return Some((State::Copied, None, None, commit));
         }
-        Some((State::Pending, Some(format!("the copy ends before it, at {end}")), Some(WAIT), commit))
+        let remedy = Some(WAIT).filter(|_| !matches!(self.reach, Reach::Promoted(_)));
+        Some((State::Pending, Some(format!("the copy ends before it, at {end}")), remedy, commit))
     }
 
     /// Judges an offset that only the destination has.

@@ -220,6 +220,15 @@ impl Board {
         found.map(|(partition, cell)| (partition.clone(), cell.status())).collect()
     }
 
+    /// Does the same as [`Self::uncopied`], with the state and the item of each partition.
+    pub(in crate::mirror) fn uncopied_items(&self) -> BTreeMap<Partition, (State, Item)> {
+        let (uncopied, cells) = (self.uncopied(), lock(&self.partitions));
+        let with_item = |(of, status): (Partition, PartitionStatus)| {
+            cells.get(&of).map(|cell| (of, (status.state, cell.item())))
+        };
+        uncopied.into_iter().filter_map(with_item).collect()
+    }
+
     /// Sends an event.
     pub(in crate::mirror) fn tell(&self, event: Event) {
         self.events.send(event);

@@ -50,15 +50,15 @@ struct Inner {
     has_reached: bool,
     /// The time of the last copied record in milliseconds since 1970, until the copy reaches the source.
     copied_ms: Option<i64>,
-    /// The same time, also afterwards.
-    newest_ms: i64,
+    /// The time at which the last copied record was probably written, in milliseconds since 1970.
+    newest_ms: u64,
     /// Replaces the state while the last known one may be outdated.
     silence: Option<Silence>,
     sizes: Sizes,
     /// True if a mirror with `once` has copied the partition, which then needs no broker any more.
     is_complete: bool,
     is_promoted: bool,
-    /// True while the partition waits for a permission.
+    /// True if the partition waits or has stopped because of a permission.
     is_denied: bool,
     /// The time at which the source last reported its position, in milliseconds since 1970.
     confirmed_ms: Option<u64>,
@@ -104,7 +104,7 @@ impl Cell {
             State::CaughtUp if status.skipped.is_empty() => inventory::State::Copied,
             State::CaughtUp => inventory::State::Different,
             State::Aligning | State::Mirroring => inventory::State::Pending,
-            State::Waiting if inner.is_denied => inventory::State::Denied,
+            State::Waiting | State::Failed if inner.is_denied => inventory::State::Denied,
             state if state.is_stopped() => inventory::State::Failed,
             _ => inventory::State::Unknown,
         };
@@ -192,6 +192,7 @@ impl Cell {
     }
 
     pub(in crate::mirror) fn halt(&self, halt: Halt) {
+        lock(&self.inner).is_denied = halt.is_denied;
         self.change(halt.state, Some(halt.reason), Some(halt.remedy.to_owned()));
     }
 
@@ -237,7 +238,12 @@ impl Cell {
         let moved = end.saturating_sub(inner.status.end);
         inner.sizes.copied(amount.bytes, moved);
         if amount.last_ms > 0 {
-            (inner.copied_ms, inner.newest_ms) = (Some(amount.last_ms), amount.last_ms);
+            inner.copied_ms = Some(amount.last_ms);
+        }
+        if amount.records > 0 {
+            // Producers may choose any timestamp, but a record after the copy has reached its source is new.
+            inner.newest_ms =
+                if inner.has_reached { now_ms() } else { u64::try_from(amount.last_ms).unwrap_or(0) };
         }
         let status = &mut inner.status;
         status.end = status.end.max(end);
@@ -269,10 +275,9 @@ impl Cell {
         lock(&self.inner).silence.as_ref().is_some_and(|silence| silence.is_source)
     }
 
-    /// Returns true if this mirror has copied a record whose timestamp is at most this old.
+    /// Returns true if this mirror has copied a record that is at most this old.
     pub(in crate::mirror) fn has_copied_within(&self, age: Duration) -> bool {
-        let newest_ms = u64::try_from(lock(&self.inner).newest_ms).unwrap_or(0);
-        Duration::from_millis(now_ms().saturating_sub(newest_ms)) <= age
+        Duration::from_millis(now_ms().saturating_sub(lock(&self.inner).newest_ms)) <= age
     }
 
     pub(in crate::mirror) fn is_behind(&self) -> bool {

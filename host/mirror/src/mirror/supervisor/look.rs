@@ -153,7 +153,7 @@ impl Looker {
         std::mem::replace(&mut self.secured, Ok(()))
     }
 
-    /// Stops the topics that are still waiting, so that a mirror with `once` can end.
+    /// Stops the topics that have waited too often, so that a mirror with `once` can end.
     pub(super) fn give_up(&mut self, failures: u32) {
         self.topics.give_up(failures);
         self.publish();

@@ -7,7 +7,7 @@ use verbatim_wire::topic_properties::REPORT;
 
 use crate::cluster::{Partition, TopicSettings};
 use crate::inventory::{self, Inventory, Item, Kind};
-use crate::mirror::state::{PartitionStatus, State};
+use crate::mirror::state::State;
 use crate::mirror::target::Keeper;
 use crate::mirror::topic::Topic;
 
@@ -18,7 +18,7 @@ pub(super) struct Report {
     stored: Option<String>,
     /// The failed partitions of an earlier mirror. Each remains until this one knows better.
     inherited: Vec<Item>,
-    /// True if the source was still written to at the end of a mirror with `once`.
+    /// True if the source was still written to at the end of the mirror.
     pub(super) grows: bool,
 }
 
@@ -35,7 +35,9 @@ impl Report {
 
     /// Returns true if an earlier mirror has reported that this partition lacks records.
     pub(super) fn had_failed(&self, partition: &Partition) -> bool {
-        self.inherited.iter().any(|item| item.name == partition.to_string())
+        self.inherited
+            .iter()
+            .any(|item| item.state == inventory::State::Failed && item.name == partition.to_string())
     }
 
     /// Writes the report if it has changed. `items` are those of its settings, groups and ACLs, and `uncopied` contains all
@@ -45,18 +47,14 @@ impl Report {
         keeper: &Keeper<'_>,
         topic: &Topic,
         items: Vec<Item>,
-        uncopied: &BTreeMap<Partition, PartitionStatus>,
+        uncopied: &BTreeMap<Partition, (State, Item)>,
     ) {
         let Some(stored) = &self.stored else { return };
         let place = |index| Partition { topic: topic.name.clone(), index };
         let uncopied: BTreeMap<String, _> =
             uncopied.range(place(0)..=place(i32::MAX)).map(|(of, one)| (of.to_string(), one)).collect();
-        self.inherited.retain(|item| uncopied.get(&item.name).is_some_and(|status| !lacks_records(status)));
-        let failed = uncopied.iter().filter(|(_, status)| lacks_records(status)).map(|(name, status)| {
-            let mut item = Item::new(Kind::Partition, name, inventory::State::Failed).of(&topic.name);
-            (item.reason, item.remedy) = (status.reason.clone(), status.remedy.clone());
-            item
-        });
+        self.inherited.retain(|item| uncopied.get(&item.name).is_some_and(|one| reported(one).is_none()));
+        let failed = uncopied.values().filter_map(|one| reported(one));
         let growth = self.grows.then(|| {
             let item = Item::topic(&topic.name, inventory::State::Pending);
             item.because("producers still wrote to the source when the mirror ended")
@@ -81,7 +79,15 @@ impl Report {
     }
 }
 
-/// Returns false for problems after which the copy has everything that its source has, such as a deleted source.
-fn lacks_records(status: &PartitionStatus) -> bool {
-    matches!(status.state, State::SourceDataLost | State::SourceTruncated | State::Diverged | State::Failed)
+/// Returns the item of a partition that is not copied, if a promotion must know it. An outage may be the reason for the
+/// promotion, and the copy of a deleted topic cannot get more records.
+fn reported((state, item): &(State, Item)) -> Option<Item> {
+    let mut item = item.clone();
+    match state {
+        State::SourceRecreated => item.state = inventory::State::Different,
+        State::TargetNotExact => return None,
+        _ if !item.state.needs_operator() => return None,
+        _ => {}
+    }
+    Some(item)
 }

@@ -1,19 +1,18 @@
 //! The mirrored topics, and the tasks of their partitions.
 
+mod changes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::task::JoinSet;
-use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::reports::Report;
-use crate::cluster::{self, At, ClusterError, Partition, TopicInfo, TopicSettings};
-use crate::concurrently;
+use crate::cluster::{self, ClusterError, Partition, TopicInfo, TopicSettings};
 use crate::inventory::{self, ALL, Item, Kind};
 use crate::mirror::links::Links;
-use crate::mirror::state::{PartitionStatus, State};
+use crate::mirror::state::State;
 use crate::mirror::status::Cell;
 use crate::mirror::target::{count, is_promoted};
 use crate::mirror::task::Task;
@@ -21,17 +20,12 @@ use crate::mirror::tombstones::Tombstones;
 use crate::mirror::topic::{End, Topic};
 use crate::mirror::trouble::{Halt, Pass, Side, Trouble};
 use crate::settings::{self, is_copy};
-use verbatim_client::BoxFuture;
 
 /// The maximum number of partitions of a topic. Each one needs memory.
 const PARTITIONS_MAX: i32 = 100_000;
 /// Number of consecutive checks in which a topic must be missing to count as deleted. A broker that has just
 /// started may not know all topics.
 const ABSENT_MAX: u32 = 2;
-/// Number of partitions whose offsets are requested at the same time.
-const ASKING_MAX: usize = 128;
-/// The pause between two checks whether the copies have caught up.
-const POLL: Duration = Duration::from_millis(20);
 
 /// All topics that the mirror has selected since its start.
 pub(super) struct Topics {
@@ -50,6 +44,8 @@ struct Known {
     stage: Stage,
     /// The items of its settings, as of the last check.
     settings: Vec<Item>,
+    /// The hash of the source's settings at that time.
+    source_digest: u64,
     report: Report,
     absent: u32,
 }
@@ -127,6 +123,7 @@ impl Topics {
             running: 0,
             stage: Stage::Current,
             settings: Vec::new(),
+            source_digest: 0,
             report: Report::default(),
             absent: 0,
         });
@@ -209,9 +206,7 @@ impl Topics {
 
     pub(super) fn give_up(&mut self, failures: u32) {
         let waiting = self.known.iter().filter_map(|(name, known)| match &known.stage {
-            Stage::Waits(pass, partitions) => {
-                Some((name.clone(), *partitions, Halt::gave_up(failures, &pass.reason)))
-            }
+            Stage::Waits(pass, partitions) => Some((name.clone(), *partitions, pass.final_after(failures)?)),
             _ => None,
         });
         for (name, partitions, halt) in waiting.collect::<Vec<_>>() {
@@ -246,92 +241,16 @@ impl Topics {
         }
     }
 
-    /// Starts the partitions of a mirror with `once` again whose source has changed since they had caught up. Returns
-    /// the topics that have new records.
-    pub(super) async fn copy_again(&mut self) -> Vec<String> {
-        let mut grown = Vec::new();
-        for (partition, cell, position) in self.positions().await {
-            let PartitionStatus { source_start, end, source_epoch, .. } = cell.status();
-            if position != Some((source_start, end, source_epoch)) {
-                grown.extend(position.filter(|position| position.1 > end).map(|_| partition.topic.clone()));
-                cell.reopen();
-                self.begin(&partition.topic, partition.index);
-            }
-        }
-        for (partition, _) in self.links.board.cells().iter().filter(|(_, cell)| cell.is_promoted()) {
-            self.begin(&partition.topic, partition.index);
-        }
-        grown.dedup();
-        grown
-    }
-
-    /// Waits until the copies that had caught up have reached the present ends of their sources, and so have new ones.
-    pub(super) async fn caught_up(&self) {
-        let positions = self.positions().await;
-        let lacks = |(_, cell, position): &(_, Arc<Cell>, Option<(i64, i64, i32)>)| {
-            position.is_some_and(|at| cell.status().end < at.1)
-        };
-        let is_new = |status: &PartitionStatus| status.state == State::Aligning;
-        while positions.iter().any(lacks) || self.links.board.uncopied().values().any(is_new) {
-            sleep(POLL).await;
-        }
-    }
-
-    /// Requests start, end and leader epoch of the source for each partition that has caught up.
-    async fn positions(&self) -> Vec<(Partition, Arc<Cell>, Option<(i64, i64, i32)>)> {
-        let source = &self.links.source;
-        let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
-        for (partition, cell) in
-            self.links.board.cells().into_iter().filter(|(_, cell)| cell.state() == State::CaughtUp)
-        {
-            asked.push(Box::pin(async move {
-                let position = async {
-                    let start = source.list_offset(&partition, At::Earliest, false).await.ok()??.offset;
-                    let end = source.list_offset(&partition, At::Latest, false).await.ok()??.offset;
-                    Some((start, end, source.partition(&partition, false).await.ok()?.leader_epoch))
-                };
-                let position = position.await;
-                (partition, cell, position)
-            }));
-        }
-        concurrently(ASKING_MAX, asked).await
-    }
-
-    /// Records that these topics were still written to when a mirror with `once` ended.
-    pub(super) fn note_growth(&mut self, topics: &[String]) {
-        for name in topics {
-            self.known.get_mut(name).into_iter().for_each(|known| known.report.grows = true);
-            self.links.board.note(
-                name,
-                "producers still write to the source; stop them and mirror again before a promotion",
-            );
-        }
-    }
-
     /// Updates the reports that the copies have.
     pub(super) async fn report(&mut self) {
-        let (uncopied, failed) = (self.links.board.uncopied(), self.links.board.failed_groups_and_acls());
+        let (uncopied, failed) =
+            (self.links.board.uncopied_items(), self.links.board.failed_groups_and_acls());
         for (name, known) in self.known.iter_mut().filter(|(_, known)| !known.topic.is_promoted()) {
             let settings = known.settings.iter().filter(|item| item.name != ALL);
             let failed = failed.iter().filter(|(_, topics)| topics.is_empty() || topics.contains(name));
             let items: Vec<Item> = settings.chain(failed.map(|(item, _)| item)).cloned().collect();
             known.report.update(&self.links.keeper(), &known.topic, items, &uncopied).await;
         }
-    }
-
-    /// Returns true if a topic of the source has partitions that have not been started.
-    pub(super) async fn has_new_partitions(&self) -> bool {
-        let current = self.known.iter().filter(|(_, known)| matches!(known.stage, Stage::Current));
-        let names: Vec<String> = current.map(|(name, _)| name.clone()).collect();
-        let is_grown =
-            |info: &TopicInfo| self.known.get(&info.name).is_some_and(|known| known.running < count(info));
-        !names.is_empty()
-            && self
-                .links
-                .source
-                .topics(cluster::Topics::Named(&names))
-                .await
-                .is_ok_and(|found| found.iter().any(is_grown))
     }
 
     /// Returns the items of all topics and their settings.
@@ -381,7 +300,21 @@ impl Known {
     /// Ensures that the copy exists with the partitions and settings of its source, unless it was promoted.
     async fn follow(&mut self, links: &Links, info: &TopicInfo, facts: Facts<'_>) -> Result<(), Trouble> {
         let (keeper, topic) = (links.keeper(), &self.topic);
-        let source = facts.source.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+        links.config.check_destination(facts.cluster)?;
+        let source = match facts.source {
+            Ok(source) => source,
+            Err(error) => {
+                // An existing copy must learn that it is no longer current.
+                if self.running == 0
+                    && let Ok(copy) = keeper.configs(topic).await
+                    && keeper.check(topic, &copy).is_ok()
+                {
+                    self.report.found(&copy, true);
+                }
+                return Err(Trouble::of_cluster(Side::Source, &error));
+            }
+        };
+        self.source_digest = changes::digest(&source);
         if settings::is_protected(&source) {
             return Err(Trouble::Pass("source: the topic is a copy, and no host leads it".to_owned().into()));
         }

@@ -62,11 +62,13 @@ fn a_copy_gets_the_newest_commit_that_it_has_reached() {
 fn resets_and_deletions_are_followed_unless_the_group_has_been_used() {
     let unused = || found("copy", &[90, 40]);
     assert_eq!(decide(&[&[20, -1]], unused(), &[90, 40], END), (State::Copied, vec![20, -1]));
-    for (target, receipts, reach) in
-        [(unused(), [90, 30], END), (listed(unused(), "consumer", false), [90, 40], END)]
-    {
-        assert_eq!(decide(&[&[20, -1]], target, &receipts, reach), (State::Moved, vec![]));
-    }
+    assert_eq!(decide(&[&[20, -1]], unused(), &[80, 40], END), (State::Moved, vec![]));
+    // The group would skip the records that it was meant to read again.
+    assert_eq!(decide(&[&[20, -1]], unused(), &[90, 30], END), (State::Failed, vec![]));
+    assert_eq!(
+        decide(&[&[20, -1]], listed(unused(), "consumer", false), &[90, 40], END),
+        (State::Failed, vec![])
+    );
     assert_eq!(decide(&[&[20, -1]], unused(), &[90, 40], Reach::Promoted(100)), (State::Different, vec![20]));
     assert_eq!(decide(&[&[90, 40]], found("copy", &[5, 40]), &[90, 40], END), (State::Moved, vec![]));
 }

@@ -1,0 +1,124 @@
+//! Finds out what has changed at the source since the last check.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use verbatim_client::BoxFuture;
+
+use super::{Stage, Topics};
+use crate::cluster::{self, At, Partition, TopicInfo, TopicSettings};
+use crate::concurrently;
+use crate::mirror::state::{PartitionStatus, State};
+use crate::mirror::status::Cell;
+use crate::mirror::target::count;
+use crate::settings;
+
+/// Number of partitions whose offsets are requested at the same time.
+const ASKING_MAX: usize = 128;
+/// The pause between two checks whether the copies have caught up.
+const POLL: Duration = Duration::from_millis(20);
+
+impl Topics {
+    /// Returns true if a topic of the source has new partitions or other settings.
+    pub(in super::super) async fn have_changed(&self) -> bool {
+        let current = self.known.iter().filter(|(_, known)| matches!(known.stage, Stage::Current));
+        let names: Vec<String> = current.map(|(name, _)| name.clone()).collect();
+        if names.is_empty() {
+            return false;
+        }
+        let source = &self.links.source;
+        let listed = source.topics(cluster::Topics::Named(&names)).await.unwrap_or_default();
+        let is_grown =
+            |info: &TopicInfo| self.known.get(&info.name).is_some_and(|known| known.running < count(info));
+        let settings = settings::read(source, &Vec::from_iter(names.iter().map(String::as_str)))
+            .await
+            .unwrap_or_default();
+        let mut settings =
+            settings.iter().filter_map(|(name, found)| Some((self.known.get(name)?, found.as_ref().ok()?)));
+        listed.iter().any(is_grown) || settings.any(|(known, found)| known.source_digest != digest(found))
+    }
+
+    /// Returns the topics whose source grows within this time.
+    pub(in super::super) async fn growing_within(&self, time: Duration) -> Vec<String> {
+        let before = self.positions().await;
+        sleep(time).await;
+        let grown = before
+            .into_iter()
+            .filter(|(_, cell, position)| position.is_some_and(|at| cell.status().source_end > at.1));
+        let mut topics: Vec<String> = grown.map(|(partition, ..)| partition.topic).collect();
+        topics.sort_unstable();
+        topics.dedup();
+        topics
+    }
+
+    /// Starts the partitions of a mirror with `once` again whose source has changed since they had caught up. Returns
+    /// the topics that have new records.
+    pub(in super::super) async fn copy_again(&mut self) -> Vec<String> {
+        let mut grown = Vec::new();
+        for (partition, cell, position) in self.positions().await {
+            let PartitionStatus { source_start, end, source_epoch, .. } = cell.status();
+            if position != Some((source_start, end, source_epoch)) {
+                grown.extend(position.filter(|position| position.1 > end).map(|_| partition.topic.clone()));
+                cell.reopen();
+                self.begin(&partition.topic, partition.index);
+            }
+        }
+        for (partition, _) in self.links.board.cells().iter().filter(|(_, cell)| cell.is_promoted()) {
+            self.begin(&partition.topic, partition.index);
+        }
+        grown.dedup();
+        grown
+    }
+
+    /// Waits until the copies that had caught up have reached the present ends of their sources, and so have new ones.
+    pub(in super::super) async fn caught_up(&self) {
+        let positions = self.positions().await;
+        let lacks = |(_, cell, position): &(_, Arc<Cell>, Option<(i64, i64, i32)>)| {
+            position.is_some_and(|at| cell.status().end < at.1)
+        };
+        let is_new = |status: &PartitionStatus| status.state == State::Aligning;
+        while positions.iter().any(lacks) || self.links.board.uncopied().values().any(is_new) {
+            sleep(POLL).await;
+        }
+    }
+
+    /// Requests start, end and leader epoch of the source for each partition that has caught up.
+    async fn positions(&self) -> Vec<(Partition, Arc<Cell>, Option<(i64, i64, i32)>)> {
+        let source = &self.links.source;
+        let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
+        for (partition, cell) in
+            self.links.board.cells().into_iter().filter(|(_, cell)| cell.state() == State::CaughtUp)
+        {
+            asked.push(Box::pin(async move {
+                let position = async {
+                    let start = source.list_offset(&partition, At::Earliest, false).await.ok()??.offset;
+                    let end = source.list_offset(&partition, At::Latest, false).await.ok()??.offset;
+                    Some((start, end, source.partition(&partition, false).await.ok()?.leader_epoch))
+                };
+                let position = position.await;
+                (partition, cell, position)
+            }));
+        }
+        concurrently(ASKING_MAX, asked).await
+    }
+
+    /// Records that these topics were still written to when the mirror ended.
+    pub(in super::super) fn note_growth(&mut self, topics: &[String]) {
+        for name in topics {
+            self.known.get_mut(name).into_iter().for_each(|known| known.report.grows = true);
+            self.links.board.note(
+                name,
+                "producers still write to the source; stop them and mirror again before a promotion",
+            );
+        }
+    }
+}
+
+/// Returns a hash of the effective settings of a source.
+pub(super) fn digest(source: &TopicSettings) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    settings::effective(source).iter().for_each(|(name, one)| (name, &one.value).hash(&mut hasher));
+    hasher.finish()
+}
