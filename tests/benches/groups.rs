@@ -38,7 +38,7 @@ fn main() -> anyhow::Result<()> {
     runtime.spawn(relay_all(relay, behind, rtt));
     let listeners = [
         format!("listeners=NEAR://{near},FAR://{behind}"),
-        format!("advertised.listeners=NEAR://{near},FAR://{far}"),
+        format!("advertised.listeners=PLAINTEXT://{near},NEAR://{near},FAR://{far}"),
         "inter.broker.listener.name=NEAR".to_owned(),
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,NEAR:PLAINTEXT,FAR:PLAINTEXT".to_owned(),
     ];

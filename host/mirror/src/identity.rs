@@ -27,7 +27,8 @@ pub(crate) async fn compare(
     };
     let (ours, brokers, id) = ask(Side::Source, source).await?;
     let (theirs, other_brokers, other_id) = ask(Side::Target, target).await?;
-    if let Some(topic) = shared_topic(&ours, &theirs) {
+    let id = id.filter(|id| other_id.as_ref() == Some(id));
+    if let Some(topic) = shared_topic(&ours, &theirs).filter(|_| id.is_some()) {
         return Ok(Some(Same::Topic(topic.name.clone())));
     }
     if let Some(broker) =
@@ -36,9 +37,7 @@ pub(crate) async fn compare(
         return Ok(Some(Same::Cluster(format!("both have a broker with the address {}", broker.address))));
     }
     let has_no_ids = !ours.is_empty() && ours == theirs && ours.iter().all(|topic| topic.id.is_nil());
-    Ok(id
-        .filter(|id| has_no_ids && other_id.as_ref() == Some(id))
-        .map(|id| Same::Cluster(format!("both have the cluster id {id}"))))
+    Ok(id.filter(|_| has_no_ids).map(|id| Same::Cluster(format!("both have the cluster id {id}"))))
 }
 
 fn shared_topic<'a>(ours: &'a [TopicInfo], theirs: &[TopicInfo]) -> Option<&'a TopicInfo> {

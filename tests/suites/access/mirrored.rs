@@ -93,9 +93,15 @@ impl Pair {
         host.create_topic("taken", 1, &[])?;
         let file = self.file("[mirror]")?;
         let taken = ["mirror", "--config-file", &file, "--once", "--rename", "sales=taken"];
-        let planned = self.mirror(host, "--dry-run")?.success()?;
+        // The users and one quota cannot be copied.
+        let incomplete = |mode| {
+            let output = self.mirror(host, mode)?;
+            ensure!(output.status.code() == Some(1) && output.stdout.contains("users: 2 failed"), "{output}");
+            Ok(output.stdout)
+        };
+        let planned = incomplete("--dry-run")?;
         self.reaches(&BTreeSet::new(), &[])?;
-        let done = self.mirror(host, "--once")?.success()?;
+        let done = incomplete("--once")?;
         ensure!(host.verbatim(&taken, b"")?.status.code() == Some(1));
         for line in [
             "ACL `Deny Read for User:bob from * on topic eu.sales` is copied",

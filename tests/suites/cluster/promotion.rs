@@ -87,11 +87,8 @@ impl Trial {
         count(self.promote(".*", &FORCED)?, "  promoted")?;
         count(self.promote(".*", &[])?, "already normal")?;
         self.is_verified(source, &["--topics", UNCHANGED], "identical")?;
-        let late = verbatim(&mirror)?;
-        ensure!(
-            !late.status.success() && late.stdout.contains("If the topic was promoted"),
-            "a mirror accepts promoted topics: {late}"
-        );
+        let late = verbatim(&mirror)?.success()?;
+        ensure!(late.contains(&format!("partitions: {} promoted", sources::partitions().len())), "{late}");
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use verbatim_wire::topic_properties::{REPORT, SOURCE_TOPIC_ID};
 
 use super::plan::TopicsByName;
 use super::report::Both;
-use crate::cluster::{Cluster, TopicInfo, TopicSettings, id_text};
+use crate::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, id_text};
 use crate::inventory::{ALL, Inventory, Item, Kind, State};
 use crate::settings::{self, Destination, Topic};
 
@@ -18,6 +18,10 @@ pub(super) async fn compare(clusters: Both<&Cluster>, topics: &Both<TopicsByName
         pairs.iter().map(|(one, copy)| (one.name.as_str(), copy.name.as_str())).unzip();
     let (source, target) =
         tokio::join!(settings::read(clusters.source, &ours), settings::read(clusters.target, &theirs));
+    if matches!((&source, &target), (Err(ClusterError::Unsupported(_)), Err(ClusterError::Unsupported(_)))) {
+        // Neither side has settings.
+        return Vec::new();
+    }
     let has_copies = target.iter().flat_map(BTreeMap::values).flatten().any(settings::is_copy);
     let cluster = match has_copies {
         true => {

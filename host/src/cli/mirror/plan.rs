@@ -243,7 +243,7 @@ a      2          10            100         120   0";
                 "a (id ID) exists, not exact, partitions 3: cannot be mirrored: it is not exact; remedy: delete it"
             )
         );
-        planned.copy = None;
+        (planned.copy, planned.reason) = (None, None);
         for (step, expected) in [
             (Step::Create, "does not exist: would be created and copied, partitions 3"),
             (Step::Pause, "does not exist: paused, would not be copied"),
