@@ -4,11 +4,14 @@
 mod clients;
 mod compaction;
 mod faults;
+mod followers;
 mod listeners;
 mod load;
+mod membership;
 mod misuse;
 mod promotion;
 pub(crate) mod refused;
+mod retries;
 mod returned;
 mod second;
 mod secured;

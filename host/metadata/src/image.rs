@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
@@ -19,6 +20,29 @@ pub struct Image {
     pub(crate) topics: BTreeMap<String, Arc<Topic>>,
     pub(crate) names: HashMap<Uuid, String>,
     pub(crate) settings: BTreeMap<Resource, Arc<BTreeMap<String, String>>>,
+    pub(crate) alone: Arc<BTreeMap<(Uuid, usize), Alone>>,
+}
+
+/// A period in which a host is the leader and the only in-sync replica of a partition, after the others have left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Alone {
+    /// The host.
+    pub node: i32,
+    /// The moment at which this process has learned that the period began.
+    pub seen: Instant,
+    /// The length of the period by the controller's clock, once the partition has lost its leader.
+    pub lasted: Option<Duration>,
+    /// The beginning by the controller's clock, in milliseconds.
+    pub(crate) began_ms: i64,
+}
+
+impl Alone {
+    /// Describes a period, for example in a simulation.
+    #[must_use]
+    pub fn new(node: i32, seen: Instant, lasted: Option<Duration>) -> Self {
+        Self { node, seen, lasted, began_ms: 0 }
+    }
 }
 
 /// A resource with settings.
@@ -167,6 +191,45 @@ impl Image {
             topic.partitions.iter().enumerate().map(move |(index, partition)| (topic, index, partition))
         });
         all.filter(move |(_, _, partition)| partition.replicas.contains(&node))
+    }
+
+    /// Returns the period in which a host is or was last alone with a partition. Returns `None` if the partition has had another in-sync
+    /// replica or a new leader since, or if a snapshot hides the beginning.
+    #[must_use]
+    pub fn alone(&self, topic: Uuid, index: usize) -> Option<Alone> {
+        self.alone.get(&(topic, index)).copied()
+    }
+
+    /// Sets the result of [`Self::alone`].
+    pub fn set_alone(&mut self, topic: Uuid, index: usize, alone: Option<Alone>) {
+        match alone {
+            Some(alone) => Arc::make_mut(&mut self.alone).insert((topic, index), alone),
+            None if self.alone(topic, index).is_none() => None,
+            None => Arc::make_mut(&mut self.alone).remove(&(topic, index)),
+        };
+    }
+
+    /// Adds a topic, or replaces the one with its id.
+    pub fn set_topic(&mut self, topic: Topic) {
+        self.names.insert(topic.id, topic.name.clone());
+        self.topics.insert(topic.name.clone(), Arc::new(topic));
+    }
+
+    /// Removes a topic with its settings.
+    pub fn remove_topic(&mut self, id: Uuid) {
+        let Some(name) = self.names.remove(&id) else { return };
+        let partitions = self.topics.remove(&name).map_or(0, |topic| topic.partitions.len());
+        (0..partitions).for_each(|index| self.set_alone(id, index, None));
+        self.settings.remove(&Resource { kind: TOPIC, name });
+    }
+
+    /// Sets the value that a topic has for a setting. `None` restores the default.
+    pub fn set_topic_setting(&mut self, topic: &str, name: &str, value: Option<&str>) {
+        let settings = self.settings.entry(Resource { kind: TOPIC, name: topic.to_owned() }).or_default();
+        match value {
+            Some(value) => Arc::make_mut(settings).insert(name.to_owned(), value.to_owned()),
+            None => Arc::make_mut(settings).remove(name),
+        };
     }
 
     fn setting(&self, kind: i8, resource: &str, name: &str) -> Option<&str> {

@@ -154,7 +154,13 @@ impl Member {
     /// Returns true if the metadata was complete a moment ago. It is outdated after this process was paused, or while no controller answers.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        self.as_of.lock().unwrap_or_else(PoisonError::into_inner).elapsed() < OUTDATED_AFTER
+        self.as_of().elapsed() < OUTDATED_AFTER
+    }
+
+    /// Returns a moment for which the result of a following call of [`Self::image`] is complete.
+    #[must_use]
+    pub fn as_of(&self) -> Instant {
+        *self.as_of.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a receiver of all future metadata.

@@ -1,0 +1,1 @@
+//! A host follows its controllers, and answers like a stock broker.

@@ -1,0 +1,1 @@
+//! A mirror outlasts the temporary states of hosts and brokers.
