@@ -28,7 +28,7 @@ use crate::host::Host;
 use crate::listeners::Listener;
 use crate::metrics::{self, Endpoint, Monitor};
 use crate::partition::{self, Appender, Folder, Judges, Partitions, Setup, Worker, compaction, retention};
-use crate::steward::Steward;
+use crate::reconciler::Reconciler;
 use crate::topics::{Choosing, Topics};
 
 /// The interval at which idle producers are removed.
@@ -319,7 +319,8 @@ fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
     if let Some(cluster) = &host.cluster {
         upkeep.spawn(Arc::clone(cluster).follow_records());
         upkeep.spawn(Arc::clone(cluster).reserve_producer_ids(Arc::clone(&host.partitions)));
-        upkeep.spawn(steward(host, cluster).run());
+        let reconciler = Reconciler::new(cluster, &host.catalogue, &host.partitions, &host.topics);
+        upkeep.spawn(Arc::new(reconciler).run());
         let member = Arc::clone(&cluster.member);
         upkeep.spawn(cluster::follow_security(member, Arc::clone(&host.catalogue)));
         let (catalogue, partitions) = (Arc::clone(&host.catalogue), Arc::clone(&host.partitions));
@@ -342,15 +343,6 @@ fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
         upkeep.spawn(flush_periodically(Arc::downgrade(host)));
     }
     upkeep
-}
-
-fn steward(host: &Host, cluster: &Arc<Cluster>) -> Steward {
-    Steward {
-        cluster: Arc::clone(cluster),
-        catalogue: Arc::clone(&host.catalogue),
-        partitions: Arc::clone(&host.partitions),
-        topics: Arc::clone(&host.topics),
-    }
 }
 
 /// Listens on all addresses for clients, and replaces port 0 in the configuration by the selected port. Returns the server and

@@ -87,6 +87,8 @@ pub(crate) struct Snapshot {
     pub(crate) users: Arc<Users>,
     /// The partitions that lack data which other replicas may have. This host must not lead them.
     pub(crate) incomplete: BTreeSet<PartitionId>,
+    /// The replication factors of ordinary partitions that leave a host with fewer replicas, until they have all of them again.
+    pub(crate) reduced: BTreeMap<PartitionId, usize>,
     /// Names of deleted topics that must not be auto-created without their properties. See
     /// [`Topic::needs_properties`].
     deleted_special: BTreeSet<String>,
@@ -149,6 +151,7 @@ impl Snapshot {
     pub(crate) fn remove(&mut self, name: &str) {
         if let Some(topic) = self.topics.remove(name) {
             self.ids.remove(&topic.id);
+            self.incomplete.retain(|id| id.topic != topic.id);
             if topic.needs_properties() && self.deleted_special.len() < DELETED_MAX {
                 self.deleted_special.insert(topic.name.clone());
             }
@@ -211,6 +214,21 @@ impl Catalogue {
             quotas,
             ..Snapshot::clone(&self.current.load())
         }));
+    }
+
+    /// Changes [`Snapshot::reduced`]. If the disk refuses this, the change is kept in memory, because ordinary topics must not depend
+    /// on the disk of a host.
+    pub(crate) fn update_reduced(&self, change: impl FnOnce(&mut BTreeMap<PartitionId, usize>)) {
+        let _guard = self.write.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut draft = Snapshot::clone(&self.current.load());
+        change(&mut draft.reduced);
+        if draft.reduced == self.current.load().reduced {
+            return;
+        }
+        if let Err(error) = store(self.io.as_ref(), &self.path, &draft) {
+            tracing::warn!(%error, "the replication factors of moved partitions are kept in memory only");
+        }
+        self.current.store(Arc::new(draft));
     }
 
     /// Records the identity of this host in a cluster, and the cluster's id if it is known.
@@ -321,6 +339,7 @@ fn fresh() -> Snapshot {
         acls: Arc::default(),
         users: Arc::default(),
         incomplete: BTreeSet::new(),
+        reduced: BTreeMap::new(),
         deleted_special: BTreeSet::new(),
     }
 }

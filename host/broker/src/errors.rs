@@ -19,6 +19,9 @@ pub(crate) struct ApiError {
     pub(crate) text: String,
 }
 
+/// The topics for which a step has failed or must wait, with the reasons.
+pub(crate) type Failures = std::collections::BTreeMap<uuid::Uuid, ApiError>;
+
 impl ApiError {
     /// Creates an error. Messages above the maximum length are truncated.
     pub(crate) fn new(code: ErrorCode, text: impl Into<String>) -> Self {

@@ -30,7 +30,7 @@ mod lockstep;
 pub mod metrics;
 mod partition;
 mod quotas;
-mod steward;
+mod reconciler;
 mod throttle;
 mod topic_id;
 mod topics;

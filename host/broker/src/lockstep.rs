@@ -14,7 +14,7 @@
 //! | its last epoch ends with its last batch | may include the following offsets without batches, and those that the source has reported |
 //! | it proposes to remove a follower from the ISR | depends on time, so the model decides which one is late |
 //! | a follower fetches one batch | sends several, of which the first one counts |
-//! | it checks the epoch of a batch (rules 8 and 9) | does so in `cluster.rs` and `steward/replicas.rs`, with the same functions |
+//! | it checks the epoch of a batch (rules 8 and 9) | does so in `cluster/epochs.rs` and `reconciler/plan/epochs.rs`, with the same functions |
 //!
 //! The controller, stock brokers and the source exist only in the model.
 

@@ -1,14 +1,15 @@
-//! Creates, deletes and alters topics and adds partitions. Changes are serialized, and each one is durable
-//! before its response.
+//! Creates, deletes and alters topics and adds partitions. The changes of a topic are serialized, and each one
+//! is durable before its response.
 //!
 //! The catalogue contains the intended state, and the append threads own the partitions. A new topic is in
 //! the catalogue as `creating` before its folders are created. A deleted topic remains there as `deleting`
 //! until its folders are removed. At startup, the host removes topics in either state.
 
 mod choosing;
-mod hand_over;
+mod copies;
+mod locks;
 mod mirrors;
-mod promotion;
+pub(crate) mod promotion;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,7 +19,10 @@ use verbatim_wire::error::ErrorCode;
 
 pub use self::choosing::{Choosing, TopicKeys};
 pub use self::mirrors::MirrorClient;
+pub(crate) use self::locks::Locked;
+use self::locks::Locks;
 use self::mirrors::Mirrors;
+use self::promotion::Progress;
 use crate::catalogue::properties::{self, PROPERTIES};
 use crate::catalogue::settings::{self, Settings, Values};
 use crate::catalogue::{self, Catalogue, PartitionId, Snapshot, State, Topic, module_keys};
@@ -63,8 +67,8 @@ pub(crate) struct Topics {
     cluster: Option<Arc<Cluster>>,
     /// The clients that write to exact topics.
     pub(crate) mirrors: Mirrors,
-    /// Serializes changes.
-    admin: tokio::sync::Mutex<()>,
+    pub(crate) locks: Locks,
+    pub(crate) progress: Progress,
 }
 
 impl Topics {
@@ -76,97 +80,80 @@ impl Topics {
         judges: Arc<dyn Judges>,
         cluster: Option<Arc<Cluster>>,
     ) -> Self {
-        let (mirrors, admin) = (Mirrors::default(), tokio::sync::Mutex::default());
-        Self { config, catalogue, partitions, groups, judges, cluster, mirrors, admin }
+        let (mirrors, locks, progress) = Default::default();
+        Self { config, catalogue, partitions, groups, judges, cluster, mirrors, locks, progress }
     }
 
-    /// Creates a topic. With `validate_only`, only returns the topic that would be created.
+    /// Waits for the permission to change a topic. A standalone host changes one topic at a time, because it never waits for others.
+    async fn lock(&self, name: &str) -> Locked<'_> {
+        self.locks.lock(if self.cluster.is_some() { name } else { "" }).await
+    }
+
+    /// Creates topics with different names, and returns them in the same order. With `validate_only`, only returns the topics that
+    /// would be created.
+    pub(crate) async fn create_all(&self, new: Vec<NewTopic>, validate_only: bool) -> Vec<Result<Topic, ApiError>> {
+        if let Some(cluster) = &self.cluster {
+            return self.create_copies(cluster, new, validate_only).await;
+        }
+        let mut created = Vec::new();
+        for new in new {
+            created.push(self.create(new, validate_only).await);
+        }
+        created
+    }
+
+    /// Creates a topic on a standalone host.
     pub(crate) async fn create(&self, new: NewTopic, validate_only: bool) -> Result<Topic, ApiError> {
-        let _one_at_a_time = self.admin.lock().await;
-        let replicas = new.replicas;
-        let topic = self.judged(new)?;
-        self.validate_keys((&Values::new(), &topic.values)).await?;
+        let _locked = self.lock(&new.name).await;
+        let topic = self.prepare(&self.catalogue.snapshot(), new, validate_only).await?;
         if validate_only {
             return Ok(topic);
         }
-        // First remove a topic of this name whose creation or deletion failed. No other change of it is in
-        // progress.
-        if let Some(left) = self.catalogue.snapshot().topics.get(&topic.name) {
-            self.remove(left).await?;
-        }
-        let topic = match &self.cluster {
-            Some(cluster) => cluster.create(topic, replicas).await?,
-            None => topic,
-        };
-        let made = Arc::new(topic);
-        if let Err(error) = self.open_new(&made).await {
+        if let Some(Err(error)) = self.open_new(&[Arc::new(topic.clone())]).await.pop() {
             // The client has no confirmation yet, so undo the creation.
-            if let Err(left) = self.remove(&made).await {
-                tracing::error!(topic = made.name, error = %left, "the remains of a failed topic creation are not removed yet");
-            }
-            if let Some(cluster) = &self.cluster {
-                cluster.abandon(&made.name, made.id).await;
+            if let Err(left) = self.remove(&topic).await {
+                tracing::error!(topic = topic.name, error = %left, "the remains of a failed topic creation are not removed yet");
             }
             return Err(error);
         }
-        if let Some(cluster) = &self.cluster {
-            cluster.created(&made.name);
+        let (partitions, exact) = (topic.partitions, topic.settings.exact);
+        tracing::info!(topic = topic.name, partitions, exact, "topic created");
+        Ok(topic)
+    }
+
+    /// Checks a new topic, and removes one of the same name whose creation or deletion has failed.
+    async fn prepare(&self, snapshot: &Snapshot, new: NewTopic, validate_only: bool) -> Result<Topic, ApiError> {
+        let topic = self.judged(snapshot, new)?;
+        self.validate_keys((&Values::new(), &topic.values)).await?;
+        if let Some(left) = snapshot.topics.get(&topic.name).filter(|_| !validate_only) {
+            self.remove(left).await?;
         }
-        tracing::info!(
-            topic = made.name,
-            partitions = made.partitions,
-            exact = made.settings.exact,
-            "topic created"
-        );
-        Ok(Arc::unwrap_or_clone(made))
+        Ok(topic)
     }
 
-    /// Adds a copy that the cluster has assigned to this host. It is empty until its data has been fetched.
-    pub(crate) async fn add(&self, topic: Topic) -> Result<(), ApiError> {
-        let _one_at_a_time = self.admin.lock().await;
-        let (name, partitions) = (topic.name.clone(), topic.partitions);
-        self.open_new(&Arc::new(topic)).await?;
-        tracing::info!(topic = name, partitions, "a copy is fetched from the cluster");
-        Ok(())
-    }
-
-    /// Applies what other hosts have changed: the properties of a copy, and its number of partitions.
-    pub(crate) async fn align(&self, id: Uuid, partitions: u32) -> Result<(), ApiError> {
-        let _one_at_a_time = self.admin.lock().await;
-        let snapshot = self.catalogue.snapshot();
-        let copy = self.cluster.as_ref().and_then(|cluster| cluster.copy(id));
-        let (Some(topic), Some(copy)) = (snapshot.topic_by_id(id), copy) else { return Ok(()) };
-        let aligned = Topic {
-            partitions: partitions.max(topic.partitions),
-            settings: Settings::read(&copy.properties)?,
-            values: copy.properties,
-            generation: topic.generation.saturating_add(1),
-            ..Topic::clone(topic)
+    /// Creates the partitions of topics, then shows the topics. Returns their results in the same order.
+    async fn open_new(&self, topics: &[Arc<Topic>]) -> Vec<Result<(), ApiError>> {
+        let opened = async {
+            self.put_all(topics.iter().map(|topic| Topic { state: State::Creating, ..Topic::clone(topic) }))?;
+            let (together, mut opened) = (self.partitions.together(), Vec::new());
+            for topic in topics {
+                opened.push(self.partitions.open_together(topic, 0..topic.partitions, Folder::New, &together).await);
+            }
+            self.partitions.finish(together).await?;
+            let complete = topics.iter().zip(&opened).filter(|(_, opened)| opened.is_ok());
+            self.put_all(complete.map(|(topic, _)| Topic::clone(topic)))?;
+            Ok(opened)
         };
-        self.open_added(topic, &aligned).await?;
-        self.apply(aligned).await
+        opened.await.unwrap_or_else(|error| vec![Err(error); topics.len()])
     }
 
-    /// Replaces a partition of a copy by an empty one. Its data is then fetched from its leader.
-    pub(crate) async fn replace_partition(&self, topic: &Arc<Topic>, index: u32) -> Result<(), ApiError> {
-        let _one_at_a_time = self.admin.lock().await;
-        self.partitions.open_partitions(topic, index..index.saturating_add(1), Folder::NewOrLeft).await
-    }
-
-    /// Creates the partitions of a topic, then shows the topic.
-    async fn open_new(&self, topic: &Arc<Topic>) -> Result<(), ApiError> {
-        self.put(&Topic { state: State::Creating, ..Topic::clone(topic) })?;
-        self.partitions.open_partitions(topic, 0..topic.partitions, Folder::New).await?;
-        self.put(topic)
-    }
-
-    /// Deletes the topic that `find` returns, with its data. `find` is called when no other change is in
-    /// progress.
+    /// Deletes the topic of a standalone host that `find` returns, with its data. `find` is called when no other
+    /// change is in progress.
     pub(crate) async fn delete(
         &self,
         find: impl FnOnce(&Snapshot) -> Result<Arc<Topic>, ApiError>,
     ) -> Result<Arc<Topic>, ApiError> {
-        let _one_at_a_time = self.admin.lock().await;
+        let _locked = self.lock("").await;
         let topic = find(&self.catalogue.snapshot())?;
         self.remove(&topic).await?;
         tracing::info!(topic = topic.name, "topic deleted");
@@ -185,7 +172,7 @@ impl Topics {
         change: Change<'_>,
         edit: impl FnOnce(&mut Values) -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
-        let _one_at_a_time = self.admin.lock().await;
+        let _locked = self.lock(change.topic).await;
         let snapshot = self.catalogue.snapshot();
         let topic = snapshot.topic(change.topic).ok_or_else(|| ApiError::unknown_topic(change.topic))?;
         let mut values = topic.values.clone();
@@ -219,7 +206,7 @@ impl Topics {
 
     /// Increases the number of partitions of a topic to `count`.
     pub(crate) async fn grow(&self, change: Change<'_>, count: i32) -> Result<(), ApiError> {
-        let _one_at_a_time = self.admin.lock().await;
+        let _locked = self.lock(change.topic).await;
         let snapshot = self.catalogue.snapshot();
         let topic = snapshot.topic(change.topic).ok_or_else(|| ApiError::unknown_topic(change.topic))?;
         if topic.settings.exact && !change.by_mirror {
@@ -243,7 +230,7 @@ impl Topics {
         }
         let grown = Topic { partitions: total, ..Topic::clone(topic) };
         self.open_added(topic, &grown).await?;
-        self.apply(grown).await
+        self.apply_here(grown).await
     }
 
     /// Creates the partitions that `grown` has in addition to `topic`. This comes first, because the catalogue must list only existing
@@ -258,11 +245,16 @@ impl Topics {
         opened
     }
 
-    /// Stores a changed topic in the catalogue, then passes it to the append threads.
-    pub(crate) async fn apply(&self, topic: Topic) -> Result<(), ApiError> {
+    /// Records changed properties in the cluster, then applies them on this host.
+    async fn apply(&self, topic: Topic) -> Result<(), ApiError> {
         if let Some(cluster) = &self.cluster {
             cluster.alter(&topic).await?;
         }
+        self.apply_here(topic).await
+    }
+
+    /// Stores a changed topic in the catalogue, then passes it to the append threads.
+    async fn apply_here(&self, topic: Topic) -> Result<(), ApiError> {
         self.put(&topic)?;
         let topic = Arc::new(topic);
         for index in 0..topic.partitions {
@@ -275,16 +267,33 @@ impl Topics {
 
     /// Removes a topic and its data. Also completes the removal of a partly removed topic.
     pub(crate) async fn remove(&self, topic: &Topic) -> Result<(), ApiError> {
-        self.put(&Topic { state: State::Deleting, ..topic.clone() })?;
-        self.partitions.remove_partitions(topic, 0..topic.partitions).await?;
-        let removed = Arc::new(topic.clone());
-        self.remove_unused_partitions(|name| (name == topic.name).then_some(&removed)).await;
-        self.catalogue.update(|draft| {
-            draft.remove(&topic.name);
-            Ok(())
-        })?;
-        self.groups.forget_topic(topic.id).await;
-        Ok(())
+        self.remove_all(&[Arc::new(topic.clone())]).await.pop().unwrap_or(Ok(()))
+    }
+
+    /// Does the same as [`Self::remove`] for several topics, and returns their results in the same order.
+    pub(crate) async fn remove_all(&self, topics: &[Arc<Topic>]) -> Vec<Result<(), ApiError>> {
+        let removed = async {
+            self.put_all(topics.iter().map(|topic| Topic { state: State::Deleting, ..Topic::clone(topic) }))?;
+            let (mut results, mut gone) = (Vec::new(), BTreeMap::new());
+            for topic in topics {
+                let removed = self.partitions.remove_partitions(topic, 0..topic.partitions).await;
+                gone.extend(removed.is_ok().then_some((topic.name.as_str(), topic)));
+                results.push(removed);
+            }
+            if gone.is_empty() {
+                return Ok(results);
+            }
+            self.remove_unused_partitions(|name| gone.get(name).copied()).await;
+            self.catalogue.update(|draft| {
+                gone.keys().for_each(|name| draft.remove(name));
+                Ok(())
+            })?;
+            for topic in gone.values() {
+                self.groups.forget_topic(topic.id).await;
+            }
+            Ok(results)
+        };
+        removed.await.unwrap_or_else(|error| vec![Err(error); topics.len()])
     }
 
     /// Removes partition folders that are not in the catalogue, which an interrupted increase of the partition
@@ -310,16 +319,24 @@ impl Topics {
     }
 
     /// Stores a topic in the catalogue.
-    pub(crate) fn put(&self, topic: &Topic) -> Result<(), ApiError> {
+    fn put(&self, topic: &Topic) -> Result<(), ApiError> {
+        self.put_all(std::iter::once(topic.clone()))
+    }
+
+    fn put_all(&self, topics: impl Iterator<Item = Topic>) -> Result<(), ApiError> {
+        let mut topics = topics.peekable();
+        if topics.peek().is_none() {
+            return Ok(());
+        }
         self.catalogue.update(|draft| {
-            draft.put(topic.clone());
+            topics.for_each(|topic| draft.put(topic));
             Ok(())
         })
     }
 
-    fn judged(&self, new: NewTopic) -> Result<Topic, ApiError> {
+    fn judged(&self, snapshot: &Snapshot, new: NewTopic) -> Result<Topic, ApiError> {
         catalogue::check_name(&new.name)?;
-        if self.catalogue.snapshot().topic(&new.name).is_some() {
+        if snapshot.topic(&new.name).is_some() {
             let text = format!("a topic with this name already exists, topic=`{}`", new.name);
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
@@ -331,7 +348,7 @@ impl Topics {
             false,
         )?;
         settings::check_lengths((&Values::new(), &new.values))?;
-        self.catalogue.snapshot().check_room((&Values::new(), &new.values))?;
+        snapshot.check_room((&Values::new(), &new.values))?;
         let settings = Settings::read(&new.values)?;
         settings.check_segment_bytes((&Values::new(), &new.values), self.config.limits.segment_bytes_min)?;
         check_module(&*self.judges, &settings)?;

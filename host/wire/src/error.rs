@@ -5,6 +5,8 @@
 
 use std::fmt;
 
+use kafka_protocol::ResponseError;
+
 macro_rules! error_codes {
     ($($(#[$doc:meta])* $variant:ident = $number:literal, $name:literal, $retriable:literal;)*) => {
         /// A Kafka error code.
@@ -220,15 +222,27 @@ impl From<ErrorCode> for i16 {
 
 /// Returns a readable name for any error number: Kafka's name if the table contains it, otherwise `error N`.
 pub fn describe(number: i16) -> String {
-    ErrorCode::from_number(number).map_or_else(|| format!("error {number}"), |code| code.to_string())
+    let name = match (ErrorCode::from_number(number), ResponseError::try_from_code(number)) {
+        (Some(code), _) => return code.to_string(),
+        (None, None | Some(ResponseError::Unknown(_))) => return format!("error {number}"),
+        (None, Some(known)) => format!("{known:?}"),
+    };
+    let words = name.char_indices().flat_map(|(at, letter)| {
+        (at > 0 && letter.is_ascii_uppercase()).then_some('_').into_iter().chain([letter.to_ascii_uppercase()])
+    });
+    format!("{} ({number})", words.collect::<String>())
 }
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use kafka_protocol::ResponseError;
-
     use super::*;
+
+    #[test]
+    fn codes_that_only_kafka_sends_have_names() {
+        assert_eq!(describe(73), "TOPIC_DELETION_DISABLED (73)");
+        assert_eq!(describe(30_000), "error 30000");
+    }
 
     #[test]
     fn the_table_is_total_and_unique() {

@@ -44,7 +44,6 @@ use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
 
 use crate::access::Access;
 use crate::acls::Operation;
-use crate::cluster::Problem;
 use crate::errors::ApiError;
 use crate::fetch::find::Finder;
 use crate::fetch::memory::{self, Reservation};
@@ -78,7 +77,7 @@ pub(super) fn admit(
         let client = replica(&host, context.head.version, &request).is_none().then(|| Identity::of(&context));
         if let Some(cluster) = host.cluster.as_ref().filter(|_| client.is_none())
             && let Err(error) = access.replication()
-            && cluster.is_first_report(uuid::Uuid::nil(), Problem::Denied)
+            && cluster.is_first_denial()
         {
             tracing::error!(
                 reason = error.text,

@@ -67,7 +67,7 @@ async fn create_all(host: &Host, access: &Access, request: CreateTopicsRequest) 
     let key = |topic: &CreatableTopic| topic.name.clone();
     let repeated = Repeated::count(request.topics.iter().map(key));
     let few = check_partition_total(host, &request.topics);
-    let mut made = Vec::new();
+    let (mut checked, mut new) = (Vec::new(), Vec::new());
     for topic in names::once(request.topics, key) {
         let name = topic.name.clone();
         let allowed = repeated.check(&name, "topic");
@@ -76,13 +76,16 @@ async fn create_all(host: &Host, access: &Access, request: CreateTopicsRequest) 
         let allowed = allowed.and_then(|()| {
             host.cluster.as_ref().map_or(Ok(()), |_| access.cluster(Operation::ClusterAction))
         });
-        let created = match allowed {
-            Ok(()) => create(host, topic, request.validate_only).await,
+        let topic = match allowed {
+            Ok(()) => new_topic(host, topic).await,
             Err(error) => Err(error),
         };
-        made.push((name, created));
+        checked.push((name, topic.as_ref().map(|topic| topic.replicas).map_err(Clone::clone)));
+        new.extend(topic);
     }
-    made
+    let mut created = host.topics.create_all(new, request.validate_only).await.into_iter();
+    let mut next = |replicas| Ok((created.next().ok_or_else(|| ApiError::storage("no result"))??, replicas));
+    checked.into_iter().map(|(name, replicas)| (name, replicas.and_then(&mut next))).collect()
 }
 
 /// Checks the total number of partitions. Topics with an invalid number are refused individually.
@@ -98,7 +101,7 @@ fn check_partition_total(host: &Host, topics: &[CreatableTopic]) -> Result<(), A
     Err(ApiError::policy(text))
 }
 
-async fn create(host: &Host, asked: CreatableTopic, validate_only: bool) -> Created {
+async fn new_topic(host: &Host, asked: CreatableTopic) -> Result<NewTopic, ApiError> {
     if !asked.assignments.is_empty() {
         let text = format!(
             "replica assignments are not supported with a single node, topic=`{}`",
@@ -127,8 +130,7 @@ async fn create(host: &Host, asked: CreatableTopic, validate_only: bool) -> Crea
             return Err(ApiError::config(format!("a topic property must not be given twice, name=`{name}`")));
         }
     }
-    let topic = NewTopic { name: asked.name.to_string(), partitions: asked.num_partitions, replicas, values };
-    Ok((host.topics.create(topic, validate_only).await?, replicas))
+    Ok(NewTopic { name: asked.name.to_string(), partitions: asked.num_partitions, replicas, values })
 }
 
 fn answer(host: &Host, access: &Access, version: i16, made: Made) -> CreateTopicsResponse {

@@ -40,6 +40,7 @@ use crate::catalogue::settings::{self, Values};
 use crate::errors::{self, ApiError};
 use crate::host::Host;
 use crate::topics::Change;
+use crate::topics::promotion::Requested;
 
 const SET: i8 = 0;
 const DELETE: i8 = 1;
@@ -60,13 +61,24 @@ pub(super) async fn handle(
     let marked = request.mark().map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()));
     let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = Repeated::count(request.resources.iter().map(key));
-    let mut answers = Vec::with_capacity(request.resources.len());
-    for resource in request.resources {
-        let allowed = repeated.check(&key(&resource), "resource").and_then(|()| marked.clone());
+    let (mut results, mut promotions) = (Vec::new(), Vec::new());
+    for resource in &request.resources {
+        let allowed = repeated.check(&key(resource), "resource").and_then(|()| marked.clone());
         let altered = match allowed {
-            Ok(marked) => alter((host, access), &resource, marked, request.validate_only).await,
+            Ok(marked) => alter((host, access), resource, marked, request.validate_only).await,
             Err(error) => Err(error),
         };
+        promotions.extend(altered.as_ref().ok().copied().flatten());
+        results.push(altered.map(|promotion| promotion.is_some()));
+    }
+    let mut promoted = match &host.cluster {
+        Some(cluster) => host.topics.promote_in_cluster(cluster, &promotions, request.validate_only).await,
+        None => Vec::new(),
+    }
+    .into_iter();
+    let mut answers = Vec::with_capacity(request.resources.len());
+    for (resource, promotes) in request.resources.into_iter().zip(results) {
+        let altered = promotes.and_then(|promotes| promotes.then(|| promoted.next()).flatten().unwrap_or(Ok(())));
         let (code, text) = errors::fields(&altered);
         let is_asked = request.validate_only && resource.resource_type == configs::TOPIC && altered.is_ok();
         let activity = is_asked.then(|| host.topics.source_activity(&resource.resource_name)).flatten();
@@ -81,12 +93,13 @@ pub(super) async fn handle(
     IncrementalAlterConfigsResponse::default().with_responses(answers)
 }
 
-async fn alter(
+/// Changes a resource. A promotion in a cluster is only returned, because those of a request are begun together.
+async fn alter<'a>(
     (host, access): (&Host, &Access),
-    resource: &AlterConfigsResource,
+    resource: &'a AlterConfigsResource,
     by_mirror: bool,
     validate_only: bool,
-) -> Result<(), ApiError> {
+) -> Result<Option<Requested<'a>>, ApiError> {
     let target = (resource.resource_type, resource.resource_name.as_str());
     configs::check_access(access, Operation::AlterConfigs, target)?;
     let removes_throttle = |config: &AlterableConfig| {
@@ -94,16 +107,16 @@ async fn alter(
     };
     if host.cluster.is_some() && target.0 == configs::BROKER && resource.configs.iter().all(removes_throttle)
     {
-        return Ok(());
+        return Ok(None);
     }
     super::only_topics(resource.resource_type, resource.configs.iter().map(|config| config.name.as_str()))?;
     let repeated = Repeated::count(resource.configs.iter().map(|config| config.name.as_str()));
     resource.configs.iter().try_for_each(|config| repeated.check(&config.name.as_str(), "property"))?;
     let change = Change { topic: resource.resource_name.as_str(), by_mirror, validate_only };
-    if let Some((cluster, accepted)) = host.cluster.as_ref().zip(hand_over(resource)) {
+    if let Some(accepted) = host.cluster.as_ref().and(hand_over(resource)) {
         access.cluster(Operation::Alter)?;
         Property::find(properties::PROMOTION).map_or(Ok(()), |property| property.check(accepted))?;
-        return host.topics.hand_over(cluster, change, accepted).await;
+        return Ok(Some(Requested { topic: change.topic, accepted }));
     }
     host.topics
         .alter(change, |values| {
@@ -111,7 +124,8 @@ async fn alter(
             resource.configs.iter().try_for_each(|config| apply(host, values, config))?;
             configs::check_own(access, (&before, values), by_mirror)
         })
-        .await
+        .await?;
+    Ok(None)
 }
 
 /// Returns the value of `produce.at.offset.promotion` if this is a request for a promotion in a cluster.

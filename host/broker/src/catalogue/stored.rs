@@ -35,6 +35,9 @@ struct Stored {
     /// Missing if all partitions are complete.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     incomplete: BTreeSet<(String, u32)>,
+    /// Topic id, partition and replication factor. Missing if no ordinary partition is being moved to fewer brokers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    reduced: Vec<(String, u32, usize)>,
     /// Missing only in files of the first release, whose module keys may be inactive.
     deleted_special: Option<BTreeSet<String>>,
 }
@@ -72,6 +75,11 @@ pub(super) fn encode(path: &Path, snapshot: &Snapshot) -> Result<Vec<u8>, Catalo
             .iter()
             .map(|id| (crate::topic_id::format(id.topic), id.index))
             .collect(),
+        reduced: snapshot
+            .reduced
+            .iter()
+            .map(|(id, replicas)| (crate::topic_id::format(id.topic), id.index, *replicas))
+            .collect(),
         deleted_special: Some(snapshot.deleted_special.clone()),
     };
     serde_json::to_vec_pretty(&stored)
@@ -99,12 +107,15 @@ pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Snapshot, CatalogueErr
     }
     let users = Users::from_stored(stored.users);
     let users = users.map_err(|name| damaged(format!("user `{name}` has an invalid password")))?;
-    let incomplete = stored.incomplete.into_iter().map(|(id, index)| {
-        let topic = crate::topic_id::parse(&id)
-            .ok_or_else(|| damaged(format!("incomplete=`{id}` is not a topic id")))?;
+    let partition = |field: &str, id: &str, index| {
+        let topic =
+            crate::topic_id::parse(id).ok_or_else(|| damaged(format!("{field}=`{id}` is not a topic id")))?;
         Ok(PartitionId { topic, index })
-    });
+    };
+    let incomplete = stored.incomplete.iter().map(|(id, index)| partition("incomplete", id, *index));
     let incomplete = incomplete.collect::<Result<_, CatalogueError>>()?;
+    let reduced = stored.reduced.iter().map(|(id, index, count)| Ok((partition("reduced", id, *index)?, *count)));
+    let reduced = reduced.collect::<Result<_, CatalogueError>>()?;
     let is_of_first_release = stored.deleted_special.is_none();
     let mut snapshot = Snapshot {
         cluster_id: stored.cluster_id,
@@ -117,6 +128,7 @@ pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Snapshot, CatalogueErr
         acls: Arc::new(Acls::from_iter(stored.acls)),
         users: Arc::new(users),
         incomplete,
+        reduced,
         deleted_special: stored.deleted_special.unwrap_or_default(),
     };
     for mut topic in stored.topics {

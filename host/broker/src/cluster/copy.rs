@@ -9,7 +9,10 @@ use crate::catalogue::settings::Values;
 /// The version of records with a promotion. Hosts refuse later versions than they know.
 pub(super) const VERSION: u32 = 2;
 /// The number of leader epochs that a source can use before the cluster's are raised again.
-pub(super) const EPOCH_MARGIN: i32 = 100;
+const BOUNDARY_MARGIN: i32 = 100;
+/// The distance between the last leader epoch of the source and the first one of the promoted topic. The source may continue to raise
+/// its own, and clients ignore a leader whose epoch is lower than one that they have seen.
+pub(crate) const PROMOTION_MARGIN: i32 = 250;
 /// The highest leader epoch of a source. Each epoch costs a record in the cluster's metadata log, for each partition.
 pub(super) const SOURCE_EPOCH_MAX: i32 = 1_000_000;
 
@@ -56,7 +59,7 @@ pub(crate) enum Stage {
 
 impl CopyRecord {
     pub(crate) fn new(name: String, properties: Values, replicas: usize) -> Self {
-        Self { version: 1, name, properties, replicas, epoch_boundary: EPOCH_MARGIN, promotion: None }
+        Self { version: 1, name, properties, replicas, epoch_boundary: BOUNDARY_MARGIN, promotion: None }
     }
 
     /// Returns the record at the beginning of a promotion.
@@ -74,8 +77,18 @@ impl CopyRecord {
         self.promotion.as_ref().map(|promotion| promotion.stage)
     }
 
+    /// Returns true if hosts determine the data of the topic.
+    pub(crate) fn is_for_hosts(&self) -> bool {
+        self.stage() < Some(Stage::Released)
+    }
+
+    /// Returns the record with a boundary above this epoch of the source.
+    pub(crate) fn above(self, epoch: i32) -> Self {
+        Self { epoch_boundary: epoch.saturating_add(BOUNDARY_MARGIN).max(self.epoch_boundary), ..self }
+    }
+
     /// Adopts the progress of an earlier record that the writer of this one did not know. Returns true if there was any.
-    pub(super) fn catch_up(&mut self, earlier: &Self) -> bool {
+    pub(crate) fn catch_up(&mut self, earlier: &Self) -> bool {
         let is_behind = self.epoch_boundary < earlier.epoch_boundary || self.stage() < earlier.stage();
         self.epoch_boundary = self.epoch_boundary.max(earlier.epoch_boundary);
         if self.stage() < earlier.stage() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::DescribeConfigsRequest;
 use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -46,7 +47,7 @@ impl Cluster {
         &self,
         copies: &[&CopyRecord],
         names: &[&str],
-    ) -> Result<Vec<Defaults>, ApiError> {
+    ) -> Vec<Result<Defaults, ApiError>> {
         let resource = |copy: &&CopyRecord| {
             DescribeConfigsResource::default()
                 .with_resource_type(TOPIC_RESOURCE)
@@ -57,10 +58,9 @@ impl Cluster {
             .with_resources(copies.iter().map(resource).collect())
             .with_include_synonyms(true);
         let mut all = vec![Defaults::default(); copies.len()];
-        for node in self.peers.nodes() {
+        for answer in join_all(self.peers.nodes().into_iter().map(|node| self.peers.ask(node, &request))).await {
             // A broker that has just stopped must not prevent a promotion. All settings are then set explicitly.
-            let results =
-                self.peers.ask(node, &request).await.map(|answer| answer.results).unwrap_or_default();
+            let results = answer.map(|answer| answer.results).unwrap_or_default();
             for (copy, defaults) in copies.iter().zip(&mut all) {
                 let result = results.iter().find(|one| one.resource_name.as_str() == copy.name);
                 match result.filter(|one| one.error_code == 0 && !one.configs.is_empty()) {
@@ -69,13 +69,12 @@ impl Cluster {
                 }
             }
         }
-        match copies.iter().zip(&all).find(|(_, defaults)| defaults.brokers.is_empty()) {
-            Some((copy, _)) => Err(ApiError::new(
-                ErrorCode::RequestTimedOut,
-                format!("no stock broker reports its defaults for the topic, topic=`{}`", copy.name),
-            )),
-            None => Ok(all),
-        }
+        let known = |(copy, defaults): (&&CopyRecord, Defaults)| {
+            let text = format!("no stock broker reports its defaults for the topic, topic=`{}`", copy.name);
+            let error = ApiError::new(ErrorCode::RequestTimedOut, text);
+            if defaults.brokers.is_empty() { Err(error) } else { Ok(defaults) }
+        };
+        copies.iter().zip(all).map(known).collect()
     }
 }
 

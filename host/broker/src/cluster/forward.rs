@@ -59,7 +59,10 @@ pub(crate) async fn pass_on(cluster: &Cluster, request: Unserved, may_alter: boo
     let answered = match key {
         // The new replicas of a copy include hosts.
         ALTER_PARTITION_REASSIGNMENTS if may_alter => {
-            cluster.placement.let_others_accept().await;
+            let image = cluster.member.image();
+            for other in cluster.placement.others_among(&image, image.brokers.keys().copied()).await {
+                cluster.member.let_accept(other).await;
+            }
             cluster.member.accept_partitions(answer).await
         }
         _ => answer.await,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use verbatim_metadata::image::Partition;
@@ -9,7 +10,8 @@ use verbatim_metadata::{Image, MemberError};
 use verbatim_wire::names::first_of;
 
 use super::records::TOPIC;
-use super::{Cluster, Place, check_uncordoned, protection};
+use super::replicas::{check_uncordoned, known, place};
+use super::{Cluster, Stage, protection};
 use crate::errors::ApiError;
 
 /// The interval at which moves are requested again, for example after the controller has changed.
@@ -68,7 +70,7 @@ impl std::fmt::Debug for Departure {
 
 impl Drop for Departure {
     fn drop(&mut self) {
-        self.0.state().leaving = false;
+        self.0.is_leaving.store(false, Ordering::Release);
         // The controller would otherwise still move partitions when their other replicas are in sync.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             let cluster = Arc::clone(&self.0);
@@ -84,7 +86,7 @@ impl Departure {
         cluster: &Arc<Cluster>,
         report: &(dyn Fn(usize, &BTreeSet<i32>) + Send + Sync),
     ) -> Result<Self, LeaveError> {
-        cluster.state().leaving = true;
+        cluster.is_leaving.store(true, Ordering::Release);
         let departure = Self(Arc::clone(cluster));
         let mut images = cluster.member.images();
         let mut reported = (0, BTreeSet::new());
@@ -133,16 +135,17 @@ impl Departure {
 impl Cluster {
     /// Deletes the topic with the records and all protective ACLs, unless a host or a copy remains.
     async fn remove_records(&self) -> Result<(), ApiError> {
-        self.placement.remove_spare(self.placement.spare()).await;
+        self.placement.remove_spare(self.placement.spare()).await?;
         let (image, own) = (self.member.image(), [self.member.node(), self.placement.spare()]);
         let has_hosts = image.brokers.iter().any(|(node, broker)| broker.is_host && !own.contains(node));
         if has_hosts || image.topics().any(|topic| self.is_copy(topic.id)) {
             return Ok(());
         }
         if let Some(records) = image.topic(TOPIC) {
-            self.placement.delete(records.id).await?;
+            self.delete(records.id).await?;
         }
-        let deleted = self.copies().into_iter().filter_map(|id| self.copy(id));
+        let records = self.records();
+        let deleted = records.values().filter(|copy| copy.stage() != Some(Stage::Done));
         let acls: Vec<_> =
             deleted.map(|copy| protection::of_copy(&copy.name)).chain(protection::of_records()).collect();
         self.remove_acls(&acls).await
@@ -177,7 +180,7 @@ impl Cluster {
         }
     }
 
-    /// Requests to move copies to their other replicas. The steward moves other partitions.
+    /// Requests to move copies to their other replicas. The reconciler moves other partitions.
     async fn move_copies(&self, image: &Image) -> Result<(), LeaveError> {
         let node = self.member.node();
         let answering = self.answering(image).await;
@@ -191,7 +194,8 @@ impl Cluster {
             match others(node, partition, &answering) {
                 None => only.push(format!("{}-{index}", topic.name)),
                 Some(_) if partition.removing.contains(&node) => {}
-                Some(others) => {
+                Some(mut others) => {
+                    others.retain(|other| known(image, partition).any(|node| node == *other));
                     moves.push((place(&topic.name, index), Some(others)));
                 }
             }
@@ -206,14 +210,10 @@ impl Cluster {
         match self.placement.assign(&moves).await?.into_iter().next() {
             None => Ok(()),
             Some(((topic, partition), reason)) => {
-                Err(LeaveError::Refused(format!("{topic}-{partition}: {reason}")))
+                Err(LeaveError::Refused(format!("{topic}-{partition}: {}", reason.text)))
             }
         }
     }
-}
-
-fn place(topic: &str, index: usize) -> Place {
-    (topic.to_owned(), i32::try_from(index).unwrap_or(i32::MAX))
 }
 
 /// Returns the brokers that are not in sync with partitions of this node.

@@ -13,17 +13,12 @@ use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::{BrokerId, DescribeConfigsRequest, ListOffsetsRequest, TopicName};
+use verbatim_wire::messages::DescribeConfigsRequest;
 use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::server::Protocol;
 
-use super::placement::Place;
 use crate::errors::ApiError;
 
-/// The replica id with which followers also answer ListOffsets, and the timestamp that stands for the log end.
-const ANY_REPLICA: i32 = -2;
-const LATEST: i64 = -1;
 /// The time limit for the answer of a certain broker.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 /// The resource type of brokers in DescribeConfigs.
@@ -216,30 +211,6 @@ impl Peers {
         let (node, connection) = self.any().await?;
         let [value] = self.while_running(node, settings(&connection, node, [name])).await?;
         value.and_then(|value| value.parse().ok()).ok_or_else(|| unreported(node, name))
-    }
-
-    /// Returns the log ends of a broker's replicas.
-    ///
-    /// # Errors
-    /// The broker cannot be reached.
-    pub(crate) async fn ends(&self, node: i32, partitions: &[Place]) -> Result<Vec<(Place, i64)>, ApiError> {
-        let topic = |(name, index): &Place| {
-            let partition =
-                ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(LATEST);
-            let name = TopicName(StrBytes::from_string(name.clone()));
-            ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition])
-        };
-        let request = ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(ANY_REPLICA))
-            .with_topics(partitions.iter().map(topic).collect());
-        let answer = self.ask(node, &request).await?;
-        let ends = answer.topics.into_iter().flat_map(|topic| {
-            let known = topic.partitions.into_iter().filter(|partition| partition.error_code == 0);
-            known
-                .map(move |partition| ((topic.name.to_string(), partition.partition_index), partition.offset))
-                .collect::<Vec<_>>()
-        });
-        Ok(ends.collect())
     }
 
     fn open(&self) -> MutexGuard<'_, HashMap<i32, Peer>> {

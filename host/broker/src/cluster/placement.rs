@@ -1,11 +1,14 @@
-//! Asks the controller to create copies, to change their replicas, and to raise their leader epochs.
+//! Asks the controller to change the replicas and the leaders of partitions.
+//!
+//! A request returns when this host's metadata shows its result, so that the next decision is not based on the state before.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
+use kafka_protocol::ResponseError;
 use uuid::Uuid;
-use verbatim_metadata::image::Partition;
 use verbatim_metadata::{Image, Member, MemberError};
 use verbatim_wire::RequestBody;
 use verbatim_wire::error::{ErrorCode, describe};
@@ -13,42 +16,51 @@ use verbatim_wire::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use verbatim_wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-use verbatim_wire::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
-use verbatim_wire::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
-};
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
 use verbatim_wire::messages::elect_leaders_request::TopicPartitions;
 use verbatim_wire::messages::{
-    AlterPartitionReassignmentsRequest, AssignReplicasToDirsRequest, BrokerId, CreatePartitionsRequest,
-    CreatePartitionsResponse, CreateTopicsRequest, DeleteTopicsRequest, DeleteTopicsResponse,
-    ElectLeadersRequest, TopicName,
+    AlterPartitionReassignmentsRequest, AssignReplicasToDirsRequest, BrokerId, ElectLeadersRequest, TopicName,
 };
-use verbatim_wire::names::first_of;
 use verbatim_wire::protocol::StrBytes;
 
 use super::peers::Peers;
-use super::settings;
-use crate::catalogue::{PartitionId, Topic};
+use super::replicas::{Place, at, is_settled, spare_of, target};
+use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
 
 /// The time limit of a request for the controller, in milliseconds.
-const WAIT_MS: i32 = 30_000;
+pub(super) const WAIT_MS: i32 = 30_000;
 /// The time limit for metadata that the controller has already confirmed.
 const METADATA_MAX: Duration = Duration::from_secs(10);
+/// The interval at which the age of the metadata is checked meanwhile.
+const METADATA_PAUSE: Duration = Duration::from_millis(20);
 /// The time within which another host must answer to count as running.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The number of attempts to change partitions that other hosts have as well.
-const ATTEMPTS: usize = 5;
+pub(super) const ATTEMPTS: usize = 3;
 /// The maximum number of changes in a request.
 pub(super) const CHANGES_MAX: usize = 10_000;
+/// The maximum number of partitions that the controller assigns to a log directory in a request.
+const DIRECTORY_CHANGES_MAX: usize = 2_000;
+/// Kafka's id of a log directory that is lost.
+const LOST: Uuid = Uuid::from_u128(2);
 
-/// A partition by topic name and number.
-pub(crate) type Place = (String, i32);
+/// The new replicas of a partition. `None` cancels a change that is in progress.
+pub(crate) type Reassignment = (Place, Option<Vec<i32>>);
+/// The partitions that the controller has refused, with the reasons.
+pub(crate) type Refused = BTreeMap<Place, ApiError>;
+
+/// The replica that an election selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Election {
+    /// The first one, if it is in sync. A partition without a leader gets any that is eligible.
+    Preferred = 0,
+    /// The first one that is running, if the partition has no leader.
+    Unclean = 1,
+}
 
 /// Sends requests that change partitions to the controller.
 pub(crate) struct Placement {
-    member: Arc<Member>,
+    pub(super) member: Arc<Member>,
     peers: Arc<Peers>,
 }
 
@@ -57,250 +69,153 @@ impl Placement {
         Self { member, peers }
     }
 
-    /// Lets the other hosts accept partitions for a moment. Omits those that should be running but do not answer: the controller must
-    /// notice that they have failed.
-    pub(super) async fn let_others_accept(&self) {
-        let image = self.member.image();
-        for (node, broker) in image.brokers.iter().filter(|(node, _)| **node != self.member.node()) {
-            let answers = async || {
-                tokio::time::timeout(ANSWER_MAX, self.peers.connect(*node))
-                    .await
-                    .is_ok_and(|connected| connected.is_ok())
-            };
-            if broker.is_host && (broker.fenced || answers().await) {
-                self.member.let_accept(*node).await;
-            }
-        }
-    }
-
     /// Returns the node id of the spare broker, which exists only while leader epochs are raised.
     pub(crate) fn spare(&self) -> i32 {
         spare_of(self.member.node())
     }
 
-    /// Sends a request that assigns partitions to this host. The controller refuses this while the host accepts none, which
-    /// it does only during such requests.
-    async fn place<R: RequestBody + Sync>(
+    /// Waits until the metadata shows something, or is newer than this call.
+    ///
+    /// # Errors
+    /// The metadata does not arrive in time.
+    pub(crate) async fn shown(&self, shows: impl Fn(&Image) -> bool) -> Result<(), ApiError> {
+        let (now, mut images) = (Instant::now(), self.member.images());
+        while self.member.as_of() < now && !shows(&self.member.image()) {
+            if now.elapsed() > METADATA_MAX {
+                return Err(ApiError::new(ErrorCode::RequestTimedOut, "the controller does not send metadata"));
+            }
+            if let Ok(Err(_)) = tokio::time::timeout(METADATA_PAUSE, images.changed()).await {
+                tokio::time::sleep(METADATA_PAUSE).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a request that assigns partitions to these brokers. Hosts accept partitions only during such requests, because the
+    /// controller may then also place those of ordinary topics on them.
+    pub(super) async fn place<R: RequestBody + Sync>(
         &self,
+        mut nodes: BTreeSet<i32>,
         request: &R,
         code: fn(&R::Response) -> i16,
     ) -> Result<R::Response, ApiError>
     where
         R::Response: Send,
     {
-        let answer = self.member.accept_partitions(self.member.call(request, code)).await;
-        answer.map_err(|error| unavailable(&error))
-    }
-
-    /// Creates a topic whose partitions are only on this host. Stock brokers are added later: as initial replicas, they would
-    /// count as in sync while they are empty. Returns the topic's id.
-    pub(super) async fn create(&self, topic: &Topic) -> Result<Uuid, ApiError> {
-        let assignment = |index| {
-            CreatableReplicaAssignment::default()
-                .with_partition_index(index)
-                .with_broker_ids(vec![BrokerId(self.member.node())])
-        };
-        let config = |(name, value): (&str, &str)| {
-            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-        };
-        let created = CreatableTopic::default()
-            .with_name(TopicName(text(&topic.name)))
-            .with_num_partitions(-1)
-            .with_replication_factor(-1)
-            .with_assignments((0..count(topic.partitions)).map(assignment).collect())
-            .with_configs(settings::of_copy(&topic.values).into_iter().map(config).collect());
-        let request = CreateTopicsRequest::default().with_timeout_ms(WAIT_MS).with_topics(vec![created]);
-        let answer =
-            self.place(&request, |answer| code(answer.topics.iter().map(|one| one.error_code))).await?;
-        let created = answer.topics.first().ok_or_else(|| ApiError::storage("an empty answer"))?;
-        match created.error_code {
-            0 => Ok(created.topic_id),
-            code => Err(refused(code, created.error_message.as_deref())),
-        }
-    }
-
-    /// Waits until this host's metadata contains a new topic. Before, the topic would seem to have been deleted.
-    ///
-    /// # Errors
-    /// The metadata does not arrive in time.
-    pub(super) async fn is_known(&self, id: Uuid) -> Result<(), ApiError> {
-        let mut images = self.member.images();
-        let known = images.wait_for(|image| image.topic_by_id(id).is_some());
-        match tokio::time::timeout(METADATA_MAX, known).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => Err(ApiError::new(ErrorCode::RequestTimedOut, "the controller does not send metadata")),
-        }
-    }
-
-    /// Deletes a topic.
-    pub(super) async fn delete(&self, id: Uuid) -> Result<(), ApiError> {
-        let topic = DeleteTopicState::default().with_name(None).with_topic_id(id);
-        let request = DeleteTopicsRequest::default().with_timeout_ms(WAIT_MS).with_topics(vec![topic]);
-        let code = |answer: &DeleteTopicsResponse| code(answer.responses.iter().map(|one| one.error_code));
-        let answer = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
-        match code(&answer) {
-            0 => Ok(()),
-            code => Err(refused(code, None)),
-        }
-    }
-
-    /// Adds partitions to a copy. The controller requires that they have as many replicas as the others, so they get those of
-    /// the first partition. Stock brokers count as in sync from the beginning, so nothing is acknowledged without them.
-    pub(super) async fn grow(&self, name: &str, present: u32, total: u32) -> Result<(), ApiError> {
         let image = self.member.image();
-        let first = image.topic(name).and_then(|topic| topic.partitions.first());
-        let replicas = first.map(|partition| partition.replicas.clone()).unwrap_or_default();
-        if replicas.contains(&self.spare()) {
-            let text = "the leader epochs of the copy are being raised";
-            return Err(ApiError::new(ErrorCode::RequestTimedOut, text));
+        nodes.retain(|node| image.brokers.get(node).is_some_and(|broker| broker.is_host));
+        let answer = self.member.call(request, code);
+        if nodes.is_empty() {
+            return answer.await.map_err(|error| unavailable(&error));
         }
-        let assignment = |_| {
-            let replicas = replicas.iter().copied().map(BrokerId).collect();
-            CreatePartitionsAssignment::default().with_broker_ids(replicas)
-        };
-        let topic = CreatePartitionsTopic::default()
-            .with_name(TopicName(text(name)))
-            .with_count(count(total))
-            .with_assignments(Some((present..total).map(assignment).collect()));
-        let request = CreatePartitionsRequest::default().with_timeout_ms(WAIT_MS).with_topics(vec![topic]);
-        let mut attempt = 1;
-        loop {
-            let codes =
-                |answer: &CreatePartitionsResponse| code(answer.results.iter().map(|one| one.error_code));
-            let answer = self.place(&request, codes).await?;
-            let refusal = answer.results.first().filter(|result| result.error_code != 0);
-            let Some(refusal) = refusal else { return Ok(()) };
-            if !is_cordoned(refusal.error_code) || attempt == ATTEMPTS {
-                return Err(refused(refusal.error_code, refusal.error_message.as_deref()));
-            }
-            attempt = attempt.saturating_add(1);
-            self.let_others_accept().await;
+        let others = self.others_among(&image, nodes).await;
+        for other in others {
+            self.member.let_accept(other).await;
         }
+        self.member.accept_partitions(answer).await.map_err(|error| unavailable(&error))
     }
 
-    /// Changes the replicas of partitions. `None` cancels a change that is in progress. Returns the partitions that the
-    /// controller refused, with the reason.
-    pub(crate) async fn assign(
-        &self,
-        changes: &[(Place, Option<Vec<i32>>)],
-    ) -> Result<BTreeMap<Place, String>, ApiError> {
-        let mut refused = BTreeMap::new();
+    /// Returns the other hosts among these nodes. Omits those that should be running but do not answer: lifting their cordon would
+    /// extend their sessions, and the controller must notice that they have failed.
+    pub(super) async fn others_among(&self, image: &Image, nodes: impl IntoIterator<Item = i32>) -> Vec<i32> {
+        let checked = nodes.into_iter().filter(|node| *node != self.member.node()).map(|node| async move {
+            let broker = image.brokers.get(&node).filter(|broker| broker.is_host)?;
+            if !broker.fenced {
+                tokio::time::timeout(ANSWER_MAX, self.peers.connect(node)).await.ok()?.ok()?;
+            }
+            Some(node)
+        });
+        join_all(checked).await.into_iter().flatten().collect()
+    }
+
+    /// Changes the replicas of partitions.
+    pub(crate) async fn assign(&self, changes: &[Reassignment]) -> Result<Refused, ApiError> {
+        let mut refused = Refused::new();
         for changes in changes.chunks(CHANGES_MAX) {
             let mut changes = changes.to_vec();
-            for attempt in 1..=ATTEMPTS {
+            for _ in 0..ATTEMPTS {
                 let found = self.assign_once(&changes).await?;
-                let is_repeated = |place: &Place| {
-                    attempt < ATTEMPTS && found.get(place).is_some_and(|(code, _)| is_cordoned(*code))
-                };
-                changes.retain(|(place, _)| is_repeated(place));
-                let last = found.iter().filter(|(place, _)| !is_repeated(place));
-                refused.extend(last.map(|(place, (_, reason))| (place.clone(), reason.clone())));
+                changes.iter().for_each(|(place, _)| drop(refused.remove(place)));
+                changes.retain(|(place, _)| found.get(place).is_some_and(is_cordoned));
+                refused.extend(found);
                 if changes.is_empty() {
                     break;
                 }
-                self.let_others_accept().await;
             }
         }
+        let shows = |image: &Image, (place, replicas): &Reassignment| {
+            at(image, place).is_none_or(|partition| match replicas {
+                Some(replicas) => target(partition) == *replicas,
+                None => is_settled(partition),
+            })
+        };
+        let accepted = || changes.iter().filter(|(place, _)| !refused.contains_key(place));
+        self.shown(|image| accepted().all(|change| shows(image, change))).await?;
         Ok(refused)
     }
 
-    /// Sends one request. Returns the partitions that the controller refused, with error code and reason.
-    async fn assign_once(
-        &self,
-        changes: &[(Place, Option<Vec<i32>>)],
-    ) -> Result<BTreeMap<Place, (i16, String)>, ApiError> {
+    /// Sends one request, without waiting for the metadata.
+    pub(super) async fn assign_once(&self, changes: &[Reassignment]) -> Result<Refused, ApiError> {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(WAIT_MS)
             .with_topics(grouped(changes));
-        let omits_host = |replicas: &Vec<i32>| !replicas.contains(&self.member.node());
-        let answer = if changes.iter().all(|(_, replicas)| replicas.as_ref().is_some_and(omits_host)) {
-            self.member
-                .call(&request, |answer| answer.error_code)
-                .await
-                .map_err(|error| unavailable(&error))?
-        } else {
-            self.place(&request, |answer| answer.error_code).await?
-        };
+        let nodes = changes.iter().flat_map(|(_, replicas)| replicas.iter().flatten().copied()).collect();
+        let answer = self.place(nodes, &request, |answer| answer.error_code).await?;
         if answer.error_code != 0 {
             return Err(refused(answer.error_code, answer.error_message.as_deref()));
         }
-        let mut refused = BTreeMap::new();
+        let mut found = Refused::new();
         for topic in answer.responses {
             for partition in topic.partitions.iter().filter(|partition| partition.error_code != 0) {
-                let reason = partition.error_message.as_ref().map(ToString::to_string);
-                let reason = reason.unwrap_or_else(|| describe(partition.error_code));
-                let place = (topic.name.to_string(), partition.partition_index);
-                refused.insert(place, (partition.error_code, reason));
+                let reason = refused(partition.error_code, partition.error_message.as_deref());
+                found.insert((topic.name.to_string(), partition.partition_index), reason);
             }
         }
-        Ok(refused)
-    }
-
-    /// Raises the leader epochs of partitions by these numbers. `replicas` are the current ones.
-    ///
-    /// Kafka has no request for this. Every cancellation of a reassignment elects the leader again, and a request may contain
-    /// the same cancellation many times. The reassignment adds a spare broker, which is never in sync.
-    pub(crate) async fn raise(&self, partitions: &[(Place, Vec<i32>, i32)]) -> Result<(), ApiError> {
-        let spare = self.spare();
-        self.member.register_spare(spare).await.map_err(|error| unavailable(&error))?;
-        let added: Vec<_> = partitions
-            .iter()
-            .map(|(place, replicas, _)| {
-                let others = replicas.iter().copied().filter(|node| *node != spare);
-                (place.clone(), Some(others.chain([spare]).collect()))
-            })
-            .collect();
-        let raised = async {
-            let refused = self.assign(&added).await?;
-            // A partition that the controller refuses must not delay the others.
-            let cancelled: Vec<_> = partitions
-                .iter()
-                .filter(|(place, ..)| !refused.contains_key(place))
-                .flat_map(|(place, _, by)| (0..*by).map(move |_| (place.clone(), None)))
-                .collect();
-            self.assign(&cancelled).await?;
-            match refused.into_iter().next() {
-                None => Ok(()),
-                Some(((topic, partition), reason)) => Err(ApiError::storage(format!(
-                    "the leader epoch of {topic}-{partition} cannot be raised: {reason}"
-                ))),
-            }
-        };
-        let raised = raised.await;
-        // A registration that is left behind would delay upgrades of the cluster.
-        if let Err(error) = self.member.unregister(spare).await {
-            tracing::warn!(%error, node = spare, "the registration of a spare broker remains until the next attempt");
-        }
-        // Otherwise the next step would see the spare broker among the replicas.
-        let mut images = self.member.images();
-        let is_gone = images.wait_for(|image| !image.brokers.contains_key(&spare));
-        let _ = tokio::time::timeout(METADATA_MAX, is_gone).await;
-        raised
+        Ok(found)
     }
 
     /// Tells the controller that these partitions are in this host's data folder. It does not elect a host whose folder was
-    /// replaced by another one until then.
+    /// replaced, or that has abdicated, until then.
     pub(crate) async fn locate(&self, partitions: &[PartitionId]) -> Result<(), ApiError> {
-        let mut topics: BTreeMap<Uuid, Vec<PartitionData>> = BTreeMap::new();
-        for id in partitions {
-            let partition = PartitionData::default().with_partition_index(count(id.index));
-            topics.entry(id.topic).or_default().push(partition);
-        }
-        let topic = |(id, partitions)| TopicData::default().with_topic_id(id).with_partitions(partitions);
-        let folder = DirectoryData::default()
-            .with_id(self.member.directory())
-            .with_topics(topics.into_iter().map(topic).collect());
-        let request = AssignReplicasToDirsRequest::default()
-            .with_broker_id(BrokerId(self.member.node()))
-            .with_broker_epoch(self.member.session().epoch)
-            .with_directories(vec![folder]);
-        let answer = self.member.call(&request, |answer| answer.error_code).await;
-        // A partition that is refused is tried again later.
-        answer.map(drop).map_err(|error| unavailable(&error))
+        self.assign_directory(partitions, self.member.directory()).await
     }
 
-    /// Asks the controller to make the first replica of these partitions their leader.
-    pub(crate) async fn prefer(&self, partitions: &[Place]) -> Result<(), ApiError> {
+    /// Tells the controller that this host has lost these partitions. It leaves their in-sync replicas, and other brokers lead them.
+    pub(crate) async fn abdicate(&self, partitions: &[PartitionId]) -> Result<(), ApiError> {
+        self.assign_directory(partitions, LOST).await?;
+        let (node, ids) = (self.member.node(), || partitions.iter());
+        let has_left = |image: &Image, id: &PartitionId| {
+            let index = usize::try_from(id.index).unwrap_or(usize::MAX);
+            let partition = image.topic_by_id(id.topic).and_then(|topic| topic.partitions.get(index));
+            partition.is_none_or(|partition| partition.leader < 0 || !partition.isr.contains(&node))
+        };
+        self.shown(|image| ids().all(|id| has_left(image, id))).await
+    }
+
+    async fn assign_directory(&self, partitions: &[PartitionId], directory: Uuid) -> Result<(), ApiError> {
+        for partitions in partitions.chunks(DIRECTORY_CHANGES_MAX) {
+            let mut topics: BTreeMap<Uuid, Vec<PartitionData>> = BTreeMap::new();
+            for id in partitions {
+                let partition = PartitionData::default().with_partition_index(count(id.index));
+                topics.entry(id.topic).or_default().push(partition);
+            }
+            let topic = |(id, partitions)| TopicData::default().with_topic_id(id).with_partitions(partitions);
+            let folder =
+                DirectoryData::default().with_id(directory).with_topics(topics.into_iter().map(topic).collect());
+            let request = AssignReplicasToDirsRequest::default()
+                .with_broker_id(BrokerId(self.member.node()))
+                .with_broker_epoch(self.member.session().epoch)
+                .with_directories(vec![folder]);
+            let answer = self.member.call(&request, |answer| answer.error_code).await;
+            // A single partition is refused only if this host has no replica of it any more.
+            confirmed("to assign a log directory", answer.map_err(|error| unavailable(&error))?.error_code)?;
+        }
+        Ok(())
+    }
+
+    /// Asks the controller to elect the leaders of these partitions.
+    pub(crate) async fn elect(&self, partitions: &[Place], election: Election) -> Result<Refused, ApiError> {
+        let mut found = Refused::new();
         for partitions in partitions.chunks(CHANGES_MAX) {
             let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
             partitions.iter().for_each(|(topic, index)| topics.entry(topic).or_default().push(*index));
@@ -308,76 +223,53 @@ impl Placement {
                 TopicPartitions::default().with_topic(TopicName(text(topic))).with_partitions(partitions)
             };
             let request = ElectLeadersRequest::default()
+                .with_election_type(election as i8)
                 .with_timeout_ms(WAIT_MS)
                 .with_topic_partitions(Some(topics.into_iter().map(topic).collect()));
             let answer = self.member.call(&request, |answer| answer.error_code).await;
-            // A single partition that cannot be elected is tried again later.
-            confirmed("elections", answer.map_err(|error| unavailable(&error))?.error_code)?;
+            let answer = answer.map_err(|error| unavailable(&error))?;
+            confirmed("elections", answer.error_code)?;
+            for topic in answer.replica_election_results {
+                let accepted = [0, ResponseError::ElectionNotNeeded.code()];
+                for one in topic.partition_result.iter().filter(|one| !accepted.contains(&one.error_code)) {
+                    let reason = refused(one.error_code, one.error_message.as_deref());
+                    found.insert((topic.topic.to_string(), one.partition_id), reason);
+                }
+            }
         }
-        Ok(())
-    }
-
-    /// Removes a spare broker that a crash has left behind.
-    pub(crate) async fn remove_spare(&self, spare: i32) {
-        if self.member.image().brokers.contains_key(&spare)
-            && let Err(error) = self.member.unregister(spare).await
-        {
-            tracing::warn!(%error, node = spare, "the registration of a spare broker cannot be removed");
-        }
+        let shows = |image: &Image, place: &Place| {
+            at(image, place).is_none_or(|partition| partition.replicas.first() == Some(&partition.leader))
+        };
+        let accepted = || partitions.iter().filter(|place| !found.contains_key(place));
+        self.shown(|image| accepted().all(|place| shows(image, place))).await?;
+        Ok(found)
     }
 }
 
-/// Checks that these partitions have no replica on a cordoned stock broker. The controller refuses every change that keeps one.
-pub(crate) fn check_uncordoned<'a>(
-    image: &Image,
-    partitions: impl IntoIterator<Item = (&'a str, usize, &'a Partition)>,
-) -> Result<(), ApiError> {
-    let is_cordoned = |node: &&i32| {
-        image.brokers.get(node).is_some_and(|broker| !broker.is_host && !broker.accepts_replicas())
+/// Returns true if the controller may have refused a change only because another host with a replica has just told it that it
+/// accepts no partitions.
+pub(super) fn is_cordoned(error: &ApiError) -> bool {
+    error.code == ErrorCode::InvalidReplicaAssignment
+}
+
+fn grouped(changes: &[Reassignment]) -> Vec<ReassignableTopic> {
+    let topic = |changes: &[Reassignment]| {
+        let partition = |((_, index), replicas): &Reassignment| {
+            let replicas = replicas.as_ref().map(|nodes| nodes.iter().copied().map(BrokerId).collect());
+            ReassignablePartition::default().with_partition_index(*index).with_replicas(replicas)
+        };
+        let ((name, _), _) = changes.first()?;
+        let topic = ReassignableTopic::default().with_name(TopicName(text(name)));
+        Some(topic.with_partitions(changes.iter().map(partition).collect()))
     };
-    let found = partitions.into_iter().flat_map(|(topic, index, partition)| {
-        partition
-            .replicas
-            .iter()
-            .filter(is_cordoned)
-            .map(move |node| format!("{topic}-{index} on broker {node}"))
-    });
-    let found: Vec<String> = found.collect();
-    if found.is_empty() {
-        return Ok(());
-    }
-    Err(ApiError::policy(format!(
-        "replicas are on cordoned brokers: {}; move them with kafka-reassign-partitions, or remove cordoned.log.dirs",
-        first_of(&found, found.len())
-    )))
-}
-
-/// Returns true if the controller refuses a change for now, because another host with a replica has just told it that it accepts no
-/// partitions.
-fn is_cordoned(code: i16) -> bool {
-    code == ErrorCode::InvalidReplicaAssignment.number()
-}
-
-fn grouped(changes: &[(Place, Option<Vec<i32>>)]) -> Vec<ReassignableTopic> {
-    let mut topics: Vec<ReassignableTopic> = Vec::new();
-    for ((name, index), replicas) in changes {
-        if topics.last().is_none_or(|topic| topic.name.as_str() != name) {
-            topics.push(ReassignableTopic::default().with_name(TopicName(text(name))));
-        }
-        let replicas = replicas.as_ref().map(|nodes| nodes.iter().copied().map(BrokerId).collect());
-        let partition = ReassignablePartition::default().with_partition_index(*index).with_replicas(replicas);
-        if let Some(topic) = topics.last_mut() {
-            topic.partitions.push(partition);
-        }
-    }
-    topics
+    changes.chunk_by(|((one, _), _), ((next, _), _)| one == next).filter_map(topic).collect()
 }
 
 pub(super) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-fn count(partitions: u32) -> i32 {
+pub(super) fn count(partitions: u32) -> i32 {
     i32::try_from(partitions).unwrap_or(i32::MAX)
 }
 
@@ -389,9 +281,12 @@ pub(super) fn unavailable(error: &MemberError) -> ApiError {
     ApiError::new(ErrorCode::RequestTimedOut, error.to_string())
 }
 
+/// Converts a refusal. A code that this host does not use itself remains retriable if Kafka defines it so.
 pub(super) fn refused(code: i16, text: Option<&str>) -> ApiError {
+    let is_retriable = ResponseError::try_from_code(code).is_some_and(|error| error.is_retriable());
+    let unknown = if is_retriable { ErrorCode::RequestTimedOut } else { ErrorCode::UnknownServerError };
     let text = text.map_or_else(|| describe(code), ToOwned::to_owned);
-    ApiError::new(ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError), text)
+    ApiError::new(ErrorCode::from_number(code).unwrap_or(unknown), text)
 }
 
 /// Converts the error code of an answer.
@@ -400,9 +295,4 @@ pub(super) fn confirmed(what: &str, code: i16) -> Result<(), ApiError> {
         0 => Ok(()),
         code => Err(refused(code, Some(&format!("the cluster refuses {what}: {}", describe(code))))),
     }
-}
-
-/// Returns the node id of a host's spare broker.
-pub(crate) fn spare_of(host: i32) -> i32 {
-    i32::MAX.saturating_sub(host)
 }

@@ -73,24 +73,21 @@ impl Cluster {
         Ok(topic.topic_authorized_operations & 1 << Operation::Write.number() != 0)
     }
 
-    /// Adds the ACLs that these copies and the records lack. `acls` are those of the cluster.
-    pub(crate) async fn protect(&self, copies: &[(uuid::Uuid, &str)], acls: &Acls) -> Result<(), ApiError> {
-        let Some(authorizer) = &self.authorizer else { return Ok(()) };
+    /// Returns the ACLs that a topic lacks, or must not have. `acls` are those of the cluster.
+    pub(crate) fn wrong_acls(&self, topic: &str, acls: &Acls) -> Vec<Acl> {
+        let Some(authorizer) = &self.authorizer else { return Vec::new() };
+        if topic == TOPIC {
+            return of_records().into_iter().filter(|acl| !acls.contains(acl)).collect();
+        }
         // The first ACL of a topic would take all permissions from its consumers.
         let is_open = |acl: &Acl| authorizer.allow_everyone_if_no_acl_found && !acls.has_others(acl);
-        let changes = || {
-            let copies = copies.iter().filter(|(id, _)| self.is_for_hosts(*id));
-            let wrong =
-                copies.map(|(_, name)| of_copy(name)).filter(|acl| acls.contains(acl) == is_open(acl));
-            let wrong = wrong.chain(of_records().into_iter().filter(|acl| !acls.contains(acl)));
-            wrong.collect::<Vec<_>>()
-        };
-        if changes().is_empty() {
-            return Ok(());
-        }
-        // Another host may have promoted a copy.
-        self.refresh().await?;
-        let (surplus, missing): (Vec<_>, Vec<_>) = changes().into_iter().partition(|acl| acls.contains(acl));
+        Some(of_copy(topic)).into_iter().filter(|acl| acls.contains(acl) == is_open(acl)).collect()
+    }
+
+    /// Corrects the [wrong ACLs](Self::wrong_acls) of these topics.
+    pub(crate) async fn protect(&self, topics: &[String], acls: &Acls) -> Result<(), ApiError> {
+        let wrong = topics.iter().flat_map(|topic| self.wrong_acls(topic, acls));
+        let (surplus, missing): (Vec<_>, Vec<_>) = wrong.partition(|acl| acls.contains(acl));
         self.add_acls(&missing).await?;
         self.remove_acls(&surplus).await
     }

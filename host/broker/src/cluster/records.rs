@@ -4,31 +4,31 @@
 //! can therefore replace a lost one. The host reads the whole topic before it serves, then follows it, and writes each change
 //! with acks=all before it takes effect.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod format;
+
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
-use verbatim_batch::{Batch, BatchBuilder, NewRecord, frames};
 use verbatim_metadata::{Image, Member};
 use verbatim_wire::client::Connection;
 use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{CreateTopicsRequest, FetchRequest, ProduceRequest, TopicName};
+use verbatim_wire::messages::{BrokerId, CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
-use super::copy::{CopyRecord, Stage, VERSION};
+pub(crate) use self::format::{Change, Records, TOPIC};
+use self::format::{Known, batches, parse, unreadable};
+use super::copy::{CopyRecord, Stage};
+use super::ends::LATEST;
 use super::peers::{Peers, failed};
-use crate::clock::now_ms;
+use super::settings::CLEAN_ELECTIONS;
 use crate::errors::ApiError;
 
-/// The name of the topic.
-pub(crate) const TOPIC: &str = "__verbatim";
-/// The size in bytes after which a new batch begins.
-const BATCH_BYTES: usize = 256 << 10;
 /// The maximum size of an answer in bytes.
 const ANSWER_BYTES: i32 = 8 << 20;
 /// The time limit for a write, in milliseconds.
@@ -38,24 +38,9 @@ const LEADER_MAX: Duration = Duration::from_secs(30);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The time for which the leader waits for new records, in milliseconds.
-const WAIT_MS: i32 = 250;
+const WAIT_MS: i32 = 1_000;
 /// The time limit for reading what is already recorded.
 const READ_MAX: Duration = Duration::from_secs(5);
-
-/// The content of the topic as far as this host has read it.
-#[derive(Debug, Default)]
-struct Known {
-    /// The topic's id. It changes if the topic is deleted and created again.
-    topic: Uuid,
-    copies: BTreeMap<Uuid, CopyRecord>,
-    /// The next offset to read.
-    offset: i64,
-    /// A moment at which the topic ended before `offset`.
-    as_of: Option<Instant>,
-}
-
-/// A change of a record. `None` means that the copy was deleted.
-pub(crate) type Change = (Uuid, Option<CopyRecord>);
 
 /// Follows and writes the topic.
 pub(crate) struct CopyRecords {
@@ -83,9 +68,20 @@ impl CopyRecords {
                  host has created it, cleanup.policy=`{policy}`"
             )));
         }
-        while records.known.borrow().as_of.is_none() {
+        let (id, end) = repeated(|| records.at_leader(records.end())).await?;
+        while !records.known.borrow().reaches(id, end) {
             repeated(|| records.at_leader(async { records.read(&records.leader().await?.1, 0).await }))
                 .await?;
+        }
+        if let Some([only]) = image.topic(TOPIC).and_then(|topic| Some(&topic.partitions.first()?.replicas[..]))
+            && records.peers.nodes().len() > 1
+        {
+            tracing::warn!(
+                topic = TOPIC,
+                broker = only,
+                "the records about copies have one replica: copies cannot be created or promoted while this broker is stopped, and \
+                 its loss is that of the records; add replicas with kafka-reassign-partitions"
+            );
         }
         Ok(records)
     }
@@ -119,7 +115,7 @@ impl CopyRecords {
         let outdated = self.read(&connection.insert((node, open)).1, WAIT_MS).await?;
         let Some(outdated) = outdated else { return Ok(false) };
         for topic in outdated {
-            let record = self.known.borrow().copies.get(&topic).cloned();
+            let record = self.last(topic);
             for batch in batches(&[(topic, record)])? {
                 self.write_once(&batch).await?;
             }
@@ -134,18 +130,18 @@ impl CopyRecords {
 
     /// Returns the record of a topic that is or was a copy.
     pub(super) fn last(&self, topic: Uuid) -> Option<CopyRecord> {
-        self.known.borrow().copies.get(&topic).cloned()
+        self.known.borrow().copies.get(&topic).map(|copy| CopyRecord::clone(copy))
     }
 
     /// Returns a part of the record of a copy. A promoted topic is not a copy.
     pub(super) fn get<T>(&self, topic: Uuid, part: impl FnOnce(&CopyRecord) -> T) -> Option<T> {
-        self.known.borrow().copies.get(&topic).filter(|copy| copy.stage() != Some(Stage::Done)).map(part)
+        let known = self.known.borrow();
+        known.copies.get(&topic).filter(|copy| copy.stage() != Some(Stage::Done)).map(|copy| part(copy))
     }
 
-    /// Returns the ids of all copies in the cluster.
-    pub(super) fn ids(&self) -> Vec<Uuid> {
-        let known = self.known.borrow();
-        known.copies.iter().filter(|(_, copy)| copy.stage() != Some(Stage::Done)).map(|(id, _)| *id).collect()
+    /// Returns the last record of each topic that is or was a copy.
+    pub(super) fn all(&self) -> Arc<Records> {
+        Arc::clone(&self.known.borrow().copies)
     }
 
     /// Waits until this host knows everything that had been recorded when this function was called.
@@ -153,18 +149,34 @@ impl CopyRecords {
     /// # Errors
     /// The topic cannot be read at the moment.
     pub(super) async fn refresh(&self) -> Result<(), ApiError> {
-        let now = Instant::now();
-        self.known(|known| known.as_of.is_some_and(|as_of| as_of >= now)).await
+        within_limit(async {
+            let (id, end) = repeated(|| self.at_leader(self.end())).await?;
+            self.has_read(id, end).await
+        })
+        .await
     }
 
-    async fn known(&self, is_known: impl FnMut(&Known) -> bool) -> Result<(), ApiError> {
+    async fn has_read(&self, id: Uuid, end: i64) -> Result<(), ApiError> {
         let mut known = self.known.subscribe();
-        match tokio::time::timeout(READ_MAX, known.wait_for(is_known)).await {
-            Ok(Ok(_)) => Ok(()),
-            _ => {
-                let text = format!("topic {TOPIC} cannot be read at the moment");
-                Err(ApiError::new(ErrorCode::RequestTimedOut, text))
-            }
+        known.wait_for(|known| known.reaches(id, end)).await.map(drop).map_err(|_| not_readable())
+    }
+
+    /// Returns the topic's id and its high watermark. A new leader reports none until it has that of its predecessor.
+    async fn end(&self) -> Result<(Uuid, i64), ApiError> {
+        let image = self.member.image();
+        let epoch = image.topic(TOPIC).and_then(|topic| topic.partitions.first()).map(|one| one.leader_epoch);
+        let partition =
+            ListOffsetsPartition::default().with_current_leader_epoch(epoch.unwrap_or(-1)).with_timestamp(LATEST);
+        let topic = ListOffsetsTopic::default()
+            .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
+            .with_partitions(vec![partition]);
+        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        let (id, leader) = self.leader().await?;
+        let answer = leader.call(&request).await.map_err(|error| failed(&error))?;
+        match answer.topics.iter().flat_map(|topic| &topic.partitions).next() {
+            Some(partition) if partition.error_code == 0 => Ok((id, partition.offset)),
+            Some(partition) => Err(refused("read", partition.error_code)),
+            None => Err(unreadable(0, "an empty answer")),
         }
     }
 
@@ -181,6 +193,7 @@ impl CopyRecords {
             .with_configs(vec![
                 config("cleanup.policy", "compact"),
                 config("retention.ms", "-1"),
+                config(CLEAN_ELECTIONS.0, CLEAN_ELECTIONS.1),
                 // Otherwise brokers could compress the records.
                 config("compression.type", "uncompressed"),
             ]);
@@ -226,7 +239,7 @@ impl CopyRecords {
     /// Reads the next records, and waits up to `wait_ms` if there are none. Returns `None` if nothing has changed, and otherwise
     /// the copies whose records must be written again.
     async fn read(&self, leader: &Connection, wait_ms: i32) -> Result<Option<Vec<Uuid>>, ApiError> {
-        let (asked, (id, _)) = (Instant::now(), self.place()?);
+        let (id, _) = self.place()?;
         let offset =
             Some(&*self.known.borrow()).filter(|known| known.topic == id).map_or(0, |known| known.offset);
         let partition =
@@ -256,9 +269,6 @@ impl CopyRecords {
         self.known.send_modify(|known| {
             outdated = known.apply(changes);
             (known.topic, known.offset) = (id, next);
-            if next >= partition.high_watermark {
-                known.as_of = Some(asked);
-            }
         });
         Ok(is_changed.then_some(outdated))
     }
@@ -269,13 +279,13 @@ impl CopyRecords {
     /// The leader cannot be reached or refuses a record.
     pub(super) async fn write(&self, changes: &[Change]) -> Result<(), ApiError> {
         for batch in batches(changes)? {
-            let offset = repeated(|| self.at_leader(self.write_once(&batch))).await?;
-            self.known(|known| known.offset > offset).await?;
+            let (id, offset) = repeated(|| self.at_leader(self.write_once(&batch))).await?;
+            within_limit(self.has_read(id, offset.saturating_add(1))).await?;
         }
         Ok(())
     }
 
-    async fn write_once(&self, batch: &[u8]) -> Result<i64, ApiError> {
+    async fn write_once(&self, batch: &[u8]) -> Result<(Uuid, i64), ApiError> {
         let (id, leader) = self.leader().await?;
         let partition = PartitionProduceData::default().with_records(Some(batch.to_vec().into()));
         let topic = TopicProduceData::default()
@@ -287,35 +297,11 @@ impl CopyRecords {
         let answer = leader.call(&request).await.map_err(|error| failed(&error))?;
         let partition = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
         match partition.map(|partition| (partition.error_code, partition.base_offset)) {
-            Some((0, offset)) => Ok(offset),
+            Some((0, offset)) => Ok((id, offset)),
             Some((code, _)) => Err(refused("write to", code)),
             None => Err(unreadable(0, "an empty answer")),
         }
     }
-}
-
-/// Encodes changes.
-fn batches(changes: &[Change]) -> Result<Vec<Vec<u8>>, ApiError> {
-    let (mut encoded, mut bytes) = (Vec::new(), 0_usize);
-    for (topic, record) in changes {
-        let value = record.as_ref().map(serde_json::to_vec).transpose();
-        let value = value.map_err(|error| ApiError::storage(error.to_string()))?;
-        let key = crate::topic_id::format(*topic);
-        bytes = bytes.saturating_add(value.as_ref().map_or(key.len(), Vec::len));
-        encoded.push((bytes / BATCH_BYTES, key, value));
-    }
-    let batches = encoded.chunk_by(|one, next| one.0 == next.0).map(|records| {
-        let (mut batch, now) = (BatchBuilder::new(0), now_ms());
-        for (delta, (_, key, value)) in (0..).zip(records) {
-            let record = NewRecord::new(delta, now).key(key.as_bytes());
-            batch = batch.record(match value {
-                Some(value) => record.value(value),
-                None => record,
-            });
-        }
-        batch.build().map_err(|error| ApiError::storage(error.to_string()))
-    });
-    batches.collect()
 }
 
 /// Repeats a request while the topic changes its leader.
@@ -333,6 +319,15 @@ pub(super) async fn repeated<T, F: Future<Output = Result<T, ApiError>>>(
     }
 }
 
+async fn within_limit(reading: impl Future<Output = Result<(), ApiError>>) -> Result<(), ApiError> {
+    tokio::time::timeout(READ_MAX, reading).await.unwrap_or_else(|_| Err(not_readable()))
+}
+
+fn not_readable() -> ApiError {
+    let text = format!("topic {TOPIC} cannot be read at the moment; start the brokers with its replicas");
+    ApiError::new(ErrorCode::RequestTimedOut, text)
+}
+
 fn refused(what: &str, code: i16) -> ApiError {
     let known = ErrorCode::from_number(code).unwrap_or(ErrorCode::UnknownServerError);
     ApiError::new(known, format!("cannot {what} topic {TOPIC}: {}", describe(code)))
@@ -345,98 +340,3 @@ fn leader(image: &Image) -> Option<(Uuid, i32)> {
     (leader >= 0).then_some((topic.id, leader))
 }
 
-impl Known {
-    /// Applies changes in order. Returns the copies whose last record has a lower boundary or stage than an earlier one: two hosts wrote at
-    /// the same time. These never sink, so the record must be written again before the earlier one is compacted away.
-    fn apply(&mut self, changes: Vec<Change>) -> Vec<Uuid> {
-        let mut outdated = BTreeSet::new();
-        for (id, record) in changes {
-            outdated.remove(&id);
-            let Some(mut record) = record else {
-                self.copies.remove(&id);
-                continue;
-            };
-            if self.copies.get(&id).is_some_and(|known| record.catch_up(known)) {
-                outdated.insert(id);
-            }
-            self.copies.insert(id, record);
-        }
-        outdated.into_iter().collect()
-    }
-}
-
-/// Returns the changes in fetched batches, and the offset after them.
-fn parse(records: &[u8], mut offset: i64) -> Result<(Vec<Change>, i64), ApiError> {
-    let mut changes = Vec::new();
-    for frame in frames(records) {
-        let batch = Batch::parse(frame.bytes()).map_err(|error| unreadable(offset, &error.to_string()))?;
-        let records = batch.plain_records().ok_or_else(|| unreadable(offset, "compressed records"))?;
-        for record in records.filter(|_| !batch.header().attributes.is_control()) {
-            let record = record.map_err(|error| unreadable(offset, &error.to_string()))?;
-            let key = record.key.and_then(|key| std::str::from_utf8(key).ok());
-            // Without an authorizer, any client can write to the topic.
-            let Some(id) = key.and_then(crate::topic_id::parse) else { continue };
-            changes.push((id, record.value.map(|value| copy(value, offset)).transpose()?));
-        }
-        offset = batch.header().next_offset().unwrap_or(offset).max(offset);
-    }
-    Ok((changes, offset))
-}
-
-fn copy(value: &[u8], offset: i64) -> Result<CopyRecord, ApiError> {
-    let record: CopyRecord =
-        serde_json::from_slice(value).map_err(|error| unreadable(offset, &error.to_string()))?;
-    if record.version > VERSION {
-        let problem = format!("version {} is unknown; use a newer version of Verbatim", record.version);
-        return Err(unreadable(offset, &problem));
-    }
-    Ok(record)
-}
-
-fn unreadable(offset: i64, problem: &str) -> ApiError {
-    let text = format!("cannot read topic {TOPIC} at offset {offset}: {problem}");
-    ApiError::new(ErrorCode::UnknownServerError, text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::catalogue::settings::Values;
-
-    #[test]
-    fn records_whose_key_is_not_a_topic_id_are_skipped() {
-        let batch = BatchBuilder::new(0).record(NewRecord::new(0, 0).key(b"x").value(b"y")).build();
-        assert_eq!(batch.ok().and_then(|batch| parse(&batch, 0).ok()), Some((Vec::new(), 1)));
-    }
-
-    #[test]
-    fn the_records_of_b022b56_are_read() {
-        use crate::cluster::copy::Stage::{Done, Released, Restored, Sealed};
-
-        let log = include_bytes!("../../../../tests/kept/b022b56/__verbatim-0/00000000000000000000.log");
-        let (changes, _) = parse(log, 0).unwrap_or_default();
-        let records: Vec<CopyRecord> = changes.into_iter().filter_map(|(_, record)| record).collect();
-        let found: Vec<_> = records.iter().map(|one| (one.name.as_str(), one.stage())).collect();
-        let stages = [None, Some(Sealed), Some(Released), Some(Restored), Some(Done)];
-        assert_eq!(found, [&[("orders", None)][..], &stages.map(|stage| ("promoted", stage))].concat());
-        for record in &records {
-            assert_eq!((record.replicas, record.epoch_boundary), (1, 100));
-            assert_eq!(record.properties.get("retention.ms").map(String::as_str), Some("86400000"));
-        }
-    }
-
-    #[test]
-    fn a_boundary_never_sinks() {
-        let record = |epoch_boundary| {
-            let record = CopyRecord::new("orders".to_owned(), Values::new(), 3);
-            Some(CopyRecord { epoch_boundary, ..record })
-        };
-        let (id, mut known) = (Uuid::from_u128(1), Known::default());
-        assert!(known.apply(vec![(id, record(100)), (id, record(300))]).is_empty());
-        // Another host wrote at the same time and did not know the last record.
-        assert_eq!(known.apply(vec![(id, record(200))]), [id]);
-        assert_eq!(known.copies.get(&id).map(|copy| copy.epoch_boundary), Some(300));
-        assert!(known.apply(vec![(id, record(200)), (id, record(300))]).is_empty());
-        assert!(known.apply(vec![(id, None)]).is_empty() && known.copies.is_empty());
-    }
-}

@@ -26,6 +26,8 @@ const MAX_LAG: &str = "max.compaction.lag.ms";
 /// every broker accepts, but not for a batch with a value of more than a few bytes.
 const OF_COPIES: [(&str, &str); 3] =
     [("retention.bytes", "-1"), ("retention.ms", "-1"), (MAX_MESSAGE_BYTES, "78")];
+/// The setting that keeps a replica without the last records from leading, whatever the cluster's default is.
+pub(crate) const CLEAN_ELECTIONS: (&str, &str) = ("unclean.leader.election.enable", "false");
 /// The properties of the source that stock brokers apply to a copy.
 const SHARED: [&str; 2] = ["min.insync.replicas", "segment.bytes"];
 /// The settings that determine when Kafka's log cleaner works on a compacted topic.
@@ -73,10 +75,10 @@ pub(crate) fn has_settings_of_copies(image: &Image, topic: &str) -> bool {
 }
 
 /// Returns the settings of a new copy with these properties.
-pub(super) fn of_copy(values: &Values) -> Vec<(&str, &str)> {
+pub(crate) fn of_copy(values: &Values) -> Vec<(&str, &str)> {
     let shared = SHARED.iter().filter_map(|name| Some((*name, values.get(*name)?.as_str())));
     let cleanup = of_cleanup(values).into_iter().filter_map(|(name, value)| Some((name, value?)));
-    OF_COPIES.into_iter().chain(shared).chain(cleanup).collect()
+    OF_COPIES.into_iter().chain([CLEAN_ELECTIONS]).chain(shared).chain(cleanup).collect()
 }
 
 /// Describes the settings that stock brokers must have for a copy, in the format of `kafka-configs`.
@@ -122,7 +124,8 @@ fn of_promoted<'a>(values: &'a Values, defaults: &Defaults) -> Changes<'a> {
     });
     let is_other = |name: &&str| !properties::is_own(name) && !SHARED.contains(name) && !KEPT.contains(name);
     let others = values.keys().map(String::as_str).filter(is_other);
-    kept.chain(others.map(|name| (name, Some(settings::text(values, name))))).collect()
+    let others = others.map(|name| (name, Some(settings::text(values, name))));
+    [(CLEAN_ELECTIONS.0, None)].into_iter().chain(kept).chain(others).collect()
 }
 
 impl Cluster {
@@ -147,14 +150,33 @@ impl Cluster {
         refused.into_values().next().map_or(Ok(()), Err)
     }
 
-    /// Gives copies the settings of their sources. Returns the topics that the controller refuses.
+    /// Gives an existing topic the settings of a new copy.
+    pub(super) async fn reset_settings(&self, topic: &Topic) -> Result<(), ApiError> {
+        let unset = SHARED.into_iter().chain(OF_CLEANER).map(|name| (name, None));
+        let set = of_copy(&topic.values).into_iter().map(|(name, value)| (name, Some(value)));
+        let refused = self.configure(&[(&topic.name, unset.chain(set).collect())], false).await?;
+        refused.into_values().next().map_or(Ok(()), Err)
+    }
+
+    /// Forbids unclean elections for topics that earlier releases have created. Returns those that the controller refuses.
+    pub(crate) async fn forbid_unclean_elections(
+        &self,
+        topics: &[String],
+    ) -> Result<BTreeMap<String, ApiError>, ApiError> {
+        let (name, value) = CLEAN_ELECTIONS;
+        let changes: Vec<_> = topics.iter().map(|topic| (topic, Changes::from([(name, Some(value))]))).collect();
+        self.configure(&changes, false).await
+    }
+
+    /// Gives copies the settings of their sources. Returns the topics for which this fails.
     pub(crate) async fn restore_settings(
         &self,
         copies: &[&CopyRecord],
         validate_only: bool,
     ) -> Result<BTreeMap<String, ApiError>, ApiError> {
-        let mut changes = Vec::new();
-        for (copy, defaults) in copies.iter().zip(self.defaults(copies, &KEPT).await?) {
+        let (mut changes, mut refused) = (Vec::new(), BTreeMap::new());
+        for (copy, defaults) in copies.iter().zip(self.defaults(copies, &KEPT).await) {
+            let Ok(defaults) = defaults.map_err(|error| refused.insert(copy.name.clone(), error)) else { continue };
             let is_lost = |name: &&str| !defaults.knows(name) && copy.properties.contains_key(*name);
             for setting in KEPT.into_iter().filter(is_lost).filter(|_| !validate_only) {
                 tracing::warn!(
@@ -165,7 +187,8 @@ impl Cluster {
             }
             changes.push((&copy.name, of_promoted(&copy.properties, &defaults)));
         }
-        self.configure(&changes, validate_only).await
+        refused.extend(self.configure(&changes, validate_only).await?);
+        Ok(refused)
     }
 
     async fn configure(
@@ -173,6 +196,9 @@ impl Cluster {
         topics: &[(&String, Changes<'_>)],
         validate_only: bool,
     ) -> Result<BTreeMap<String, ApiError>, ApiError> {
+        if topics.is_empty() {
+            return Ok(BTreeMap::new());
+        }
         let config = |(name, value): (&&str, &Option<&str>)| {
             let config = AlterableConfig::default().with_name(text(name)).with_value(value.map(text));
             config.with_config_operation(if value.is_some() { SET } else { DELETE })

@@ -244,7 +244,7 @@ impl<'a> Pair<'a> {
         self.report(node, before, is_accepted);
     }
 
-    /// Checks whether a batch may be written, as `cluster.rs` and `steward/replicas.rs` do before it reaches the partition.
+    /// Checks whether a batch may be written, as `cluster/epochs.rs` and `reconciler/plan/epochs.rs` do before it reaches the partition.
     fn admits(&mut self, node: Node, epoch: Number) -> bool {
         let unused = self.scene.leader_epoch;
         let Some(leadership) = self.host(node).unwrap().leadership() else { return true };

@@ -1,4 +1,4 @@
-//! The steps of a promotion that run on the append thread. `topics/promotion.rs` describes all steps.
+//! The steps of a promotion that run on the append thread. The others are in `topics/promotion`.
 
 use verbatim_batch::{BatchBuilder, HEADER_LEN};
 use verbatim_log::{ApplyError, Commit, Log, Placed};
@@ -74,10 +74,11 @@ impl Worker {
     }
 
     /// Writes the last batches of a copy in a cluster, so that stock brokers can continue it: empty ones up to its end, which is
-    /// at least `end`, and ABORT markers. Repeating this has no effect.
-    pub(crate) fn complete(&mut self, id: PartitionId, end: Option<i64>) -> Result<Completed, ApiError> {
+    /// at least `end`, and ABORT markers under a leader epoch of at least `epoch`. Repeating this has no effect.
+    pub(crate) fn complete(&mut self, id: PartitionId, epoch: i32, end: Option<i64>) -> Result<Completed, ApiError> {
         let partition = self.online(id)?;
-        let leadership = partition.reader().leadership().ok_or_else(|| partition.reader().not_leader())?;
+        let leadership = partition.reader().leadership().filter(|leadership| leadership.epoch() >= epoch);
+        let leadership = leadership.ok_or_else(|| partition.reader().not_leader())?;
         check_no_truncation(partition)?;
         partition.set_sealed(true);
         let log = partition.log_mut();

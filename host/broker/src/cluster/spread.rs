@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use verbatim_metadata::Image;
 use verbatim_metadata::image::Broker;
 
+use super::replicas::is_active;
 use crate::catalogue::PartitionId;
 
 /// Adds stock brokers to the replicas of a partition until there are `wanted` of them, or no broker is left.
 ///
 /// Prefers active brokers, and among them those in the racks with the fewest replicas. Omits cordoned brokers. All hosts select the
 /// same brokers.
-pub(super) fn filled(image: &Image, id: PartitionId, mut replicas: Vec<i32>, wanted: usize) -> Vec<i32> {
+pub(crate) fn filled(image: &Image, id: PartitionId, mut replicas: Vec<i32>, wanted: usize) -> Vec<i32> {
     let mut free = free_brokers(image, &replicas);
     // Each topic and partition begins with another broker, so that the brokers share the load.
     let turn = usize::from(id.topic.as_fields().1).saturating_add(usize::try_from(id.index).unwrap_or(0));
@@ -28,6 +29,13 @@ pub(super) fn filled(image: &Image, id: PartitionId, mut replicas: Vec<i32>, wan
         replicas.push(*node);
     }
     replicas
+}
+
+/// Does the same as [`filled`], but adds only active brokers.
+pub(crate) fn filled_with_active(image: &Image, id: PartitionId, replicas: &[i32], wanted: usize) -> Vec<i32> {
+    let mut filled = filled(image, id, replicas.to_vec(), wanted);
+    filled.retain(|node| replicas.contains(node) || is_active(image, *node));
+    filled
 }
 
 /// Returns the brokers that can get a replica: active ones first, and with alternating racks.

@@ -1,0 +1,185 @@
+//! Everything that a plan is based on, read at one moment.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use uuid::Uuid;
+use verbatim_metadata::Image;
+
+use super::Reconciler;
+use crate::catalogue::{PartitionId, Snapshot, Topic};
+use crate::cluster::{Epochs, Records, TOPIC};
+use crate::partition::Assignment;
+
+/// The state of this host and its cluster.
+#[derive(Clone, Debug)]
+pub(super) struct Facts {
+    pub(super) node: i32,
+    /// The metadata. It is not older than the other facts.
+    pub(super) image: Arc<Image>,
+    /// A moment for which the metadata is complete.
+    pub(super) as_of: Instant,
+    /// Whether the metadata contains this start of the host. Before, it may still count its replicas as in sync.
+    pub(super) is_registered: bool,
+    /// Whether the metadata is recent. The controller does not check whether a request is based on the present state.
+    pub(super) is_current: bool,
+    pub(super) standing: Standing,
+    pub(super) is_disk_full: bool,
+    /// The cluster's default for `min.insync.replicas`.
+    pub(super) min_insync: usize,
+    pub(super) records: Arc<Records>,
+    /// The topics in the catalogue.
+    pub(super) stored: BTreeMap<Uuid, Stored>,
+    /// The names of the topics that a request is changing. Their other facts may not fit together.
+    pub(super) changing: BTreeSet<String>,
+    /// The topics whose protective ACLs are wrong.
+    pub(super) unprotected: BTreeSet<String>,
+    /// See [`Snapshot::reduced`].
+    pub(super) reduced: BTreeMap<PartitionId, usize>,
+    pub(super) epochs: Epochs,
+    pub(super) ends: Ends,
+}
+
+/// The intention of this host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Standing {
+    Serving,
+    /// It shuts down, or its disk has failed.
+    Stopping,
+    /// It moves all partitions to other brokers.
+    Leaving,
+}
+
+/// A topic in the catalogue.
+#[derive(Clone, Debug)]
+pub(super) struct Stored {
+    pub(super) topic: Arc<Topic>,
+    /// Its partitions, if it is visible.
+    pub(super) replicas: Vec<Replica>,
+}
+
+/// This host's replica of a partition.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Replica {
+    /// The end of its log, or `None` if that cannot be opened.
+    pub(super) end: Option<i64>,
+    /// Whether its log has failed since it was opened.
+    pub(super) has_failed: bool,
+    /// Whether it may lack data that other replicas have.
+    pub(super) is_incomplete: bool,
+    pub(super) led: Option<Led>,
+}
+
+/// The state of a partition that the append thread leads.
+#[derive(Clone, Debug)]
+pub(super) struct Led {
+    pub(super) assignment: Assignment,
+    /// Whether a truncation waits for the next leader epoch.
+    pub(super) truncates: bool,
+    /// The replicas that have not fetched in this leader epoch.
+    pub(super) unverified: Vec<i32>,
+}
+
+/// The log ends that other replicas have reported while no leader served them.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Ends(BTreeMap<(PartitionId, i32), (Epoch, i64)>);
+
+/// The leader epoch of a partition and the epoch of a broker. A log can only change with one of them.
+type Epoch = (i32, i64);
+
+impl Ends {
+    fn epoch(image: &Image, id: PartitionId, node: i32) -> Option<Epoch> {
+        let partition = image.topic_by_id(id.topic)?.partitions.get(usize::try_from(id.index).ok()?)?;
+        let broker = image.brokers.get(&node).filter(|broker| !broker.fenced)?;
+        Some((partition.leader_epoch, broker.epoch))
+    }
+
+    /// Notes the answer to a question that was asked with this metadata.
+    pub(super) fn insert(&mut self, image: &Image, id: PartitionId, node: i32, end: i64) {
+        self.0.extend(Self::epoch(image, id, node).map(|epoch| ((id, node), (epoch, end))));
+    }
+
+    /// Removes the ends that may have changed according to this metadata.
+    pub(super) fn retain_valid(&mut self, image: &Image) {
+        self.0.retain(|(id, node), (epoch, _)| Self::epoch(image, *id, *node) == Some(*epoch));
+    }
+
+    pub(super) fn get(&self, id: PartitionId, node: i32) -> Option<i64> {
+        self.0.get(&(id, node)).map(|(_, end)| *end)
+    }
+}
+
+impl Replica {
+    /// Returns true if this host may lead the partition.
+    pub(super) fn is_usable(&self) -> bool {
+        self.end.is_some() && !self.has_failed && !self.is_incomplete
+    }
+}
+
+impl Facts {
+    /// Returns the name of a topic, which may have been deleted. It is empty for the cluster.
+    pub(super) fn name_of(&self, id: Uuid) -> String {
+        let name = self.image.topic_by_id(id).map(|topic| &topic.name);
+        let name = name.or_else(|| Some(&self.stored.get(&id)?.topic.name));
+        name.or_else(|| Some(&self.records.get(&id)?.name)).cloned().unwrap_or_default()
+    }
+}
+
+impl Reconciler {
+    /// Reads the facts. No change of a topic begins or ends meanwhile, and the metadata is read last: a topic that is stored but not
+    /// in the metadata has therefore been deleted.
+    pub(super) fn facts(&self) -> Facts {
+        let (cluster, member) = (&self.cluster, &self.cluster.member);
+        let (changing, catalogue, stored, records, as_of, image) = self.topics.locks.frozen(|changing| {
+            let catalogue = self.catalogue.snapshot();
+            let stored = catalogue.topics.values().map(|topic| (topic.id, self.stored(&catalogue, topic)));
+            let stored: BTreeMap<_, _> = stored.collect();
+            (changing, catalogue, stored, cluster.records(), member.as_of(), member.image())
+        });
+        let names = catalogue.topics.keys().map(String::as_str).chain([TOPIC]);
+        let unprotected = names.filter(|name| !cluster.wrong_acls(name, &catalogue.acls).is_empty());
+        let session = member.session();
+        let mut ends = self.ends();
+        ends.retain_valid(&image);
+        Facts {
+            node: member.node(),
+            as_of,
+            is_registered: image.brokers.get(&member.node()).is_some_and(|own| own.epoch == session.epoch),
+            is_current: member.is_current(),
+            standing: match (cluster.is_leaving(), session.is_leaving()) {
+                (true, _) => Standing::Leaving,
+                (false, true) => Standing::Stopping,
+                (false, false) => Standing::Serving,
+            },
+            is_disk_full: self.partitions.is_disk_full(),
+            min_insync: cluster.min_insync,
+            unprotected: unprotected.map(str::to_owned).collect(),
+            reduced: catalogue.reduced.clone(),
+            epochs: cluster.epochs().clone(),
+            ends: ends.clone(),
+            image,
+            records,
+            stored,
+            changing,
+        }
+    }
+
+    fn stored(&self, catalogue: &Snapshot, topic: &Arc<Topic>) -> Stored {
+        let replica = |index| {
+            let is_incomplete = catalogue.incomplete.contains(&PartitionId { topic: topic.id, index });
+            let Ok(reader) = self.partitions.opened(topic, index) else {
+                return Replica { is_incomplete, ..Replica::default() };
+            };
+            let led = reader.leadership().map(|leadership| Led {
+                assignment: leadership.assignment(),
+                truncates: leadership.truncation().is_some(),
+                unverified: leadership.unverified(),
+            });
+            let view = reader.view();
+            Replica { end: Some(view.end), has_failed: view.offline.is_some(), is_incomplete, led }
+        };
+        let partitions = if topic.is_visible() { topic.partitions } else { 0 };
+        Stored { topic: Arc::clone(topic), replicas: (0..partitions).map(replica).collect() }
+    }
+}

@@ -1,0 +1,111 @@
+//! Finds a leader for the partitions of a copy that have none, or whose leader is this host without its data.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use verbatim_metadata::image::Partition;
+
+use super::Planner;
+use crate::cluster::replicas::{id_of, is_active, is_running, is_stock, known};
+use crate::reconciler::action::Step;
+use crate::reconciler::problem::Problem;
+
+/// The time for which a host is the only in-sync replica before it acknowledges data alone. If it failed earlier, the other replicas have
+/// everything that it has acknowledged. Brokers that fail at the same moment are fenced within this time.
+pub(in crate::reconciler) const ALONE_AFTER: Duration = Duration::from_secs(5);
+
+/// Replicas with the ends of their logs, and the replicas that have not reported theirs.
+pub(super) type Compared = (Vec<(i32, i64)>, Vec<i32>);
+
+impl Planner<'_> {
+    pub(super) fn recover(&mut self) {
+        let node = self.facts.node;
+        if !is_active(&self.facts.image, node) {
+            return;
+        }
+        for (index, partition) in self.partitions() {
+            if [-1, node].contains(&partition.leader) && partition.replicas.contains(&node) {
+                self.recover_partition(index, partition);
+            }
+        }
+    }
+
+    fn recover_partition(&mut self, index: usize, partition: &Partition) {
+        let (node, image, replica) = (self.facts.node, &*self.facts.image, self.replicas.get(index));
+        let is_usable = replica.is_some_and(|replica| replica.is_usable());
+        let alone = image.alone(self.topic.id, index);
+        let is_safe = alone.is_some_and(|alone| alone.lasted.is_some_and(|lasted| lasted < ALONE_AFTER));
+        if is_usable && partition.leader < 0 && partition.isr.iter().all(|other| *other == node) {
+            self.push(index, Step::Lead);
+        }
+        if is_usable && (partition.leader == node || !is_safe) || replica.is_some_and(|one| one.has_failed) {
+            return;
+        }
+        let others = known(image, partition).filter(|other| *other != node).collect();
+        let ((mut ends, silent), own) = (self.compare(index, others), replica.and_then(|replica| replica.end));
+        let ahead: Vec<i32> = ends.iter().filter(|(_, end)| Some(*end) > own).map(|(other, _)| *other).collect();
+        if partition.leader == node && !ahead.is_empty() {
+            self.report(index, Problem::Behind(ahead));
+            self.push(index, Step::Abdicate);
+        } else if !silent.is_empty() {
+            // A running broker usually answers at once.
+            if !is_usable && silent.iter().any(|other| !is_running(image, *other)) {
+                self.report(index, Problem::Silent(silent));
+            }
+        } else if ahead.is_empty() && !is_usable {
+            if own.is_some() {
+                self.push(index, Step::MarkComplete);
+            }
+        } else if is_safe {
+            ends.extend(own.map(|end| (node, end)));
+            // Another host with the most data must declare its replica first, so it elects itself.
+            let was_alone = alone.is_some_and(|alone| alone.node == node);
+            let is_own_task = |best: i32| best == node || was_alone && !is_usable && is_stock(image, best);
+            if self.by_length(&mut ends).is_some_and(is_own_task) {
+                self.elect_first(index, partition, &ends, Step::Reassign);
+            }
+        } else if partition.isr.iter().all(|other| *other == node) {
+            self.report(index, Problem::Behind(ahead));
+        }
+    }
+
+    /// Returns the log ends of these replicas as far as they are known, and asks the others if they are running.
+    pub(super) fn compare(&mut self, index: usize, replicas: Vec<i32>) -> Compared {
+        let (id, mut ends, mut silent) = (id_of(self.topic.id, index), Vec::new(), Vec::new());
+        for node in replicas {
+            match self.facts.ends.get(id, node) {
+                Some(end) => ends.push((node, end)),
+                None => silent.push(node),
+            }
+        }
+        if silent.iter().any(|node| is_running(&self.facts.image, *node)) {
+            self.push(index, Step::AskEnds);
+        }
+        (ends, silent)
+    }
+
+    /// Sorts replicas by the length of their logs, active stock brokers first among equals. Returns the first one if it is active.
+    pub(super) fn by_length(&self, ends: &mut [(i32, i64)]) -> Option<i32> {
+        let image = &*self.facts.image;
+        ends.sort_by_key(|(node, end)| (Reverse(*end), !is_active(image, *node), !is_stock(image, *node)));
+        ends.first().map(|(node, _)| *node).filter(|node| is_active(image, *node))
+    }
+
+    /// Makes the first of these replicas the leader of a partition that has none. An unclean election selects the first replica that
+    /// runs, so they are put in this order before.
+    pub(super) fn elect_first(
+        &mut self,
+        index: usize,
+        partition: &Partition,
+        ends: &[(i32, i64)],
+        reassign: impl Fn(Option<Vec<i32>>) -> Step,
+    ) {
+        let mut order: Vec<i32> = ends.iter().map(|(node, _)| *node).collect();
+        if partition.replicas.first() == order.first() {
+            return self.push(index, Step::ElectUnclean);
+        }
+        let rest: Vec<i32> = known(&self.facts.image, partition).filter(|node| !order.contains(node)).collect();
+        order.extend(rest);
+        self.push(index, reassign(Some(order)));
+    }
+}
