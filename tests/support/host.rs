@@ -5,7 +5,9 @@ use crate::run::{self, Output};
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
+use std::io;
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -14,6 +16,8 @@ use tempfile::TempDir;
 
 /// The time limit for starting and stopping a host.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The file that fills a disk.
+const FILLER: &str = "filler";
 
 /// A running host, which is killed when it is dropped.
 #[derive(Debug)]
@@ -21,6 +25,7 @@ pub struct Host {
     child: Child,
     address: SocketAddr,
     log: PathBuf,
+    data: PathBuf,
 }
 
 /// A temporary data folder, and the settings with which hosts are started in it.
@@ -32,6 +37,7 @@ pub struct Home {
     arguments: Vec<String>,
     environment: Option<(&'static str, &'static str)>,
     program: PathBuf,
+    disk_bytes: Option<u64>,
 }
 
 impl Home {
@@ -43,7 +49,15 @@ impl Home {
         let folder = tempfile::Builder::new().prefix("verbatim-test-").tempdir()?;
         let address = free_address()?;
         let program = programs::verbatim()?.to_owned();
-        Ok(Self { folder, address, limits: Vec::new(), arguments: Vec::new(), environment: None, program })
+        Ok(Self {
+            folder,
+            address,
+            limits: Vec::new(),
+            arguments: Vec::new(),
+            environment: None,
+            program,
+            disk_bytes: None,
+        })
     }
 
     /// Starts hosts with another build of the command.
@@ -62,6 +76,29 @@ impl Home {
     pub fn open_files(mut self, soft: u64, hard: u64) -> Self {
         self.limits.push(format!("--nofile={soft}:{hard}"));
         self
+    }
+
+    /// Gives each host an empty disk of this size, which ends with its process; see [`Host::fill_disk`]. Returns `None` if this user
+    /// cannot create mounts.
+    ///
+    /// # Errors
+    /// Fails if the data folder cannot be created.
+    pub fn small_disk(self, bytes: u64) -> anyhow::Result<Option<Self>> {
+        fs::create_dir_all(self.data())?;
+        let tried = run::run(self.on_own_disk(bytes).arg("true"), b"");
+        if !tried.is_ok_and(|output| output.status.success()) {
+            crate::skipped("this user cannot create mounts");
+            return Ok(None);
+        }
+        Ok(Some(Self { disk_bytes: Some(bytes), ..self }))
+    }
+
+    /// Returns a command that mounts a disk on the data folder, visible only to itself, and then executes its arguments.
+    fn on_own_disk(&self, bytes: u64) -> Command {
+        let script = format!("mount -t tmpfs -o size={bytes} tmpfs \"$0\" && exec \"$@\"");
+        let mut command = Command::new("unshare");
+        command.args(["--map-root-user", "--mount", "sh", "-c", &script]).arg(self.data());
+        command
     }
 
     /// Adds an environment variable for hosts.
@@ -107,7 +144,11 @@ impl Home {
     /// Fails with the host's log if the host ends or does not start in time.
     pub fn start(&self) -> anyhow::Result<Host> {
         let log = self.log_file();
-        let mut command = if self.limits.is_empty() {
+        let mut command = if let Some(bytes) = self.disk_bytes {
+            let mut command = self.on_own_disk(bytes);
+            command.arg("prlimit").args(&self.limits).arg(&self.program);
+            command
+        } else if self.limits.is_empty() {
             Command::new(&self.program)
         } else {
             // `prlimit` sets the limits and then executes the host.
@@ -120,7 +161,7 @@ impl Home {
         let output = File::options().append(true).create(true).open(&log)?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
-        let mut host = Host { child, address: self.address, log };
+        let mut host = Host { child, address: self.address, log, data: self.data() };
         match host.wait_until_ready() {
             Ok(()) => Ok(host),
             Err(error) => Err(error.context(format!("{command:?}\n--- log\n{}", host.log()))),
@@ -159,6 +200,33 @@ impl Host {
     /// Returns the process id of the host.
     pub fn process(&self) -> u32 {
         self.child.id()
+    }
+
+    /// Returns the data folder as the running host sees it, also on a [`Home::small_disk`].
+    pub fn data(&self) -> PathBuf {
+        PathBuf::from(format!("/proc/{}/root{}", self.child.id(), self.data.display()))
+    }
+
+    /// Takes all free space of a [`Home::small_disk`]. The last block of a file may still have room for a small write.
+    ///
+    /// # Errors
+    /// Fails if the host has no such disk.
+    pub fn fill_disk(&self) -> anyhow::Result<()> {
+        let device = |folder: &Path| fs::metadata(folder).map(|found| found.dev());
+        ensure!(device(&self.data())? != device(&self.data)?, "the host has no disk of its own");
+        let mut filler = File::options().append(true).create(true).open(self.data().join(FILLER))?;
+        match io::copy(&mut io::repeat(0), &mut filler) {
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => Ok(()),
+            other => bail!("the disk is not full: {other:?}"),
+        }
+    }
+
+    /// Frees the space that [`Self::fill_disk`] has taken.
+    ///
+    /// # Errors
+    /// Fails if the disk was not filled.
+    pub fn free_disk(&self) -> anyhow::Result<()> {
+        Ok(fs::remove_file(self.data().join(FILLER))?)
     }
 
     /// Returns true while the host is running.

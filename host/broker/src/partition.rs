@@ -8,6 +8,8 @@
 mod append;
 mod assign;
 pub(crate) mod compaction;
+mod disk;
+mod failures;
 mod health;
 pub(crate) mod judges;
 mod leadership;

@@ -81,10 +81,8 @@ pub(crate) fn apply(log: &mut Log, commit: &Commit<'_>) -> Result<(), ApplyError
         return Err(log.failure(commit.cut, error));
     }
     log.producers.keep();
-    if let Some(source) = commit.source
-        && let Err(error) = log.source.set(&*log.io, source)
-    {
-        tracing::warn!(%error, "the source's position is kept in memory only");
+    if let Some(source) = commit.source {
+        log.source.keep(&*log.io, source);
     }
     let rolled = log.segments.len() != mark.count
         || !log.segments.last().is_some_and(|last| Arc::ptr_eq(last, &mark.last));

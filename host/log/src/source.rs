@@ -25,6 +25,8 @@ pub(crate) struct SourceFile {
     file: Option<Arc<dyn File>>,
     count: u64,
     position: Option<SourcePosition>,
+    /// Whether the last commit could not store its position.
+    has_failed: bool,
 }
 
 impl SourceFile {
@@ -34,7 +36,13 @@ impl SourceFile {
         let slots = bytes.chunks(SLOT_LEN).filter_map(|slot| decode(slot.first_chunk()?));
         let newest = slots.max_by_key(|(count, _)| *count);
         let count = newest.map_or(0, |(count, _)| count);
-        Ok(Self { path, file: None, count, position: newest.map(|(_, position)| position) })
+        Ok(Self {
+            path,
+            file: None,
+            count,
+            position: newest.map(|(_, position)| position),
+            has_failed: false,
+        })
     }
 
     pub(crate) fn position(&self) -> Option<SourcePosition> {
@@ -59,6 +67,18 @@ impl SourceFile {
             .map_err(LogError::io("write", &self.path))?;
         self.count = count;
         Ok(())
+    }
+
+    /// Performs [`Self::set`], and logs only the first of consecutive failures.
+    pub(crate) fn keep(&mut self, io: &dyn Io, position: SourcePosition) {
+        if self.position == Some(position) {
+            return;
+        }
+        let error = self.set(io, position).err();
+        let had_failed = std::mem::replace(&mut self.has_failed, error.is_some());
+        if let Some(error) = error.filter(|_| !had_failed) {
+            tracing::warn!(%error, "the source's position is kept in memory only");
+        }
     }
 
     pub(crate) fn sync(&self) -> Result<(), LogError> {

@@ -69,6 +69,10 @@ impl Follower {
 
     /// Follows all leaders until the task is cancelled, each with its own connection.
     pub(crate) async fn run(self: Arc<Self>) {
+        tokio::join!(self.follow_all(), self.partitions.watch_disk());
+    }
+
+    async fn follow_all(self: &Arc<Self>) {
         let mut images = self.cluster.member.images();
         let mut leaders: BTreeMap<i32, JoinSet<()>> = BTreeMap::new();
         loop {
@@ -79,7 +83,7 @@ impl Follower {
             for leader in followed.keys() {
                 let leader = *leader;
                 leaders.entry(leader).or_insert_with(|| {
-                    let follower = Arc::clone(&self);
+                    let follower = Arc::clone(self);
                     let mut task = JoinSet::new();
                     task.spawn(async move { follower.follow(leader).await });
                     task
@@ -163,7 +167,7 @@ impl Follower {
                 waits |= self.take(connection, one, data).await?;
             }
         }
-        if waits {
+        if waits || self.partitions.is_disk_full() {
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())

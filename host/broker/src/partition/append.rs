@@ -14,11 +14,12 @@ use verbatim_engine::{Judge, Poison};
 use verbatim_log::Io;
 
 use super::assign::Waiting;
+pub(crate) use super::failures::report;
 use super::judges::Judges;
 use super::own::OwnPartition;
 use super::produce::{Outcome, Submission, Warned};
 use super::role::Role;
-use crate::catalogue::{PartitionId, Topic};
+use crate::catalogue::PartitionId;
 use crate::clock::now_ms;
 use crate::config::FlushPolicy;
 use crate::counters::{Counters, ThreadCounters, Work};
@@ -277,12 +278,6 @@ impl Worker {
             ApiError::storage(format!("partition is offline until restart, partition=`{}`", id.index))
         })
     }
-}
-
-/// Logs a disk failure and returns the error for clients.
-pub(crate) fn report(topic: &Topic, id: PartitionId, error: &dyn std::error::Error) -> ApiError {
-    tracing::error!(topic = topic.name, partition = id.index, %error, "disk failure");
-    ApiError::storage(format!("{error}, topic=`{}`, partition=`{}`", topic.name, id.index))
 }
 
 #[cfg(test)]

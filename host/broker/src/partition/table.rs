@@ -12,6 +12,7 @@ use verbatim_log::{Io, Together};
 use verbatim_metadata::Image;
 
 use super::append::{Appender, Worker};
+use super::disk::Disk;
 use super::open::Folder;
 use super::reader::{Reader, not_leader};
 use crate::catalogue::{PartitionId, Snapshot, Topic};
@@ -40,7 +41,7 @@ impl PartitionView {
 /// The partitions of a host with their readers and append threads.
 pub(crate) struct Partitions {
     pub(crate) folder: DataFolder,
-    io: Arc<dyn Io>,
+    disk: Disk,
     pub(crate) appenders: Vec<Appender>,
     table: RwLock<HashMap<PartitionId, Slot>>,
     /// The metadata of the cluster that this host has joined.
@@ -54,7 +55,18 @@ impl Partitions {
         appenders: Vec<Appender>,
         cluster: Option<watch::Receiver<Arc<Image>>>,
     ) -> Self {
-        Self { folder, io, appenders, table: RwLock::default(), cluster }
+        let disk = Disk::new(io, folder.path());
+        Self { folder, disk, appenders, table: RwLock::default(), cluster }
+    }
+
+    /// Returns true from a write that failed for lack of space until [`Self::watch_disk`] has found room again.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.disk.is_full()
+    }
+
+    /// Tests every second whether a full disk has room again, until the task is cancelled.
+    pub(crate) async fn watch_disk(&self) {
+        self.disk.clone().watch().await;
     }
 
     /// Creates the error for a topic that this host does not have. Another broker of the cluster may lead it.
@@ -194,7 +206,7 @@ impl Partitions {
 
     /// Returns a group of changes that a single sync makes durable.
     pub(crate) fn together(&self) -> Together {
-        Together::new(Arc::clone(&self.io))
+        Together::new(Arc::new(self.disk.clone()))
     }
 
     /// Makes the changes in the group durable.
