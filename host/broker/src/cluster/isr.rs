@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::watch;
 use uuid::Uuid;
-use verbatim_metadata::Member;
 use verbatim_metadata::image::Partition;
+use verbatim_metadata::{Image, Member};
 use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use verbatim_wire::messages::{AlterPartitionRequest, BrokerId};
@@ -15,6 +16,12 @@ use super::placement::{CHANGES_MAX, confirmed, unavailable};
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
 use crate::partition::{Leadership, Proposal};
+
+/// The time within which the metadata shows a change that the controller has made.
+const CHANGE_MAX: Duration = Duration::from_secs(10);
+/// Error codes that only occur in answers to proposals.
+const OPERATION_NOT_ATTEMPTED: i16 = 55;
+const NEW_LEADER_ELECTED: i16 = 108;
 
 /// A proposal for a partition.
 type Proposed = (PartitionId, Arc<Leadership>, Proposal);
@@ -62,19 +69,82 @@ pub(crate) async fn propose(
             })
         })
         .collect();
+    let mut awaited = Vec::new();
     for (id, leadership, proposal) in due {
         let index = i32::try_from(id.index).unwrap_or(i32::MAX);
-        match codes.get(&(id.topic, index)) {
-            Some((0, epoch)) if *epoch > proposal.partition_epoch => {}
-            // The partition has changed in the meantime, and the metadata will show how.
-            Some((code, _)) if *code == ErrorCode::InvalidUpdateVersion.number() => {}
-            other => {
-                let reason = other.map_or_else(|| "no answer".to_owned(), |(code, _)| describe(*code));
-                tracing::debug!(topic = %id.topic, partition = index, reason, "in-sync replicas refused");
-                leadership.withdraw();
-            }
+        let result = codes.get(&(id.topic, index)).copied();
+        let refusal = result.map(|(code, _)| code).filter(|code| *code != 0);
+        if let Some(code) = refusal {
+            let reason = describe(code);
+            tracing::debug!(topic = %id.topic, partition = index, reason, "in-sync replicas refused");
+        }
+        match outcome(result, proposal.partition_epoch) {
+            Outcome::Unchanged => leadership.withdraw(),
+            Outcome::Unknown => leadership.repeat(),
+            Outcome::Changed => awaited.extend(refusal.map(|code| (id, proposal.partition_epoch, code))),
         }
     }
+    if !awaited.is_empty() {
+        tokio::spawn(expect_changes(member.images(), awaited));
+    }
+}
+
+/// What an answer proves about a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    /// It has the proposal's epoch, so no controller has applied the proposal.
+    Unchanged,
+    /// It has changed, by this proposal or otherwise, and the metadata will show how.
+    Changed,
+    /// Nothing, so the proposal is repeated.
+    Unknown,
+}
+
+/// Judges the error code and partition epoch in an answer, like Kafka's `Partition.handleAlterPartitionError`.
+fn outcome(result: Option<(i16, i32)>, proposed_at: i32) -> Outcome {
+    let Some((code, epoch)) = result else { return Outcome::Unknown };
+    match (ErrorCode::from_number(code), code) {
+        (Some(ErrorCode::None), _) if epoch > proposed_at => Outcome::Changed,
+        (Some(ErrorCode::None | ErrorCode::IneligibleReplica), _) | (_, OPERATION_NOT_ATTEMPTED) => {
+            Outcome::Unchanged
+        }
+        (
+            Some(
+                ErrorCode::UnknownTopicOrPartition
+                | ErrorCode::UnknownTopicId
+                | ErrorCode::FencedLeaderEpoch
+                | ErrorCode::InvalidUpdateVersion
+                | ErrorCode::InvalidRequest,
+            ),
+            _,
+        )
+        | (_, NEW_LEADER_ELECTED) => Outcome::Changed,
+        _ => Outcome::Unknown,
+    }
+}
+
+/// Warns if the metadata does not show the changes that refusals have implied. Each refusal has its partition epoch and error code.
+async fn expect_changes(mut images: watch::Receiver<Arc<Image>>, mut awaited: Vec<(PartitionId, i32, i16)>) {
+    let arrived = images.wait_for(|image| {
+        awaited.retain(|(id, epoch, _)| {
+            let index = usize::try_from(id.index).unwrap_or(usize::MAX);
+            let partition = image.topic_by_id(id.topic).and_then(|topic| topic.partitions.get(index));
+            partition.is_some_and(|partition| partition.partition_epoch <= *epoch)
+        });
+        awaited.is_empty()
+    });
+    let is_late = tokio::time::timeout(CHANGE_MAX, arrived).await.is_err();
+    let Some((id, partition_epoch, code)) = awaited.first().filter(|_| is_late) else { return };
+    let topic = images.borrow().topic_by_id(id.topic).map(|topic| topic.name.clone());
+    tracing::warn!(
+        topic,
+        partition = id.index,
+        partition_epoch,
+        reason = describe(*code),
+        partitions = awaited.len(),
+        "the controller has refused in-sync replicas because of a change that its metadata log does not show; they cannot change \
+         until it arrives"
+    );
 }
 
 /// Reports another replica of each partition as in sync, so that it can become the leader. This host leads the partitions but has
@@ -118,4 +188,19 @@ fn request<'a>(
         .with_broker_id(BrokerId(member.node()))
         .with_broker_epoch(member.session().epoch)
         .with_topics(topics.into_iter().map(topic).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proposal_is_withdrawn_only_if_it_was_not_applied() {
+        let codes =
+            |wanted| (-1..200).filter(|code| outcome(Some((*code, 4)), 4) == wanted).collect::<Vec<_>>();
+        assert_eq!(codes(Outcome::Unchanged), [0, 55, 107]);
+        assert_eq!(codes(Outcome::Changed), [3, 42, 74, 95, 100, 108]);
+        assert_eq!(outcome(Some((0, 5)), 4), Outcome::Changed);
+        assert_eq!(outcome(None, 4), Outcome::Unknown);
+    }
 }
