@@ -21,6 +21,17 @@ pub struct Image {
     pub(crate) names: HashMap<Uuid, String>,
     pub(crate) settings: BTreeMap<Resource, Arc<BTreeMap<String, String>>>,
     pub(crate) alone: Arc<BTreeMap<(Uuid, usize), Alone>>,
+    /// Only partitions with a replica in one of the two lists have an entry.
+    pub(crate) eligible: Arc<BTreeMap<(Uuid, usize), Eligible>>,
+}
+
+/// The replicas of a partition that are not in sync, but can be elected (KIP-966).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Eligible {
+    /// The eligible leader replicas.
+    pub(crate) elr: Vec<i32>,
+    /// The last known ones, which may have lost data.
+    pub(crate) last_known: Vec<i32>,
 }
 
 /// A period in which a host is the leader and the only in-sync replica of a partition, after the others have left.
@@ -219,7 +230,10 @@ impl Image {
     pub fn remove_topic(&mut self, id: Uuid) {
         let Some(name) = self.names.remove(&id) else { return };
         let partitions = self.topics.remove(&name).map_or(0, |topic| topic.partitions.len());
-        (0..partitions).for_each(|index| self.set_alone(id, index, None));
+        for index in 0..partitions {
+            self.set_alone(id, index, None);
+            self.set_eligible((id, index), Eligible::default());
+        }
         self.settings.remove(&Resource { kind: TOPIC, name });
     }
 
@@ -230,6 +244,14 @@ impl Image {
             Some(value) => Arc::make_mut(settings).insert(name.to_owned(), value.to_owned()),
             None => Arc::make_mut(settings).remove(name),
         };
+    }
+
+    pub(crate) fn set_eligible(&mut self, place: (Uuid, usize), eligible: Eligible) {
+        if eligible != Eligible::default() {
+            Arc::make_mut(&mut self.eligible).insert(place, eligible);
+        } else if self.eligible.contains_key(&place) {
+            Arc::make_mut(&mut self.eligible).remove(&place);
+        }
     }
 
     fn setting(&self, kind: i8, resource: &str, name: &str) -> Option<&str> {

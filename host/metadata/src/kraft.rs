@@ -1,5 +1,6 @@
 //! Membership in a KRaft cluster.
 
+mod alone;
 mod apply;
 mod controllers;
 mod discover;

@@ -1,21 +1,26 @@
 //! Applies metadata records to an image.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
+use super::alone;
 use super::record::{Change, Record};
 use crate::Image;
-use crate::image::{Partition, Resource, TOPIC, Topic};
+use crate::image::{Partition, Resource, Topic};
 
 /// The reason why a record contradicts the metadata before it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a record of the metadata log refers to {0}, which does not exist")]
 pub(super) struct Dangling(String);
 
+/// A partition by topic id and number.
+type Place = (Uuid, usize);
+
 impl Image {
-    /// Applies one record. Records that begin or end transactions have no effect here.
-    pub(super) fn apply(&mut self, record: Record) -> Result<(), Dangling> {
+    /// Applies one record that the controller wrote at `time_ms`. Records that begin or end transactions have no effect here.
+    pub(super) fn apply(&mut self, record: Record, time_ms: i64) -> Result<(), Dangling> {
         match record {
             Record::Broker { node, broker } => drop(self.brokers.insert(node, broker)),
             Record::BrokerRemoved { node } => drop(self.brokers.remove(&node)),
@@ -27,19 +32,21 @@ impl Image {
                 replace(&mut broker.directories, change.directories);
                 replace(&mut broker.cordoned, change.cordoned);
             }
-            Record::Topic { name, id } => {
-                self.names.insert(id, name.clone());
-                self.topics.insert(name.clone(), Arc::new(Topic { name, id, partitions: Vec::new() }));
-            }
+            Record::Topic { name, id } => self.set_topic(Topic { name, id, partitions: Vec::new() }),
             Record::TopicRemoved { id } => {
-                let name = self.names.remove(&id).ok_or_else(|| unknown_topic(id))?;
-                self.topics.remove(&name);
-                self.settings.remove(&Resource { kind: TOPIC, name });
+                self.topic_by_id(id).ok_or_else(|| unknown_topic(id))?;
+                self.remove_topic(id);
             }
-            Record::Partition { topic, index, partition } => self.put_partition(topic, index, partition)?,
+            Record::Partition { topic, index, partition, eligible } => {
+                let place = place(topic, index)?;
+                self.put_partition(place, partition)?;
+                self.set_eligible(place, eligible);
+                self.set_alone(topic, place.1, None);
+            }
             Record::PartitionChanged { topic, index, change } => {
-                self.partition_mut(topic, index)?.change(change);
+                self.change_partition(place(topic, index)?, change, time_ms)?;
             }
+            Record::ElrCleared { topic } => self.clear_elr(&topic, time_ms)?,
             Record::Setting { kind, resource, name, value } => {
                 self.set(Resource { kind, name: resource }, name, value);
             }
@@ -61,10 +68,8 @@ impl Image {
     }
 
     /// Adds or replaces a partition. A snapshot lists the partitions of a topic in any order.
-    fn put_partition(&mut self, topic: Uuid, index: i32, partition: Arc<Partition>) -> Result<(), Dangling> {
+    fn put_partition(&mut self, (topic, place): Place, partition: Arc<Partition>) -> Result<(), Dangling> {
         let partitions = &mut self.topic_mut(topic)?.partitions;
-        let place = usize::try_from(index).ok().filter(|place| *place < PARTITIONS_MAX);
-        let place = place.ok_or_else(|| unknown_partition(topic, index))?;
         if place >= partitions.len() {
             partitions.resize_with(place.saturating_add(1), Arc::default);
         }
@@ -74,10 +79,33 @@ impl Image {
         Ok(())
     }
 
-    fn partition_mut(&mut self, topic: Uuid, index: i32) -> Result<&mut Partition, Dangling> {
-        let place = usize::try_from(index).ok();
-        let partition = place.and_then(|place| self.topic_mut(topic).ok()?.partitions.get_mut(place));
-        partition.map(Arc::make_mut).ok_or_else(|| unknown_partition(topic, index))
+    fn change_partition(&mut self, place: Place, mut change: Change, time_ms: i64) -> Result<(), Dangling> {
+        let (topic, index) = place;
+        let (elr, last_known) = (change.elr.take(), change.last_known_elr.take());
+        let partition = self.topic_mut(topic).ok().and_then(|topic| topic.partitions.get_mut(index));
+        let partition = partition.ok_or_else(|| unknown_partition(topic, index))?;
+        let before = Arc::clone(partition);
+        Arc::make_mut(partition).change(change);
+        let after = Arc::clone(partition);
+        let is_host = self.brokers.get(&after.leader).is_some_and(|leader| leader.is_host);
+        let period = alone::next(self.alone(topic, index), (&before, &after), is_host, time_ms);
+        self.set_alone(topic, index, period);
+        if elr.is_some() || last_known.is_some() {
+            let mut eligible = self.eligible.get(&place).cloned().unwrap_or_default();
+            replace(&mut eligible.elr, elr);
+            replace(&mut eligible.last_known, last_known);
+            self.set_eligible(place, eligible);
+        }
+        Ok(())
+    }
+
+    /// Clears the eligible leader replicas of a topic, or of all. As in Kafka, this raises the epoch of each partition that has some.
+    fn clear_elr(&mut self, name: &str, time_ms: i64) -> Result<(), Dangling> {
+        let named = self.topic(name).map(|topic| topic.id);
+        let is_meant = |(topic, _): &Place| name.is_empty() || named == Some(*topic);
+        let places: Vec<Place> = self.eligible.keys().copied().filter(is_meant).collect();
+        let cleared = Change { elr: Some(Vec::new()), last_known_elr: Some(Vec::new()), ..Change::default() };
+        places.into_iter().try_for_each(|place| self.change_partition(place, cleared.clone(), time_ms))
     }
 
     fn set(&mut self, resource: Resource, name: String, value: Option<String>) {
@@ -100,13 +128,18 @@ fn unknown_topic(id: Uuid) -> Dangling {
     Dangling(format!("topic {id}"))
 }
 
-fn unknown_partition(topic: Uuid, index: i32) -> Dangling {
+fn place(topic: Uuid, index: i32) -> Result<Place, Dangling> {
+    let place = usize::try_from(index).ok().filter(|place| *place < PARTITIONS_MAX);
+    Ok((topic, place.ok_or_else(|| unknown_partition(topic, index))?))
+}
+
+fn unknown_partition(topic: Uuid, index: impl Display) -> Dangling {
     Dangling(format!("partition {index} of topic {topic}"))
 }
 
 impl Partition {
     fn change(&mut self, change: Change) {
-        let Change { isr, leader, replicas, removing, adding } = change;
+        let Change { isr, leader, replicas, removing, adding, .. } = change;
         if let Some(leader) = leader {
             self.leader = leader;
             // Every election has its own epoch, even if it confirms the leader.

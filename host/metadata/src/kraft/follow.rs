@@ -174,6 +174,10 @@ impl Follower {
         let records = partition.records.unwrap_or_default();
         self.replica.receive(&records, partition.high_watermark)?;
         self.publish();
+        // A controller that has just been elected does not know yet what is committed.
+        if partition.high_watermark < 0 {
+            return Ok(None);
+        }
         if self.replica.committed() >= partition.high_watermark {
             *self.as_of.lock().unwrap_or_else(PoisonError::into_inner) = asked;
         }
@@ -250,8 +254,8 @@ impl Follower {
 
     fn publish(&mut self) {
         let changes = self.replica.changes();
-        if let Some(image) = self.replica.image().filter(|_| self.published != Some(changes)) {
-            self.images.send_replace(Arc::new(image.clone()));
+        if self.published != Some(changes) {
+            self.images.send_replace(Arc::new(self.replica.image().clone()));
             self.published = Some(changes);
         }
         // The image must be visible before the controller learns that this host has it.

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::features::HOST;
 use super::fields::{Fields, Malformed, Read};
 use super::security;
-use crate::image::{Broker, Listener, Partition};
+use crate::image::{Broker, Eligible, Listener, Partition};
 
 /// A change of the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,11 +38,16 @@ pub(super) enum Record {
         topic: Uuid,
         index: i32,
         partition: Arc<Partition>,
+        eligible: Eligible,
     },
     PartitionChanged {
         topic: Uuid,
         index: i32,
         change: Change,
+    },
+    /// The eligible leader replicas of a topic are cleared, or those of all topics if the name is empty.
+    ElrCleared {
+        topic: String,
     },
     Setting {
         kind: i8,
@@ -79,6 +84,8 @@ pub(super) struct Change {
     pub(super) replicas: Option<Vec<i32>>,
     pub(super) removing: Option<Vec<i32>>,
     pub(super) adding: Option<Vec<i32>>,
+    pub(super) elr: Option<Vec<i32>>,
+    pub(super) last_known_elr: Option<Vec<i32>>,
 }
 
 /// The reason why a record cannot be read.
@@ -124,9 +131,9 @@ const KNOWN: &[(u32, u32)] = &[
     (END_TRANSACTION, 0),
     (ABORT_TRANSACTION, 0),
     (security::TOKEN_REMOVED, 0),
-    // Controller, cleared eligible replicas, removed controller.
+    (CLEAR_ELR, 0),
+    // Controller, removed controller.
     (27, 0),
-    (28, 0),
     (29, 0),
 ];
 
@@ -144,6 +151,10 @@ const BROKER_CHANGE: u32 = 17;
 const BEGIN_TRANSACTION: u32 = 23;
 const END_TRANSACTION: u32 = 24;
 const ABORT_TRANSACTION: u32 = 25;
+const CLEAR_ELR: u32 = 28;
+
+/// The leader in a change of a partition that has no election.
+const NO_LEADER_CHANGE: i32 = -2;
 
 impl Record {
     /// Reads the value of a record in the metadata log.
@@ -164,7 +175,7 @@ fn read(kind: u32, version: u32, mut fields: Fields<'_>) -> Read<Record> {
         REGISTER_BROKER => broker(version, fields)?,
         UNREGISTER_BROKER => Record::BrokerRemoved { node: fields.i32()? },
         TOPIC => Record::Topic { name: fields.string()?, id: fields.uuid()? },
-        PARTITION => partition(fields)?,
+        PARTITION => partition(version, fields)?,
         CONFIG => Record::Setting {
             kind: fields.i8()?,
             resource: fields.string()?,
@@ -179,6 +190,7 @@ fn read(kind: u32, version: u32, mut fields: Fields<'_>) -> Read<Record> {
         REMOVE_TOPIC => Record::TopicRemoved { id: fields.uuid()? },
         FEATURE_LEVEL => Record::Feature { name: fields.string()?, level: fields.i16()? },
         BROKER_CHANGE => broker_change(fields)?,
+        CLEAR_ELR => Record::ElrCleared { topic: fields.string()? },
         BEGIN_TRANSACTION => Record::TransactionBegun,
         END_TRANSACTION => Record::TransactionEnded,
         ABORT_TRANSACTION => Record::TransactionAborted,
@@ -225,7 +237,7 @@ fn broker_change(mut fields: Fields<'_>) -> Read<Record> {
         match tag {
             0 => change.fenced = state(field.i8()?)?,
             1 => change.shutting_down = state(field.i8()?)?,
-            2 => change.directories = Some(field.array(Fields::uuid)?),
+            2 => change.directories = Some(field.array(Fields::uuid)?).filter(|all| !all.is_empty()),
             3 => change.cordoned = Some(field.array(Fields::uuid)?),
             _ => {}
         }
@@ -242,13 +254,24 @@ fn state(value: i8) -> Read<Option<bool>> {
     }
 }
 
-fn partition(mut fields: Fields<'_>) -> Read<Record> {
+fn partition(version: u32, mut fields: Fields<'_>) -> Read<Record> {
     let (index, topic) = (fields.i32()?, fields.uuid()?);
     let mut nodes = || fields.array(Fields::i32);
     let (replicas, isr, removing, adding) = (nodes()?, nodes()?, nodes()?, nodes()?);
     let (leader, leader_epoch, partition_epoch) = (fields.i32()?, fields.i32()?, fields.i32()?);
     let partition = Partition { replicas, isr, adding, removing, leader, leader_epoch, partition_epoch };
-    Ok(Record::Partition { topic, index, partition: Arc::new(partition) })
+    if version >= 1 {
+        let _directories = fields.array(Fields::uuid)?;
+    }
+    let mut eligible = Eligible::default();
+    for (tag, mut field) in fields.tags()? {
+        match tag {
+            1 => eligible.elr = field.array(Fields::i32)?,
+            2 => eligible.last_known = field.array(Fields::i32)?,
+            _ => {}
+        }
+    }
+    Ok(Record::Partition { topic, index, partition: Arc::new(partition), eligible })
 }
 
 fn partition_change(mut fields: Fields<'_>) -> Read<Record> {
@@ -257,13 +280,14 @@ fn partition_change(mut fields: Fields<'_>) -> Read<Record> {
     for (tag, mut field) in fields.tags()? {
         match tag {
             0 => change.isr = Some(field.array(Fields::i32)?),
-            1 => change.leader = Some(field.i32()?),
+            1 => change.leader = Some(field.i32()?).filter(|leader| *leader != NO_LEADER_CHANGE),
             2 => change.replicas = Some(field.array(Fields::i32)?),
             3 => change.removing = Some(field.array(Fields::i32)?),
             4 => change.adding = Some(field.array(Fields::i32)?),
-            // Recovery after an unclean election, eligible leaders, and log directories are the controller's
-            // and the stock brokers' business.
-            5..=8 => {}
+            6 => change.elr = Some(field.array(Fields::i32)?),
+            7 => change.last_known_elr = Some(field.array(Fields::i32)?),
+            // Recovery after an unclean election and log directories are the controller's and the stock brokers' business.
+            5 | 8 => {}
             _ => return Err(Malformed),
         }
     }

@@ -80,9 +80,9 @@ impl Replica {
         self.changes
     }
 
-    /// Returns the committed metadata, or `None` while a transaction is incomplete.
-    pub(super) fn image(&self) -> Option<&Image> {
-        self.before_transaction.is_none().then_some(&self.image)
+    /// Returns the committed metadata, without the records of an incomplete transaction.
+    pub(super) fn image(&self) -> &Image {
+        self.before_transaction.as_ref().unwrap_or(&self.image)
     }
 
     /// Adds fetched batches, and applies the committed ones.
@@ -142,12 +142,13 @@ impl Replica {
         for record in batch.plain_records().ok_or(ReplayError::Damaged { offset })? {
             let value = record.ok().and_then(|record| record.value).ok_or(ReplayError::Damaged { offset })?;
             let record = Record::read(value).map_err(|error| ReplayError::Record { offset, error })?;
-            self.replay(record).map_err(|problem| ReplayError::Contradiction { offset, problem })?;
+            let replayed = self.replay(record, batch.header().max_timestamp);
+            replayed.map_err(|problem| ReplayError::Contradiction { offset, problem })?;
         }
         Ok(())
     }
 
-    fn replay(&mut self, record: Record) -> Result<(), String> {
+    fn replay(&mut self, record: Record, time_ms: i64) -> Result<(), String> {
         match record {
             Record::TransactionBegun => self.before_transaction = Some(self.image.clone()),
             Record::TransactionEnded => self.before_transaction = None,
@@ -158,7 +159,7 @@ impl Replica {
             }
             // Controllers write such records twice per second.
             Record::Other => return Ok(()),
-            record => self.image.apply(record).map_err(|dangling| dangling.to_string())?,
+            record => self.image.apply(record, time_ms).map_err(|dangling| dangling.to_string())?,
         }
         self.changes = self.changes.wrapping_add(1);
         Ok(())

@@ -1,5 +1,7 @@
 #![expect(clippy::indexing_slicing, clippy::unwrap_used, reason = "tests")]
 
+mod partitions;
+
 use proptest::prelude::*;
 use uuid::Uuid;
 use verbatim_batch::{BatchBuilder, NewRecord};
@@ -13,9 +15,18 @@ fn record(kind: u8, version: u8, fields: &[&[u8]]) -> Vec<u8> {
     [&[1, kind, version], fields.concat().as_slice()].concat()
 }
 
+fn string(text: &str) -> Vec<u8> {
+    [&[u8::try_from(text.len() + 1).unwrap()], text.as_bytes()].concat()
+}
+
 fn topic(name: &str) -> Vec<u8> {
-    let length = u8::try_from(name.len() + 1).unwrap();
-    record(2, 0, &[&[length], name.as_bytes(), TOPIC.as_bytes(), &[0]])
+    record(2, 0, &[&string(name), TOPIC.as_bytes(), &[0]])
+}
+
+/// Registers a host without listeners and rack.
+fn host(node: i32) -> Vec<u8> {
+    let features = [&[2], &string(crate::kraft::features::HOST)[..], &[0, 0, 0, 1, 0]].concat();
+    record(0, 0, &[&node.to_be_bytes(), &[0; 16 + 8], &[1], &features, &[0, 1, 0]])
 }
 
 /// Creates a partition with replicas 1 and 2, led by 1 in epoch 5.
@@ -46,7 +57,7 @@ fn records_take_effect_when_they_are_committed() {
     replica.receive(&log.concat().into(), 3).unwrap();
     assert_eq!(replica.position(), Position { offset: 4, epoch: 1 });
     let leader = |replica: &Replica, index: usize| {
-        let partition = replica.image().unwrap().topic("orders").unwrap().partitions[index].clone();
+        let partition = replica.image().topic("orders").unwrap().partitions[index].clone();
         (partition.leader, partition.leader_epoch, partition.partition_epoch)
     };
     assert_eq!((leader(&replica, 0), leader(&replica, 1)), ((1, 5, 9), (1, 5, 9)));
@@ -62,7 +73,7 @@ fn only_uncommitted_records_can_be_withdrawn() {
     replica.truncate(1, 2).unwrap();
     assert_eq!(replica.position(), Position { offset: 2, epoch: 1 });
     replica.receive(&batch(2, 3, &[partition(1)]).into(), 3).unwrap();
-    assert_eq!(replica.image().unwrap().topic("orders").unwrap().partitions.len(), 2);
+    assert_eq!(replica.image().topic("orders").unwrap().partitions.len(), 2);
     assert_eq!(replica.truncate(1, 2), Err(ReplayError::Withdrawn { end: 2, committed: 3 }));
 }
 
@@ -70,12 +81,13 @@ fn only_uncommitted_records_can_be_withdrawn() {
 fn a_transaction_takes_effect_completely_or_not_at_all() {
     let (begin, end, abort) = (record(23, 0, &[&[0]]), record(24, 0, &[&[0]]), record(25, 0, &[&[0]]));
     let mut replica = Replica::default();
-    replica.receive(&batch(0, 1, &[begin.clone(), topic("a")]).into(), 2).unwrap();
-    assert!(replica.image().is_none(), "a part of a transaction is visible");
-    replica.receive(&batch(2, 1, &[abort]).into(), 3).unwrap();
-    assert!(replica.image().unwrap().topic("a").is_none());
-    replica.receive(&batch(3, 1, &[begin, topic("b"), end]).into(), 6).unwrap();
-    assert!(replica.image().unwrap().topic("b").is_some());
+    replica.receive(&batch(0, 1, &[host(1), begin.clone(), topic("a")]).into(), 3).unwrap();
+    assert!(replica.image().topic("a").is_none(), "a part of a transaction is visible");
+    assert!(replica.image().brokers.contains_key(&1), "a record before the transaction is missing");
+    replica.receive(&batch(3, 1, &[abort]).into(), 4).unwrap();
+    assert!(replica.image().topic("a").is_none());
+    replica.receive(&batch(4, 1, &[begin, topic("b"), end]).into(), 7).unwrap();
+    assert!(replica.image().topic("b").is_some());
 }
 
 #[test]
