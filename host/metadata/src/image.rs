@@ -23,6 +23,21 @@ pub struct Image {
     pub(crate) alone: Arc<BTreeMap<(Uuid, usize), Alone>>,
     /// Only partitions with a replica in one of the two lists have an entry.
     pub(crate) eligible: Arc<BTreeMap<(Uuid, usize), Eligible>>,
+    /// The features that each broker supports.
+    pub(crate) supported: BTreeMap<i32, Arc<Levels>>,
+    pub(crate) quorum: Arc<Quorum>,
+}
+
+/// The lowest and the highest level of each feature.
+pub(crate) type Levels = BTreeMap<String, (i16, i16)>;
+
+/// The controllers as the control records of the metadata log describe them. Only a dynamic quorum has such records.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Quorum {
+    /// The level of `kraft.version`.
+    pub(crate) version: i16,
+    /// The names and addresses of each voter's listeners.
+    pub(crate) voters: Vec<Vec<(String, String)>>,
 }
 
 /// The replicas of a partition that are not in sync, but can be elected (KIP-966).

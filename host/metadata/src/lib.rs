@@ -6,12 +6,14 @@
 //!
 //! This crate neither stores data nor serves clients.
 
+mod backoff;
 pub mod image;
 mod kraft;
 mod pool;
 pub mod rules;
 pub mod security;
 
+pub use backoff::Backoff;
 pub use image::Image;
-pub use kraft::{Admit, Client, Endpoint, JoinConfig, JoinError, Member, MemberError, Session};
+pub use kraft::{Admit, Client, Endpoint, Features, JoinConfig, JoinError, Member, MemberError, Session};
 pub use pool::Pool;

@@ -1,12 +1,13 @@
 //! Connections for requests on behalf of clients.
 
+use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Semaphore;
 use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection};
 
-/// The maximum number of concurrent requests, and of idle connections.
+/// The maximum number of concurrent requests, and of idle connections beyond the first one to each node.
 const CONNECTIONS_MAX: usize = 8;
 /// The maximum size of an answer in bytes.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
@@ -48,11 +49,31 @@ impl Pool {
         let answer = connection.send(connection.version_of(R::KEY)?.min(version), request).await?;
         let mut idle = self.idle();
         idle.insert(0, (address.to_owned(), connection));
-        idle.truncate(CONNECTIONS_MAX);
+        idle.retain(|(_, connection)| !connection.is_closed());
+        trim(&mut idle);
         Ok(answer)
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(String, Connection)>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Removes surplus connections from the end. One to each node remains, because callers take the nodes in turn.
+fn trim<T>(idle: &mut Vec<(String, T)>) {
+    let (mut nodes, mut further) = (HashSet::new(), 0..CONNECTIONS_MAX);
+    idle.retain(|(address, _)| nodes.insert(address.clone()) || further.next().is_some());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_connection_to_each_node_remains() {
+        let mut idle: Vec<_> =
+            (0..90).map(|number| (format!("kafka-{}:9092", number % 30), number)).collect();
+        trim(&mut idle);
+        assert!(idle.iter().map(|(_, number)| *number).eq(0..30 + CONNECTIONS_MAX));
     }
 }

@@ -9,7 +9,7 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use verbatim_metadata::Client;
 use verbatim_wire::frame::{LENGTH_BYTES, seal};
 use verbatim_wire::messages::create_topics_request::CreatableTopic;
-use verbatim_wire::messages::{CreateTopicsRequest, TopicName};
+use verbatim_wire::messages::{AlterPartitionReassignmentsRequest, CreateTopicsRequest, TopicName};
 use verbatim_wire::server::{RequestContext, Unserved};
 use verbatim_wire::shape::Limits;
 use verbatim_wire::{Request, RequestBody, request, response};
@@ -21,17 +21,19 @@ use crate::errors::ApiError;
 
 /// The APIs of administrators that this host passes on to the controller without decoding them. The brokers of a KRaft cluster name a
 /// random one of them as the controller, so tools also send such requests to this host.
-const PASSED_ON: [i16; 12] = [
+const PASSED_ON: [i16; 16] = [
     // CreateAcls, DeleteAcls
     30, 31, //
+    // CreateDelegationToken, RenewDelegationToken, ExpireDelegationToken. Controllers do not answer DescribeDelegationToken.
+    38, 39, 40, //
     // ElectLeaders, AlterPartitionReassignments, ListPartitionReassignments
     43, 45, 46, //
     // AlterClientQuotas, AlterUserScramCredentials
     49, 51, //
     // DescribeQuorum, UpdateFeatures, UnregisterBroker
     55, 57, 64, //
-    // AddRaftVoter, RemoveRaftVoter
-    80, 81,
+    // AddRaftVoter, RemoveRaftVoter, UnregisterController
+    80, 81, 94,
 ];
 
 /// The API with which an administrator changes the replicas of partitions.
@@ -44,7 +46,12 @@ pub(crate) fn is_passed_on(api: i16) -> bool {
 
 /// Returns the APIs that are passed on, with the versions that the other brokers support.
 pub(crate) fn passed_on(peers: &Peers) -> impl Iterator<Item = (i16, (i16, i16))> + '_ {
-    PASSED_ON.into_iter().filter_map(|api| Some((api, peers.range_of(api)?)))
+    PASSED_ON.into_iter().filter_map(|api| {
+        let (min, max) = peers.range_of(api)?;
+        // This host must be able to read the replicas in a reassignment.
+        let readable = AlterPartitionReassignmentsRequest::KEY.api().max;
+        Some((api, (min, if api == ALTER_PARTITION_REASSIGNMENTS { max.min(readable) } else { max })))
+    })
 }
 
 /// Passes a request on to the controller, and returns the frame of its answer. `may_alter` is true if the client has this
@@ -55,17 +62,12 @@ pub(crate) async fn pass_on(cluster: &Cluster, request: Unserved, may_alter: boo
         return None;
     }
     let client = Client { principal: principal.as_str(), address: peer.ip() };
-    let answer = cluster.member.forward(client, frame);
     let answered = match key {
         // The new replicas of a copy include hosts.
         ALTER_PARTITION_REASSIGNMENTS if may_alter => {
-            let image = cluster.member.image();
-            for other in cluster.placement.others_among(&image, image.brokers.keys().copied()).await {
-                cluster.member.let_accept(other).await;
-            }
-            cluster.member.accept_partitions(answer).await
+            cluster.member.forward_reassignment(client, frame).await
         }
-        _ => answer.await,
+        _ => cluster.member.forward(client, frame).await,
     };
     let answer = answered
         .inspect_err(|error| tracing::debug!(api = key, %error, "a request cannot be passed on"))

@@ -22,8 +22,14 @@ impl Image {
     /// Applies one record that the controller wrote at `time_ms`. Records that begin or end transactions have no effect here.
     pub(super) fn apply(&mut self, record: Record, time_ms: i64) -> Result<(), Dangling> {
         match record {
-            Record::Broker { node, broker } => drop(self.brokers.insert(node, broker)),
-            Record::BrokerRemoved { node } => drop(self.brokers.remove(&node)),
+            Record::Broker { node, broker, supported } => {
+                self.brokers.insert(node, broker);
+                self.supported.insert(node, supported);
+            }
+            Record::BrokerRemoved { node } => {
+                self.brokers.remove(&node);
+                self.supported.remove(&node);
+            }
             Record::BrokerChanged { node, change } => {
                 let broker = self.brokers.get_mut(&node).ok_or_else(|| Dangling(format!("broker {node}")))?;
                 let broker = Arc::make_mut(broker);

@@ -12,6 +12,7 @@ use verbatim_wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, EnvelopeRequest, EnvelopeResponse,
 };
 
+use super::discover::Cluster;
 use crate::Pool;
 
 /// The pause before a request is repeated.
@@ -23,6 +24,10 @@ const QUICK_MAX: Duration = Duration::from_secs(3);
 /// The controllers of a cluster. One of them is active at a time.
 #[derive(Debug)]
 pub(super) struct Controllers {
+    /// The name of the listener that brokers connect to.
+    pub(super) listener: String,
+    /// The addresses that the operator has named, which may differ from the advertised ones.
+    configured: Vec<String>,
     known: Mutex<Known>,
     requests: Line,
     /// A controller answers the requests of a connection in order, so heartbeats need their own one.
@@ -51,17 +56,20 @@ struct Open {
     connection: Arc<Connection>,
 }
 
-/// The answer, or the last error, of a request to the active controller.
-type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, ClientError>> + Send + 'a>>;
+/// The address of the controller that was asked last, with its answer or the error.
+type Answer<'a, T> = Pin<Box<dyn Future<Output = (String, Result<T, ClientError>)> + Send + 'a>>;
 
 impl Controllers {
-    /// Creates a client for controllers with these addresses, of which there must be at least one.
-    pub(super) fn new(addresses: Vec<String>, client: ClientConfig) -> Self {
+    /// Creates a client for the configured controllers, or else for those that the brokers have reported. There must be at least one.
+    pub(super) fn new(configured: Vec<String>, cluster: &Cluster, client: ClientConfig) -> Self {
+        let addresses = if configured.is_empty() { cluster.controllers.clone() } else { configured.clone() };
         let client = ClientConfig { peer: Peer::Controller, ..client };
         let quick = ClientConfig { connect_max: QUICK_MAX, answer_max: QUICK_MAX, ..client.clone() };
         let line = |client| Line { client, open: tokio::sync::Mutex::default() };
         let known = Mutex::new(Known { addresses, active: 0 });
         Self {
+            listener: cluster.controller_listener.clone(),
+            configured,
             known,
             for_clients: Pool::new(client.clone()),
             requests: line(client),
@@ -89,6 +97,24 @@ impl Controllers {
         }
     }
 
+    /// Returns all addresses, beginning with that of the presumed active controller.
+    pub(super) fn candidates(&self) -> Vec<String> {
+        let known = self.known();
+        known.addresses.iter().cycle().skip(known.active).take(known.addresses.len()).cloned().collect()
+    }
+
+    /// Replaces the addresses by those of the current voters. Keeps the configured ones, and that of the presumed active controller.
+    pub(super) fn replace(&self, voters: Vec<String>) {
+        let mut known = self.known();
+        let mut addresses: Vec<String> = known.addresses.get(known.active).cloned().into_iter().collect();
+        for address in self.configured.iter().cloned().chain(voters) {
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        *known = Known { addresses, active: 0 };
+    }
+
     /// Tries the next controller, unless another task has already moved on from this one.
     pub(super) fn give_up(&self, address: &str) {
         let mut known = self.known();
@@ -97,21 +123,33 @@ impl Controllers {
         }
     }
 
-    /// Opens a separate connection to the active controller, for requests that wait for new metadata.
-    pub(super) async fn connect(&self) -> Result<(String, Connection), ClientError> {
+    /// Opens a separate connection to the active controller.
+    pub(super) async fn connect(&self) -> Result<Connection, ClientError> {
         let address = self.active();
-        match Connection::connect(&address, self.heartbeats.client.clone()).await {
-            Ok(connection) => Ok((address, connection)),
-            Err(error) => {
-                self.give_up(&address);
-                Err(error)
-            }
-        }
+        self.connect_to(&address).await.inspect_err(|_| self.give_up(&address))
+    }
+
+    /// Opens a separate connection to a controller, for requests that wait for new metadata.
+    pub(super) async fn connect_to(&self, address: &str) -> Result<Connection, ClientError> {
+        Connection::connect(address, self.heartbeats.client.clone()).await
     }
 
     /// Sends a request to the active controller. Follows changes of the active controller, and repeats the request after
     /// connection errors, for at most `patience`. `code` returns the error code of an answer.
-    pub(super) fn call<'a, R: RequestBody + Sync>(
+    pub(super) async fn call<R: RequestBody + Sync>(
+        &self,
+        request: &R,
+        patience: Duration,
+        code: fn(&R::Response) -> i16,
+    ) -> Result<R::Response, ClientError>
+    where
+        R::Response: Send,
+    {
+        self.call_named(request, patience, code).await.1
+    }
+
+    /// Does the same as [`Self::call`], and also returns the address of the controller.
+    pub(super) fn call_named<'a, R: RequestBody + Sync>(
         &'a self,
         request: &'a R,
         patience: Duration,
@@ -124,12 +162,12 @@ impl Controllers {
     }
 
     /// Does the same as [`Self::call`] for a heartbeat.
-    pub(super) fn beat<'a>(
-        &'a self,
-        request: &'a BrokerHeartbeatRequest,
+    pub(super) async fn beat(
+        &self,
+        request: &BrokerHeartbeatRequest,
         patience: Duration,
-    ) -> Answer<'a, BrokerHeartbeatResponse> {
-        self.call_on(&self.heartbeats, request, patience, |answer| answer.error_code)
+    ) -> Result<BrokerHeartbeatResponse, ClientError> {
+        self.call_on(&self.heartbeats, request, patience, |answer| answer.error_code).await.1
     }
 
     /// Sends the request of a client. It is repeated only if no controller has processed it. Its failure may be the client's fault, so
@@ -184,7 +222,7 @@ impl Controllers {
                     self.give_up(&address);
                 }
                 if !moved || tokio::time::Instant::now() >= deadline {
-                    return answer;
+                    return (address, answer);
                 }
                 tokio::time::sleep(PAUSE).await;
             }
@@ -224,7 +262,7 @@ impl Line {
     }
 }
 
-/// Returns true if another controller, or a later attempt, may succeed.
-fn is_passing(error: &ClientError) -> bool {
+/// Returns true if another node, or a later attempt, may succeed.
+pub(super) fn is_passing(error: &ClientError) -> bool {
     matches!(error, ClientError::Connect { .. } | ClientError::Closed { .. } | ClientError::Timeout { .. })
 }

@@ -1,23 +1,28 @@
 //! Asks the brokers of a cluster for its id and its controllers, before the host registers.
 
 use tokio::task::JoinSet;
+use verbatim_wire::ApiKey;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection};
-use verbatim_wire::error::ErrorCode;
+use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use verbatim_wire::messages::describe_quorum_response::Node;
 use verbatim_wire::messages::{
     DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
-    MetadataRequest, TopicName,
+    MetadataRequest, MetadataResponse, TopicName,
 };
 
+use super::controllers::is_passing;
+use super::errors::Setback;
 use super::follow::text;
 use super::logins::{self, Settings};
-use super::{Endpoint, JoinError};
+use super::{Endpoint, JoinError, quorum};
 use crate::image::BROKER;
 
 /// Any value, in the filter of DescribeAcls.
 const ANY: i8 = 1;
+/// The first version of DescribeQuorum with the addresses of the controllers.
+const WITH_NODES: i16 = 2;
 /// The operations on the cluster that a host performs, with their numbers.
 const OPERATIONS: [(&str, u8); 4] =
     [("ClusterAction", 9), ("Create", 5), ("Alter", 7), ("DescribeConfigs", 10)];
@@ -26,71 +31,83 @@ const OPERATIONS: [(&str, u8); 4] =
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Cluster {
     pub(super) id: String,
-    /// The addresses of the controllers, the active one first.
+    /// The addresses of the controllers, the active one first. Empty if they are configured.
     pub(super) controllers: Vec<String>,
-    /// The ids and addresses of all running brokers and controllers.
-    nodes: Vec<(i32, String)>,
+    /// The ids of these controllers.
+    pub(super) voters: Vec<i32>,
+    /// The name of the listener through which brokers connect to controllers.
+    pub(super) controller_listener: String,
+    /// The ids and addresses of all brokers that are not fenced.
+    brokers: Vec<(i32, String)>,
     pub(super) has_authorizer: bool,
 }
 
 impl Cluster {
-    /// Returns true if a node at another address has this id. A broker at the address of this host has crashed, and its
-    /// session expires soon.
-    pub(super) fn is_used(&self, id: i32, endpoints: &[Endpoint]) -> bool {
+    /// Returns the address of the broker with this id, unless it is one of this host. A broker at the address of this host has
+    /// crashed, and its session expires soon.
+    pub(super) fn other_address(&self, id: i32, endpoints: &[Endpoint]) -> Option<String> {
         let is_here =
             |address: &str| endpoints.iter().any(|own| format!("{}:{}", own.host, own.port) == address);
-        self.nodes.iter().any(|(node, address)| *node == id && !is_here(address))
+        let other = self.brokers.iter().find(|(node, address)| *node == id && !is_here(address));
+        other.map(|(_, address)| address.clone())
     }
 }
 
-/// Asks the first broker that answers. `controllers` are the configured addresses, if there are any.
+/// Asks the first broker that answers. It must also name the controllers if `needs_controllers` is true.
 pub(super) async fn discover(
     bootstrap: &[String],
-    controllers: &[String],
+    needs_controllers: bool,
     client: &ClientConfig,
-) -> Result<Cluster, JoinError> {
-    let mut last = None;
+) -> Result<Cluster, Setback> {
+    let mut worst: Option<Setback> = None;
     for address in bootstrap {
-        match Connection::connect(address, client.clone()).await {
-            Ok(broker) => return ask(address, &broker, controllers, client).await,
-            Err(error) => last = Some((address, error)),
-        }
+        let setback = match Connection::connect(address, client.clone()).await {
+            Ok(broker) => match ask(address, &broker, needs_controllers, client).await {
+                Err(setback) if setback.can_pass => setback,
+                decided => return decided,
+            },
+            Err(error) => unanswered(address, error),
+        };
+        // A broker that is stopped must not hide that another one refuses the login.
+        worst = worst.filter(|worst| !worst.can_pass).or(Some(setback));
     }
-    let (address, error) = last.ok_or(JoinError::NoBootstrap)?;
-    Err(JoinError::Broker { address: address.clone(), error })
+    Err(worst.unwrap_or_else(|| JoinError::NoBootstrap.into()))
+}
+
+fn unanswered(address: &str, error: ClientError) -> Setback {
+    Setback::new(is_passing(&error), JoinError::Broker { address: address.to_owned(), error })
 }
 
 async fn ask(
     address: &str,
     broker: &Connection,
-    controllers: &[String],
+    needs_controllers: bool,
     client: &ClientConfig,
-) -> Result<Cluster, JoinError> {
-    let failed = |error| JoinError::Broker { address: address.to_owned(), error };
+) -> Result<Cluster, Setback> {
+    let failed = |error| unanswered(address, error);
     let has_authorizer = has_authorizer(broker).await.map_err(failed)?;
-    let metadata = MetadataRequest::default().with_topics(Some(Vec::new()));
-    let answer = broker.call(&metadata).await.map_err(failed)?;
+    let answer = metadata(broker).await.map_err(failed)?;
     let id = answer.cluster_id.ok_or(JoinError::NotKafka { address: address.to_owned() })?.to_string();
     let brokers = answer.brokers.iter();
-    let mut nodes: Vec<(i32, String)> =
+    let brokers: Vec<(i32, String)> =
         brokers.map(|node| (node.node_id.0, format!("{}:{}", node.host.as_str(), node.port))).collect();
     let missing = missing_permissions(broker).await.map_err(failed)?;
     if !missing.is_empty() {
-        return Err(JoinError::Permissions(missing.join(", ")));
+        return Err(JoinError::Permissions(missing.join(", ")).into());
     }
-    logins::check(&settings(&nodes, client).await?)?;
-    let controllers = match controllers {
-        [] => {
-            let quorum = quorum(broker).await.map_err(failed)?;
-            nodes.extend_from_slice(&quorum);
-            quorum.into_iter().map(|(_, address)| address).collect()
-        }
-        configured => configured.to_vec(),
-    };
-    if controllers.is_empty() {
-        return Err(JoinError::ControllersUnknown);
-    }
-    Ok(Cluster { id, controllers, nodes, has_authorizer })
+    let settings = settings(&brokers, client).await?;
+    logins::check(&settings)?;
+    let names = settings.get("controller.listener.names").and_then(|names| names.split(',').next());
+    let controller_listener = names.unwrap_or_default().trim().to_owned();
+    let quorum =
+        if needs_controllers { voters(address, broker, &controller_listener).await? } else { Vec::new() };
+    let (voters, controllers) = quorum.into_iter().unzip();
+    Ok(Cluster { id, controllers, voters, controller_listener, brokers, has_authorizer })
+}
+
+/// Asks for the cluster's id and its brokers.
+pub(super) async fn metadata(broker: &Connection) -> Result<MetadataResponse, ClientError> {
+    broker.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await
 }
 
 /// Returns the operations on the cluster that this host needs but may not perform.
@@ -101,10 +118,10 @@ async fn missing_permissions(broker: &Connection) -> Result<Vec<&'static str>, C
 }
 
 /// Returns the settings of the stock broker that answers first. Each broker only reports its own.
-async fn settings(brokers: &[(i32, String)], client: &ClientConfig) -> Result<Settings, JoinError> {
+async fn settings(brokers: &[(i32, String)], client: &ClientConfig) -> Result<Settings, Setback> {
     let mut asked = JoinSet::new();
-    for (node, address) in brokers.iter().cloned() {
-        let client = client.clone();
+    for (node, address) in brokers {
+        let (address, client) = (address.clone(), client.clone());
         let resource = DescribeConfigsResource::default()
             .with_resource_type(BROKER)
             .with_resource_name(text(&node.to_string()))
@@ -112,12 +129,11 @@ async fn settings(brokers: &[(i32, String)], client: &ClientConfig) -> Result<Se
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         asked.spawn(async move {
             let answer = async { Connection::connect(&address, client).await?.call(&request).await }.await;
-            answer.map_err(|error| JoinError::Broker { address, error })
+            answer.map_err(|error| unanswered(&address, error))
         });
     }
-    let mut last = JoinError::Unsuitable(
-        "no Apache Kafka broker reports its settings; start the brokers of the cluster".to_owned(),
-    );
+    let none = "no Apache Kafka broker reports its settings; start the brokers of the cluster";
+    let mut last = Setback::new(true, JoinError::Unsuitable(none.to_owned()));
     while let Some(Ok(answer)) = asked.join_next().await {
         let results = answer.map_err(|error| last = error).into_iter().flat_map(|answer| answer.results);
         let rows = results.flat_map(|result| result.configs);
@@ -141,20 +157,37 @@ async fn has_authorizer(broker: &Connection) -> Result<bool, ClientError> {
     Ok(answer.error_code != ErrorCode::SecurityDisabled.number())
 }
 
-/// Returns the controllers' ids and addresses, the active one first, or nothing if the brokers do not report them (Kafka 3.8
-/// and older).
-async fn quorum(broker: &Connection) -> Result<Vec<(i32, String)>, ClientError> {
+/// Returns the controllers' ids with the addresses of this listener, the active one first. There is at least one.
+pub(super) async fn voters(
+    address: &str,
+    broker: &Connection,
+    listener: &str,
+) -> Result<Vec<(i32, String)>, Setback> {
+    let failed = |error| unanswered(address, error);
+    if broker.version_of(ApiKey::DescribeQuorum).map_err(failed)? < WITH_NODES {
+        return Err(JoinError::ControllersUnknown.into());
+    }
     let topic = TopicData::default()
         .with_topic_name(TopicName(text("__cluster_metadata")))
         .with_partitions(vec![PartitionData::default()]);
-    let answer = broker.call(&DescribeQuorumRequest::default().with_topics(vec![topic])).await?;
+    let answer =
+        broker.call(&DescribeQuorumRequest::default().with_topics(vec![topic])).await.map_err(failed)?;
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+    let code = partition.map_or(answer.error_code, |partition| partition.error_code);
+    if code != 0 {
+        let problem = format!("broker {address} has no active controller: {}", describe(code));
+        return Err(Setback::new(true, JoinError::Unsuitable(problem)));
+    }
     let leader = partition.map(|partition| partition.leader_id);
-    let address = |node: &Node| {
-        let listener = node.listeners.first()?;
-        Some((node.node_id.0, format!("{}:{}", listener.host.as_str(), listener.port)))
+    let voter = |node: &Node| {
+        let listeners = node.listeners.iter();
+        let listeners: Vec<_> = listeners
+            .map(|one| (one.name.to_string(), format!("{}:{}", one.host.as_str(), one.port)))
+            .collect();
+        Some((node.node_id.0, quorum::address(&listeners, listener)?))
     };
     let mut nodes = answer.nodes;
     nodes.sort_by_key(|node| Some(node.node_id) != leader);
-    Ok(nodes.iter().filter_map(address).collect())
+    let voters: Vec<_> = nodes.iter().filter_map(voter).collect();
+    if voters.is_empty() { Err(JoinError::ControllersUnknown.into()) } else { Ok(voters) }
 }

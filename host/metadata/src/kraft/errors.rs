@@ -85,9 +85,7 @@ pub enum JoinError {
         error: ClientError,
     },
     /// The metadata log cannot be read.
-    #[error(
-        "cannot read the cluster's metadata from controller {address}: {problem} (--controllers-config sets the login at controllers)"
-    )]
+    #[error("cannot read the cluster's metadata from controller {address}: {problem}")]
     Metadata {
         /// The controller's address.
         address: String,
@@ -159,6 +157,27 @@ pub enum JoinError {
         /// The error code.
         code: i16,
     },
+}
+
+/// A failed attempt to join.
+#[derive(Debug)]
+pub(super) struct Setback {
+    /// Whether a later attempt can succeed with the same settings.
+    pub(super) can_pass: bool,
+    pub(super) error: JoinError,
+}
+
+impl Setback {
+    pub(super) fn new(can_pass: bool, error: JoinError) -> Self {
+        Self { can_pass, error }
+    }
+}
+
+impl From<JoinError> for Setback {
+    /// Treats the error as final.
+    fn from(error: JoinError) -> Self {
+        Self::new(false, error)
+    }
 }
 
 /// The reason why a member cannot continue.

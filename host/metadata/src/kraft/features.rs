@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::Member;
+use crate::Image;
+
 /// The lowest and highest supported level of each feature.
 ///
 /// The controller refuses a broker that does not support a finalized level, and an upgrade that a registered broker does not
@@ -20,6 +23,43 @@ pub(super) const SUPPORTED: &[(&str, i16, i16)] = &[
 
 /// A feature that only Verbatim hosts register, so that they recognize each other. Controllers accept unknown features.
 pub(super) const HOST: &str = "verbatim.version";
+
+/// The level of `metadata.version` from which on brokers can be cordoned (4.3-IV0).
+const WITH_CORDONS: i16 = 30;
+
+/// The features of a cluster, as its brokers report them in ApiVersions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Features {
+    /// The lowest and the highest level of each feature that a stock broker supports.
+    pub supported: BTreeMap<String, (i16, i16)>,
+    /// The level of each enabled feature.
+    pub finalized: BTreeMap<String, i16>,
+    /// The offset in the metadata log up to which these levels apply.
+    pub epoch: i64,
+}
+
+impl Member {
+    /// Returns the features of the cluster.
+    #[must_use]
+    pub fn features(&self) -> Features {
+        // The levels must not be older than their epoch.
+        let (epoch, image) = (self.pulse.progress.last_offset(), self.image());
+        let stock = image.brokers.iter().filter(|(_, broker)| !broker.is_host);
+        let node = stock.min_by_key(|(_, broker)| !broker.is_active()).map(|(node, _)| node);
+        let supported = node.and_then(|node| image.supported.get(node)).map(|levels| (**levels).clone());
+        let mut finalized = image.features.clone();
+        if image.quorum.version > 0 {
+            finalized.insert("kraft.version".to_owned(), image.quorum.version);
+        }
+        Features { supported: supported.unwrap_or_default(), finalized, epoch }
+    }
+}
+
+/// Returns true if the controller places no partitions on cordoned brokers.
+pub(super) fn has_cordons(image: &Image) -> bool {
+    image.features.get("metadata.version").is_some_and(|level| *level >= WITH_CORDONS)
+}
 
 /// Returns the first finalized feature that this host does not support.
 pub(super) fn unsupported(finalized: &BTreeMap<String, i16>) -> Option<(&str, i16)> {

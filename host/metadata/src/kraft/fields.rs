@@ -17,7 +17,7 @@ impl<'a> Fields<'a> {
         Self(bytes)
     }
 
-    fn take(&mut self, length: usize) -> Read<&'a [u8]> {
+    pub(super) fn take(&mut self, length: usize) -> Read<&'a [u8]> {
         let (taken, rest) = self.0.split_at_checked(length).ok_or(Malformed)?;
         self.0 = rest;
         Ok(taken)

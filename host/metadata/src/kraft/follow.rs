@@ -1,7 +1,8 @@
 //! Follows the metadata log of the active controller, as an observer.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
@@ -16,9 +17,12 @@ use verbatim_wire::messages::fetch_snapshot_request::{PartitionSnapshot, Snapsho
 use verbatim_wire::messages::{BrokerId, FetchRequest, FetchResponse, FetchSnapshotRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
-use super::controllers::Controllers;
+use super::controllers::{Controllers, is_passing};
+use super::errors::Setback;
 use super::replica::{Position, ReplayError, Replica};
+use super::{JoinError, quorum};
 use crate::Image;
+use crate::image::Quorum;
 
 /// The id of the topic that contains the metadata log.
 const METADATA_TOPIC: Uuid = Uuid::from_u128(1);
@@ -54,84 +58,190 @@ pub(super) enum Interruption {
     /// The controller refused the request.
     #[error("the controller refuses to send its metadata log: {}", describe(*.0))]
     Refused(i16),
+    /// The controller names another one as the active one.
+    #[error("it is a standby of {0}")]
+    Standby(String),
     /// The answer lacks an expected part.
     #[error("the controller's answer lacks {0}")]
     Incomplete(&'static str),
-    /// The log cannot be applied. Another attempt would fail as well.
+    /// The log cannot be applied.
     #[error(transparent)]
     Replay(#[from] ReplayError),
 }
 
+impl Interruption {
+    /// Returns true if a later attempt can succeed with the same settings.
+    fn can_pass(&self) -> bool {
+        match self {
+            Self::Client(error) => is_passing(error),
+            Self::Refused(code) => !matches!(
+                ErrorCode::from_number(*code),
+                Some(ErrorCode::ClusterAuthorizationFailed | ErrorCode::InconsistentClusterId)
+            ),
+            Self::Standby(_) | Self::Incomplete(_) => true,
+            Self::Replay(error) => matches!(error, ReplayError::Garbled { .. }),
+        }
+    }
+
+    /// Returns true if no controller's log can ever be applied.
+    fn is_fatal(&self) -> bool {
+        matches!(self, Self::Replay(_)) && !self.can_pass()
+    }
+}
+
+/// The controllers that were asked in vain for their log, each with the reason.
+#[derive(Debug, Default)]
+pub(super) struct Failures(Vec<(String, Interruption)>);
+
+impl From<Failures> for Setback {
+    fn from(Failures(mut failures): Failures) -> Self {
+        failures.sort_by_key(|(_, reason)| reason.can_pass());
+        let Some(((address, first), others)) = failures.split_first() else {
+            return JoinError::ControllersUnknown.into();
+        };
+        let mut problems = vec![match first {
+            Interruption::Client(ClientError::Denied { .. } | ClientError::Closed { .. }) => {
+                format!("{first} (--controllers-config sets the login at controllers)")
+            }
+            _ => first.to_string(),
+        }];
+        problems.extend(others.iter().map(|(address, reason)| format!("controller {address}: {reason}")));
+        Self::new(
+            first.can_pass(),
+            JoinError::Metadata { address: address.clone(), problem: problems.join("; ") },
+        )
+    }
+}
+
+/// How far this host has followed the log.
+#[derive(Debug)]
+pub(super) struct Progress {
+    /// The end of the applied metadata.
+    applied: AtomicI64,
+    moments: Mutex<Moments>,
+}
+
+/// The last moments at which the metadata was confirmed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Moments {
+    /// The active controller had nothing newer.
+    pub(super) complete: Instant,
+    /// No controller answered, and stock brokers had nothing newer.
+    pub(super) shared: Instant,
+}
+
+impl Progress {
+    /// Returns the offset of the last applied record.
+    pub(super) fn last_offset(&self) -> i64 {
+        self.applied.load(Ordering::Acquire).saturating_sub(1)
+    }
+
+    pub(super) fn moments(&self) -> MutexGuard<'_, Moments> {
+        self.moments.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The address of the active controller, and a connection to it.
+pub(super) type Active = (String, Connection);
+
 /// Follows the metadata log and publishes each change.
 pub(super) struct Follower {
     identity: Identity,
+    /// The node id in requests. It is -1 until the host is admitted, because the configured one could be that of a voter.
+    replica_id: i32,
     controllers: Arc<Controllers>,
     replica: Replica,
     /// The epoch of the active controller, as far as it is known.
     leader_epoch: i32,
     /// The changes of the replica that have been published.
     published: Option<u64>,
-    images: watch::Sender<Arc<Image>>,
-    /// The end of the applied metadata.
-    applied: Arc<AtomicI64>,
-    /// A moment for which the metadata is complete.
-    as_of: Arc<Mutex<Instant>>,
+    /// The voters whose addresses have been adopted.
+    quorum: Arc<Quorum>,
+    pub(super) images: watch::Sender<Arc<Image>>,
+    pub(super) progress: Arc<Progress>,
 }
 
 impl Follower {
-    pub(super) fn new(
-        identity: Identity,
-        controllers: Arc<Controllers>,
-        images: watch::Sender<Arc<Image>>,
-        (applied, as_of): (Arc<AtomicI64>, Arc<Mutex<Instant>>),
-    ) -> Self {
-        let replica = Replica::default();
-        Self { identity, controllers, replica, leader_epoch: 0, published: None, images, applied, as_of }
+    pub(super) fn new(identity: Identity, controllers: Arc<Controllers>) -> Self {
+        let now = Instant::now();
+        let moments = Mutex::new(Moments { complete: now, shared: now });
+        Self {
+            identity,
+            replica_id: -1,
+            controllers,
+            replica: Replica::default(),
+            leader_epoch: 0,
+            published: None,
+            quorum: Arc::default(),
+            images: watch::Sender::default(),
+            progress: Arc::new(Progress { applied: AtomicI64::new(0), moments }),
+        }
     }
 
-    /// Follows the log until it has caught up with the active controller once.
-    pub(super) async fn catch_up(&mut self) -> Result<(), Interruption> {
-        let (address, connection) = self.controllers.connect().await?;
-        let mut address = address;
-        let mut connection = connection;
-        loop {
-            if let Some(end) = self.step(&connection).await?
-                && self.replica.committed() >= end
-            {
-                return Ok(());
+    /// Asks each controller in turn, and follows the log of the active one until it has caught up.
+    pub(super) async fn catch_up(&mut self) -> Result<Active, Failures> {
+        let (mut candidates, mut failures) =
+            (VecDeque::from(self.controllers.candidates()), Failures::default());
+        while let Some(address) = candidates.pop_front() {
+            if failures.0.iter().any(|(asked, _)| *asked == address) {
+                continue;
             }
-            if self.controllers.active() != address {
-                (address, connection) = self.controllers.connect().await?;
+            let interruption = match self.catch_up_with(&address).await {
+                Ok(connection) => return Ok((address, connection)),
+                Err(interruption) => interruption,
+            };
+            match &interruption {
+                Interruption::Standby(active) => candidates.push_front(active.clone()),
+                fatal if fatal.is_fatal() => candidates.clear(),
+                _ => {}
+            }
+            failures.0.push((address, interruption));
+        }
+        Err(failures)
+    }
+
+    async fn catch_up_with(&mut self, address: &str) -> Result<Connection, Interruption> {
+        let connection = self.controllers.connect_to(address).await?;
+        loop {
+            let Some(end) = self.step(&connection).await? else { continue };
+            self.controllers.set_active(address.to_owned());
+            if self.replica.committed() >= end {
+                return Ok(connection);
             }
         }
     }
 
-    /// Follows the log until it cannot be applied.
-    pub(super) async fn run(mut self) -> ReplayError {
-        let mut reported = false;
+    /// Follows the log until it cannot be applied, and returns the reason.
+    pub(super) async fn run(mut self, active: Active) -> Interruption {
+        self.replica_id = self.identity.node;
+        let (mut found, mut reported) = (Ok(active), false);
         loop {
-            let interruption = match self.follow().await {
-                Interruption::Replay(error) => return error,
-                interruption => interruption,
+            let Failures(mut failures) = match found {
+                Ok(active) => {
+                    if std::mem::take(&mut reported) {
+                        tracing::info!(controller = active.0, "the host follows the metadata log again");
+                    }
+                    let interruption = self.follow(&active).await;
+                    Failures(vec![(active.0, interruption)])
+                }
+                Err(failures) => failures,
             };
-            if !std::mem::replace(&mut reported, true) {
-                tracing::warn!(error = %interruption, "the metadata log cannot be followed at the moment");
+            match failures.pop() {
+                Some((_, error)) if error.is_fatal() => return error,
+                Some((controller, error)) if !std::mem::replace(&mut reported, true) => {
+                    tracing::warn!(controller, %error, "the metadata log cannot be followed at the moment");
+                }
+                _ => {}
             }
             tokio::time::sleep(PAUSE).await;
-            if self.catch_up().await.is_ok() && std::mem::take(&mut reported) {
-                tracing::info!("the host follows the metadata log again");
-            }
+            found = self.catch_up().await;
         }
     }
 
-    async fn follow(&mut self) -> Interruption {
-        let (address, connection) = match self.controllers.connect().await {
-            Ok(connected) => connected,
-            Err(error) => return error.into(),
-        };
-        while self.controllers.active() == address {
-            if let Err(interruption) = self.step(&connection).await {
-                self.controllers.give_up(&address);
+    async fn follow(&mut self, (address, connection): &Active) -> Interruption {
+        while self.controllers.active() == *address {
+            if let Err(interruption) = self.step(connection).await {
+                self.controllers.give_up(address);
                 return interruption;
             }
         }
@@ -155,16 +265,16 @@ impl Follower {
         }
         if partition.error_code != 0 {
             let leader = partition.current_leader;
-            let is_known = leader.leader_id.0 >= 0 && leader.leader_epoch != self.leader_epoch;
-            let address = endpoints.iter().find(|node| node.node_id == leader.leader_id);
-            let address = address.map(|node| format!("{}:{}", node.host.as_str(), node.port));
-            let moves = address.as_ref().is_some_and(|address| *address != self.controllers.active());
-            if !is_known && !moves {
-                return Err(Interruption::Refused(partition.error_code));
+            // The active controller also refuses a request with another epoch than its own.
+            if leader.leader_id.0 >= 0 && leader.leader_epoch != self.leader_epoch {
+                self.leader_epoch = leader.leader_epoch;
+                return Ok(None);
             }
-            self.leader_epoch = leader.leader_epoch;
-            address.into_iter().for_each(|address| self.controllers.set_active(address));
-            return Ok(None);
+            // Before Kafka 3.9, a standby names no address.
+            let active = endpoints.iter().find(|node| node.node_id == leader.leader_id);
+            return Err(active.map_or(Interruption::Refused(partition.error_code), |node| {
+                Interruption::Standby(format!("{}:{}", node.host.as_str(), node.port))
+            }));
         }
         if partition.diverging_epoch.end_offset >= 0 {
             let diverging = partition.diverging_epoch;
@@ -179,7 +289,9 @@ impl Follower {
             return Ok(None);
         }
         if self.replica.committed() >= partition.high_watermark {
-            *self.as_of.lock().unwrap_or_else(PoisonError::into_inner) = asked;
+            // The image has been published before.
+            self.progress.moments().complete = asked;
+            self.follow_voters();
         }
         Ok(Some(partition.high_watermark))
     }
@@ -196,7 +308,7 @@ impl Follower {
         if connection.version_of(ApiKey::Fetch)? >= WITH_DIRECTORY {
             partition = partition.with_replica_directory_id(self.identity.directory);
         }
-        let replica = ReplicaState::default().with_replica_id(BrokerId(self.identity.node));
+        let replica = ReplicaState::default().with_replica_id(BrokerId(self.replica_id));
         let topic = FetchTopic::default().with_topic_id(METADATA_TOPIC).with_partitions(vec![partition]);
         Ok(FetchRequest::default()
             .with_cluster_id(Some(text(&self.identity.cluster_id)))
@@ -239,7 +351,7 @@ impl Follower {
             .with_partitions(vec![partition]);
         let request = FetchSnapshotRequest::default()
             .with_cluster_id(Some(text(&self.identity.cluster_id)))
-            .with_replica_id(BrokerId(self.identity.node))
+            .with_replica_id(BrokerId(self.replica_id))
             .with_max_bytes(ANSWER_BYTES)
             .with_topics(vec![topic]);
         let answer = connection.call(&request).await?;
@@ -259,7 +371,20 @@ impl Follower {
             self.published = Some(changes);
         }
         // The image must be visible before the controller learns that this host has it.
-        self.applied.store(self.replica.committed(), Ordering::Release);
+        self.progress.applied.store(self.replica.committed(), Ordering::Release);
+    }
+
+    /// Adopts the addresses of the voters if they have changed.
+    fn follow_voters(&mut self) {
+        let quorum = &self.replica.image().quorum;
+        if quorum.voters.is_empty() || Arc::ptr_eq(quorum, &self.quorum) {
+            return;
+        }
+        self.quorum = Arc::clone(quorum);
+        let address = |listeners: &Vec<_>| quorum::address(listeners, &self.controllers.listener);
+        let voters: Vec<String> = quorum.voters.iter().filter_map(address).collect();
+        tracing::info!(voters = voters.join(","), "the metadata log names the controllers");
+        self.controllers.replace(voters);
     }
 }
 

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::features::HOST;
 use super::fields::{Fields, Malformed, Read};
 use super::security;
-use crate::image::{Broker, Eligible, Listener, Partition};
+use crate::image::{Broker, Eligible, Levels, Listener, Partition};
 
 /// A change of the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,6 +19,7 @@ pub(super) enum Record {
     Broker {
         node: i32,
         broker: Arc<Broker>,
+        supported: Arc<Levels>,
     },
     BrokerRemoved {
         node: i32,
@@ -210,11 +211,12 @@ fn broker(version: u32, mut fields: Fields<'_>) -> Read<Record> {
         Ok(Listener { name, host, port, protocol })
     })?;
     let features = fields.array(|fields| {
-        let (name, _levels) = (fields.string()?, (fields.i16()?, fields.i16()?));
+        let feature = (fields.string()?, (fields.i16()?, fields.i16()?));
         fields.tags()?;
-        Ok(name)
+        Ok(feature)
     })?;
-    let is_host = features.iter().any(|name| name == HOST);
+    let supported: Levels = features.into_iter().collect();
+    let is_host = supported.contains_key(HOST);
     let (rack, fenced) = (fields.nullable_string()?, fields.bool()?);
     let shutting_down = version >= 1 && fields.bool()?;
     let mut broker =
@@ -226,7 +228,7 @@ fn broker(version: u32, mut fields: Fields<'_>) -> Read<Record> {
             _ => {}
         }
     }
-    Ok(Record::Broker { node, broker: Arc::new(broker) })
+    Ok(Record::Broker { node, broker: Arc::new(broker), supported: Arc::new(supported) })
 }
 
 /// Reads a change of a broker's state. A value of 1 sets a state, -1 ends it, and 0 does not change it.

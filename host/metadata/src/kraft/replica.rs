@@ -4,6 +4,7 @@
 //! watermark has passed them, and may be withdrawn.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use verbatim_batch::{Batch, frames};
@@ -29,6 +30,9 @@ pub(super) enum ReplayError {
         /// The offset of the batch, or of the last complete one before it.
         offset: i64,
     },
+    /// A batch has not arrived intact. Nothing of it was applied, so it can be fetched again.
+    #[error("the metadata log has arrived damaged at offset {offset}")]
+    Garbled { offset: i64 },
     /// A record cannot be read.
     #[error("at offset {offset} of the metadata log: {error}")]
     Record { offset: i64, error: RecordError },
@@ -87,11 +91,11 @@ impl Replica {
 
     /// Adds fetched batches, and applies the committed ones.
     pub(super) fn receive(&mut self, records: &Bytes, high_watermark: i64) -> Result<(), ReplayError> {
-        let damaged = |offset| ReplayError::Damaged { offset };
         for frame in frames(records) {
             let position = self.position();
-            let header = frame.header().ok_or(damaged(position.offset))?;
-            let next = header.next_offset().ok_or(damaged(header.base_offset))?;
+            let garbled = || ReplayError::Garbled { offset: position.offset };
+            let header = *Batch::parse(frame.bytes()).map_err(|_| garbled())?.header();
+            let next = header.next_offset().ok_or_else(garbled)?;
             // The first batch may begin before the requested offset.
             if next <= position.offset {
                 continue;
@@ -134,18 +138,31 @@ impl Replica {
 
     fn apply(&mut self, batch: &[u8]) -> Result<(), ReplayError> {
         let offset = self.committed.offset;
-        let batch = Batch::parse(batch).map_err(|_| ReplayError::Damaged { offset })?;
-        if batch.header().attributes.is_control() {
-            return Ok(());
-        }
+        let batch = Batch::parse(batch).map_err(|_| ReplayError::Garbled { offset })?;
         // Controllers never compress the metadata log.
         for record in batch.plain_records().ok_or(ReplayError::Damaged { offset })? {
-            let value = record.ok().and_then(|record| record.value).ok_or(ReplayError::Damaged { offset })?;
+            let record = record.map_err(|_| ReplayError::Damaged { offset })?;
+            if batch.header().attributes.is_control() {
+                self.control(record.key.unwrap_or_default(), record.value.unwrap_or_default());
+                continue;
+            }
+            let value = record.value.ok_or(ReplayError::Damaged { offset })?;
             let record = Record::read(value).map_err(|error| ReplayError::Record { offset, error })?;
             let replayed = self.replay(record, batch.header().max_timestamp);
             replayed.map_err(|problem| ReplayError::Contradiction { offset, problem })?;
         }
         Ok(())
+    }
+
+    /// Applies a control record. One that cannot be read is skipped, because brokers report the voters as well.
+    fn control(&mut self, key: &[u8], value: &[u8]) {
+        let Ok(Some(quorum)) = self.image.quorum.after(key, value) else { return };
+        self.image.quorum = Arc::new(quorum);
+        // Control records do not belong to transactions.
+        if let Some(before) = &mut self.before_transaction {
+            before.quorum = Arc::clone(&self.image.quorum);
+        }
+        self.changes = self.changes.wrapping_add(1);
     }
 
     fn replay(&mut self, record: Record, time_ms: i64) -> Result<(), String> {

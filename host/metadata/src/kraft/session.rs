@@ -1,30 +1,31 @@
 //! Registers the host as a broker and confirms to the controller that it is alive.
 
-use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use tokio::sync::{Notify, watch};
-use verbatim_wire::client::ClientError;
+use uuid::Uuid;
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::broker_registration_request::{Feature, Listener};
 use verbatim_wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
 };
 
-use super::controllers::Controllers;
+use super::brokers::Brokers;
+use super::controllers::{Controllers, is_passing};
+use super::cordons::Cordons;
+use super::errors::Setback;
 use super::features::{HOST, SUPPORTED};
-use super::follow::{Identity, text};
+use super::follow::{Identity, Progress, text};
+use super::rack::{self, Rack};
 use super::{Endpoint, JoinError};
-use crate::image::Broker;
+use crate::Image;
 
 /// The interval between heartbeats. Kafka's default session timeout is nine seconds.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which a request is repeated with other controllers.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The pause between attempts to register while an earlier session has not expired.
-const EXPIRY_PAUSE: Duration = Duration::from_millis(500);
 /// The tagged field of a heartbeat with the log directories that receive no new partitions.
 const CORDONED_DIRECTORIES: i32 = 1;
 
@@ -67,7 +68,12 @@ pub(super) struct Pulse {
     pub(super) identity: Identity,
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) controllers: Arc<Controllers>,
-    pub(super) applied: Arc<AtomicI64>,
+    pub(super) brokers: Arc<Brokers>,
+    pub(super) images: watch::Receiver<Arc<Image>>,
+    pub(super) progress: Arc<Progress>,
+    pub(super) cordons: Cordons,
+    /// The rack of the last registration.
+    pub(super) rack: Mutex<Rack>,
     pub(super) wishes: Mutex<Wishes>,
     /// Requests a heartbeat without delay.
     pub(super) hurry: Notify,
@@ -79,44 +85,71 @@ impl Pulse {
         self.wishes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers the host. After a crash, this waits for up to `patience` until the earlier session has expired.
-    /// `previous` is the epoch of the last registration if the host was shut down in order, otherwise -1.
-    pub(super) async fn register(&self, previous: i64, patience: Duration) -> Result<(), JoinError> {
-        let request = registration(&self.identity, &self.endpoints, previous);
-        let deadline = tokio::time::Instant::now() + patience;
-        let mut waits = false;
-        loop {
-            let answer = self.controllers.call(&request, PATIENCE, |answer| answer.error_code).await;
-            let answer = answer.map_err(|error| self.controller_failed(error))?;
-            match ErrorCode::from_number(answer.error_code) {
-                Some(ErrorCode::None) => {
-                    let (epoch, wishes) = (answer.broker_epoch, *self.wishes());
-                    self.session.send_replace(Session { epoch, fenced: true, may_stop: false, wishes });
-                    return Ok(());
-                }
-                Some(ErrorCode::DuplicateBrokerRegistration) if tokio::time::Instant::now() < deadline => {
-                    if !std::mem::replace(&mut waits, true) {
-                        let node = self.identity.node;
-                        tracing::info!(node, "waiting until the earlier session of this node id has expired");
-                    }
-                    tokio::time::sleep(EXPIRY_PAUSE).await;
-                }
-                _ => return Err(self.refused(answer.error_code)),
+    pub(super) fn image(&self) -> Arc<Image> {
+        Arc::clone(&self.images.borrow())
+    }
+
+    fn rack(&self) -> MutexGuard<'_, Rack> {
+        self.rack.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the best rack for a new registration.
+    pub(super) fn best_rack(&self) -> Rack {
+        rack::best(&self.image(), Some(&self.rack()))
+    }
+
+    /// Changes the wishes, and waits until the session shows the effect.
+    pub(super) async fn wish(&self, change: impl FnOnce(&mut Wishes), granted: impl FnMut(&Session) -> bool) {
+        change(&mut self.wishes());
+        self.hurry.notify_one();
+        // The sender belongs to `self`, so it exists.
+        let _ = self.session.subscribe().wait_for(granted).await;
+    }
+
+    /// Registers the host. `previous` is the epoch of the last registration if the host was shut down in order, otherwise -1.
+    pub(super) async fn register(&self, previous: i64) -> Result<(), Setback> {
+        let epoch = self.register_in(self.best_rack(), previous).await?;
+        let wishes = *self.wishes();
+        self.session.send_replace(Session { epoch, fenced: true, may_stop: false, wishes });
+        Ok(())
+    }
+
+    /// Sends a registration, and returns its epoch.
+    async fn register_in(&self, rack: Rack, previous: i64) -> Result<i64, Setback> {
+        let (node, request) =
+            (self.identity.node, registration(&self.identity, &self.endpoints, &rack, previous));
+        let (address, answer) =
+            self.controllers.call_named(&request, PATIENCE, |answer| answer.error_code).await;
+        let answer = answer
+            .map_err(|error| Setback::new(is_passing(&error), JoinError::Controller { address, error }))?;
+        match ErrorCode::from_number(answer.error_code) {
+            Some(ErrorCode::None) => {
+                *self.rack() = rack;
+                // A registration has no cordon before the next heartbeat.
+                self.hurry.notify_one();
+                Ok(answer.broker_epoch)
+            }
+            Some(ErrorCode::DuplicateBrokerRegistration) => Err(JoinError::NodeInUse { node }.into()),
+            Some(ErrorCode::ClusterAuthorizationFailed) => Err(JoinError::NotPermitted.into()),
+            code => {
+                let refusal = JoinError::Refused { node, code: answer.error_code };
+                Err(Setback::new(code.is_some_and(ErrorCode::is_retriable), refusal))
             }
         }
     }
 
-    fn controller_failed(&self, error: ClientError) -> JoinError {
-        JoinError::Controller { address: self.controllers.active(), error }
-    }
-
-    fn refused(&self, code: i16) -> JoinError {
-        let node = self.identity.node;
-        match ErrorCode::from_number(code) {
-            Some(ErrorCode::DuplicateBrokerRegistration) => JoinError::NodeInUse { node },
-            Some(ErrorCode::ClusterAuthorizationFailed) => JoinError::NotPermitted,
-            _ => JoinError::Refused { node, code },
-        }
+    /// Amends the registration if another rack has become better. With the same incarnation, it keeps its state and its partitions.
+    async fn follow_racks(&self) -> Result<(), String> {
+        let session = *self.session.borrow();
+        let better = rack::better(&self.image(), &self.rack());
+        // A registration would declare a failed disk to be working.
+        let Some(rack) = better.filter(|_| !session.is_leaving()) else { return Ok(()) };
+        let epoch = self.register_in(rack.clone(), session.epoch).await;
+        let epoch = epoch.map_err(|setback| setback.error.to_string())?;
+        tracing::info!(rack, "this host has changed to the rack with the most running brokers");
+        // Controllers before Kafka 3.9 assign a new epoch.
+        self.session.send_modify(|session| session.epoch = epoch);
+        Ok(())
     }
 
     /// Sends heartbeats until the task is cancelled.
@@ -146,11 +179,11 @@ impl Pulse {
         match ErrorCode::from_number(answer.error_code) {
             Some(ErrorCode::None) => {
                 self.publish(epoch, wishes, &answer);
-                Ok(())
+                self.follow_racks().await
             }
             Some(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => {
                 tracing::warn!("the cluster has removed this host's registration; registering again");
-                self.register(-1, Duration::ZERO).await.map_err(|error| error.to_string())
+                self.register(-1).await.map_err(|setback| setback.error.to_string())
             }
             _ => Err(verbatim_wire::error::describe(answer.error_code)),
         }
@@ -167,7 +200,7 @@ impl Pulse {
 
     fn heartbeat(&self, epoch: i64, wishes: Wishes) -> BrokerHeartbeatRequest {
         // The offset of the last applied record. A broker is unfenced when it has reached its own registration.
-        let offset = self.applied.load(Ordering::Acquire).saturating_sub(1);
+        let offset = self.progress.last_offset();
         let mut request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(self.identity.node))
             .with_broker_epoch(epoch)
@@ -175,27 +208,34 @@ impl Pulse {
             .with_want_fence(wishes.fenced)
             .with_want_shut_down(wishes.shut_down)
             .with_offline_log_dirs(if wishes.failed { vec![self.identity.directory] } else { Vec::new() });
-        let mut directories = BytesMut::new();
-        // The length of the array plus one.
-        directories.put_u8(if wishes.cordoned { 2 } else { 1 });
-        if wishes.cordoned {
-            directories.put_u128(self.identity.directory.as_u128());
-        }
-        request.unknown_tagged_fields.insert(CORDONED_DIRECTORIES, directories.freeze());
+        // The last heartbeat decides whether a stopped host gets partitions.
+        let cordoned = (wishes.cordoned || wishes.shut_down).then_some(self.identity.directory);
+        request.unknown_tagged_fields.insert(CORDONED_DIRECTORIES, directories(cordoned.as_slice()));
         request
     }
 }
 
-/// Creates a heartbeat for another host, which changes nothing except that it accepts partitions.
-pub(super) fn heartbeat_of(node: i32, broker: &Broker) -> BrokerHeartbeatRequest {
+/// Creates a heartbeat for another host, which only sets its cordoned directories.
+///
+/// It leaves the host fenced or unfenced, even if this has just changed: it does not ask for fencing, and with its offset, the host has not
+/// caught up enough to be unfenced.
+pub(super) fn heartbeat_of(node: i32, epoch: i64, cordoned: &[Uuid]) -> BrokerHeartbeatRequest {
     let mut request = BrokerHeartbeatRequest::default()
         .with_broker_id(BrokerId(node))
-        .with_broker_epoch(broker.epoch)
-        // The host has applied its own registration, whose offset is its epoch.
-        .with_current_metadata_offset(broker.epoch)
-        .with_want_fence(broker.fenced);
-    request.unknown_tagged_fields.insert(CORDONED_DIRECTORIES, Bytes::from_static(&[1]));
+        .with_broker_epoch(epoch)
+        .with_current_metadata_offset(-1)
+        .with_want_fence(false);
+    request.unknown_tagged_fields.insert(CORDONED_DIRECTORIES, directories(cordoned));
     request
+}
+
+/// Encodes the directories of a host, which has at most one.
+fn directories(ids: &[Uuid]) -> Bytes {
+    let mut encoded = BytesMut::new();
+    // The length of the array plus one.
+    encoded.put_u8(if ids.is_empty() { 1 } else { 2 });
+    ids.iter().take(1).for_each(|id| encoded.put_u128(id.as_u128()));
+    encoded.freeze()
 }
 
 /// Creates a request to register a broker. Every start is a new incarnation, which the controller removes from all in-sync
@@ -203,6 +243,7 @@ pub(super) fn heartbeat_of(node: i32, broker: &Broker) -> BrokerHeartbeatRequest
 pub(super) fn registration(
     identity: &Identity,
     endpoints: &[Endpoint],
+    rack: &Rack,
     previous: i64,
 ) -> BrokerRegistrationRequest {
     let listener = |endpoint: &Endpoint| {
@@ -222,6 +263,7 @@ pub(super) fn registration(
         .with_incarnation_id(identity.incarnation)
         .with_listeners(endpoints.iter().map(listener).collect())
         .with_features(SUPPORTED.iter().chain(&[(HOST, 0, 1)]).map(feature).collect())
+        .with_rack(rack.as_deref().map(text))
         .with_log_dirs(vec![identity.directory])
         .with_previous_broker_epoch(previous)
 }

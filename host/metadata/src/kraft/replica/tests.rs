@@ -102,6 +102,31 @@ fn unknown_records_are_named_and_never_guessed() {
     assert!(error.to_string().contains("partition 0 of topic"), "{error}");
 }
 
+#[test]
+fn a_damaged_batch_can_be_fetched_again() {
+    let (mut replica, intact) = (Replica::default(), batch(0, 1, &[topic("orders")]));
+    let mut damaged = intact.clone();
+    *damaged.last_mut().unwrap() ^= 1;
+    assert_eq!(replica.receive(&damaged.into(), 1), Err(ReplayError::Garbled { offset: 0 }));
+    replica.receive(&intact.into(), 1).unwrap();
+    assert!(replica.image().topic("orders").is_some());
+}
+
+#[test]
+fn control_records_name_the_voters() {
+    let listener = [&string("CONTROLLER")[..], &string("kafka"), &9093_u16.to_be_bytes(), &[0]].concat();
+    let voters = [&[0, 0, 2][..], &[7; 4 + 16], &[2], &listener, &[0, 0, 0, 1, 0, 0, 0]].concat();
+    let control = BatchBuilder::new(0)
+        .control()
+        .record(NewRecord::new(0, 0).key(&[0, 0, 0, 5]).value(&[0, 0, 0, 1, 0]))
+        .record(NewRecord::new(1, 0).key(&[0, 0, 0, 6]).value(&voters));
+    let mut replica = Replica::default();
+    replica.receive(&control.build().unwrap().into(), 2).unwrap();
+    let quorum = &replica.image().quorum;
+    assert_eq!(quorum.version, 1);
+    assert_eq!(quorum.voters, [[("CONTROLLER".to_owned(), "kafka:9093".to_owned())]]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -1,0 +1,31 @@
+//! Pauses between attempts to start in a cluster that is not ready.
+
+use std::fmt::Display;
+use std::time::{Duration, Instant};
+
+/// The first pause, and the longest one.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The interval at which the same reason is logged again.
+const REMINDER: Duration = Duration::from_secs(60);
+
+/// Doubles the pause after each failed attempt, and logs the reason.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Backoff {
+    pause: Duration,
+    logged: Option<(String, Instant)>,
+}
+
+impl Backoff {
+    /// Waits before the next attempt.
+    pub async fn wait(&mut self, reason: impl Display) {
+        let reason = reason.to_string();
+        if self.logged.as_ref().is_none_or(|(last, at)| *last != reason || at.elapsed() >= REMINDER) {
+            tracing::warn!(reason, "waiting for the cluster");
+            self.logged = Some((reason, Instant::now()));
+        }
+        self.pause = self.pause.saturating_mul(2).clamp(PAUSE_MIN, PAUSE_MAX);
+        tokio::time::sleep(self.pause).await;
+    }
+}
