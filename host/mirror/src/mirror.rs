@@ -39,7 +39,7 @@
 //! copies the effective settings for retention, compaction, batch size, timestamps and compression, and those that
 //! the source's topic overrides. Other properties can be [specified for new topics](TargetConfig). The
 //! [inventory](Mirror::inventory) has the differences that remain. The mirror checks an existing topic before the
-//! first write, and does not re-create a topic that is deleted while it is mirrored.
+//! first write. It re-creates a copy that is deleted while it is mirrored only in a Kafka cluster.
 
 mod aligning;
 mod comparing;

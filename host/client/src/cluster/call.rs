@@ -131,7 +131,7 @@ impl Cluster {
     }
 
     /// Sends a request to one broker after another until one answers: first the connected ones in rotation,
-    /// then the others, then the bootstrap addresses.
+    /// then the others, then the bootstrap addresses, of which a connected one is the first.
     pub(super) async fn ask_any<R: RequestBody>(
         &self,
         version_min: i16,
@@ -145,7 +145,9 @@ impl Cluster {
         let turn = self.inner.turn.fetch_add(1, Ordering::Relaxed);
         links.rotate_left(turn.checked_rem(known).unwrap_or(0));
         links.sort_by_key(|link| !link.is_up());
-        links.extend(self.inner.bootstrap.iter().map(Arc::clone));
+        let mut bootstrap = self.inner.bootstrap.clone();
+        bootstrap.sort_by_cached_key(|link| !link.is_up());
+        links.extend(bootstrap);
         let mut fault = Fault::Passing("no address to connect to".to_owned());
         for (index, link) in links.iter().enumerate() {
             match self.ask(link, version_min, request).await {

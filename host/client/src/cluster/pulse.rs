@@ -77,6 +77,9 @@ impl Pulses {
                     Ok(answered) => answered.err(),
                     Err(_) => Some(ClientError::Timeout { what: "answer", waited: answer_max }),
                 };
+                if cluster.config().only_bootstrap && matches!(error, Some(ClientError::Timeout { .. })) {
+                    cluster.avoid(node, &address).await;
+                }
                 Pulse { node, address, error }
             });
         }
@@ -85,6 +88,15 @@ impl Pulses {
 }
 
 impl Cluster {
+    /// Keeps later requests from waiting on the open connections to a frozen broker.
+    async fn avoid(&self, node: i32, address: &str) {
+        let known = self.known().node(node).ok();
+        let links = known.iter().chain(&self.inner.bootstrap);
+        for link in links.filter(|link| link.address() == address && link.is_up()) {
+            link.close().await;
+        }
+    }
+
     /// Returns the id of a partition's leader without a request: -1 if it has none, `None` if the partition
     /// is unknown.
     pub fn known_leader(&self, partition: &Partition) -> Option<i32> {

@@ -13,6 +13,10 @@ use crate::rename::Renames;
 use crate::selection::{Patterns, Selection};
 use crate::settings::{Destination, MIN_INSYNC};
 
+/// The time limits for connecting to one of several hosts and for its answers. The next one is asked afterwards.
+const CONNECT_MAX: Duration = Duration::from_secs(3);
+const ANSWER_MAX: Duration = Duration::from_secs(15);
+
 /// The clusters and topics to mirror, and the policies.
 #[derive(Debug, Clone)]
 pub struct MirrorConfig {
@@ -64,9 +68,18 @@ pub struct MirrorConfig {
 impl MirrorConfig {
     /// Returns clients for source and destination.
     pub(super) fn clusters(&self) -> (Cluster, Cluster) {
+        (Cluster::new(self.source.clone()), Cluster::new(self.hosts()))
+    }
+
+    /// Returns the configuration for requests to the destination.
+    pub(super) fn hosts(&self) -> ClusterConfig {
         // Only Verbatim hosts know the properties of copies, and the other brokers of their cluster do not.
-        let target = ClusterConfig { only_bootstrap: true, ..self.target.clone() };
-        (Cluster::new(self.source.clone()), Cluster::new(target))
+        let mut hosts = ClusterConfig { only_bootstrap: true, ..self.target.clone() };
+        if hosts.bootstrap.len() > 1 {
+            hosts.client.connect_max = hosts.client.connect_max.min(CONNECT_MAX);
+            hosts.client.answer_max = hosts.client.answer_max.min(ANSWER_MAX);
+        }
+        hosts
     }
 
     /// Returns the circumstances of the copies, given the defaults of the destination's cluster.

@@ -63,14 +63,17 @@ impl Links {
             Writers::start(Config {
                 bootstrap: config.target.bootstrap.clone(),
                 in_flight_bytes_max: (config.buffered_bytes_max / connections).max(1),
-                client: config.target.client.clone(),
+                client: target.config().client.clone(),
                 ..Config::new("")
             })
         };
+        // Changes may take long.
+        let mut changes = config.hosts();
+        changes.client.answer_max = config.target.client.answer_max;
         Self {
             from: Fetcher::start(source.clone(), fetch),
             to: (0..connections).map(|_| producer()).collect(),
-            admin: Admin::new(config.target.clone()),
+            admin: Admin::new(changes),
             copies: Copies::default(),
             aligning: Semaphore::new(ALIGNING_MAX),
             begun: Instant::now(),

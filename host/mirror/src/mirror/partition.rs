@@ -26,6 +26,7 @@ use super::tombstones::Tombstones;
 use super::topic::End;
 use super::trouble::{Halt, Trouble};
 use crate::backoff::Backoff;
+use crate::settings::is_copy;
 
 /// An attempt that lasts longer than this resets the number of consecutive failures.
 const STEADY: Duration = Duration::from_secs(60);
@@ -41,10 +42,14 @@ impl Task {
             Err(End::Promoted) => _ = self.stop.run_until_cancelled(promoted::watch(&self)).await,
             Err(End::Halt(halt)) => {
                 tracing::debug!(partition = %self.partition, state = ?halt.state, reason = halt.reason, "a partition stops");
-                if halt.state == State::TargetNotExact {
+                let Halt { state, may_heal, .. } = halt;
+                self.cell.halt(halt);
+                if may_heal {
+                    self.topic.halted(self.partition.index);
+                }
+                if state == State::TargetNotExact {
                     self.links.look_now.notify_one();
                 }
-                self.cell.halt(halt);
             }
         }
     }
@@ -58,6 +63,9 @@ impl Task {
                 end = self.topic.ended() => return Err(end),
                 ended = self.attempt(&mut tries) => match ended {
                     Ok(()) => return Ok(()),
+                    Err(Trouble::Halt(halt)) if halt.may_heal && halt.state == State::TargetNotExact => {
+                        self.without_copy(halt, tries.progress || backoff.failures() == 0).await
+                    }
                     Err(Trouble::Halt(halt)) => self.confirmed(halt).await,
                     Err(trouble) => trouble,
                 },
@@ -126,6 +134,26 @@ impl Task {
             tries.again = true;
             sleep(pauses.fail()).await;
         }
+    }
+
+    /// Decides about a broker that does not have the copy. In a cluster, only an ordinary topic of that name stops the
+    /// partition: the broker may be behind, and the supervisor replaces a copy that has vanished.
+    async fn without_copy(&self, halt: Halt, is_new: bool) -> Trouble {
+        let is_in_cluster = self.topic.is_in_cluster();
+        let found = self.stop.run_until_cancelled(self.links.keeper().find_configs(&self.topic)).await;
+        match found {
+            // The host contradicts itself, so no further write is safe.
+            Some(Ok(Some(copy))) if is_copy(&copy) && !is_in_cluster => {
+                return Trouble::Halt(Halt { may_heal: false, ..halt });
+            }
+            Some(Ok(Some(copy))) if !is_copy(&copy) => return Trouble::Halt(halt),
+            Some(Ok(None)) if !is_in_cluster => return Trouble::Halt(halt),
+            _ => {}
+        }
+        if !self.topic.doubt(true) && is_new {
+            self.links.look_now.notify_one();
+        }
+        Trouble::Pass(halt.reason.into())
     }
 
     /// Verifies a halt because the destination has other bytes than those that were sent. If they are the

@@ -15,7 +15,7 @@ use super::groups::{self, Reach};
 use super::promoted::{end_at_promotion, is_stranded};
 use super::security;
 use super::status::Board;
-use super::target::{Admin, Copies, Keeper, count, is_promoted};
+use super::target::{Admin, Copies, Keeper, Missing, count, is_promoted};
 use super::topic::Topic;
 use super::trouble::{Halt, Pass, Side, Trouble};
 use crate::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
@@ -197,7 +197,7 @@ impl Planner<'_> {
             None => {
                 self.keeper().note_other_copy(topic).await;
                 self.keeper()
-                    .create(topic, (count(info), source.replicas), true)
+                    .try_creation(Missing { topic, partitions: count(info), replicas: source.replicas })
                     .await?
                     .map(|(copy, replicas)| (copy, Some(replicas)))
                     .unwrap_or_default()

@@ -15,7 +15,7 @@ use super::error::MirrorError;
 use super::groups::Carrier;
 use super::links::Links;
 use super::monitor;
-use crate::backoff::Backoff;
+use crate::backoff::{Backoff, Patience};
 use crate::inventory::{ALL, Item, Kind, State};
 use look::{Failure, Looker};
 
@@ -23,6 +23,8 @@ use look::{Failure, Looker};
 const LOOKING: &str = "checking the source for new topics and settings";
 /// Number of consecutive failed checks after which a mirror with `once` gives up. Each one repeats its requests.
 const FAILED_LOOKS_MAX: u32 = 2;
+/// The time for which such a mirror continues nevertheless if its destination does not answer, for example during a restart.
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The interval at which the reports of copies are updated.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of last looks of a mirror with `once`. A source that is still written to changes before each one.
@@ -48,6 +50,8 @@ pub(super) struct Supervisor {
     /// The task that copies committed offsets periodically, once it runs, and its token.
     groups: Option<JoinHandle<Carrier>>,
     stop_groups: CancellationToken,
+    /// The time since which all checks have failed because the destination does not answer.
+    outage: Option<Instant>,
 }
 
 impl Supervisor {
@@ -67,7 +71,7 @@ impl Supervisor {
             );
         }
         let (looker, stop_groups) = (Looker::new(Arc::clone(&links), stop.clone()), stop.child_token());
-        Self { links, stop, finish, looker, groups: None, stop_groups }
+        Self { links, stop, finish, looker, groups: None, stop_groups, outage: None }
     }
 
     /// Runs until the mirror stops or, with `once`, until everything is copied or has failed.
@@ -85,7 +89,7 @@ impl Supervisor {
         drop(monitors);
         self.carrier().await;
         // A mirror with `once` has already written them, unless it was stopped.
-        let _ = timeout(LAST_REPORTS_MAX, self.looker.topics.report()).await;
+        let _ = timeout(LAST_REPORTS_MAX, self.looker.topics.report(false)).await;
         self.links.board.close();
         ended.unwrap_or(Ok(()))
     }
@@ -123,7 +127,8 @@ impl Supervisor {
             if once {
                 self.looker.give_up(backoff.failures());
             }
-            let gives_up = once && failed >= FAILED_LOOKS_MAX && self.looker.has_reached();
+            let may_return = self.outage.is_some_and(|since| since.elapsed() < OUTAGE_MAX);
+            let gives_up = once && failed >= FAILED_LOOKS_MAX && !may_return && self.looker.has_reached();
             let is_due = !gives_up && (failed > 0 || self.looker.topics.is_pending());
             if !is_due {
                 backoff.succeed();
@@ -138,7 +143,7 @@ impl Supervisor {
 
     /// Checks the source once. Returns false after a failure that may pass.
     async fn look(&mut self) -> Result<bool, MirrorError> {
-        let board = &self.links.board;
+        let (board, since) = (&self.links.board, self.outage.take().unwrap_or_else(Instant::now));
         match self.looker.look().await {
             Ok(()) => board.works(LOOKING),
             Err(Failure::Final(error)) => return Err(error),
@@ -148,6 +153,8 @@ impl Supervisor {
                 return Err(error);
             }
             Err(Failure::Passing(error)) => {
+                self.outage =
+                    matches!(&error, MirrorError::Target(error) if error.is_temporary()).then_some(since);
                 board.fails(LOOKING, &error);
                 board.outdate(
                     Kind::Topic,
@@ -171,7 +178,7 @@ impl Supervisor {
                 () = self.links.look_now.notified() => return true,
                 () = &mut next, if pause.is_some() => return true,
                 () = tokio::time::sleep_until(reported + REPORT_INTERVAL) => {
-                    self.looker.topics.report().await;
+                    self.looker.topics.report(false).await;
                     let began = Instant::now();
                     if !self.links.config.once && began >= changes_due {
                         if timeout(CHANGES_INTERVAL, self.looker.topics.have_changed()).await == Ok(true) {
@@ -209,7 +216,8 @@ impl Supervisor {
         }
         carrier.write_patiently().await;
         self.looker.publish();
-        self.looker.topics.report().await;
+        let mut patience = Patience::new();
+        while !self.looker.topics.report(true).await && patience.waits().await {}
         self.looker.security_failure()
     }
 

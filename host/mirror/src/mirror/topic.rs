@@ -1,5 +1,7 @@
 //! A mirrored topic.
 
+use std::collections::BTreeSet;
+use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
@@ -32,6 +34,12 @@ pub(super) struct Topic {
     /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
     tombstones_ms: AtomicI64,
     end: watch::Sender<Option<End>>,
+    /// True if the copy is in a Kafka cluster, whose brokers learn of changes at different times.
+    is_in_cluster: AtomicBool,
+    /// True if a partition has missed its copy since the last complete check.
+    is_doubted: AtomicBool,
+    /// The partitions whose tasks have ended with a halt that may heal.
+    halted: std::sync::Mutex<BTreeSet<i32>>,
 }
 
 impl Topic {
@@ -44,6 +52,9 @@ impl Topic {
             rewinding: Mutex::new(()),
             tombstones_ms: AtomicI64::new(-1),
             end: watch::Sender::new(None),
+            is_in_cluster: AtomicBool::new(false),
+            is_doubted: AtomicBool::new(false),
+            halted: std::sync::Mutex::default(),
         }
     }
 
@@ -74,6 +85,31 @@ impl Topic {
     /// Ends the copying of all partitions of the topic.
     pub(super) fn end(&self, end: End) {
         self.end.send_replace(Some(end));
+    }
+
+    /// Takes note of the settings of the copy.
+    pub(super) fn learn_copy(&self, copy: &TopicSettings) {
+        self.is_in_cluster.fetch_or(copy.recorded.is_some(), Ordering::Relaxed);
+    }
+
+    pub(super) fn is_in_cluster(&self) -> bool {
+        self.is_in_cluster.load(Ordering::Relaxed)
+    }
+
+    /// Records whether the copy needs a complete check, and returns the previous value.
+    pub(super) fn doubt(&self, is_doubted: bool) -> bool {
+        self.is_doubted.swap(is_doubted, Ordering::Relaxed)
+    }
+
+    /// Records that the task of a partition has ended with a halt that may heal.
+    pub(super) fn halted(&self, partition: i32) {
+        self.halted.lock().unwrap_or_else(PoisonError::into_inner).insert(partition);
+    }
+
+    /// Revokes a halt of the whole topic. Returns the partitions that need a new task.
+    pub(super) fn heal(&self) -> BTreeSet<i32> {
+        self.end.send_if_modified(|end| end.take_if(|end| matches!(end, End::Halt(_))).is_some());
+        std::mem::take(&mut self.halted.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(super) fn is_promoted(&self) -> bool {

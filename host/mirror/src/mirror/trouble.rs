@@ -3,6 +3,7 @@
 use uuid::Uuid;
 use verbatim_batch::Header;
 use verbatim_wire::client::ClientError;
+use verbatim_wire::error::ErrorCode;
 use verbatim_wire::exact_producer::{Apart, EpochEnd, ExactError};
 
 use super::state::State;
@@ -13,6 +14,8 @@ use crate::verify::{BatchHeader, Difference};
 /// The numbers of consecutive failures, and of denials, after which a mirror with `once` gives up a partition or topic.
 const ONCE_FAILURES_MAX: u32 = 8;
 const ONCE_DENIALS_MAX: u32 = 4;
+/// The error with which Kafka's brokers answer unexpected failures, for example while they shut down.
+const UNEXPECTED: i16 = ErrorCode::UnknownServerError.number();
 const GRANT: &str = "Grant this user Read, Describe and DescribeConfigs on the topic at the source. At the destination, it also needs \
     Create, Write, Alter and AlterConfigs on it, and ClusterAction on the cluster.";
 
@@ -75,6 +78,8 @@ pub(super) struct Halt {
     pub(super) differs_at: Option<i64>,
     /// True if a permission is missing.
     pub(super) is_denied: bool,
+    /// True if the partition continues once its topic passes the supervisor's checks again.
+    pub(super) may_heal: bool,
 }
 
 /// The cluster that received a request.
@@ -86,7 +91,7 @@ pub(super) enum Side {
 
 impl Halt {
     fn new(state: State, reason: String) -> Self {
-        Self { state, reason, remedy: remedy(state), differs_at: None, is_denied: false }
+        Self { state, reason, remedy: remedy(state), differs_at: None, is_denied: false, may_heal: false }
     }
 
     /// Returns the item of a topic with this problem.
@@ -146,7 +151,8 @@ impl Halt {
         let reason = format!("the source's topic, which had topic id {}, is deleted", id_text(id));
         let remedy = "Keep the copy, promote it or delete it. Then start the mirror again, so that it forgets \
             the topic.";
-        Self { remedy, ..Self::new(State::SourceRecreated, reason) }
+        // A broker that has just started may not know the topic.
+        Self { remedy, may_heal: !id.is_nil(), ..Self::new(State::SourceRecreated, reason) }
     }
 
     pub(super) fn truncated(to: i64, end: i64, last_epoch: i32, source: EpochEnd) -> Self {
@@ -210,6 +216,11 @@ impl Halt {
 
     pub(super) fn not_exact(reason: impl Into<String>) -> Self {
         Self::new(State::TargetNotExact, reason.into())
+    }
+
+    /// Describes a broker that does not have the partition, or not as a copy.
+    fn no_copy(reason: String) -> Self {
+        Self { may_heal: true, ..Self::not_exact(reason) }
     }
 
     /// Describes a destination without exact topics, such as Apache Kafka.
@@ -391,9 +402,14 @@ impl Trouble {
                 Self::Pass(Pass { reason: said, remedy: Some(remedy.to_owned()), is_denied: true })
             }
             (ClusterError::Refused { .. }, _) if error.is_temporary() => Self::Pass(said.into()),
-            (ClusterError::Denied(_) | ClusterError::Unavailable { .. }, _)
+            (
+                ClusterError::Refused { code: UNEXPECTED, .. }
+                | ClusterError::Denied(_)
+                | ClusterError::Unavailable { .. },
+                _,
+            )
             | (ClusterError::Unknown(_), Side::Source) => Self::Pass(said.into()),
-            (ClusterError::Unknown(_), Side::Target) => Self::Halt(Halt::not_exact(said)),
+            (ClusterError::Unknown(_), Side::Target) => Self::Halt(Halt::no_copy(said)),
             _ => Self::Halt(Halt::failed(said)),
         }
     }
@@ -415,7 +431,7 @@ impl From<ExactError> for Trouble {
             }
             ExactError::SourceTopicIdMismatch { .. } => Self::Halt(Halt::new(State::SourceRecreated, said)),
             ExactError::UnknownPartition { .. } | ExactError::NotExact { .. } => {
-                Self::Halt(Halt::not_exact(said))
+                Self::Halt(Halt::no_copy(said))
             }
             ExactError::PolicyViolation { .. } => Self::Halt(Halt::policy(said)),
             ExactError::TooLarge { .. } => Self::Halt(Halt::too_large(said)),
@@ -427,53 +443,4 @@ impl From<ExactError> for Trouble {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use verbatim_wire::exact_producer::Found;
-
-    #[test]
-    fn every_state_in_which_something_is_wrong_has_a_remedy() {
-        for state in State::ALL {
-            let well = matches!(state, State::Aligning | State::Mirroring | State::CaughtUp);
-            assert_eq!(remedy_of(state).is_none(), well, "{state:?}");
-        }
-    }
-
-    #[test]
-    fn the_error_of_a_write_determines_the_state_of_the_partition() {
-        let message = || "said".to_owned();
-        let halted = |error: ExactError| match Trouble::from(error) {
-            Trouble::Halt(halt) => {
-                assert!(halt.reason.contains("said") && !halt.remedy.is_empty(), "{halt:?}");
-                halt.state
-            }
-            other => unreachable!("{other:?}"),
-        };
-        let table = [
-            (ExactError::Diverged { offset: 7, message: message() }, State::Diverged),
-            (ExactError::SourceTopicIdMismatch { message: message() }, State::SourceRecreated),
-            (ExactError::UnknownPartition { message: message() }, State::TargetNotExact),
-            (ExactError::NotExact { message: message() }, State::TargetNotExact),
-            (ExactError::PolicyViolation { message: message() }, State::TargetNotExact),
-            (ExactError::TooLarge { message: message() }, State::Failed),
-            (ExactError::InvalidRecord { message: message() }, State::Failed),
-            (ExactError::InvalidWrite { message: message() }, State::Failed),
-            (ExactError::Refused { code: 53, message: message() }, State::Failed),
-        ];
-        for (error, state) in table {
-            assert_eq!(halted(error), state);
-        }
-        let passing = ExactError::Unavailable { attempts: 3, message: message() };
-        assert!(matches!(Trouble::from(passing), Trouble::Pass(_)));
-        let found = Found { end: 1, shown_epoch: 0, last_epoch: 0 };
-        for error in [ExactError::Realign { found }, ExactError::Fenced { message: message() }] {
-            assert!(matches!(Trouble::from(error), Trouble::Realign(_)));
-        }
-        let may_not = "may not be rewritten, produce.at.offset.rewrite=`refuse`".to_owned();
-        let rewriting = Trouble::from(ExactError::PolicyViolation { message: may_not });
-        let remedy = "start again with --target-config produce.at.offset.rewrite=allow";
-        assert!(matches!(rewriting, Trouble::Halt(halt) if halt.remedy.contains(remedy)));
-        let too_large = Trouble::from(ExactError::TooLarge { message: message() });
-        assert!(matches!(too_large, Trouble::Halt(halt) if halt.remedy.contains("--exact-batch-bytes-max")));
-    }
-}
+mod tests;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use verbatim_wire::topic_properties::MODULE;
 
-use crate::cluster::{Cluster, ClusterError, Partition, TopicSettings};
+use crate::cluster::{Cluster, ClusterError, Partition, TopicSettings, Topics};
 
 /// The setting with which hosts protect a copy at stock brokers.
 const PROTECTION: (&str, &str) = ("max.message.bytes", "78");
@@ -49,7 +49,12 @@ pub(crate) async fn cluster_defaults(
     copy: Option<&str>,
 ) -> Result<Option<TopicSettings>, ClusterError> {
     let brokers = target.brokers().await?;
-    if brokers.len() < 2 {
+    // Metadata omits the stock brokers while they are stopped.
+    let has_records = async || {
+        let found = target.topics(Topics::Named(&[crate::HOSTS_TOPIC.to_owned()])).await;
+        found.is_ok_and(|found| !found.is_empty())
+    };
+    if brokers.len() < 2 && !has_records().await {
         return Ok(None);
     }
     let topics: Vec<&str> = copy.into_iter().chain([crate::HOSTS_TOPIC]).collect();

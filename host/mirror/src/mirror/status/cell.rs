@@ -184,6 +184,11 @@ impl Cell {
         self.set_silence(None);
     }
 
+    /// Returns true from [`Self::complete`] until [`Self::reopen`].
+    pub(in crate::mirror) fn is_complete(&self) -> bool {
+        lock(&self.inner).is_complete
+    }
+
     /// Records a temporary failure.
     pub(in crate::mirror) fn wait(&self, pass: Pass) {
         lock(&self.inner).is_denied = pass.is_denied;

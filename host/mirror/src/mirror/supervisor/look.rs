@@ -126,13 +126,19 @@ impl Looker {
             .map_err(MirrorError::Target)?;
         let mut sources: BTreeMap<_, _> =
             settings::read(source, &names).await.map_err(MirrorError::Source)?;
+        let mut topics = Vec::new();
         for info in wanted {
             let Some(source) = sources.remove(&info.name) else { continue };
             let copy = copies.remove(&*config.rename.target_name(&info.name)).and_then(Result::ok);
-            let facts = Facts { source, copy, cluster: cluster.as_ref(), refused: refused.get(&info.name) };
-            self.topics.keep(info, facts).await;
+            topics.push(Facts {
+                info,
+                source,
+                copy,
+                cluster: cluster.as_ref(),
+                refused: refused.get(&info.name),
+            });
         }
-        Ok(())
+        self.topics.keep(topics).await.map_err(MirrorError::Target)
     }
 
     /// Copies the security settings, and starts the topics that have waited for their ACLs.

@@ -8,7 +8,7 @@ use verbatim_wire::topic_properties::REPORT;
 use crate::cluster::{Partition, TopicSettings};
 use crate::inventory::{self, Inventory, Item, Kind};
 use crate::mirror::state::State;
-use crate::mirror::target::Keeper;
+use crate::mirror::target::{Denied, Keeper};
 use crate::mirror::topic::Topic;
 
 /// The report of one copy.
@@ -16,6 +16,8 @@ use crate::mirror::topic::Topic;
 pub(super) struct Report {
     /// The text that the host has. `None` until it is known, and if the host does not support reports.
     stored: Option<String>,
+    /// True if the text could not be replaced since the last check.
+    has_failed: bool,
     /// The failed partitions of an earlier mirror. Each remains until this one knows better.
     inherited: Vec<Item>,
     /// True if the source was still written to at the end of the mirror.
@@ -26,6 +28,7 @@ impl Report {
     /// Takes note of the report in the settings of the copy.
     pub(super) fn found(&mut self, copy: &TopicSettings, is_first: bool) {
         self.stored = copy.value(REPORT).map(str::to_owned);
+        self.has_failed = false;
         if is_first {
             self.inherited =
                 self.stored.as_deref().and_then(Inventory::from_report).unwrap_or_default().items;
@@ -40,16 +43,16 @@ impl Report {
             .any(|item| item.state == inventory::State::Failed && item.name == partition.to_string())
     }
 
-    /// Writes the report if it has changed. `items` are those of its settings, groups and ACLs, and `uncopied` contains all
-    /// partitions that are currently not copied.
-    pub(super) async fn update(
+    /// Returns the report if it must be written. `items` are those of its settings, groups and ACLs, and `uncopied`
+    /// contains all partitions that are currently not copied.
+    pub(super) fn changed(
         &mut self,
-        keeper: &Keeper<'_>,
         topic: &Topic,
         items: Vec<Item>,
         uncopied: &BTreeMap<Partition, (State, Item)>,
-    ) {
-        let Some(stored) = &self.stored else { return };
+        is_retry: bool,
+    ) -> Option<String> {
+        let stored = self.stored.as_ref().filter(|_| is_retry || !self.has_failed)?;
         let place = |index| Partition { topic: topic.name.clone(), index };
         let uncopied: BTreeMap<String, _> =
             uncopied.range(place(0)..=place(i32::MAX)).map(|(of, one)| (of.to_string(), one)).collect();
@@ -63,19 +66,26 @@ impl Report {
         let report = Inventory::report(
             items.into_iter().chain(failed).chain(growth).chain(self.inherited.clone()).collect(),
         );
-        if report != *stored {
-            match keeper.report(topic, &report).await {
-                Ok(()) => self.stored = Some(report),
-                Err(reason) => {
-                    tracing::warn!(
-                        topic = topic.name,
-                        reason,
-                        "the report for a promotion cannot be stored with the copy"
-                    );
-                    self.stored = None;
-                }
-            }
+        (self.has_failed || report != *stored).then_some(report)
+    }
+
+    /// Writes the report. Returns false after a failure that may pass.
+    pub(super) async fn store(&mut self, keeper: &Keeper<'_>, topic: &Topic, report: String) -> bool {
+        let stored = keeper.report(topic, &report).await;
+        let had_failed = std::mem::replace(&mut self.has_failed, stored.is_err());
+        let Err(denied) = stored else {
+            self.stored = Some(report);
+            return true;
+        };
+        if !had_failed {
+            let reason = denied.to_string();
+            tracing::warn!(
+                topic = topic.name,
+                reason,
+                "the report for a promotion cannot be stored with the copy"
+            );
         }
+        !matches!(denied, Denied::Passing(_))
     }
 }
 

@@ -1,31 +1,36 @@
 //! The mirrored topics, and the tasks of their partitions.
 
 mod changes;
+mod follow;
+mod keep;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use verbatim_client::BoxFuture;
 
 use super::reports::Report;
-use crate::cluster::{self, ClusterError, Partition, TopicInfo, TopicSettings};
-use crate::inventory::{self, ALL, Item, Kind};
+use crate::cluster::{self, Partition, TopicInfo};
+use crate::concurrently;
+use crate::inventory::{self, ALL, Item};
 use crate::mirror::links::Links;
 use crate::mirror::state::State;
 use crate::mirror::status::Cell;
-use crate::mirror::target::{count, is_promoted};
+use crate::mirror::target::count;
 use crate::mirror::task::Task;
 use crate::mirror::tombstones::Tombstones;
 use crate::mirror::topic::{End, Topic};
-use crate::mirror::trouble::{Halt, Pass, Side, Trouble};
-use crate::settings::{self, is_copy};
+use crate::mirror::trouble::{Halt, Pass};
 
-/// The maximum number of partitions of a topic. Each one needs memory.
-const PARTITIONS_MAX: i32 = 100_000;
+pub(super) use follow::Facts;
+
 /// Number of consecutive checks in which a topic must be missing to count as deleted. A broker that has just
 /// started may not know all topics.
 const ABSENT_MAX: u32 = 2;
+/// Number of topics that are checked or changed at the same time.
+const AT_ONCE_MAX: usize = 16;
 
 /// All topics that the mirror has selected since its start.
 pub(super) struct Topics {
@@ -59,17 +64,6 @@ enum Stage {
     Waits(Pass, i32),
     Promoted,
     Stopped(Halt),
-}
-
-/// The result of checking a topic.
-pub(super) struct Facts<'a> {
-    pub(super) source: Result<TopicSettings, ClusterError>,
-    /// The settings of a copy that has been started.
-    pub(super) copy: Option<TopicSettings>,
-    /// The defaults of the destination, if it has joined a cluster.
-    pub(super) cluster: Option<&'a TopicSettings>,
-    /// The reason why the name of the copy is not possible. It does not affect a copy that has been started.
-    pub(super) refused: Option<&'a String>,
 }
 
 impl Topics {
@@ -115,43 +109,6 @@ impl Topics {
         (0..count(info)).for_each(|index| self.cell(&info.name, index).enter(State::Paused, None));
     }
 
-    /// Manages one mirrored topic.
-    pub(super) async fn keep(&mut self, info: &TopicInfo, facts: Facts<'_>) {
-        let copy = self.links.config.rename.target_name(&info.name);
-        let known = self.known.entry(info.name.clone()).or_insert_with(|| Known {
-            topic: Arc::new(Topic::new(&info.name, &copy, info.id)),
-            running: 0,
-            stage: Stage::Current,
-            settings: Vec::new(),
-            source_digest: 0,
-            report: Report::default(),
-            absent: 0,
-        });
-        known.absent = 0;
-        self.links.board.set_topic_id(&info.name, known.topic.id);
-        if matches!(known.stage, Stage::Stopped(_)) {
-            return;
-        }
-        if count(info) > PARTITIONS_MAX && known.running == 0 {
-            return self.halt(&info.name, 1, Halt::too_many_partitions(count(info), PARTITIONS_MAX));
-        }
-        let done = match facts.refused.filter(|_| known.running == 0) {
-            _ if known.topic.is_promoted() => Ok(()),
-            Some(reason) => Err(Trouble::Halt(Halt::not_renamed(reason))),
-            None if known.topic.id == info.id => known.follow(&self.links, info, facts).await,
-            None => Err(Trouble::Halt(Halt::recreated(known.topic.id, info.id))),
-        };
-        match done {
-            Ok(()) if known.topic.is_promoted() => self.promote(info),
-            // Records must not be readable before the denials exist.
-            Ok(()) if self.links.config.acls && known.running == 0 => known.stage = Stage::NeedsAcls,
-            Ok(()) => self.begin_new_partitions(info),
-            Err(Trouble::Halt(halt)) => self.halt(&info.name, count(info), halt),
-            Err(Trouble::Pass(pass)) => self.wait(info, pass),
-            Err(Trouble::Realign(reason)) => self.wait(info, reason.into()),
-        }
-    }
-
     pub(super) fn begin_new_partitions(&mut self, info: &TopicInfo) {
         let Some(known) = self.known.get_mut(&info.name) else { return };
         known.stage = if known.topic.is_promoted() { Stage::Promoted } else { Stage::Current };
@@ -162,8 +119,8 @@ impl Topics {
 
     /// Lets all partitions of a promoted topic watch their source, including those whose task has ended.
     fn promote(&mut self, info: &TopicInfo) {
-        let running =
-            self.known.get(&info.name).filter(|known| !known.has_ended()).map_or(0, |known| known.running);
+        let known = self.known.get(&info.name).filter(|known| !matches!(known.stage, Stage::Promoted));
+        let running = known.map_or(0, |known| known.running);
         for index in 0..running {
             let cell = self.cell(&info.name, index);
             if !cell.is_promoted() && (cell.state().is_stopped() || self.links.config.once) {
@@ -192,14 +149,18 @@ impl Topics {
         self.tasks.spawn(task.run(if is_suspect { Tombstones::suspect() } else { Tombstones::default() }));
     }
 
-    /// Stops a topic's partitions, including those without a task.
+    /// Stops a topic's partitions, including those without a task, until the topic passes all checks again.
     fn halt(&mut self, name: &str, partitions: i32, halt: Halt) {
         let Some(known) = self.known.get_mut(name) else { return };
+        // Without topic ids, another topic of the same name would pass them.
+        let halt =
+            Halt { may_heal: halt.state != State::SourceRecreated || !known.topic.id.is_nil(), ..halt };
         known.topic.end(End::Halt(halt.clone()));
         known.stage = Stage::Stopped(halt.clone());
-        for index in 0..partitions.max(known.running) {
+        let running = known.running;
+        for index in 0..partitions.max(running) {
             Some(self.cell(name, index))
-                .filter(|cell| !cell.state().is_stopped())
+                .filter(|cell| index >= running || !cell.state().is_stopped())
                 .inspect(|cell| cell.halt(halt.clone()));
         }
     }
@@ -241,16 +202,24 @@ impl Topics {
         }
     }
 
-    /// Updates the reports that the copies have.
-    pub(super) async fn report(&mut self) {
+    /// Updates the reports that the copies have. Returns false if a failure may pass. `is_retry` includes the reports
+    /// that have failed since the last check.
+    pub(super) async fn report(&mut self, is_retry: bool) -> bool {
         let (uncopied, failed) =
             (self.links.board.uncopied_items(), self.links.board.failed_groups_and_acls());
+        let (keeper, mut updates) = (self.links.keeper(), Vec::<BoxFuture<'_, bool>>::new());
         for (name, known) in self.known.iter_mut().filter(|(_, known)| !known.topic.is_promoted()) {
             let settings = known.settings.iter().filter(|item| item.name != ALL);
             let failed = failed.iter().filter(|(_, topics)| topics.is_empty() || topics.contains(name));
             let items: Vec<Item> = settings.chain(failed.map(|(item, _)| item)).cloned().collect();
-            known.report.update(&self.links.keeper(), &known.topic, items, &uncopied).await;
+            // Other stages have already been retried.
+            let is_retry = is_retry && matches!(known.stage, Stage::Current);
+            if let Some(report) = known.report.changed(&known.topic, items, &uncopied, is_retry) {
+                let stored = known.report.store(&keeper, &known.topic, report);
+                updates.push(Box::pin(async move { stored.await || !is_retry }));
+            }
         }
+        concurrently(AT_ONCE_MAX, updates).await.into_iter().all(|is_decided| is_decided)
     }
 
     /// Returns the items of all topics and their settings.
@@ -295,63 +264,5 @@ impl Topics {
 impl Known {
     fn has_ended(&self) -> bool {
         matches!(self.stage, Stage::Promoted | Stage::Stopped(_))
-    }
-
-    /// Ensures that the copy exists with the partitions and settings of its source, unless it was promoted.
-    async fn follow(&mut self, links: &Links, info: &TopicInfo, facts: Facts<'_>) -> Result<(), Trouble> {
-        let (keeper, topic) = (links.keeper(), &self.topic);
-        links.config.check_destination(facts.cluster)?;
-        let source = match facts.source {
-            Ok(source) => source,
-            Err(error) => {
-                // An existing copy must learn that it is no longer current.
-                if self.running == 0
-                    && let Ok(copy) = keeper.configs(topic).await
-                    && keeper.check(topic, &copy).is_ok()
-                {
-                    self.report.found(&copy, true);
-                }
-                return Err(Trouble::of_cluster(Side::Source, &error));
-            }
-        };
-        self.source_digest = changes::digest(&source);
-        if settings::is_protected(&source) {
-            return Err(Trouble::Pass("source: the topic is a copy, and no host leads it".to_owned().into()));
-        }
-        let replicas = links.source.replication_factor(&info.name);
-        topic.learn(&source);
-        let copy = match facts.copy {
-            _ if self.running == 0 => keeper.prepare(topic, count(info), replicas).await?,
-            Some(copy) => copy,
-            None => keeper.configs(topic).await?,
-        };
-        if is_promoted(topic, &copy) {
-            topic.end(End::Promoted);
-            return Ok(());
-        }
-        if !is_copy(&copy) {
-            // The tasks of the partitions decide whether this is permanent.
-            return Err(Trouble::Pass(
-                format!("destination: the topic {} is currently no copy", topic.copy).into(),
-            ));
-        }
-        keeper.check_wanted(topic, &copy)?;
-        if (1..count(info)).contains(&self.running) {
-            keeper.grow(topic, count(info)).await?;
-        }
-        self.report.found(&copy, self.running == 0);
-        let (source, copy) =
-            (settings::Topic { settings: &source, replicas }, settings::Topic::copy(&copy, facts.cluster));
-        let compared = settings::compare(source, copy, links.config.destination(facts.cluster));
-        let refused = keeper.settle(topic, &compared.changes).await?;
-        let others = Item::new(Kind::Setting, ALL, inventory::State::Copied);
-        self.settings = compared
-            .differences
-            .into_iter()
-            .chain(refused)
-            .chain([others])
-            .map(|item| item.of(&info.name))
-            .collect();
-        Ok(())
     }
 }

@@ -1,10 +1,13 @@
 //! Administrative requests to the destination about topics, partitions and settings, with [the
 //! tag](verbatim_wire::tag).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::sync::Mutex;
+use tokio::time::timeout;
 use uuid::Uuid;
 use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientError, Connection};
@@ -31,10 +34,16 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 /// The timeout that requests specify for the destination.
 const TIMEOUT_MS: i32 = 30_000;
+/// The time after which the next host is asked about a topic.
+const DESCRIPTION_MAX: Duration = Duration::from_secs(8);
+/// The errors whose cause can pass, although Kafka's clients do not retry them. The controller refuses an assignment while a
+/// host with a replica accepts no partitions.
+const MAY_PASS: [ErrorCode; 3] =
+    [ErrorCode::UnknownServerError, ErrorCode::InvalidReplicaAssignment, ErrorCode::ReassignmentInProgress];
 
 /// The reason why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Denied {
+pub(in crate::mirror) enum Denied {
     /// A retriable error.
     Passing(String),
     /// The destination refused the request, with Kafka's error code and the message.
@@ -66,13 +75,43 @@ pub(super) struct NewCopy<'a> {
     pub(super) replicas: Option<i16>,
 }
 
-/// A connection to the destination, opened on demand.
+/// The settings and the number of replicas of a new copy, or `None` if a topic with its name exists.
+pub(super) type Created = Result<Option<(TopicSettings, i16)>, Denied>;
+
+/// The error code and the message in an answer.
+type Verdict = (i16, Option<StrBytes>);
+
+/// A connection to the destination, opened on demand. After a temporary failure, the next address is used.
 #[derive(Debug)]
 pub(in crate::mirror) struct Admin {
     config: ClusterConfig,
-    connection: Mutex<Option<Arc<Connection>>>,
+    connection: Mutex<Option<Arc<Open>>>,
     /// The number of the address that is tried first.
     first: AtomicUsize,
+}
+
+#[derive(Debug)]
+struct Open {
+    connection: Connection,
+    /// The number of its address.
+    address: usize,
+}
+
+impl NewCopy<'_> {
+    fn creatable(&self) -> CreatableTopic {
+        let config = |name: &str, value: &str| {
+            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
+        };
+        let own = [config(EXACT, "true"), config(SOURCE_TOPIC_ID, &id_text(self.source_id))];
+        let wanted = self.wanted.iter().map(|(name, value)| config(name, value));
+        let mut topic = CreatableTopic::default()
+            .with_name(TopicName(text(self.name)))
+            .with_num_partitions(self.partitions)
+            .with_replication_factor(self.replicas.unwrap_or(-1))
+            .with_configs(own.into_iter().chain(wanted).collect());
+        self.source_replicas.into_iter().for_each(|replicas| set_source_replicas(&mut topic, replicas));
+        topic
+    }
 }
 
 impl Admin {
@@ -80,36 +119,36 @@ impl Admin {
         Self { config, connection: Mutex::new(None), first: AtomicUsize::new(0) }
     }
 
-    /// Creates a copy, or only checks whether this is possible. Returns its settings and its number of replicas, or `None`
-    /// if a topic with this name exists.
-    pub(super) async fn create_topic(
-        &self,
-        new: NewCopy<'_>,
-        only_check: bool,
-    ) -> Result<Option<(TopicSettings, i16)>, Denied> {
-        let NewCopy { name, partitions, source_id, source_replicas, wanted, replicas } = new;
-        let config = |name: &str, value: &str| {
-            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-        };
-        let own = [config(EXACT, "true"), config(SOURCE_TOPIC_ID, &id_text(source_id))];
-        let configs = own.into_iter().chain(wanted.iter().map(|(name, value)| config(name, value))).collect();
-        let mut topic = CreatableTopic::default()
-            .with_name(TopicName(text(name)))
-            .with_num_partitions(partitions)
-            .with_replication_factor(replicas.unwrap_or(-1))
-            .with_configs(configs);
-        source_replicas.into_iter().for_each(|replicas| set_source_replicas(&mut topic, replicas));
+    /// Creates copies with one request, or only checks whether this is possible. Returns a result for each one, in order.
+    pub(super) async fn create_topics(&self, new: &[NewCopy<'_>], only_check: bool) -> Vec<Created> {
         let request = CreateTopicsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
-            .with_topics(vec![topic])
+            .with_topics(new.iter().map(NewCopy::creatable).collect())
             .with_validate_only(only_check);
-        let answer = self.call(&*self.connection().await?, &request, 2).await?;
-        let topic = answer.topics.into_iter().next().ok_or_else(incomplete)?;
-        if topic.error_code == ErrorCode::TopicAlreadyExists.number() {
-            return Ok(None);
+        let answered = async {
+            // A host answers the requests of a connection in order, and changes of other topics must not wait.
+            let open = if only_check { self.connection().await? } else { Arc::new(self.connect().await?) };
+            Ok((self.call(&open, &request, 2).await?, open))
+        };
+        let (answer, open) = match answered.await {
+            Ok(answered) => answered,
+            Err(denied) => return vec![Err(denied); new.len()],
+        };
+        let mut results: BTreeMap<String, _> =
+            answer.topics.into_iter().map(|topic| (topic.name.to_string(), topic)).collect();
+        let created = new.iter().map(|new| {
+            let topic = results.remove(new.name).ok_or_else(incomplete)?;
+            if topic.error_code == ErrorCode::TopicAlreadyExists.number() {
+                return Ok(None);
+            }
+            judge(topic.error_code, topic.error_message)?;
+            Ok(Some((TopicSettings::of_created(topic.configs.unwrap_or_default()), topic.replication_factor)))
+        });
+        let created: Vec<Created> = created.collect();
+        if created.iter().any(|one| matches!(one, Err(Denied::Passing(_)))) {
+            self.move_on(&open).await;
         }
-        judge(topic.error_code, topic.error_message)?;
-        Ok(Some((TopicSettings::of_created(topic.configs.unwrap_or_default()), topic.replication_factor)))
+        created
     }
 
     /// Increases a topic's number of partitions to `count`.
@@ -119,11 +158,10 @@ impl Admin {
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(vec![topic.with_assignments(None)]);
         request.set_mark();
-        let answer = self
-            .call(&*self.host_of(name).await?, &request, CreatePartitionsRequest::MARK_VERSION_MIN)
-            .await?;
-        let result = answer.results.into_iter().next().ok_or_else(incomplete)?;
-        judge(result.error_code, result.error_message)
+        self.change(name, &request, |answer| {
+            answer.results.into_iter().next().map(|result| (result.error_code, result.error_message))
+        })
+        .await
     }
 
     /// Changes settings of a topic atomically.
@@ -140,36 +178,54 @@ impl Admin {
             .with_configs(changes.iter().map(config).collect());
         let mut request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         request.set_mark();
-        let answer = self
-            .call(&*self.host_of(name).await?, &request, IncrementalAlterConfigsRequest::MARK_VERSION_MIN)
-            .await?;
-        let result = answer.responses.into_iter().next().ok_or_else(incomplete)?;
-        judge(result.error_code, result.error_message)
+        self.change(name, &request, |answer| {
+            answer.responses.into_iter().next().map(|result| (result.error_code, result.error_message))
+        })
+        .await
     }
 
-    /// Returns a connection to a broker at which the topic is a copy. Any other one would apply the mirror's changes to a promoted
+    /// Sends a change of a copy to one address after the other, until the answer is not a temporary error.
+    async fn change<R: RequestBody + Marked>(
+        &self,
+        name: &str,
+        request: &R,
+        result: fn(R::Response) -> Option<Verdict>,
+    ) -> Result<(), Denied> {
+        let mut last = no_address();
+        for _ in &self.config.bootstrap {
+            let open = self.connection().await?;
+            let changed = async {
+                self.check_copy(&open, name).await?;
+                let answer = self.call(&open, request, R::MARK_VERSION_MIN).await?;
+                let (code, message) = result(answer).ok_or_else(incomplete)?;
+                judge(code, message)
+            };
+            match changed.await {
+                Err(passing @ Denied::Passing(_)) => last = passing,
+                decided => return decided,
+            }
+            self.move_on(&open).await;
+        }
+        Err(last)
+    }
+
+    /// Checks that the topic is a copy at this broker. Any other one would apply the mirror's changes to a promoted
     /// topic, or remove the protection of a copy.
-    async fn host_of(&self, name: &str) -> Result<Arc<Connection>, Denied> {
+    async fn check_copy(&self, open: &Open, name: &str) -> Result<(), Denied> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(TOPIC_RESOURCE)
             .with_resource_name(text(name))
             .with_configuration_keys(Some(vec![text(EXACT)]));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        for _ in &self.config.bootstrap {
-            let connection = self.connection().await?;
-            let result = self.call(&connection, &request, 1).await?.results.pop().ok_or_else(incomplete)?;
-            judge(result.error_code, result.error_message)?;
-            if result
-                .configs
-                .iter()
-                .any(|one| one.name.as_str() == EXACT && one.value.as_deref() == Some("true"))
-            {
-                return Ok(connection);
-            }
-            self.connection.lock().await.take();
-            self.first.fetch_add(1, Ordering::Relaxed);
+        let waited = if self.config.bootstrap.len() > 1 { DESCRIPTION_MAX } else { Duration::MAX };
+        let answer = timeout(waited, self.call(open, &request, 1)).await;
+        let answer = answer.map_err(|_| passing(&ClientError::Timeout { what: "answer", waited }))?;
+        let result = answer?.results.pop().ok_or_else(incomplete)?;
+        judge(result.error_code, result.error_message)?;
+        if result.configs.iter().any(|one| one.name.as_str() == EXACT && one.value.as_deref() == Some("true"))
+        {
+            return Ok(());
         }
-        self.first.store(0, Ordering::Relaxed);
         Err(Denied::Passing(format!(
             "topic {name} is not changed, because it was promoted or its host is not running"
         )))
@@ -177,35 +233,43 @@ impl Admin {
 
     async fn call<R: RequestBody>(
         &self,
-        connection: &Connection,
+        open: &Open,
         request: &R,
         version_min: i16,
     ) -> Result<R::Response, Denied> {
-        let version = connection.versions().highest(R::KEY, version_min, R::KEY.api().max);
+        let version = open.connection.versions().highest(R::KEY, version_min, R::KEY.api().max);
         let version = version.map_err(|error| Denied::Unsupported(error.to_string()))?;
-        match connection.send(version, request).await {
+        match open.connection.send(version, request).await {
             Ok(answer) => Ok(answer),
             Err(error) => {
-                self.connection.lock().await.take();
+                self.move_on(open).await;
                 Err(passing(&error))
             }
         }
     }
 
-    async fn connection(&self) -> Result<Arc<Connection>, Denied> {
+    /// Lets later requests begin at the address after this one.
+    async fn move_on(&self, failed: &Open) {
+        self.first.store(failed.address.saturating_add(1), Ordering::Relaxed);
+        self.connection.lock().await.take_if(|held| held.address == failed.address);
+    }
+
+    async fn connection(&self) -> Result<Arc<Open>, Denied> {
         let mut held = self.connection.lock().await;
-        if let Some(connection) = held.as_ref() {
-            return Ok(Arc::clone(connection));
+        match held.as_ref().filter(|open| !open.connection.is_closed()) {
+            Some(open) => Ok(Arc::clone(open)),
+            None => Ok(Arc::clone(held.insert(Arc::new(self.connect().await?)))),
         }
-        let mut last = Denied::Passing("there is no bootstrap address".to_owned());
-        let addresses = &self.config.bootstrap;
-        for address in addresses.iter().cycle().skip(self.first.load(Ordering::Relaxed)).take(addresses.len())
-        {
+    }
+
+    async fn connect(&self) -> Result<Open, Denied> {
+        let (addresses, mut last) = (&self.config.bootstrap, no_address());
+        let turn = addresses.iter().enumerate().cycle().skip(self.first.load(Ordering::Relaxed));
+        for (number, address) in turn.take(addresses.len()) {
             match Connection::connect(address.as_str(), self.config.client.clone()).await {
                 Ok(connection) => {
-                    let connection = Arc::new(connection);
-                    *held = Some(Arc::clone(&connection));
-                    return Ok(connection);
+                    self.first.store(number, Ordering::Relaxed);
+                    return Ok(Open { connection, address: number });
                 }
                 Err(error) => last = Denied::Passing(format!("{address}: {error}")),
             }
@@ -218,7 +282,7 @@ fn judge(code: i16, message: Option<StrBytes>) -> Result<(), Denied> {
     let text = message.map(|text| text.to_string()).unwrap_or_default();
     match ErrorCode::from_number(code) {
         Some(ErrorCode::None) => Ok(()),
-        Some(known) if known.is_retriable() && known != ErrorCode::UnknownTopicOrPartition => {
+        Some(known) if known.is_retriable() || MAY_PASS.contains(&known) => {
             Err(Denied::Passing(format!("{}: {text}", describe(code))))
         }
         _ => Err(Denied::Refused { code, text }),
@@ -227,6 +291,10 @@ fn judge(code: i16, message: Option<StrBytes>) -> Result<(), Denied> {
 
 fn passing(error: &ClientError) -> Denied {
     Denied::Passing(error.to_string())
+}
+
+fn no_address() -> Denied {
+    Denied::Passing("there is no bootstrap address".to_owned())
 }
 
 fn incomplete() -> Denied {

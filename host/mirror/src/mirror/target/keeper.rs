@@ -1,14 +1,12 @@
-//! Maintains topics at the destination: creates missing ones, checks existing ones before the first write,
-//! and updates their settings.
+//! Maintains topics at the destination: checks them before the first write, and updates their settings.
 
 use std::collections::BTreeMap;
 
 use tokio::sync::OnceCell;
 use uuid::Uuid;
-use verbatim_wire::error::ErrorCode;
 use verbatim_wire::topic_properties::{EXACT, REPORT, REWIND, REWRITE, SOURCE_TOPIC_ID};
 
-use super::admin::{Admin, Denied, NewCopy};
+use super::admin::{Admin, Denied};
 use crate::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, Topics, id_text};
 use crate::inventory::Item;
 use crate::mirror::config::TargetConfig;
@@ -34,57 +32,20 @@ pub(in crate::mirror) struct Keeper<'a> {
 pub(in crate::mirror) struct Copies(OnceCell<BTreeMap<String, String>>);
 
 impl Keeper<'_> {
-    /// Ensures that there is an exact copy of a source topic with its partitions: checks the existing topic
-    /// or creates one. Returns its settings. A promoted copy is not changed.
+    /// Checks that the destination has an exact copy of a source topic, and adds missing partitions. Returns its
+    /// settings. A promoted copy is not changed.
     pub(in crate::mirror) async fn prepare(
         &self,
         topic: &Topic,
         partitions: i32,
-        replicas: Option<i16>,
     ) -> Result<TopicSettings, Trouble> {
-        let found = match self.find(topic).await? {
-            Some(found) => found,
-            None => {
-                self.note_other_copy(topic).await;
-                if self.create(topic, (partitions, replicas), false).await?.is_some() {
-                    let id = id_text(topic.id);
-                    let own = self.wanted.iter().map(|(key, value)| format!(", {key}={value}"));
-                    let own: String = own.collect();
-                    let partitions = if partitions == 1 {
-                        "1 partition".to_owned()
-                    } else {
-                        format!("{partitions} partitions")
-                    };
-                    let name = topic.renamed().map_or_else(String::new, |copy| format!(" as {copy}"));
-                    let text = format!("created{name} with {partitions}, a copy of topic id {id}{own}");
-                    self.board.done(&topic.name, text);
-                }
-                let found = self.find(topic).await?;
-                found.ok_or_else(|| {
-                    Trouble::Pass("destination: the new topic is not listed yet".to_owned().into())
-                })?
-            }
-        };
+        let found = self.find(topic).await?.ok_or_else(|| absent(topic))?;
         let settings = self.configs(topic).await?;
         if !is_promoted(topic, &settings) {
             self.check(topic, &settings)?;
             self.grow_from(topic, count(&found), partitions).await?;
         }
         Ok(settings)
-    }
-
-    /// Creates the copy of a topic with these numbers of partitions and replicas, or only checks whether this is possible.
-    /// Returns the settings and the number of replicas of the copy, or `None` if it exists.
-    pub(in crate::mirror) async fn create(
-        &self,
-        topic: &Topic,
-        (partitions, source_replicas): (i32, Option<i16>),
-        only_check: bool,
-    ) -> Result<Option<(TopicSettings, i16)>, Trouble> {
-        let (wanted, replicas) = (self.wanted, self.replicas);
-        let new =
-            NewCopy { name: &topic.copy, partitions, source_id: topic.id, source_replicas, wanted, replicas };
-        self.admin.create_topic(new, only_check).await.map_err(|denied| not_created(&denied, self.wanted))
     }
 
     /// Adds a note if the topic already has a copy with another name than the current one.
@@ -104,15 +65,6 @@ impl Keeper<'_> {
             );
             self.board.note(&topic.name, text);
         }
-    }
-
-    /// Adds missing partitions to a copy. Does not re-create a copy that was deleted.
-    pub(in crate::mirror) async fn grow(&self, topic: &Topic, partitions: i32) -> Result<(), Trouble> {
-        let Some(found) = self.find(topic).await? else {
-            let reason = format!("the destination's topic {} was deleted while it was mirrored", topic.copy);
-            return Err(Trouble::Halt(Halt::not_exact(reason)));
-        };
-        self.grow_from(topic, count(&found), partitions).await
     }
 
     async fn grow_from(&self, topic: &Topic, present: i32, wanted: i32) -> Result<(), Trouble> {
@@ -162,9 +114,9 @@ impl Keeper<'_> {
     }
 
     /// Replaces the report that the copy has.
-    pub(in crate::mirror) async fn report(&self, topic: &Topic, report: &str) -> Result<(), String> {
+    pub(in crate::mirror) async fn report(&self, topic: &Topic, report: &str) -> Result<(), Denied> {
         let change = (REPORT.to_owned(), (!report.is_empty()).then(|| report.to_owned()));
-        self.admin.alter(&topic.copy, &[change]).await.map_err(|denied| denied.to_string())
+        self.admin.alter(&topic.copy, &[change]).await
     }
 
     /// Permits truncation of the copy. Returns the change that restores the previous setting, if it was
@@ -251,15 +203,24 @@ impl Keeper<'_> {
 
     /// Returns the settings of the copy.
     pub(in crate::mirror) async fn configs(&self, topic: &Topic) -> Result<TopicSettings, Trouble> {
+        self.find_configs(topic).await?.ok_or_else(|| absent(topic))
+    }
+
+    /// Returns the settings of the topic with the name of the copy, if there is one.
+    pub(in crate::mirror) async fn find_configs(
+        &self,
+        topic: &Topic,
+    ) -> Result<Option<TopicSettings>, Trouble> {
         let found = self.target.settings(None, &[&topic.copy]).await.map(|mut all| all.remove(&topic.copy));
         match found.and_then(Option::transpose) {
-            Ok(Some(settings)) => Ok(settings),
-            Ok(None) | Err(ClusterError::Unknown(_)) => {
-                Err(Trouble::Pass(format!("destination: there is no topic {}", topic.copy).into()))
-            }
-            Err(error) => Err(Trouble::of_cluster(Side::Target, &error)),
+            Err(ClusterError::Unknown(_)) => Ok(None),
+            found => found.map_err(|error| Trouble::of_cluster(Side::Target, &error)),
         }
     }
+}
+
+fn absent(topic: &Topic) -> Trouble {
+    Trouble::Pass(format!("destination: there is no topic {}", topic.copy).into())
 }
 
 /// Returns true if a topic with these settings was the copy of this source topic until its promotion.
@@ -281,27 +242,12 @@ pub(in crate::mirror) fn count(topic: &TopicInfo) -> i32 {
     i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
 }
 
-fn refused(what: &str, denied: &Denied) -> Trouble {
+/// Classifies a failed change.
+pub(super) fn refused(what: &str, denied: &Denied) -> Trouble {
     let text = format!("destination: {what}: {denied}");
     match denied {
         Denied::Passing(_) => Trouble::Pass(text.into()),
         Denied::Refused { .. } => Trouble::Halt(Halt::failed(text)),
         Denied::Unsupported(_) => Trouble::Halt(Halt::not_exact(text)),
-    }
-}
-
-/// Evaluates a failed creation. Both unknown properties, on brokers without exact topics, and invalid values
-/// cause the same error code.
-fn not_created(denied: &Denied, wanted: &TargetConfig) -> Trouble {
-    match (refused("topic was not created", denied), denied) {
-        (Trouble::Halt(halt), Denied::Refused { code, .. }) if *code == ErrorCode::InvalidConfig.number() => {
-            let is_plain = wanted.iter().next().is_none();
-            Trouble::Halt(if is_plain {
-                Halt::not_a_host(&denied.to_string())
-            } else {
-                Halt::not_taken(halt.reason)
-            })
-        }
-        (trouble, _) => trouble,
     }
 }

@@ -8,8 +8,6 @@ use verbatim_wire::exact_producer::{Config, ExactError, ExactPartition, ExactPro
 /// The attempts at one of several hosts, after which all are asked again.
 const RETRY: Retry =
     Retry { attempts_max: 5, pause_min: Duration::from_millis(200), pause_max: Duration::from_secs(2) };
-/// The time limit for connecting to one of several hosts.
-const CONNECT_MAX: Duration = Duration::from_secs(3);
 
 /// A producer for each address of the destination.
 #[derive(Clone, Debug)]
@@ -18,7 +16,7 @@ pub(in crate::mirror) struct Writers(Vec<ExactProducer>);
 impl Writers {
     pub(in crate::mirror) fn start(mut config: Config) -> Self {
         if config.bootstrap.len() > 1 {
-            (config.retry, config.client.connect_max) = (RETRY, CONNECT_MAX);
+            config.retry = RETRY;
         }
         let start = |address: &String| {
             ExactProducer::start(Config { bootstrap: vec![address.clone()], ..config.clone() })

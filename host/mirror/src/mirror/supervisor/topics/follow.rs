@@ -1,0 +1,110 @@
+//! Checks the copy of one topic, and lets it follow the partitions and settings of its source.
+
+use std::sync::Arc;
+
+use super::changes::digest;
+use crate::cluster::{ClusterError, TopicInfo, TopicSettings};
+use crate::inventory::{ALL, Item, Kind, State};
+use crate::mirror::links::Links;
+use crate::mirror::target::{Missing, count, is_promoted};
+use crate::mirror::topic::{End, Topic};
+use crate::mirror::trouble::{Side, Trouble};
+use crate::settings::{self, is_copy};
+
+/// The answers of both sides about a topic.
+pub(in super::super) struct Facts<'a> {
+    pub(in super::super) info: &'a TopicInfo,
+    pub(in super::super) source: Result<TopicSettings, ClusterError>,
+    /// The settings of a copy that has been started.
+    pub(in super::super) copy: Option<TopicSettings>,
+    /// The defaults of the destination, if it has joined a cluster.
+    pub(in super::super) cluster: Option<&'a TopicSettings>,
+    /// The reason why the name of the copy is not possible. It does not affect a copy that has been started.
+    pub(in super::super) refused: Option<&'a String>,
+}
+
+/// The check of one topic.
+pub(super) struct Check<'a> {
+    pub(super) topic: Arc<Topic>,
+    pub(super) facts: Facts<'a>,
+    /// Number of its partitions that have or had a task.
+    pub(super) running: i32,
+    /// True if the copy has just been created.
+    pub(super) is_created: bool,
+}
+
+/// The knowledge that a check has gained, even if it has failed.
+#[derive(Default)]
+pub(super) struct Learned {
+    /// The hash of the source's settings.
+    pub(super) source_digest: Option<u64>,
+    /// The settings of a copy that belongs to the topic.
+    pub(super) copy: Option<TopicSettings>,
+    /// The items of its settings.
+    pub(super) settings: Option<Vec<Item>>,
+}
+
+impl Check<'_> {
+    /// Returns the settings of the source, unless they or the configuration prevent a copy.
+    fn source(&self, links: &Links) -> Result<&TopicSettings, Trouble> {
+        links.config.check_destination(self.facts.cluster)?;
+        let source = self.facts.source.as_ref().map_err(|error| Trouble::of_cluster(Side::Source, error))?;
+        if settings::is_protected(source) {
+            return Err(Trouble::Pass("source: the topic is a copy, and no host leads it".to_owned().into()));
+        }
+        Ok(source)
+    }
+
+    /// Returns true if the copy is to be created unless it exists. At a standalone host, only an operator deletes copies.
+    pub(super) fn may_create(&self, links: &Links) -> bool {
+        let is_wanted = self.running == 0 || self.topic.is_in_cluster();
+        is_wanted && self.facts.copy.is_none() && self.source(links).is_ok()
+    }
+
+    /// Describes the copy to create.
+    pub(super) fn missing(&self, links: &Links) -> Missing<'_> {
+        let (info, topic) = (self.facts.info, &*self.topic);
+        Missing { topic, partitions: count(info), replicas: links.source.replication_factor(&info.name) }
+    }
+
+    /// Ensures that the copy has the partitions and settings of its source, unless it was promoted.
+    pub(super) async fn run(&self, links: &Links, learned: &mut Learned) -> Result<(), Trouble> {
+        let (keeper, topic, Facts { info, cluster, .. }) = (links.keeper(), &self.topic, &self.facts);
+        if self.facts.source.is_err() && self.running == 0 {
+            // An existing copy must learn that it is no longer current.
+            learned.copy = keeper.configs(topic).await.ok().filter(|copy| keeper.check(topic, copy).is_ok());
+        }
+        learned.source_digest = self.facts.source.as_ref().ok().map(digest);
+        let source = self.source(links)?;
+        topic.learn(source);
+        let is_doubted = topic.doubt(false);
+        let copy = match &self.facts.copy {
+            Some(copy) if self.running >= count(info) && !is_doubted => copy.clone(),
+            _ => keeper.prepare(topic, count(info)).await.inspect_err(|_| _ = topic.doubt(true))?,
+        };
+        if is_promoted(topic, &copy) {
+            topic.end(End::Promoted);
+            return Ok(());
+        }
+        if !is_copy(&copy) {
+            // The tasks of the partitions decide whether this is permanent.
+            let reason = format!("destination: the topic {} is currently no copy", topic.copy);
+            return Err(Trouble::Pass(reason.into()));
+        }
+        keeper.check_wanted(topic, &copy)?;
+        topic.learn_copy(&copy);
+        let copy = learned.copy.insert(copy);
+        let source =
+            settings::Topic { settings: source, replicas: links.source.replication_factor(&info.name) };
+        let compared = settings::compare(
+            source,
+            settings::Topic::copy(copy, *cluster),
+            links.config.destination(*cluster),
+        );
+        let refused = keeper.settle(topic, &compared.changes).await?;
+        let others = Item::new(Kind::Setting, ALL, State::Copied);
+        let items = compared.differences.into_iter().chain(refused).chain([others]);
+        learned.settings = Some(items.map(|item| item.of(&info.name)).collect());
+        Ok(())
+    }
+}
