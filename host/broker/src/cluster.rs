@@ -92,7 +92,7 @@ impl Cluster {
     ) -> Result<Self, ApiError> {
         let peers = Arc::new(Peers::new(Arc::clone(&member), client));
         let records = CopyRecords::open(Arc::clone(&member), Arc::clone(&peers)).await?;
-        let placement = Placement::new(Arc::clone(&member), Arc::clone(&peers));
+        let placement = Placement::new(Arc::clone(&member));
         let lag_max = Duration::from_millis(peers.setting("replica.lag.time.max.ms").await?);
         let min_insync = peers.setting("min.insync.replicas").await?;
         let auto_creates_topics = peers.setting("auto.create.topics.enable").await?;

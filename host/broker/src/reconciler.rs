@@ -76,10 +76,13 @@ impl Reconciler {
 
     async fn reconcile(self: &Arc<Self>) {
         let (mut images, mut schedule) = (self.cluster.member.images(), Schedule::new(Instant::now()));
-        let (mut running, mut reported) = (JoinSet::new(), BTreeSet::new());
+        let (mut running, mut reported, mut brokers) = (JoinSet::new(), BTreeSet::new(), Vec::new());
         loop {
             images.mark_unchanged();
             let facts = self.facts();
+            if std::mem::replace(&mut brokers, facts.brokers()) != brokers {
+                schedule.hurry();
+            }
             let actions = self.report(&facts, plan::plan(&facts), &mut reported);
             for batch in schedule.start(actions, Instant::now()) {
                 let reconciler = Arc::clone(self);

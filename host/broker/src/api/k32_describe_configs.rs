@@ -8,6 +8,7 @@
 //! - Needs DescribeConfigs for the topic (otherwise 29) or for the cluster (otherwise 31).
 //! - If a request names a resource twice, the second entry is 42.
 //! - In a cluster, v4 includes the [record](RecordedCopy) of a topic that is or was a copy.
+//!   A copy that this host does not have is described from its record. While that is missing, the error is 5.
 //! - Types are included since v3, and documentation since v3 on request.
 //!
 //! Not supported: other resource types, which are refused with 42.
@@ -115,8 +116,10 @@ fn rows(host: &Host, asked: &DescribeConfigsResource) -> Result<Vec<Row>, ApiErr
     match asked.resource_type {
         configs::TOPIC => {
             let snapshot = host.catalogue.snapshot();
-            let topic = snapshot.topic(name).ok_or_else(|| ApiError::unknown_topic(name))?;
-            Ok(configs::topic_rows(&topic.values).collect())
+            match snapshot.topic(name) {
+                Some(topic) => Ok(configs::topic_rows(&topic.values).collect()),
+                None => Ok(configs::topic_rows(&super::member::recorded(host, name)?).collect()),
+            }
         }
         configs::BROKER if name.is_empty() => Ok(Vec::new()),
         configs::BROKER if name == host.config.node_id.to_string() => Ok(configs::broker_rows(host)),

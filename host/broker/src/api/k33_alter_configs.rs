@@ -8,6 +8,7 @@
 //! - A resource that is named several times is 42 each time and is not changed.
 //! - Needs AlterConfigs for the topic (otherwise 29), and for changes of `produce.*` an additional permission for the
 //!   cluster (otherwise 31). See [`crate::access`].
+//! - In a cluster, a copy that this host does not have is 41, NOT_CONTROLLER.
 //! - This API has no mirror tag. On an exact topic, a change of a property that affects the data is 44.
 //!
 //! Not supported: resources other than topics, which are refused with 42.
@@ -60,6 +61,7 @@ async fn alter(
     let target = (resource.resource_type, resource.resource_name.as_str());
     configs::check_access(access, Operation::AlterConfigs, target)?;
     super::only_topics(resource.resource_type, resource.configs.iter().map(|config| config.name.as_str()))?;
+    super::member::check_held(host, &resource.resource_name)?;
     let change = Change { topic: resource.resource_name.as_str(), by_mirror: false, validate_only };
     host.topics
         .alter(change, |values| {

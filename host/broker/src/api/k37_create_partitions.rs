@@ -5,6 +5,7 @@
 //!   under tag 12486 at the top level). Others are refused with 44.
 //! - Needs Alter for the topic (otherwise 29), and ClusterAction for the cluster if the request is tagged (otherwise
 //!   31).
+//! - In a cluster, a copy that this host does not have is 41, NOT_CONTROLLER.
 //! - `validate_only` changes nothing. A topic that is named several times is answered once, with 42.
 //!
 //! Not supported: manual assignments, which are refused with 39.
@@ -64,5 +65,6 @@ async fn grow(
         );
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
     }
+    super::member::check_held(host, &asked.name)?;
     host.topics.grow(Change { topic: asked.name.as_str(), by_mirror, validate_only }, asked.count).await
 }

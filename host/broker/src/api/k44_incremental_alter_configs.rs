@@ -12,6 +12,7 @@
 //!   emergency. Any other change of it is 40, INVALID_CONFIG.
 //! - In a cluster, the deletion must be followed by exactly one change, which sets `produce.at.offset.promotion` with
 //!   `hand-over`. The answer is 60, REASSIGNMENT_IN_PROGRESS, until stock brokers lead the topic.
+//! - In a cluster, a copy that this host does not have is 41, NOT_CONTROLLER.
 //! - A successful validation for a copy also returns the [activity of its source](verbatim_wire::promotion::SourceActivity).
 //! - On an exact topic, a change of a property that affects the data needs the mirror's tag (v1, one byte
 //!   under tag 12486 at the top level). Without it, the error is 44, POLICY_VIOLATION. An invalid tag is 42.
@@ -24,6 +25,7 @@
 
 use std::collections::HashSet;
 
+use futures_util::future::join_all;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
@@ -46,6 +48,8 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
+/// The number of resources of a request that a member of a cluster changes concurrently.
+const AT_ONCE_MAX: usize = 128;
 /// The settings that `kafka-reassign-partitions --verify` removes from all brokers of a cluster. A host never has them.
 const THROTTLES: [&str; 3] = [
     "leader.replication.throttled.rate",
@@ -61,36 +65,46 @@ pub(super) async fn handle(
     let marked = request.mark().map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()));
     let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = Repeated::count(request.resources.iter().map(key));
-    let (mut results, mut promotions) = (Vec::new(), Vec::new());
-    for resource in &request.resources {
-        let allowed = repeated.check(&key(resource), "resource").and_then(|()| marked.clone());
-        let altered = match allowed {
-            Ok(marked) => alter((host, access), resource, marked, request.validate_only).await,
-            Err(error) => Err(error),
-        };
-        promotions.extend(altered.as_ref().ok().copied().flatten());
-        results.push(altered.map(|promotion| promotion.is_some()));
+    // In a cluster, each change waits for other brokers.
+    let at_once = if host.cluster.is_some() { AT_ONCE_MAX } else { 1 };
+    let (mut results, validate_only) = (Vec::new(), request.validate_only);
+    for resources in request.resources.chunks(at_once) {
+        let mut changes = Vec::new();
+        for resource in resources {
+            let marked = repeated.check(&key(resource), "resource").and_then(|()| marked.clone());
+            changes.push(async move { alter((host, access), resource, marked?, validate_only).await });
+        }
+        results.extend(join_all(changes).await);
     }
-    let mut promoted = match &host.cluster {
-        Some(cluster) => host.topics.promote_in_cluster(cluster, &promotions, request.validate_only).await,
+    let promotions: Vec<Requested> = results.iter().flatten().flatten().copied().collect();
+    let promoted = match &host.cluster {
+        Some(cluster) => host.topics.promote_in_cluster(cluster, &promotions, validate_only).await,
         None => Vec::new(),
-    }
-    .into_iter();
-    let mut answers = Vec::with_capacity(request.resources.len());
-    for (resource, promotes) in request.resources.into_iter().zip(results) {
-        let altered = promotes.and_then(|promotes| promotes.then(|| promoted.next()).flatten().unwrap_or(Ok(())));
-        let (code, text) = errors::fields(&altered);
-        let is_asked = request.validate_only && resource.resource_type == configs::TOPIC && altered.is_ok();
-        let activity = is_asked.then(|| host.topics.source_activity(&resource.resource_name)).flatten();
-        let mut answer = AlterConfigsResourceResponse::default()
-            .with_error_code(code)
-            .with_error_message(text)
-            .with_resource_type(resource.resource_type)
-            .with_resource_name(resource.resource_name);
-        activity.into_iter().for_each(|activity| activity.add_to(&mut answer));
-        answers.push(answer);
-    }
-    IncrementalAlterConfigsResponse::default().with_responses(answers)
+    };
+    let mut promoted = promoted.into_iter();
+    let answers = request.resources.iter().zip(results).map(|(resource, result)| {
+        let altered = result.and_then(|promotion| promotion.and_then(|_| promoted.next()).unwrap_or(Ok(())));
+        answer(host, resource, &altered, validate_only)
+    });
+    IncrementalAlterConfigsResponse::default().with_responses(answers.collect())
+}
+
+fn answer(
+    host: &Host,
+    resource: &AlterConfigsResource,
+    altered: &Result<(), ApiError>,
+    validate_only: bool,
+) -> AlterConfigsResourceResponse {
+    let (code, text) = errors::fields(altered);
+    let is_asked = validate_only && resource.resource_type == configs::TOPIC && altered.is_ok();
+    let activity = is_asked.then(|| host.topics.source_activity(&resource.resource_name)).flatten();
+    let mut answer = AlterConfigsResourceResponse::default()
+        .with_error_code(code)
+        .with_error_message(text)
+        .with_resource_type(resource.resource_type)
+        .with_resource_name(resource.resource_name.clone());
+    activity.into_iter().for_each(|activity| activity.add_to(&mut answer));
+    answer
 }
 
 /// Changes a resource. A promotion in a cluster is only returned, because those of a request are begun together.
@@ -118,6 +132,7 @@ async fn alter<'a>(
         Property::find(properties::PROMOTION).map_or(Ok(()), |property| property.check(accepted))?;
         return Ok(Some(Requested { topic: change.topic, accepted }));
     }
+    super::member::check_held(host, change.topic)?;
     host.topics
         .alter(change, |values| {
             let before = values.clone();

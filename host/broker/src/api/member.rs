@@ -1,8 +1,10 @@
 //! Requests to a host that has joined a Kafka cluster.
 //!
-//! The host answers requests about its copies and the cluster's metadata. Others are passed on. If a request names both, it is
+//! The host answers requests about all copies and the cluster's metadata. Others are passed on. If a request names both, it is
 //! divided, and the answers are combined. Metadata names this host as the controller, so that admin clients send their
 //! changes here: stock brokers do not know the properties of copies.
+
+mod copies;
 
 use std::future::ready;
 use std::ops::ControlFlow;
@@ -15,6 +17,7 @@ use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
 use verbatim_wire::tag::Marked as _;
 use verbatim_wire::{Request, Response};
 
+use self::copies::Copies;
 use super::k32_describe_configs::add_records;
 use super::k44_incremental_alter_configs::hand_over;
 use super::limited::forward_allowed;
@@ -23,6 +26,8 @@ use crate::access::Access;
 use crate::catalogue::properties;
 use crate::cluster::Cluster;
 use crate::host::Host;
+
+pub(super) use self::copies::{check_held, recorded};
 
 /// The time to wait until this host has noticed a deletion.
 const DELETION_MAX: Duration = Duration::from_secs(10);
@@ -46,7 +51,9 @@ pub(super) async fn admit(
     if let Request::Metadata(request) = &request {
         auto_create::create_in_cluster((host, access), cluster, context, request).await;
     }
-    let Divided { own, other } = divide(host, request);
+    let topics = topics_of(&request);
+    let copies = if topics.is_empty() { None } else { Some(Copies::learn(host, cluster, topics).await) };
+    let Divided { own, other } = divide(host, copies.as_ref(), request);
     let (own, other) = match (own, other) {
         (Some(own), None) => return Err(own),
         (own, Some(other)) => (own, other),
@@ -66,7 +73,10 @@ pub(super) async fn admit(
         };
         match &mut other {
             Response::DeleteTopics(answer) => wait_for_deletion(&host, answer).await,
-            Response::DescribeConfigs(answer) => add_records(&host, answer),
+            Response::DescribeConfigs(answer) => {
+                copies::withhold(&host, answer).await;
+                add_records(&host, answer);
+            }
             _ => {}
         }
         let Some(own) = own else { return Reply::Answer(other) };
@@ -94,11 +104,30 @@ async fn wait_for_deletion(host: &Host, answer: &DeleteTopicsResponse) {
     let _ = tokio::time::timeout(DELETION_MAX, gone).await;
 }
 
-/// Divides a request into the parts about copies of this host and about everything else.
-fn divide(host: &Host, request: Request) -> Divided {
+/// Returns the topics of a request whose treatment depends on whether they are copies.
+fn topics_of(request: &Request) -> Vec<&str> {
+    macro_rules! resources {
+        ($request:ident) => {{
+            let topics = $request.resources.iter().filter(|one| one.resource_type == configs::TOPIC);
+            topics.map(|one| one.resource_name.as_str()).collect()
+        }};
+    }
+    match request {
+        Request::CreatePartitions(request) => {
+            request.topics.iter().map(|topic| topic.name.as_str()).collect()
+        }
+        Request::DescribeConfigs(request) => resources!(request),
+        Request::AlterConfigs(request) => resources!(request),
+        Request::IncrementalAlterConfigs(request) => resources!(request),
+        _ => Vec::new(),
+    }
+}
+
+/// Divides a request into the parts about copies and about everything else.
+fn divide(host: &Host, copies: Option<&Copies<'_>>, request: Request) -> Divided {
     let snapshot = host.catalogue.snapshot();
     let is_own = |kind: i8, name: &str| match kind {
-        configs::TOPIC => snapshot.topic(name).is_some(),
+        configs::TOPIC => snapshot.topic(name).is_some() || copies.is_some_and(|all| all.may_include(name)),
         configs::BROKER => name == host.config.node_id.to_string(),
         _ => false,
     };

@@ -86,7 +86,6 @@ impl Placement {
         let spare = self.spare();
         self.member.register_spare(spare).await.map_err(|error| unavailable(&error))?;
         let raised = async {
-            self.shown(|image| image.brokers.contains_key(&spare)).await?;
             let add = |raise: &Raise| (raise.place.clone(), Some([&raise.replicas[..], &[spare]].concat()));
             let mut refused = self.assign(&raises.iter().map(add).collect::<Vec<_>>()).await?;
             for request in cancellations(raises, &refused) {

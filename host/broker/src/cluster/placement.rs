@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 use verbatim_metadata::{Image, Member, MemberError};
@@ -22,7 +21,6 @@ use verbatim_wire::messages::{
 };
 use verbatim_wire::protocol::StrBytes;
 
-use super::peers::Peers;
 use super::replicas::{Place, at, is_settled, spare_of, target};
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
@@ -33,8 +31,6 @@ pub(super) const WAIT_MS: i32 = 30_000;
 const METADATA_MAX: Duration = Duration::from_secs(10);
 /// The interval at which the age of the metadata is checked meanwhile.
 const METADATA_PAUSE: Duration = Duration::from_millis(20);
-/// The time within which another host must answer to count as running.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The number of attempts to change partitions that other hosts have as well.
 pub(super) const ATTEMPTS: usize = 3;
 /// The maximum number of changes in a request.
@@ -61,12 +57,11 @@ pub(crate) enum Election {
 /// Sends requests that change partitions to the controller.
 pub(crate) struct Placement {
     pub(super) member: Arc<Member>,
-    peers: Arc<Peers>,
 }
 
 impl Placement {
-    pub(super) fn new(member: Arc<Member>, peers: Arc<Peers>) -> Self {
-        Self { member, peers }
+    pub(super) fn new(member: Arc<Member>) -> Self {
+        Self { member }
     }
 
     /// Returns the node id of the spare broker, which exists only while leader epochs are raised.
@@ -95,37 +90,16 @@ impl Placement {
     /// controller may then also place those of ordinary topics on them.
     pub(super) async fn place<R: RequestBody + Sync>(
         &self,
-        mut nodes: BTreeSet<i32>,
+        nodes: BTreeSet<i32>,
         request: &R,
         code: fn(&R::Response) -> i16,
     ) -> Result<R::Response, ApiError>
     where
         R::Response: Send,
     {
-        let image = self.member.image();
-        nodes.retain(|node| image.brokers.get(node).is_some_and(|broker| broker.is_host));
-        let answer = self.member.call(request, code);
-        if nodes.is_empty() {
-            return answer.await.map_err(|error| unavailable(&error));
-        }
-        let others = self.others_among(&image, nodes).await;
-        for other in others {
-            self.member.let_accept(other).await;
-        }
-        self.member.accept_partitions(answer).await.map_err(|error| unavailable(&error))
-    }
-
-    /// Returns the other hosts among these nodes. Omits those that should be running but do not answer: lifting their cordon would
-    /// extend their sessions, and the controller must notice that they have failed.
-    pub(super) async fn others_among(&self, image: &Image, nodes: impl IntoIterator<Item = i32>) -> Vec<i32> {
-        let checked = nodes.into_iter().filter(|node| *node != self.member.node()).map(|node| async move {
-            let broker = image.brokers.get(&node).filter(|broker| broker.is_host)?;
-            if !broker.fenced {
-                tokio::time::timeout(ANSWER_MAX, self.peers.connect(node)).await.ok()?.ok()?;
-            }
-            Some(node)
-        });
-        join_all(checked).await.into_iter().flatten().collect()
+        let nodes: Vec<i32> = nodes.into_iter().collect();
+        let answer = self.member.accept_partitions_at(&nodes, self.member.call(request, code)).await;
+        answer.map_err(|error| unavailable(&error))
     }
 
     /// Changes the replicas of partitions.

@@ -118,6 +118,12 @@ impl Replica {
 }
 
 impl Facts {
+    /// Returns the active brokers, each with whether it accepts replicas.
+    pub(super) fn brokers(&self) -> Vec<(i32, bool)> {
+        let active = self.image.brokers.iter().filter(|(_, broker)| broker.is_active());
+        active.map(|(node, broker)| (*node, broker.accepts_replicas())).collect()
+    }
+
     /// Returns the name of a topic, which may have been deleted. It is empty for the cluster.
     pub(super) fn name_of(&self, id: Uuid) -> String {
         let name = self.image.topic_by_id(id).map(|topic| &topic.name);

@@ -12,8 +12,9 @@ use uuid::Uuid;
 use super::action::{Action, Kind, Lane};
 use crate::errors::{ApiError, Failures};
 
-/// The first and the longest pause before actions are repeated.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// The first and the longest pause before actions are repeated. A stopped host cannot register for a session timeout after each request
+/// that names it.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(30));
 /// The longest pause for the steps that usually wait, as those of a promotion do.
 const SHORT_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// The number of batches of one kind that run at the same time.
@@ -147,6 +148,13 @@ impl Schedule {
             }
         }
         failures
+    }
+
+    /// Ends all pauses, because a broker has started or stopped.
+    pub(super) fn hurry(&mut self) {
+        for attempt in self.attempts.values_mut() {
+            (attempt.pause, attempt.until) = (PAUSES.0, attempt.until.min(Some(self.now)));
+        }
     }
 
     /// Returns the end of the next pause.
