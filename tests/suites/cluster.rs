@@ -120,7 +120,7 @@ impl Trial {
         };
         let home = home.environment((
             "VERBATIM_LOG",
-            "info,verbatim_broker::steward::promotion=debug,verbatim_broker::topics=debug",
+            "info,verbatim_broker::reconciler=debug,verbatim_broker::topics=debug",
         ));
         let host = home.start()?;
         let Some(maker) = Maker::start(&host.bootstrap(), 1)? else { return Ok(None) };

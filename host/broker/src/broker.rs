@@ -18,7 +18,7 @@ use verbatim_wire::server::{ConfigError, Server};
 
 use crate::api::Apis;
 use crate::catalogue::{Catalogue, CatalogueError, Membership, State, Topic};
-use crate::cluster::{self, Cluster, Departure, Follower, LeaveError, MembershipError};
+use crate::cluster::{self, Departure, Follower, LeaveError, MembershipError};
 use crate::config::{Config, FlushPolicy};
 use crate::connections::Connections;
 use crate::counters::Counters;

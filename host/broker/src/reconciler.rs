@@ -107,10 +107,16 @@ impl Reconciler {
     }
 
     /// Logs the problems that the last round did not have, notes the progress of promotions, and returns the other actions.
-    fn report(&self, facts: &Facts, mut actions: Vec<Action>, reported: &mut BTreeSet<(Uuid, &'static str)>) -> Vec<Action> {
+    fn report(
+        &self,
+        facts: &Facts,
+        mut actions: Vec<Action>,
+        reported: &mut BTreeSet<(Uuid, &'static str)>,
+    ) -> Vec<Action> {
         // A topic is not examined while a request changes it, or while the metadata is outdated.
         let is_unseen = |topic: &Uuid| !facts.is_current || facts.changing.contains(&facts.name_of(*topic));
-        let mut present: BTreeSet<_> = reported.iter().copied().filter(|(topic, _)| is_unseen(topic)).collect();
+        let mut present: BTreeSet<_> =
+            reported.iter().copied().filter(|(topic, _)| is_unseen(topic)).collect();
         actions.retain(|action| {
             match &action.step {
                 Step::Report(problem) => {

@@ -18,9 +18,9 @@ use uuid::Uuid;
 use verbatim_wire::error::ErrorCode;
 
 pub use self::choosing::{Choosing, TopicKeys};
-pub use self::mirrors::MirrorClient;
 pub(crate) use self::locks::Locked;
 use self::locks::Locks;
+pub use self::mirrors::MirrorClient;
 use self::mirrors::Mirrors;
 use self::promotion::Progress;
 use crate::catalogue::properties::{self, PROPERTIES};
@@ -91,7 +91,11 @@ impl Topics {
 
     /// Creates topics with different names, and returns them in the same order. With `validate_only`, only returns the topics that
     /// would be created.
-    pub(crate) async fn create_all(&self, new: Vec<NewTopic>, validate_only: bool) -> Vec<Result<Topic, ApiError>> {
+    pub(crate) async fn create_all(
+        &self,
+        new: Vec<NewTopic>,
+        validate_only: bool,
+    ) -> Vec<Result<Topic, ApiError>> {
         if let Some(cluster) = &self.cluster {
             return self.create_copies(cluster, new, validate_only).await;
         }
@@ -122,7 +126,12 @@ impl Topics {
     }
 
     /// Checks a new topic, and removes one of the same name whose creation or deletion has failed.
-    async fn prepare(&self, snapshot: &Snapshot, new: NewTopic, validate_only: bool) -> Result<Topic, ApiError> {
+    async fn prepare(
+        &self,
+        snapshot: &Snapshot,
+        new: NewTopic,
+        validate_only: bool,
+    ) -> Result<Topic, ApiError> {
         let topic = self.judged(snapshot, new)?;
         self.validate_keys((&Values::new(), &topic.values)).await?;
         if let Some(left) = snapshot.topics.get(&topic.name).filter(|_| !validate_only) {
@@ -137,7 +146,9 @@ impl Topics {
             self.put_all(topics.iter().map(|topic| Topic { state: State::Creating, ..Topic::clone(topic) }))?;
             let (together, mut opened) = (self.partitions.together(), Vec::new());
             for topic in topics {
-                opened.push(self.partitions.open_together(topic, 0..topic.partitions, Folder::New, &together).await);
+                opened.push(
+                    self.partitions.open_together(topic, 0..topic.partitions, Folder::New, &together).await,
+                );
             }
             self.partitions.finish(together).await?;
             let complete = topics.iter().zip(&opened).filter(|(_, opened)| opened.is_ok());

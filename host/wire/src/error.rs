@@ -228,7 +228,10 @@ pub fn describe(number: i16) -> String {
         (None, Some(known)) => format!("{known:?}"),
     };
     let words = name.char_indices().flat_map(|(at, letter)| {
-        (at > 0 && letter.is_ascii_uppercase()).then_some('_').into_iter().chain([letter.to_ascii_uppercase()])
+        (at > 0 && letter.is_ascii_uppercase())
+            .then_some('_')
+            .into_iter()
+            .chain([letter.to_ascii_uppercase()])
     });
     format!("{} ({number})", words.collect::<String>())
 }

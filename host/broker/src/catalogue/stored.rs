@@ -114,7 +114,8 @@ pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Snapshot, CatalogueErr
     };
     let incomplete = stored.incomplete.iter().map(|(id, index)| partition("incomplete", id, *index));
     let incomplete = incomplete.collect::<Result<_, CatalogueError>>()?;
-    let reduced = stored.reduced.iter().map(|(id, index, count)| Ok((partition("reduced", id, *index)?, *count)));
+    let reduced =
+        stored.reduced.iter().map(|(id, index, count)| Ok((partition("reduced", id, *index)?, *count)));
     let reduced = reduced.collect::<Result<_, CatalogueError>>()?;
     let is_of_first_release = stored.deleted_special.is_none();
     let mut snapshot = Snapshot {

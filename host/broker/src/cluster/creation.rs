@@ -152,12 +152,14 @@ impl Cluster {
 
     async fn add_some(&self, image: &Image, topic: &Assigned, total: u32) -> Result<(), ApiError> {
         let added = added_replicas(image, topic, total).ok_or_else(|| {
-            let text = "partitions can be added when the replicas of the first one have been changed; try again";
+            let text =
+                "partitions can be added when the replicas of the first one have been changed; try again";
             ApiError::new(ErrorCode::RequestTimedOut, text)
         })?;
         let nodes: BTreeSet<i32> = added.iter().flatten().copied().collect();
         let assignment = |replicas: Vec<i32>| {
-            CreatePartitionsAssignment::default().with_broker_ids(replicas.into_iter().map(BrokerId).collect())
+            CreatePartitionsAssignment::default()
+                .with_broker_ids(replicas.into_iter().map(BrokerId).collect())
         };
         let grown = CreatePartitionsTopic::default()
             .with_name(TopicName(text(&topic.name)))
@@ -197,7 +199,8 @@ impl Cluster {
 /// Returns the host that has created a topic as a copy, if no other broker has a replica of it.
 pub(crate) fn only_host(image: &Image, topic: &Assigned) -> Option<i32> {
     let host = *topic.partitions.first()?.replicas.first()?;
-    let is_only = image.brokers.get(&host)?.is_host && topic.partitions.iter().all(|one| one.replicas == [host]);
+    let is_only =
+        image.brokers.get(&host)?.is_host && topic.partitions.iter().all(|one| one.replicas == [host]);
     (is_only && settings::has_settings_of_copies(image, &topic.name)).then_some(host)
 }
 
@@ -240,7 +243,9 @@ fn requests(mut copies: &[NewCopy]) -> Vec<&[NewCopy]> {
 
 fn creatable(topic: &Topic, node: i32) -> CreatableTopic {
     let assignment = |index| {
-        CreatableReplicaAssignment::default().with_partition_index(index).with_broker_ids(vec![BrokerId(node)])
+        CreatableReplicaAssignment::default()
+            .with_partition_index(index)
+            .with_broker_ids(vec![BrokerId(node)])
     };
     let config = |(name, value): (&str, &str)| {
         CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))

@@ -58,7 +58,9 @@ impl Cluster {
             .with_resources(copies.iter().map(resource).collect())
             .with_include_synonyms(true);
         let mut all = vec![Defaults::default(); copies.len()];
-        for answer in join_all(self.peers.nodes().into_iter().map(|node| self.peers.ask(node, &request))).await {
+        for answer in
+            join_all(self.peers.nodes().into_iter().map(|node| self.peers.ask(node, &request))).await
+        {
             // A broker that has just stopped must not prevent a promotion. All settings are then set explicitly.
             let results = answer.map(|answer| answer.results).unwrap_or_default();
             for (copy, defaults) in copies.iter().zip(&mut all) {

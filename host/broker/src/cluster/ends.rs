@@ -38,7 +38,8 @@ impl Cluster {
             Some(topic.with_partitions(places.iter().map(partition).collect()))
         };
         let topics = partitions.chunk_by(|one, next| one.0 == next.0).filter_map(topic).collect();
-        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(ANY_REPLICA)).with_topics(topics);
+        let request =
+            ListOffsetsRequest::default().with_replica_id(BrokerId(ANY_REPLICA)).with_topics(topics);
         let mut ends = BTreeMap::new();
         for topic in self.peers.ask(node, &request).await?.topics {
             let known = topic.partitions.iter().filter(|one| one.error_code == 0 && one.offset >= 0);

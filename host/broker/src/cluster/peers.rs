@@ -12,8 +12,8 @@ use verbatim_metadata::{Image, Member, Pool};
 use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection};
 use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_wire::messages::DescribeConfigsRequest;
+use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::server::Protocol;
 
@@ -189,17 +189,8 @@ impl Peers {
 
     /// Returns the ids of all stock brokers that are running.
     pub(crate) fn nodes(&self) -> Vec<i32> {
-        self.running(false)
-    }
-
-    /// Returns the ids of all hosts that are running, including this one.
-    pub(crate) fn hosts(&self) -> Vec<i32> {
-        self.running(true)
-    }
-
-    fn running(&self, hosts: bool) -> Vec<i32> {
         let image = self.member.image();
-        let is_running = |broker: &Broker| broker.is_active() && broker.is_host == hosts;
+        let is_running = |broker: &Broker| broker.is_active() && !broker.is_host;
         image.brokers.iter().filter(|(_, broker)| is_running(broker)).map(|(node, _)| *node).collect()
     }
 

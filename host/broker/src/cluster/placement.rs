@@ -77,7 +77,10 @@ impl Placement {
         let (now, mut images) = (Instant::now(), self.member.images());
         while self.member.as_of() < now && !shows(&self.member.image()) {
             if now.elapsed() > METADATA_MAX {
-                return Err(ApiError::new(ErrorCode::RequestTimedOut, "the controller does not send metadata"));
+                return Err(ApiError::new(
+                    ErrorCode::RequestTimedOut,
+                    "the controller does not send metadata",
+                ));
             }
             if let Ok(Err(_)) = tokio::time::timeout(METADATA_PAUSE, images.changed()).await {
                 tokio::time::sleep(METADATA_PAUSE).await;
@@ -174,8 +177,9 @@ impl Placement {
                 topics.entry(id.topic).or_default().push(partition);
             }
             let topic = |(id, partitions)| TopicData::default().with_topic_id(id).with_partitions(partitions);
-            let folder =
-                DirectoryData::default().with_id(directory).with_topics(topics.into_iter().map(topic).collect());
+            let folder = DirectoryData::default()
+                .with_id(directory)
+                .with_topics(topics.into_iter().map(topic).collect());
             let request = AssignReplicasToDirsRequest::default()
                 .with_broker_id(BrokerId(self.member.node()))
                 .with_broker_epoch(self.member.session().epoch)

@@ -18,7 +18,9 @@ use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTo
 use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{BrokerId, CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest, TopicName};
+use verbatim_wire::messages::{
+    BrokerId, CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest, TopicName,
+};
 use verbatim_wire::protocol::StrBytes;
 
 pub(crate) use self::format::{Change, Records, TOPIC};
@@ -73,7 +75,8 @@ impl CopyRecords {
             repeated(|| records.at_leader(async { records.read(&records.leader().await?.1, 0).await }))
                 .await?;
         }
-        if let Some([only]) = image.topic(TOPIC).and_then(|topic| Some(&topic.partitions.first()?.replicas[..]))
+        if let Some([only]) =
+            image.topic(TOPIC).and_then(|topic| Some(&topic.partitions.first()?.replicas[..]))
             && records.peers.nodes().len() > 1
         {
             tracing::warn!(
@@ -165,8 +168,9 @@ impl CopyRecords {
     async fn end(&self) -> Result<(Uuid, i64), ApiError> {
         let image = self.member.image();
         let epoch = image.topic(TOPIC).and_then(|topic| topic.partitions.first()).map(|one| one.leader_epoch);
-        let partition =
-            ListOffsetsPartition::default().with_current_leader_epoch(epoch.unwrap_or(-1)).with_timestamp(LATEST);
+        let partition = ListOffsetsPartition::default()
+            .with_current_leader_epoch(epoch.unwrap_or(-1))
+            .with_timestamp(LATEST);
         let topic = ListOffsetsTopic::default()
             .with_name(TopicName(StrBytes::from_static_str(TOPIC)))
             .with_partitions(vec![partition]);
@@ -339,4 +343,3 @@ fn leader(image: &Image) -> Option<(Uuid, i32)> {
     let leader = topic.partitions.first()?.leader;
     (leader >= 0).then_some((topic.id, leader))
 }
-

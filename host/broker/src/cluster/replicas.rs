@@ -125,7 +125,8 @@ mod tests {
     fn spare_and_removed_brokers_are_neither_hosts_nor_stock_brokers() {
         let (spare, high) = (spare_of(100), 2_000_000_000);
         let brokers = [(1, false), (100, true), (spare, true), (high, false), (spare_of(high), true)];
-        let broker = |(node, fenced)| (node, Arc::new(Broker { is_host: node > 1, fenced, ..Broker::default() }));
+        let broker =
+            |(node, fenced)| (node, Arc::new(Broker { is_host: node > 1, fenced, ..Broker::default() }));
         let mut image = Image::default();
         image.brokers = brokers.map(broker).into();
         let replicas = vec![100, high, 3, 1, spare, spare_of(high)];

@@ -164,7 +164,8 @@ impl Cluster {
         topics: &[String],
     ) -> Result<BTreeMap<String, ApiError>, ApiError> {
         let (name, value) = CLEAN_ELECTIONS;
-        let changes: Vec<_> = topics.iter().map(|topic| (topic, Changes::from([(name, Some(value))]))).collect();
+        let changes: Vec<_> =
+            topics.iter().map(|topic| (topic, Changes::from([(name, Some(value))]))).collect();
         self.configure(&changes, false).await
     }
 
@@ -176,7 +177,9 @@ impl Cluster {
     ) -> Result<BTreeMap<String, ApiError>, ApiError> {
         let (mut changes, mut refused) = (Vec::new(), BTreeMap::new());
         for (copy, defaults) in copies.iter().zip(self.defaults(copies, &KEPT).await) {
-            let Ok(defaults) = defaults.map_err(|error| refused.insert(copy.name.clone(), error)) else { continue };
+            let Ok(defaults) = defaults.map_err(|error| refused.insert(copy.name.clone(), error)) else {
+                continue;
+            };
             let is_lost = |name: &&str| !defaults.knows(name) && copy.properties.contains_key(*name);
             for setting in KEPT.into_iter().filter(is_lost).filter(|_| !validate_only) {
                 tracing::warn!(

@@ -32,7 +32,12 @@ pub(crate) fn filled(image: &Image, id: PartitionId, mut replicas: Vec<i32>, wan
 }
 
 /// Does the same as [`filled`], but adds only active brokers.
-pub(crate) fn filled_with_active(image: &Image, id: PartitionId, replicas: &[i32], wanted: usize) -> Vec<i32> {
+pub(crate) fn filled_with_active(
+    image: &Image,
+    id: PartitionId,
+    replicas: &[i32],
+    wanted: usize,
+) -> Vec<i32> {
     let mut filled = filled(image, id, replicas.to_vec(), wanted);
     filled.retain(|node| replicas.contains(node) || is_active(image, *node));
     filled

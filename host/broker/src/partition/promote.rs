@@ -75,7 +75,12 @@ impl Worker {
 
     /// Writes the last batches of a copy in a cluster, so that stock brokers can continue it: empty ones up to its end, which is
     /// at least `end`, and ABORT markers under a leader epoch of at least `epoch`. Repeating this has no effect.
-    pub(crate) fn complete(&mut self, id: PartitionId, epoch: i32, end: Option<i64>) -> Result<Completed, ApiError> {
+    pub(crate) fn complete(
+        &mut self,
+        id: PartitionId,
+        epoch: i32,
+        end: Option<i64>,
+    ) -> Result<Completed, ApiError> {
         let partition = self.online(id)?;
         let leadership = partition.reader().leadership().filter(|leadership| leadership.epoch() >= epoch);
         let leadership = leadership.ok_or_else(|| partition.reader().not_leader())?;

@@ -3,6 +3,7 @@
 mod requests;
 mod storage;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -26,20 +27,23 @@ impl Reconciler {
             }
             let locks = if batch.kind.lane == Lane::Lock { self.lock(batch) } else { Vec::new() };
             let mut facts = self.facts();
-            locks.iter().for_each(|locked| drop(facts.changing.remove(locked.name())));
+            let locked: BTreeSet<&str> = locks.iter().map(Locked::name).collect();
+            facts.changing.retain(|name| !locked.contains(name.as_str()));
             let mut actions = still_due(batch, plan(&facts));
-            let is_locked = |action: &Action| locks.iter().any(|one| one.name() == facts.name_of(action.topic));
+            let is_locked = |action: &Action| locked.contains(facts.name_of(action.topic).as_str());
             actions.retain(|action| batch.kind.lane != Lane::Lock || is_locked(action));
             self.run_step(&facts, &actions).await
         };
-        let for_all = |error: ApiError| batch.actions.iter().map(|action| (action.topic, error.clone())).collect();
+        let for_all =
+            |error: ApiError| batch.actions.iter().map(|action| (action.topic, error.clone())).collect();
         performed.await.unwrap_or_else(for_all)
     }
 
     /// Locks the topics of a batch that no request is changing.
     fn lock(&self, batch: &Batch) -> Vec<Locked<'_>> {
         let facts = self.facts();
-        let topics = batch.actions.chunk_by(|one, next| one.topic == next.topic).filter_map(<[Action]>::first);
+        let topics =
+            batch.actions.chunk_by(|one, next| one.topic == next.topic).filter_map(<[Action]>::first);
         topics.filter_map(|action| self.topics.locks.try_lock(&facts.name_of(action.topic))).collect()
     }
 
@@ -57,18 +61,24 @@ impl Reconciler {
             Step::Lead | Step::Elect => return self.elect(facts, actions, Election::Preferred).await,
             Step::ElectUnclean => return self.elect(facts, actions, Election::Unclean).await,
             Step::Raise { .. } | Step::RaiseAhead { .. } => return self.raise(facts, actions).await,
-            Step::Reassign(_) | Step::HandOver(_) | Step::Evict { .. } => return self.reassign(facts, actions).await,
+            Step::Reassign(_) | Step::HandOver(_) | Step::Evict { .. } => {
+                return self.reassign(facts, actions).await;
+            }
             Step::Release => return Ok(topics.release(cluster, &facts.image, &copies(facts, actions)).await),
             Step::Restore => return Ok(topics.restore(cluster, &copies(facts, actions)).await),
             Step::End => topics.end_promotions(cluster, &copies(facts, actions)).await?,
             Step::MarkComplete => self.mark_complete(actions)?,
             Step::ForgetFactor => self.forget_factors(actions),
-            Step::Forget => cluster.forget(&actions.iter().map(|action| action.topic).collect::<Vec<_>>()).await?,
+            Step::Forget => {
+                cluster.forget(&actions.iter().map(|action| action.topic).collect::<Vec<_>>()).await?
+            }
             Step::AskEnds => self.ask_ends(facts, actions).await?,
             Step::Abdicate => self.abdicate(actions).await?,
             Step::Admit(_) => self.admit(facts, actions).await?,
             Step::RaiseBoundary(_) => self.raise_boundaries(facts, actions).await?,
-            Step::ReportFailure | Step::Cordon(_) | Step::RemoveSpare(_) => self.change_brokers(actions).await?,
+            Step::ReportFailure | Step::Cordon(_) | Step::RemoveSpare(_) => {
+                self.change_brokers(actions).await?
+            }
             Step::Report(_) | Step::Wait(_) => {}
         }
         Ok(Failures::new())
@@ -77,5 +87,8 @@ impl Reconciler {
 
 /// Returns the topics of these actions with their records.
 fn copies(facts: &Facts, actions: &[Action]) -> Vec<(Uuid, Arc<CopyRecord>)> {
-    actions.iter().filter_map(|action| Some((action.topic, Arc::clone(facts.records.get(&action.topic)?)))).collect()
+    actions
+        .iter()
+        .filter_map(|action| Some((action.topic, Arc::clone(facts.records.get(&action.topic)?))))
+        .collect()
 }

@@ -87,7 +87,9 @@ impl<'a> Planner<'a> {
     /// Returns the value of `min.insync.replicas`.
     fn min_insync(&self) -> usize {
         let (image, name) = (&self.facts.image, "min.insync.replicas");
-        let value = image.topic_setting(&self.topic.name, name).or_else(|| image.broker_setting(self.facts.node, name));
+        let value = image
+            .topic_setting(&self.topic.name, name)
+            .or_else(|| image.broker_setting(self.facts.node, name));
         value.and_then(|value| value.trim().parse().ok()).unwrap_or(self.facts.min_insync)
     }
 

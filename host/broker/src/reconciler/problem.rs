@@ -50,11 +50,15 @@ impl Problem {
                 "the settings of a copy were changed, so stock brokers may delete its data or accept writes; set these through a stock \
                  broker"
             }
-            Self::FewReplicas(..) => "a copy has fewer replicas than wanted; it gets the others when more stock brokers run",
+            Self::FewReplicas(..) => {
+                "a copy has fewer replicas than wanted; it gets the others when more stock brokers run"
+            }
             Self::Reduced(..) => {
                 "a partition has fewer replicas than requested; it gets the others when more stock brokers accept replicas"
             }
-            Self::DiskFull => "the disk is full, so other brokers lead the copies that they have until it has room again",
+            Self::DiskFull => {
+                "the disk is full, so other brokers lead the copies that they have until it has room again"
+            }
         }
     }
 

@@ -64,10 +64,13 @@ impl Schedule {
         let (mut order, mut planned) = (Vec::new(), BTreeMap::<(Uuid, Kind), Vec<Action>>::new());
         for action in actions {
             let key = (action.topic, action.kind());
-            planned.entry(key).or_insert_with(|| {
-                order.push(key);
-                Vec::new()
-            }).push(action);
+            planned
+                .entry(key)
+                .or_insert_with(|| {
+                    order.push(key);
+                    Vec::new()
+                })
+                .push(action);
         }
         self.attempts.retain(|key, attempt| attempt.until.is_none() || planned.contains_key(key));
         let turn = |(topic, kind): (Uuid, Kind)| (topic, kind.lane == Lane::Roles);
@@ -77,7 +80,10 @@ impl Schedule {
         for key in order {
             let Some(actions) = planned.remove(&key) else { continue };
             let last = self.attempts.get(&key).filter(|last| last.actions == actions);
-            if last.is_none_or(|last| last.until <= Some(now)) && self.is_free(key.1) && taken.insert(turn(key)) {
+            if last.is_none_or(|last| last.until <= Some(now))
+                && self.is_free(key.1)
+                && taken.insert(turn(key))
+            {
                 due.entry(key.1).or_default().push(actions);
             }
         }
@@ -106,7 +112,9 @@ impl Schedule {
         topics.sort_by_cached_key(|actions| actions.iter().map(Action::raises).fold(0, i32::saturating_add));
         let (mut batch, mut raises) = (Batch { kind, actions: Vec::new() }, 0_i32);
         for actions in topics {
-            let Some(topic) = actions.first().filter(|_| raises < RAISES_MAX).map(|first| first.topic) else { break };
+            let Some(topic) = actions.first().filter(|_| raises < RAISES_MAX).map(|first| first.topic) else {
+                break;
+            };
             batch.actions.extend(actions.iter().cloned().take_while(|action| {
                 let fits = raises < RAISES_MAX;
                 raises = raises.saturating_add(action.raises());
@@ -126,7 +134,8 @@ impl Schedule {
         let longest = if kind.may_wait { SHORT_PAUSE_MAX } else { PAUSES.1 };
         let repeated = last.as_ref().filter(|last| last.actions == actions);
         let pause = repeated.map(|last| last.pause.saturating_mul(2).min(longest));
-        let is_background = kind.lane == Lane::Background || kind.lane == Lane::Roles && self.background.contains(&topic);
+        let is_background =
+            kind.lane == Lane::Background || kind.lane == Lane::Roles && self.background.contains(&topic);
         if pause.is_none() && !is_background {
             self.active = self.now;
         }

@@ -61,9 +61,16 @@ impl Topics {
         }
         let created: Vec<Arc<Topic>> = results.iter().flatten().cloned().map(Arc::new).collect();
         let opened = self.open_new(&created).await;
-        for ((result, opened), topic) in results.iter_mut().filter(|one| one.is_ok()).zip(opened).zip(&created) {
+        for ((result, opened), topic) in
+            results.iter_mut().filter(|one| one.is_ok()).zip(opened).zip(&created)
+        {
             let Err(error) = opened else {
-                tracing::info!(topic = topic.name, partitions = topic.partitions, exact = true, "topic created");
+                tracing::info!(
+                    topic = topic.name,
+                    partitions = topic.partitions,
+                    exact = true,
+                    "topic created"
+                );
                 continue;
             };
             // Another host can then create the copy. The reconciler removes the remains, or stores it later.
@@ -99,13 +106,22 @@ impl Topics {
         }
         let opened = self.open_new(topics).await;
         for (topic, _) in topics.iter().zip(&opened).filter(|(_, opened)| opened.is_ok()) {
-            tracing::info!(topic = topic.name, partitions = topic.partitions, "a copy is fetched from the cluster");
+            tracing::info!(
+                topic = topic.name,
+                partitions = topic.partitions,
+                "a copy is fetched from the cluster"
+            );
         }
         opened
     }
 
     /// Applies what other hosts have changed: the properties of a copy, and its number of partitions. The caller must hold its lock.
-    pub(crate) async fn align(&self, topic: &Arc<Topic>, partitions: u32, values: Values) -> Result<(), ApiError> {
+    pub(crate) async fn align(
+        &self,
+        topic: &Arc<Topic>,
+        partitions: u32,
+        values: Values,
+    ) -> Result<(), ApiError> {
         let aligned = Topic {
             partitions: partitions.max(topic.partitions),
             settings: Settings::read(&values)?,
@@ -113,7 +129,8 @@ impl Topics {
             generation: topic.generation.saturating_add(1),
             ..Topic::clone(topic)
         };
-        let added = (topic.partitions..aligned.partitions).map(|index| PartitionId { topic: topic.id, index });
+        let added =
+            (topic.partitions..aligned.partitions).map(|index| PartitionId { topic: topic.id, index });
         self.mark_incomplete(added.collect())?;
         self.open_added(topic, &aligned).await?;
         self.apply_here(aligned).await

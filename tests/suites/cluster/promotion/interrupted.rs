@@ -19,10 +19,9 @@ use verbatim_wire::error::ErrorCode;
 use verbatim_wire::tag::RequestTag;
 
 /// Lines of the host's log at which it is killed: before each request, and after its answer. The flag selects those of short runs.
-const MOMENTS: [(&str, bool); 15] = [
+const MOMENTS: [(&str, bool); 14] = [
     ("recording a promotion", false),
-    ("a promotion has begun", false),
-    ("raising the leader epochs", true),
+    ("a promotion has begun", true),
     ("last batches of a copy written", true),
     ("begins step=\"check producer ids\"", false),
     ("begins step=\"record release\"", false),

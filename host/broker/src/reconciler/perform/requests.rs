@@ -55,7 +55,10 @@ impl Reconciler {
             Some(Raise { place, replicas: known(&facts.image, partition).collect(), by: action.raises() })
         };
         let raises: Vec<Raise> = actions.iter().filter_map(raise).collect();
-        tracing::info!(partitions = raises.len(), "raising the leader epochs of copies above those of their sources");
+        tracing::info!(
+            partitions = raises.len(),
+            "raising the leader epochs of copies above those of their sources"
+        );
         Ok(by_topic(&facts.image, self.cluster.placement.raise(&raises).await?))
     }
 
@@ -96,7 +99,10 @@ impl Reconciler {
     }
 
     pub(super) async fn abdicate(&self, actions: &[Action]) -> Result<(), ApiError> {
-        tracing::info!(partitions = actions.len(), "leaving the in-sync replicas, so that other brokers lead");
+        tracing::info!(
+            partitions = actions.len(),
+            "leaving the in-sync replicas, so that other brokers lead"
+        );
         let ids: Vec<_> = actions.iter().map(|action| id_of(action.topic, action.index)).collect();
         self.cluster.placement.abdicate(&ids).await
     }
@@ -115,8 +121,12 @@ impl Reconciler {
     pub(super) async fn ask_ends(&self, facts: &Facts, actions: &[Action]) -> Result<(), ApiError> {
         let (image, mut asked) = (&*facts.image, BTreeMap::<i32, Vec<Place>>::new());
         for Located { id, place, partition, .. } in located(facts, actions) {
-            let is_due = |node: &i32| *node != facts.node && is_running(image, *node) && facts.ends.get(id, *node).is_none();
-            known(image, partition).filter(is_due).for_each(|node| asked.entry(node).or_default().push(place.clone()));
+            let is_due = |node: &i32| {
+                *node != facts.node && is_running(image, *node) && facts.ends.get(id, *node).is_none()
+            };
+            known(image, partition)
+                .filter(is_due)
+                .for_each(|node| asked.entry(node).or_default().push(place.clone()));
         }
         let answers = asked.iter().map(|(node, places)| async move {
             for ((topic, index), end) in self.cluster.ends(image, *node, places).await? {
@@ -133,7 +143,10 @@ impl Reconciler {
         let mut failures = Failures::new();
         for id in actions.iter().map(|action| action.topic) {
             match self.cluster.delete(id).await {
-                Ok(()) => tracing::info!(topic = facts.name_of(id), "a topic whose creation was interrupted is deleted"),
+                Ok(()) => tracing::info!(
+                    topic = facts.name_of(id),
+                    "a topic whose creation was interrupted is deleted"
+                ),
                 Err(error) => drop(failures.insert(id, error)),
             }
         }
@@ -147,7 +160,8 @@ impl Reconciler {
             true => Some(TOPIC.to_owned()),
             false => self.cluster.is_for_hosts(id).then(|| facts.name_of(id)),
         };
-        let ids: BTreeMap<String, Uuid> = actions.iter().filter_map(|one| Some((name(one.topic)?, one.topic))).collect();
+        let ids: BTreeMap<String, Uuid> =
+            actions.iter().filter_map(|one| Some((name(one.topic)?, one.topic))).collect();
         let mut names: Vec<String> = ids.keys().cloned().collect();
         self.cluster.protect(&names, &self.catalogue.snapshot().acls).await?;
         names.retain(|name| facts.image.topic_setting(name, CLEAN_ELECTIONS.0).is_none());
@@ -160,7 +174,9 @@ impl Reconciler {
         for action in actions {
             match action.step {
                 Step::ReportFailure => {
-                    tracing::error!("the disk has failed; other brokers lead all copies until this host is started again");
+                    tracing::error!(
+                        "the disk has failed; other brokers lead all copies until this host is started again"
+                    );
                     self.cluster.member.report_failure().await;
                 }
                 Step::Cordon(host) => self.cluster.member.cordon(host).await,

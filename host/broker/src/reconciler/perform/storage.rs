@@ -33,7 +33,9 @@ impl Reconciler {
     pub(super) async fn adopt(&self, facts: &Facts, actions: &[Action]) -> Failures {
         let (mut topics, mut failures) = (Vec::new(), Failures::new());
         for id in actions.iter().map(|action| action.topic) {
-            let Some((topic, copy)) = facts.image.topic_by_id(id).zip(facts.records.get(&id)) else { continue };
+            let Some((topic, copy)) = facts.image.topic_by_id(id).zip(facts.records.get(&id)) else {
+                continue;
+            };
             match Settings::read(&copy.properties) {
                 Ok(settings) => topics.push(Arc::new(Topic {
                     name: topic.name.clone(),
@@ -80,7 +82,9 @@ impl Reconciler {
         };
         let (topics, reasons): (Vec<_>, Vec<_>) = actions.iter().filter_map(stored).unzip();
         let mut failures = Failures::new();
-        for ((topic, reason), removed) in topics.iter().zip(reasons).zip(self.topics.remove_all(&topics).await) {
+        for ((topic, reason), removed) in
+            topics.iter().zip(reasons).zip(self.topics.remove_all(&topics).await)
+        {
             match removed {
                 Ok(()) => tracing::info!(topic = topic.name, reason, "copy removed from this host"),
                 Err(error) => drop(failures.insert(topic.id, error)),

@@ -26,7 +26,8 @@ impl Planner<'_> {
             }
             // A raise ends the current move, so a promotion lets new replicas catch up first.
             let mut awaited = partition.adding.iter().filter(|node| !partition.isr.contains(node));
-            let promotion = copy.promotion.as_ref().filter(|_| !awaited.clone().any(|node| is_running(image, *node)));
+            let promotion =
+                copy.promotion.as_ref().filter(|_| !awaited.clone().any(|node| is_running(image, *node)));
             // The controller would not move the partition to its stock brokers before the stopped one is in sync.
             let ends_move = promotion.is_some() && awaited.next().is_some();
             let truncates = replica.led.as_ref().is_some_and(|led| led.truncates);
@@ -37,7 +38,10 @@ impl Planner<'_> {
             }
             match cordoned(image, partition).collect::<Vec<_>>() {
                 brokers if brokers.is_empty() => {
-                    self.push(index, Step::Raise { from: partition.leader_epoch, to: limited(partition, wanted) });
+                    self.push(
+                        index,
+                        Step::Raise { from: partition.leader_epoch, to: limited(partition, wanted) },
+                    );
                 }
                 brokers => self.report(index, Problem::Cordoned(brokers)),
             }
@@ -56,9 +60,11 @@ impl Planner<'_> {
         if !self.partitions().all(|(index, partition)| self.leads(index, partition)) {
             return;
         }
-        let unverified = self.replicas.iter().filter_map(|replica| replica.led.as_ref()).flat_map(|led| &led.unverified);
+        let unverified =
+            self.replicas.iter().filter_map(|replica| replica.led.as_ref()).flat_map(|led| &led.unverified);
         // Hosts never store such records.
-        let unverified: BTreeSet<i32> = unverified.copied().filter(|node| !is_host(&facts.image, *node)).collect();
+        let unverified: BTreeSet<i32> =
+            unverified.copied().filter(|node| !is_host(&facts.image, *node)).collect();
         let is_untouched = facts.epochs.untouched.contains(&id);
         let unused = if is_untouched { i32::MAX } else { copy.epoch_boundary.saturating_sub(1) };
         if rules::may_reach(&epoch, &unused, unverified.is_empty()) {

@@ -37,7 +37,12 @@ impl Planner<'_> {
             partition_epoch: partition.partition_epoch,
             replicas: partition.replicas.clone(),
             isr: partition.isr.clone(),
-            offline: partition.replicas.iter().copied().filter(|node| !is_running(&facts.image, *node)).collect(),
+            offline: partition
+                .replicas
+                .iter()
+                .copied()
+                .filter(|node| !is_running(&facts.image, *node))
+                .collect(),
             min_insync: min_insync.max(if waits { 2 } else { 1 }).min(partition.replicas.len()),
         }
     }
@@ -49,7 +54,8 @@ impl Planner<'_> {
         if self.facts.standing != Standing::Serving || !is_active(image, node) {
             return;
         }
-        let chief = self.topic.partitions.first().map(|first| first.leader).filter(|one| is_host(image, *one));
+        let chief =
+            self.topic.partitions.first().map(|first| first.leader).filter(|one| is_host(image, *one));
         for ((index, partition), replica) in self.partitions().zip(self.replicas) {
             if partition.leader < 0 || !partition.isr.contains(&node) {
                 continue;
@@ -57,7 +63,9 @@ impl Planner<'_> {
             if self.facts.is_disk_full {
                 // Only a host can complete a promotion, which may need no room.
                 let succeeds = |other: &i32| {
-                    *other != node && is_active(image, *other) && (copy.promotion.is_none() || is_host(image, *other))
+                    *other != node
+                        && is_active(image, *other)
+                        && (copy.promotion.is_none() || is_host(image, *other))
                 };
                 if partition.isr.iter().any(succeeds) {
                     self.push(index, Step::Abdicate);

@@ -42,8 +42,10 @@ impl Planner<'_> {
             return;
         }
         let others = known(image, partition).filter(|other| *other != node).collect();
-        let ((mut ends, silent), own) = (self.compare(index, others), replica.and_then(|replica| replica.end));
-        let ahead: Vec<i32> = ends.iter().filter(|(_, end)| Some(*end) > own).map(|(other, _)| *other).collect();
+        let ((mut ends, silent), own) =
+            (self.compare(index, others), replica.and_then(|replica| replica.end));
+        let ahead: Vec<i32> =
+            ends.iter().filter(|(_, end)| Some(*end) > own).map(|(other, _)| *other).collect();
         if partition.leader == node && !ahead.is_empty() {
             self.report(index, Problem::Behind(ahead));
             self.push(index, Step::Abdicate);
@@ -104,7 +106,8 @@ impl Planner<'_> {
         if partition.replicas.first() == order.first() {
             return self.push(index, Step::ElectUnclean);
         }
-        let rest: Vec<i32> = known(&self.facts.image, partition).filter(|node| !order.contains(node)).collect();
+        let rest: Vec<i32> =
+            known(&self.facts.image, partition).filter(|node| !order.contains(node)).collect();
         order.extend(rest);
         self.push(index, reassign(Some(order)));
     }

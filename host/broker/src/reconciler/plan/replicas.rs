@@ -3,9 +3,7 @@
 use verbatim_metadata::image::Partition;
 
 use super::Planner;
-use crate::cluster::replicas::{
-    active_hosts, id_of, is_host, is_running, known, spare_in, spare_of, split,
-};
+use crate::cluster::replicas::{active_hosts, id_of, is_host, is_running, known, spare_in, spare_of, split};
 use crate::cluster::{CopyRecord, has_settings_of_copies, spread};
 use crate::reconciler::action::Step;
 use crate::reconciler::facts::Standing;
@@ -66,7 +64,10 @@ impl Planner<'_> {
             let is_due = if is_host(image, partition.leader) {
                 // The leading host first adds stock brokers.
                 let is_filled = self.wanted(copy, index, &stock).len() == stock.len();
-                hosts.len() < HOSTS && copy.promotion.is_none() && self.is_changeable(copy, partition) && is_filled
+                hosts.len() < HOSTS
+                    && copy.promotion.is_none()
+                    && self.is_changeable(copy, partition)
+                    && is_filled
             } else {
                 // With other settings, the copy may have accepted records, which a host would remove.
                 stock.contains(&partition.leader)
@@ -98,8 +99,6 @@ impl Planner<'_> {
         let image = &*self.facts.image;
         let is_idle = |node: &i32| partition.isr.contains(node) || !is_running(image, *node);
         let is_steady = partition.removing.is_empty() && partition.adding.iter().all(is_idle);
-        partition.leader_epoch >= copy.epoch_boundary
-            && is_steady
-            && spare_in(image, partition).is_none()
+        partition.leader_epoch >= copy.epoch_boundary && is_steady && spare_in(image, partition).is_none()
     }
 }

@@ -52,7 +52,12 @@ pub(super) fn remove_deleted(facts: &Facts, actions: &mut Vec<Action>) {
     let is_deleted = |id: &Uuid| facts.image.topic_by_id(*id).is_none();
     for (id, stored) in facts.stored.iter().filter(|(id, _)| is_deleted(id)) {
         if !facts.changing.contains(&stored.topic.name) {
-            actions.push(Action { topic: *id, index: 0, step: Step::Remove("it was deleted"), needs_proof: false });
+            actions.push(Action {
+                topic: *id,
+                index: 0,
+                step: Step::Remove("it was deleted"),
+                needs_proof: false,
+            });
         }
     }
     for (id, copy) in facts.records.iter().filter(|(id, _)| facts.is_current && is_deleted(id)) {

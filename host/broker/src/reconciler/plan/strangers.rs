@@ -42,14 +42,17 @@ pub(super) fn watched(facts: &Facts) -> Vec<i32> {
     let is_first = active_hosts(image).next() == Some(facts.node);
     let stopped = image.brokers.keys().copied().filter(|node| is_first && is_stopped(node));
     let hosts = stopped.chain([facts.node]);
-    hosts.flat_map(|host| [host].into_iter().chain(Some(spare_of(host)).filter(|id| is_spare(image, *id)))).collect()
+    hosts
+        .flat_map(|host| [host].into_iter().chain(Some(spare_of(host)).filter(|id| is_spare(image, *id))))
+        .collect()
 }
 
 impl Planner<'_> {
     /// Plans the next step for each stranger of a topic that is not a copy.
     pub(super) fn evict(&mut self, watched: &[i32]) {
         let (facts, image) = (self.facts, &*self.facts.image);
-        let is_stranger = |partition: &Partition| partition.replicas.iter().any(|node| watched.contains(node));
+        let is_stranger =
+            |partition: &Partition| partition.replicas.iter().any(|node| watched.contains(node));
         if !facts.reduced.is_empty() {
             self.restore_factors();
         }
@@ -57,7 +60,8 @@ impl Planner<'_> {
             return;
         }
         // Another host may have recorded a copy, or completed its promotion, a moment ago.
-        self.needs_proof = facts.records.contains_key(&self.topic.id) || has_settings_of_copies(image, &self.topic.name);
+        self.needs_proof =
+            facts.records.contains_key(&self.topic.id) || has_settings_of_copies(image, &self.topic.name);
         if let Some(host) = only_host(image, self.topic).filter(|_| self.replicas.is_empty()) {
             // A host accepts no batch under the first leader epoch, and loses its leadership with the second.
             let is_empty = host == facts.node || self.partitions().all(|(_, one)| one.leader_epoch <= 1);
@@ -105,7 +109,8 @@ impl Planner<'_> {
     fn longest(&mut self, index: usize, partition: &Partition) -> Vec<(i32, i64)> {
         let image = &*self.facts.image;
         let (_, stock) = replicas::split(image, partition);
-        let stopped: Vec<i32> = stock.iter().copied().filter(|node| !replicas::is_active(image, *node)).collect();
+        let stopped: Vec<i32> =
+            stock.iter().copied().filter(|node| !replicas::is_active(image, *node)).collect();
         let (mut ends, silent) = if may_have_data(partition) {
             self.compare(index, stock)
         } else {
@@ -195,7 +200,9 @@ impl Nodes<'_> {
     /// Returns true if this host is in sync with a partition of another leader whose move cannot end at the moment.
     fn delays_writes(&self, partition: &Partition) -> bool {
         let is_awaited = |node: &i32| !partition.isr.contains(node) && !self.is_active(*node);
-        self.is_stock(partition.leader) && partition.isr.contains(&self.own) && target(partition).iter().any(is_awaited)
+        self.is_stock(partition.leader)
+            && partition.isr.contains(&self.own)
+            && target(partition).iter().any(is_awaited)
     }
 
     fn stock(&self, nodes: &[i32]) -> impl Iterator<Item = i32> {

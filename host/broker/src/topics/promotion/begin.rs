@@ -54,7 +54,12 @@ impl Topics {
     }
 
     /// Returns a copy whose promotion this host can begin, or `None` for an ordinary topic.
-    fn unsealed(&self, cluster: &Cluster, image: &Image, one: Requested) -> Result<Option<Unsealed>, ApiError> {
+    fn unsealed(
+        &self,
+        cluster: &Cluster,
+        image: &Image,
+        one: Requested,
+    ) -> Result<Option<Unsealed>, ApiError> {
         let name = one.topic;
         let known = image.topic(name).ok_or_else(|| ApiError::unknown_topic(name))?;
         let Some(copy) = cluster.copy(known.id) else {
@@ -72,7 +77,8 @@ impl Topics {
         let snapshot = self.catalogue.snapshot();
         let leads = known.partitions.iter().all(|partition| partition.leader == cluster.member.node());
         let is_whole = |topic: &Topic| usize::try_from(topic.partitions) == Ok(known.partitions.len());
-        let topic = snapshot.topic_by_id(known.id).filter(|topic| leads && is_whole(topic) && !cluster.is_leaving());
+        let topic =
+            snapshot.topic_by_id(known.id).filter(|topic| leads && is_whole(topic) && !cluster.is_leaving());
         let mut topic = Topic::clone(topic.ok_or_else(|| not_led(name))?);
         let partitions = known.partitions.iter().enumerate();
         check_uncordoned(image, partitions.map(|(index, partition)| (name, index, &**partition)))?;
@@ -102,11 +108,14 @@ impl Topics {
         if copies.is_empty() {
             return ended;
         }
-        let refused = cluster.restore_settings(&copies.iter().map(|(_, copy)| copy).collect::<Vec<_>>(), true).await;
+        let refused =
+            cluster.restore_settings(&copies.iter().map(|(_, copy)| copy).collect::<Vec<_>>(), true).await;
         let sealed = copies.iter().map(|(topic, copy)| async {
-            refused.as_ref().map_err(Clone::clone)?.get(&topic.name).map_or(Ok(()), |error| {
-                Err(refused_settings(topic, error))
-            })?;
+            refused
+                .as_ref()
+                .map_err(Clone::clone)?
+                .get(&topic.name)
+                .map_or(Ok(()), |error| Err(refused_settings(topic, error)))?;
             self.seal(cluster, topic, copy.clone(), validate_only).await
         });
         let sealed = join_all(sealed).await;
@@ -147,7 +156,8 @@ async fn record(
     copies: &[Unsealed],
     sealed: &[Result<CopyRecord, ApiError>],
 ) -> Result<(), ApiError> {
-    let sealed = || copies.iter().zip(sealed).filter_map(|((topic, _), copy)| Some((topic, copy.as_ref().ok()?)));
+    let sealed =
+        || copies.iter().zip(sealed).filter_map(|((topic, _), copy)| Some((topic, copy.as_ref().ok()?)));
     sealed().for_each(|(topic, _)| tracing::debug!(topic = topic.name, "recording a promotion"));
     let changes: Vec<_> = sealed().map(|(topic, copy)| (topic.id, Some(copy.clone()))).collect();
     cluster.store(&changes).await.map_err(|error| {

@@ -82,7 +82,8 @@ impl Promoted<'_> {
     /// promotion, so that producers do not wait for it.
     fn replacement(&self, partition: &Partition, id: PartitionId) -> Option<Vec<i32>> {
         let (hosts, stock) = split(self.image, partition);
-        let (running, needed) = (running_replicas(self.image, partition), self.min_insync.min(self.copy.replicas));
+        let (running, needed) =
+            (running_replicas(self.image, partition), self.min_insync.min(self.copy.replicas));
         let mut added = spread::filled_with_active(self.image, id, &running, needed.max(1));
         added.retain(|node| !stock.contains(node));
         (partition.leader == self.node && !added.is_empty()).then(|| [hosts, stock, added].concat())

@@ -81,10 +81,14 @@ impl Topics {
             self.partitions.appender(id).call(move |worker| worker.complete(id, epoch, end)).await?
         });
         let (mut awaited, mut highest) = (BTreeSet::new(), None);
-        for (index, (partition, completed)) in topic.partitions.iter().zip(join_all(completed).await).enumerate() {
+        for (index, (partition, completed)) in
+            topic.partitions.iter().zip(join_all(completed).await).enumerate()
+        {
             let (completed, running) = (completed?, running_replicas(image, partition));
             if running.is_empty() {
-                return Err(ApiError::storage(format!("waiting for a running stock broker with partition {index}")));
+                return Err(ApiError::storage(format!(
+                    "waiting for a running stock broker with partition {index}"
+                )));
             }
             highest = highest.max(completed.highest_producer_id);
             awaited.extend(running.into_iter().filter(|node| !completed.replicas.contains(node)));
@@ -130,7 +134,9 @@ async fn restore(cluster: &Cluster, mut due: Vec<&Due>) -> Result<Failures, ApiE
     let mut copies: Vec<&CopyRecord> = due.iter().map(|(_, copy)| &**copy).collect();
     let mut reasons = step("restore settings", &due, cluster.restore_settings(&copies, false)).await?;
     copies.retain(|copy| !reasons.contains_key(&copy.name));
-    cluster.remove_acls(&copies.iter().map(|copy| protection::of_copy(&copy.name)).collect::<Vec<_>>()).await?;
+    cluster
+        .remove_acls(&copies.iter().map(|copy| protection::of_copy(&copy.name)).collect::<Vec<_>>())
+        .await?;
     reasons.extend(unconfirmed(cluster, copies).await?);
     let reason = |(id, copy): &&Due| Some((*id, reasons.get(&copy.name)?.clone()));
     let mut waiting: Failures = due.iter().filter_map(reason).collect();
@@ -147,11 +153,12 @@ async fn unconfirmed(
     let (mut reasons, (times, pause)) = (BTreeMap::new(), CONFIRMATIONS);
     for _ in 0..times {
         let asked = &copies;
-        let answers = cluster.peers.nodes().into_iter().filter(|_| !asked.is_empty()).map(|node| async move {
-            let topics = [cluster.unrestored_at(node, asked).await?, cluster.protected_at(node).await?];
-            let reason = ApiError::storage(format!("waiting until broker {node} applies the settings"));
-            Ok::<_, ApiError>(topics.into_iter().flatten().map(move |topic| (topic, reason.clone())))
-        });
+        let answers =
+            cluster.peers.nodes().into_iter().filter(|_| !asked.is_empty()).map(|node| async move {
+                let topics = [cluster.unrestored_at(node, asked).await?, cluster.protected_at(node).await?];
+                let reason = ApiError::storage(format!("waiting until broker {node} applies the settings"));
+                Ok::<_, ApiError>(topics.into_iter().flatten().map(move |topic| (topic, reason.clone())))
+            });
         reasons.clear();
         for answer in join_all(answers).await {
             reasons.extend(answer?);
