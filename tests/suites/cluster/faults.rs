@@ -1,13 +1,17 @@
-//! All processes of a cluster fail in turn while a mirror copies into it and a consumer group reads the copy.
+//! All processes of a cluster with racks and two hosts fail in turn. Meanwhile, a mirror copies into it, a consumer group reads the
+//! copy, topics and partitions are created at the source and in the cluster, and an unrelated producer writes. Everything must heal
+//! without a restart or an operator.
 //!
 //! `make test` runs 5 rounds, `make soak` 50 with each of several settings. `VERBATIM_SEED` reproduces the faults.
 
 use super::load::{LIVE, Member, Writer};
-use super::{NODE, PATIENCE, Trial, partitions};
+use super::ordinary::{self, Producer};
+use super::{NODE, PATIENCE, Trial, partitions, spread, verbatim};
 use anyhow::{Context, ensure};
 use regex::Regex;
 use rustix::process::Signal;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::thread;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -21,13 +25,18 @@ use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::random::Random;
 use verbatim_tests::segments;
+use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use verbatim_wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use verbatim_wire::messages::metadata_response::MetadataResponsePartition;
-use verbatim_wire::messages::{DescribeQuorumRequest, TopicName};
+use verbatim_wire::messages::{CreatePartitionsRequest, DescribeQuorumRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
 /// Node ids from here on belong to spare brokers, which exist while leader epochs are raised.
 const SPARE: i32 = 1 << 30;
+/// The node id of the second host.
+const SECOND: i32 = 101;
+/// The topic that gets a partition during each fault.
+const GROWING: &str = "growing";
 /// The number of faults in a long run.
 const LONG: usize = 50;
 
@@ -49,7 +58,7 @@ const PHASES: [Phase; 4] = [Phase::Raising, Phase::Adding, Phase::Reduced, Phase
 /// The process that fails.
 #[derive(Clone, Copy, Debug)]
 enum Victim {
-    Host,
+    Host(i32),
     Broker(usize),
     Mirror,
 }
@@ -84,17 +93,24 @@ fn no_fault_loses_data_with_one_replica_in_sync() -> anyhow::Result<()> {
 /// Causes `count` faults for copies with this number of stock replicas.
 fn rounds(count: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()> {
     let random = &mut Random::announced("faults in a cluster")?;
-    let settings = [LIVELY, &["controllers=all", "default.replication.factor=3"], settings].concat();
+    let settings =
+        [LIVELY, &spread::RACKS, &["controllers=all", "default.replication.factor=3"], settings].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let Some(trial) = Trial::start(kafka, &[])? else { return Ok(()) };
     let trial = Trial { replicas, ..trial };
-    let home = Home::new()?;
+    let second_home =
+        Home::new()?.arguments(&["--join", &trial.kafka.bootstrap(), "--node-id", &SECOND.to_string()]);
+    let (second, home) = (second_home.start()?, Home::new()?);
     let source = home.start()?;
     source.create_topic(LIVE, 1, &["retention.ms=-1"])?;
+    source.create_topic(GROWING, 1, &["retention.ms=-1"])?;
     let writer = Writer::start(source.address());
-    let mirror = Copying::start(&source, &trial)?;
+    let mirror = Copying::start(&source, [&trial.host, &second], replicas)?;
     let Some(member) = Member::start(&trial.kafka.bootstrap(), LIVE)? else { return Ok(()) };
-    let mut rounds = Rounds { trial, home, source, mirror, away: None, seen: BTreeSet::new() };
+    let producer = Producer::start(trial.kafka.addresses(), "unrelated")?;
+    let (seen, topics) = (BTreeSet::new(), BTreeMap::from([(GROWING.to_owned(), 1)]));
+    let mut rounds =
+        Rounds { trial, second_home, second, home, source, mirror, producer, topics, away: None, seen };
     let done =
         PHASES.iter().cycle().take(count + 4 * PHASES.len()).enumerate().try_for_each(|(round, phase)| {
             // Additional rounds repeat phases that were too short to be hit.
@@ -105,11 +121,14 @@ fn rounds(count: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()
                 .one(round, *phase, random)
                 .with_context(|| format!("round {round}, {:#?}", rounds.mirror.0.snapshot()))
         });
-    done.beside("Kafka", || rounds.trial.kafka.log()).beside("the host", || rounds.trial.home.log())?;
+    let done =
+        done.beside("Kafka", || rounds.trial.kafka.log()).beside("the host", || rounds.trial.home.log());
+    done.beside("the second host", || rounds.second_home.log())?;
     ensure!(rounds.seen.len() == PHASES.len(), "no fault hit the other phases: {:?}", rounds.seen);
     writer.stop()?;
     let log = segments::log_bytes(&rounds.home.data(), LIVE, 0)?;
-    rounds.trial.is_replicated((LIVE, 0), 0, &log)?;
+    rounds.is_replicated(LIVE, 1)?;
+    rounds.producer.stop()?;
     let end = segments::headers(&log)?.last().and_then(verbatim_batch::Header::next_offset);
     member
         .has_read_everything(end.context("the source is empty")?)
@@ -124,12 +143,12 @@ fn rounds(count: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()
 struct Copying(Mirror, Option<Runtime>);
 
 impl Copying {
-    fn start(source: &Host, trial: &Trial) -> anyhow::Result<Self> {
+    fn start(source: &Host, hosts: [&Host; 2], replicas: usize) -> anyhow::Result<Self> {
         let runtime = Runtime::new()?;
-        let target = ClusterConfig::new([trial.host.bootstrap()]);
+        let target = ClusterConfig::new(hosts.map(Host::bootstrap));
         let mut config = MirrorConfig::new(ClusterConfig::new([source.bootstrap()]), target);
         config.topics.push(Regex::new(".*")?);
-        config.replication_factor = Some(i16::try_from(trial.replicas)?);
+        config.replication_factor = Some(i16::try_from(replicas)?);
         config.refresh = Duration::from_millis(500);
         let mirror = runtime.block_on(async { Mirror::start(config) });
         Ok(Self(mirror, Some(runtime)))
@@ -152,9 +171,14 @@ impl Drop for Copying {
 
 struct Rounds {
     trial: Trial,
+    second_home: Home,
+    second: Host,
     home: Home,
     source: Host,
     mirror: Copying,
+    producer: Producer,
+    /// The topics of the source with their numbers of partitions, except the one that is written all the time.
+    topics: BTreeMap<String, i32>,
     /// The broker that does not answer in the current phase.
     away: Option<usize>,
     /// The phases that faults have hit.
@@ -175,12 +199,61 @@ impl Rounds {
             self.observe(observed)?.first().map(|partition| partition.isr_nodes.clone()),
             written.saturating_sub(acknowledged)
         );
-        self.fail(victim, fault, random.millis(0, 6_000))?;
+        self.fail(victim, fault)?;
+        let running: Vec<SocketAddr> = self.running(victim);
+        self.add_source_topic(format!("meanwhile-{round}"), 2)?;
+        self.grow()?;
+        let ordinary = format!("ordinary-{round}");
+        if self.away.is_none() && !matches!(victim, Victim::Broker(_)) {
+            // No fault of Verbatim's processes concerns other clients.
+            ordinary::create(&running, &ordinary)?;
+            ordinary::is_healthy(&running, &ordinary)?;
+            self.producer.continues()?;
+        }
+        thread::sleep(random.millis(0, 5_000));
+        self.repair(victim, fault)?;
         if let Some(frozen) = self.away.take() {
             self.trial.kafka.freeze(frozen, false)?;
         }
         self.has_kept(acknowledged)?;
-        self.settles(&topic, phase)
+        ordinary::create(&running, &ordinary)?;
+        self.settles()?;
+        ordinary::is_healthy(&self.trial.kafka.addresses(), &ordinary)?;
+        self.producer.continues()
+    }
+
+    /// Returns the addresses of the brokers that answer during a fault.
+    fn running(&self, victim: Victim) -> Vec<SocketAddr> {
+        let is_running =
+            |id: &usize| self.away != Some(*id) && !matches!(victim, Victim::Broker(one) if one == *id);
+        (1..)
+            .zip(self.trial.kafka.addresses())
+            .filter(|(id, _)| is_running(id))
+            .map(|(_, address)| address)
+            .collect()
+    }
+
+    fn add_source_topic(&mut self, topic: String, partitions: i32) -> anyhow::Result<()> {
+        let client = Client::connect(self.source.address())?;
+        client.create_topic(&topic, partitions, &[("retention.ms", "-1")])?;
+        client.produce((&topic, 0), None, &batch(0, -1, &["a", "b"])?)?;
+        self.topics.insert(topic, partitions);
+        Ok(())
+    }
+
+    /// Adds a partition with a record at the source.
+    fn grow(&mut self) -> anyhow::Result<()> {
+        let (client, count) =
+            (Client::connect(self.source.address())?, self.topics.entry(GROWING.to_owned()).or_default());
+        let topic = CreatePartitionsTopic::default().with_name(TopicName(StrBytes::from_static_str(GROWING)));
+        client.call(
+            &CreatePartitionsRequest::default()
+                .with_topics(vec![topic.with_count(*count + 1).with_assignments(None)]),
+        )?;
+        let answer = client.produce((GROWING, *count), None, &batch(0, -1, &["a"])?)?;
+        ensure!(answer.error_code == 0, "{answer:?}");
+        *count += 1;
+        Ok(())
     }
 
     /// Returns a topic's partitions as a running broker describes them.
@@ -197,25 +270,26 @@ impl Rounds {
 
     /// Waits for a phase, some of which need a new topic. Returns the topic that is in this phase.
     fn enter<'a>(&mut self, phase: Phase, topic: &'a str, random: &mut Random) -> anyhow::Result<&'a str> {
-        let all = self.trial.replicas + 1;
+        let (first, all) = (self.trial.replicas + 1, self.trial.replicas + 2);
         let is_entered = |partition: &MetadataResponsePartition| match phase {
             Phase::Raising => partition.replica_nodes.iter().any(|node| node.0 >= SPARE),
-            Phase::Adding => partition.replica_nodes.len() == all && partition.isr_nodes.len() < all,
+            Phase::Adding => {
+                let replicas = partition.replica_nodes.iter().filter(|node| node.0 < SPARE).count();
+                replicas >= first && partition.isr_nodes.len() < replicas
+            }
             Phase::Reduced => partition.isr_nodes.len() < all,
             Phase::Steady => true,
         };
         let observed = match phase {
             Phase::Raising | Phase::Adding => {
-                self.source.create_topic(topic, 1, &["retention.ms=-1"])?;
-                let client = Client::connect(self.source.address())?;
-                client.produce((topic, 0), None, &batch(0, -1, &["a", "b"])?)?;
+                self.add_source_topic(topic.to_owned(), 1)?;
                 topic
             }
             Phase::Reduced => {
                 let replicas = self.observe(LIVE)?.into_iter().flat_map(|partition| partition.replica_nodes);
                 let place = usize::try_from(random.below(3))? % self.trial.replicas;
                 let frozen = usize::try_from(
-                    replicas.filter(|node| *node != NODE).nth(place).context("no replica")?.0,
+                    replicas.filter(|node| node.0 < NODE).nth(place).context("no replica")?.0,
                 )?;
                 self.trial.kafka.freeze(frozen, true)?;
                 self.away = Some(frozen);
@@ -235,8 +309,9 @@ impl Rounds {
     }
 
     fn victim(&self, random: &mut Random) -> anyhow::Result<Victim> {
-        Ok(match random.below(6) {
-            0 | 1 => Victim::Host,
+        Ok(match random.below(7) {
+            0 | 1 => Victim::Host(NODE),
+            5 => Victim::Host(SECOND),
             2 => Victim::Mirror,
             3 | 4 => Victim::Broker(self.active_controller()?),
             _ => {
@@ -247,40 +322,46 @@ impl Rounds {
         })
     }
 
-    /// Lets a process fail for some time.
-    fn fail(&mut self, victim: Victim, fault: Fault, time: Duration) -> anyhow::Result<()> {
-        let trial = &mut self.trial;
-        match (victim, fault) {
-            (Victim::Host, Fault::Pause) => {
-                trial.host.signal(Signal::STOP)?;
-                thread::sleep(time);
-                trial.host.signal(Signal::CONT)?;
-            }
-            (Victim::Host, Fault::Kill | Fault::Restart) => {
-                let kills = matches!(fault, Fault::Kill);
-                trial.host.signal(if kills { Signal::KILL } else { Signal::TERM })?;
-                let has_ended = || Ok((!trial.host.is_running()).then_some(()));
-                verbatim_tests::wait_for("end of the host", PATIENCE, has_ended)?;
-                thread::sleep(time);
-                trial.host = trial.home.start()?;
-            }
-            (Victim::Broker(id), Fault::Pause) => {
-                trial.kafka.freeze(id, true)?;
-                thread::sleep(time);
-                trial.kafka.freeze(id, false)?;
-            }
-            (Victim::Broker(id), Fault::Kill | Fault::Restart) => {
-                if matches!(fault, Fault::Kill) {
-                    trial.kafka.kill(id)?
-                } else {
-                    trial.kafka.stop(id)?
-                }
-                thread::sleep(time);
-                trial.kafka.start_again(id)?;
-            }
-            (Victim::Mirror, _) => self.mirror = Copying::start(&self.source, trial)?,
+    fn host(&mut self, node: i32) -> (&mut Host, &Home) {
+        match node {
+            NODE => (&mut self.trial.host, &self.trial.home),
+            _ => (&mut self.second, &self.second_home),
         }
-        Ok(())
+    }
+
+    fn fail(&mut self, victim: Victim, fault: Fault) -> anyhow::Result<()> {
+        match (victim, fault) {
+            (Victim::Host(node), Fault::Pause) => self.host(node).0.signal(Signal::STOP),
+            (Victim::Host(node), Fault::Kill | Fault::Restart) => {
+                let (host, _) = self.host(node);
+                host.signal(if matches!(fault, Fault::Kill) { Signal::KILL } else { Signal::TERM })?;
+                verbatim_tests::wait_for("end of the host", PATIENCE, || {
+                    Ok((!host.is_running()).then_some(()))
+                })
+            }
+            (Victim::Broker(id), Fault::Pause) => self.trial.kafka.freeze(id, true),
+            (Victim::Broker(id), Fault::Kill) => self.trial.kafka.kill(id),
+            (Victim::Broker(id), Fault::Restart) => self.trial.kafka.stop(id),
+            (Victim::Mirror, _) => {
+                self.mirror =
+                    Copying::start(&self.source, [&self.trial.host, &self.second], self.trial.replicas)?;
+                Ok(())
+            }
+        }
+    }
+
+    /// Lets the process that has failed run again.
+    fn repair(&mut self, victim: Victim, fault: Fault) -> anyhow::Result<()> {
+        match (victim, fault) {
+            (Victim::Host(node), Fault::Pause) => self.host(node).0.signal(Signal::CONT),
+            (Victim::Host(node), Fault::Kill | Fault::Restart) => {
+                let (host, home) = self.host(node);
+                home.start().map(|started| *host = started)
+            }
+            (Victim::Broker(id), Fault::Pause) => self.trial.kafka.freeze(id, false),
+            (Victim::Broker(id), Fault::Kill | Fault::Restart) => self.trial.kafka.start_again(id),
+            (Victim::Mirror, _) => Ok(()),
+        }
     }
 
     /// Checks that the leader has all records of the live copy that were acknowledged before the fault.
@@ -297,19 +378,44 @@ impl Rounds {
         })
     }
 
-    /// Waits until all copies are complete and the mirror continues.
-    fn settles(&self, topic: &str, phase: Phase) -> anyhow::Result<()> {
-        if matches!(phase, Phase::Raising | Phase::Adding) {
-            let log = segments::log_bytes(&self.home.data(), topic, 0)?;
-            self.trial.is_replicated((topic, 0), 0, &log)?;
-        }
+    /// Waits until all copies are complete, the mirror continues, and `cluster status` finds no problem.
+    fn settles(&self) -> anyhow::Result<()> {
+        self.topics.iter().try_for_each(|(topic, partitions)| self.is_replicated(topic, *partitions))?;
         let before = self.mirror.acknowledged();
-        verbatim_tests::wait_for("progress with all replicas", PATIENCE, || {
-            let partitions = self.observe(LIVE)?;
-            let partition = partitions.first().context("no partition")?;
-            let is_complete = partition.leader_id == NODE && partition.isr_nodes.len() > self.trial.replicas;
-            Ok((is_complete && self.mirror.acknowledged() > before).then_some(()))
-        })
+        verbatim_tests::wait_for("progress", PATIENCE, || {
+            Ok((self.mirror.acknowledged() > before).then_some(()))
+        })?;
+        let mut status = String::new();
+        let is_healthy = verbatim_tests::wait_for("healthy cluster", PATIENCE, || {
+            let output =
+                verbatim(&["cluster", "status", "--bootstrap-server", &self.trial.kafka.bootstrap()])?;
+            status = output.to_string();
+            Ok(output.status.success().then_some(()))
+        });
+        is_healthy.context(status)
+    }
+
+    /// Waits until a host leads each partition of a copy, and both hosts and all wanted stock replicas have the bytes of the source.
+    fn is_replicated(&self, topic: &str, count: i32) -> anyhow::Result<()> {
+        let folder = |node: i32| match node {
+            NODE => Some(self.trial.home.data()),
+            SECOND => Some(self.second_home.data()),
+            _ => Some(self.trial.kafka.data_of(usize::try_from(node).ok().filter(|id| *id <= 3)?)),
+        };
+        let is_complete = |one: &MetadataResponsePartition| {
+            let log = |data: std::path::PathBuf| {
+                segments::log_bytes(&data, topic, one.partition_index.unsigned_abs()).unwrap_or_default()
+            };
+            let mut replicas = one.replica_nodes.iter().map(|node| folder(node.0).map(log));
+            let is_in_sync = one.leader_id.0 >= NODE && one.isr_nodes.len() == self.trial.replicas + 2;
+            is_in_sync && replicas.all(|found| found == Some(log(self.home.data())))
+        };
+        let mut found = Vec::new();
+        let replicated = verbatim_tests::wait_for("identical replicas", PATIENCE, || {
+            found = self.observe(topic)?;
+            Ok((i32::try_from(found.len())? == count && found.iter().all(is_complete)).then_some(()))
+        });
+        replicated.with_context(|| format!("{topic}: {found:?}"))
     }
 
     /// Returns the broker that is the active controller. While the last one is frozen, brokers may not answer.

@@ -97,7 +97,8 @@ impl Cluster {
             ids.push(id);
         }
         self.epochs().untouched.extend(records.iter().map(|(id, _)| *id));
-        let stored = self.store(&records).await;
+        // The next attempt can succeed whatever the reason is.
+        let stored = self.store(&records).await.map_err(|error| ApiError::storage(error.text));
         Ok(ids.into_iter().map(|id| id.and_then(|id| stored.clone().map(|()| id))).collect())
     }
 

@@ -1,0 +1,227 @@
+//! A host recovers without an operator, in a cluster that forbids deletions and permits unclean elections.
+
+use super::promotion::{FORCED, PATIENT};
+use super::{NODE, OLD_LEVEL, PATIENCE, Trial, ordinary, spread, verbatim, write};
+use anyhow::{Context, ensure};
+use rustix::process::Signal;
+use std::collections::BTreeSet;
+use std::fs;
+use verbatim_tests::BesideLog as _;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::{EXACT, batch, order};
+use verbatim_tests::host::{Home, Host};
+use verbatim_tests::kafka::operator::Operator;
+use verbatim_tests::kafka::{Kafka, LIVELY};
+use verbatim_tests::{segments, wait_for};
+use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_wire::messages::metadata_response::MetadataResponsePartition;
+use verbatim_wire::messages::{BrokerId, CreatePartitionsRequest, TopicName};
+use verbatim_wire::protocol::StrBytes;
+
+const UNCLEAN: &str = "unclean.leader.election.enable";
+/// The node id of a second host.
+const SECOND: i32 = 101;
+
+#[test]
+fn a_host_needs_no_operator() -> anyhow::Result<()> {
+    let own = [
+        OLD_LEVEL,
+        PATIENT,
+        "default.replication.factor=3",
+        "delete.topic.enable=false",
+        &format!("{UNCLEAN}=true"),
+    ];
+    let Some(kafka) = Kafka::start_with(3, &[LIVELY, &spread::RACKS, &own].concat())? else { return Ok(()) };
+    let Some(mut trial) = Trial::start(kafka, &[])? else { return Ok(()) };
+    let steps = [
+        Trial::ordinary_topics_leave_a_stopped_host,
+        Trial::new_copies_remain_and_added_partitions_are_spread,
+        Trial::an_interrupted_creation_is_completed,
+        Trial::stopped_brokers_delay_neither_copies_nor_promotions,
+        Trial::a_blackout_with_a_lost_disk_ends,
+    ];
+    let done = steps.iter().try_for_each(|step| step(&mut trial));
+    done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
+}
+
+#[test]
+fn a_host_with_a_full_disk_leads_again_when_it_has_room() -> anyhow::Result<()> {
+    let Some(home) = Home::new()?.small_disk(64 << 20)? else { return Ok(()) };
+    let Some(kafka) = Kafka::start_with(1, &[LIVELY, &[PATIENT]].concat())? else { return Ok(()) };
+    let home = home.arguments(&["--join", &kafka.bootstrap(), "--node-id", &NODE.to_string()]);
+    let (host, broker) = (home.start()?, Client::connect(*kafka.addresses().first().context("no broker")?)?);
+    let is_led_by = |leader: i32, in_sync: usize| {
+        wait_for(&format!("leader {leader}"), PATIENCE, || {
+            let is_led =
+                |one: &MetadataResponsePartition| one.leader_id == leader && one.isr_nodes.len() == in_sync;
+            Ok(super::partitions(&broker, "full")?.first().is_some_and(is_led).then_some(()))
+        })
+    };
+    let (tag, large) = (order((0, -1), (0, 1), 1), batch(0, 1, &[&"x".repeat(100_000)])?);
+    let done = (|| {
+        host.create_topic("full", 1, &[EXACT])?;
+        is_led_by(NODE, 2)?;
+        host.fill_disk()?;
+        let answer = Client::connect(host.address())?.produce(("full", 0), Some(&tag), &large)?;
+        ensure!(answer.error_code != 0, "{answer:?}");
+        is_led_by(1, 1)?;
+        let status = verbatim(&["cluster", "status", "--bootstrap-server", &kafka.bootstrap()])?;
+        ensure!(!status.status.success(), "{status}");
+        host.free_disk()?;
+        is_led_by(NODE, 2)?;
+        write(host.address(), "full", &tag, &large)
+    })();
+    done.beside("the host", || home.log())
+}
+
+impl Trial {
+    /// Checks that a running host acts for a stopped one, and cordons it when the cluster is upgraded.
+    fn ordinary_topics_leave_a_stopped_host(&mut self) -> anyhow::Result<()> {
+        let home =
+            Home::new()?.arguments(&["--join", &self.kafka.bootstrap(), "--node-id", &SECOND.to_string()]);
+        let (second, broker, brokers) = (home.start()?, self.stock_broker()?, self.kafka.addresses());
+        wait_for("second host", PATIENCE, || Ok((broker.brokers()? == 5).then_some(())))?;
+        second.signal(Signal::STOP)?;
+        // The controller still counts the host as running, so it becomes the only leader.
+        ensure!(ordinary::create_on(&broker, "only", &[SECOND])? == 0);
+        wait_for("fenced host", PATIENCE, || Ok((broker.brokers()? == 4).then_some(())))?;
+        second.kill()?;
+        ensure!(ordinary::create_on(&broker, "beside", &[1, SECOND])? == 0);
+        for (topic, replicas) in [("only", 1), ("beside", 2)] {
+            ordinary::is_writable(&brokers, (topic, 0))?;
+            self.has(topic, |one| {
+                stock(&one.isr_nodes).len() == replicas && one.replica_nodes.len() == replicas
+            })?;
+        }
+        self.features_are_upgraded()?;
+        let mut names = (0..).map(|number| format!("refused-{number}"));
+        wait_for("cordon", PATIENCE, || {
+            std::thread::sleep(std::time::Duration::from_millis(500));
+            Ok((ordinary::create_on(&broker, &names.next().context("no name")?, &[1, SECOND])? != 0)
+                .then_some(()))
+        })
+    }
+
+    fn new_copies_remain_and_added_partitions_are_spread(&mut self) -> anyhow::Result<()> {
+        let home = Home::new()?;
+        let source = home.start()?;
+        let client = Client::connect(source.address())?;
+        (0..30).try_for_each(|number| client.create_topic(&format!("many-{number}"), 1, &[]))?;
+        self.mirror_once(&source, "many-.*")?;
+        let grown =
+            CreatePartitionsTopic::default().with_name(TopicName(StrBytes::from_static_str("many-0")));
+        client.call(
+            &CreatePartitionsRequest::default().with_topics(vec![grown.with_count(7).with_assignments(None)]),
+        )?;
+        self.mirror_once(&source, "many-.*")?;
+        let partitions = self.partitions("many-0")?;
+        let added: BTreeSet<i32> =
+            partitions.iter().skip(1).flat_map(|one| stock(&one.replica_nodes)).collect();
+        ensure!(partitions.len() == 7 && added.len() == 3, "{partitions:?}");
+        let log = self.home.log();
+        ensure!(!log.contains("copy removed") && log.matches("topic created").count() == 30);
+        Ok(())
+    }
+
+    /// Lets a creation fail between the topic and its record.
+    fn an_interrupted_creation_is_completed(&mut self) -> anyhow::Result<()> {
+        let (home, mut operator) =
+            (Home::new()?, Operator::start(&self.kafka.listener(1, "PLAINTEXT")?.to_string())?);
+        let source = home.start()?;
+        source.create_topic("left", 2, &[])?;
+        operator.run("set __verbatim max.message.bytes 10")?;
+        let mut names = (0..).map(|number| format!("early-{number}"));
+        wait_for("refused record", PATIENCE, || {
+            Ok(self.host.create_topic(&names.next().context("no name")?, 1, &[EXACT]).err().map(drop))
+        })?;
+        ensure!(self.host.create_topic("left", 1, &[EXACT]).is_err());
+        let is_reported = |line: &str| line.contains("delete.topic.enable=false") && line.contains("left");
+        wait_for("report", PATIENCE, || Ok(self.home.log().lines().any(is_reported).then_some(())))?;
+        operator.run("set __verbatim max.message.bytes")?;
+        wait_for("new copy", PATIENCE, || Ok(self.host.create_topic("later", 1, &[EXACT]).ok()))?;
+        self.has("later", |one| one.isr_nodes.len() == 4)?;
+        self.mirror_once(&source, "left")?;
+        ensure!(self.partitions("left")?.len() == 2);
+
+        // Earlier releases did not set this.
+        operator.run(&format!("set later {UNCLEAN}"))?;
+        for topic in ["__verbatim", "left", "later"] {
+            let is_set =
+                || Ok((operator.run(&format!("setting {topic} {UNCLEAN}"))? == "false").then_some(()));
+            wait_for("clean elections", PATIENCE, is_set)?;
+        }
+        self.promote("later", &FORCED)?.success()?;
+        let is_default = || Ok((operator.run(&format!("setting later {UNCLEAN}"))? == "true").then_some(()));
+        wait_for("the cluster's default", PATIENCE, is_default)
+    }
+
+    fn stopped_brokers_delay_neither_copies_nor_promotions(&mut self) -> anyhow::Result<()> {
+        let record = batch(0, 1, &["a"])?;
+        self.create("single", "3", Some("1"))?;
+        self.write("single", &order((0, -1), (0, 1), 1), &record)?;
+        self.has("single", |one| one.isr_nodes.len() == 2)?;
+        self.kafka.stop(3)?;
+        self.create("default", "1", None)?;
+        self.create("explicit", "1", Some("3"))?;
+        for topic in ["default", "explicit"] {
+            self.has(topic, |one| one.isr_nodes.len() == 3)?;
+        }
+        let status = verbatim(&["cluster", "status", "--bootstrap-server", &self.host.bootstrap()])?;
+        ensure!(!status.status.success() && status.stdout.contains("default-0"), "{status}");
+        self.promote("single", &FORCED)?.success()?;
+        self.has("single", |one| {
+            matches!(stock(&one.replica_nodes)[..], [1 | 2]) && one.replica_nodes.len() == 1
+        })?;
+        let leader =
+            usize::try_from(self.partitions("single")?.first().context("no partition")?.leader_id.0)?;
+        ensure!(segments::log_bytes(&self.kafka.data_of(leader), "single", 0)? == record);
+        self.kafka.start_again(3)?;
+        ["default", "explicit"].iter().try_for_each(|topic| self.has(topic, |one| one.isr_nodes.len() == 4))
+    }
+
+    fn a_blackout_with_a_lost_disk_ends(&mut self) -> anyhow::Result<()> {
+        let (before, after) = (batch(0, 1, &["a"])?, batch(1, 1, &["b"])?);
+        self.write("default", &order((0, -1), (0, 1), 1), &before)?;
+        self.is_replicated(("default", 0), 0, &before)?;
+        self.has("many-0", |one| one.isr_nodes.len() == 2)?;
+        (1..=3).try_for_each(|broker| self.kafka.kill(broker))?;
+        self.host.signal(Signal::KILL)?;
+        wait_for("end of the host", PATIENCE, || Ok((!self.host.is_running()).then_some(())))?;
+        fs::remove_dir_all(self.home.data())?;
+        (1..=3).try_for_each(|broker| self.kafka.start_again(broker))?;
+        self.host = self.home.start()?;
+        self.is_replicated(("default", 0), 0, &before)?;
+        self.write("default", &order((1, 1), (0, 2), 1), &after)?;
+        self.has("many-0", |one| one.leader_id == NODE && one.isr_nodes.len() == 2)
+    }
+
+    fn create(&self, topic: &str, partitions: &str, replicas: Option<&str>) -> anyhow::Result<()> {
+        let mut command = vec!["topic", "create", topic, "--partitions", partitions, "--config", EXACT];
+        command.extend(replicas.into_iter().flat_map(|replicas| ["--replication-factor", replicas]));
+        self.host.verbatim(&command, b"")?.success().map(drop)
+    }
+
+    fn mirror_once(&self, source: &Host, topics: &str) -> anyhow::Result<()> {
+        let ends = ["--source", &source.bootstrap(), "--target", &self.host.bootstrap()];
+        let command = ["mirror", "--once", "--replication-factor", "1", "--topics", topics];
+        verbatim(&[&command[..], &ends].concat())?.success().map(drop)
+    }
+
+    /// Waits until all partitions of a topic are in this state.
+    fn has(
+        &self,
+        topic: &str,
+        is_expected: impl Fn(&MetadataResponsePartition) -> bool,
+    ) -> anyhow::Result<()> {
+        let mut found = Vec::new();
+        let reached = wait_for("such replicas", PATIENCE, || {
+            found = self.partitions(topic)?;
+            Ok((!found.is_empty() && found.iter().all(&is_expected)).then_some(()))
+        });
+        reached.with_context(|| format!("{topic}: {found:?}"))
+    }
+}
+
+fn stock(nodes: &[BrokerId]) -> Vec<i32> {
+    nodes.iter().map(|node| node.0).filter(|node| *node < NODE).collect()
+}
