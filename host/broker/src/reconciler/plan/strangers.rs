@@ -190,11 +190,11 @@ impl Nodes<'_> {
 
     /// Returns true if no data is lost when the replicas that a move has added are deleted.
     fn may_cancel(&self, partition: &Partition) -> bool {
-        let Partition { replicas, adding, leader, .. } = partition;
+        let Partition { replicas, adding, leader, isr, .. } = partition;
         // A single new replica has never led, because its move ends when it is in sync.
         let is_unused = *leader == self.own && (replicas.len() == 2 || !may_have_data(partition));
-        let keeps_leader = self.is_stock(*leader) && !adding.contains(leader);
-        is_unused || keeps_leader || self.stock(adding).next().is_none()
+        let keeps_data = self.stock(isr).any(|node| !adding.contains(&node));
+        is_unused || keeps_data || self.stock(adding).next().is_none()
     }
 
     /// Returns true if this host is in sync with a partition of another leader whose move cannot end at the moment.

@@ -99,7 +99,7 @@ impl World {
                 || !host.folder.reduced.is_empty()
                 || !host.folder.topics.keys().all(is_copy)
         };
-        self.hosts.values().find(is_busy).map(|host| format!("host {} keeps something", host.node))
+        self.hosts.values().find(is_busy).map(|host| format!("host {} keeps {:?}", host.node, host.folder))
     }
 
     fn is_healthy(&self, topic: &Topic) -> bool {

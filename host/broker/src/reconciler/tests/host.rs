@@ -51,7 +51,7 @@ impl Shared {
 }
 
 /// The content of a data folder, apart from the logs.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Folder {
     pub(super) topics: BTreeMap<Uuid, Arc<Topic>>,
     pub(super) incomplete: BTreeSet<PartitionId>,
