@@ -8,9 +8,7 @@ use std::time::Duration;
 use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientConfig, ClientError, Connection, Peer};
 use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, EnvelopeRequest, EnvelopeResponse,
-};
+use verbatim_wire::messages::{EnvelopeRequest, EnvelopeResponse};
 
 use super::discover::Cluster;
 use crate::Pool;
@@ -161,13 +159,17 @@ impl Controllers {
         self.call_on(&self.requests, request, patience, code)
     }
 
-    /// Does the same as [`Self::call`] for a heartbeat.
-    pub(super) async fn beat(
-        &self,
-        request: &BrokerHeartbeatRequest,
+    /// Does the same as [`Self::call_named`] for a request that must not wait behind slow ones, such as a heartbeat.
+    pub(super) fn call_quickly<'a, R: RequestBody + Sync>(
+        &'a self,
+        request: &'a R,
         patience: Duration,
-    ) -> Result<BrokerHeartbeatResponse, ClientError> {
-        self.call_on(&self.heartbeats, request, patience, |answer| answer.error_code).await.1
+        code: fn(&R::Response) -> i16,
+    ) -> Answer<'a, R::Response>
+    where
+        R::Response: Send,
+    {
+        self.call_on(&self.heartbeats, request, patience, code)
     }
 
     /// Sends the request of a client. It is repeated only if no controller has processed it. Its failure may be the client's fault, so

@@ -6,10 +6,12 @@ use std::time::Duration;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
+use verbatim_wire::client::ClientError;
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::broker_registration_request::{Feature, Listener};
 use verbatim_wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
+    BrokerRegistrationResponse,
 };
 
 use super::brokers::Brokers;
@@ -108,18 +110,22 @@ impl Pulse {
 
     /// Registers the host. `previous` is the epoch of the last registration if the host was shut down in order, otherwise -1.
     pub(super) async fn register(&self, previous: i64) -> Result<(), Setback> {
-        let epoch = self.register_in(self.best_rack(), previous).await?;
+        let rack = self.best_rack();
+        let request = registration(&self.identity, &self.endpoints, &rack, previous);
+        let answered = self.controllers.call_named(&request, PATIENCE, |answer| answer.error_code).await;
+        let epoch = self.registered(rack, answered)?;
         let wishes = *self.wishes();
         self.session.send_replace(Session { epoch, fenced: true, may_stop: false, wishes });
         Ok(())
     }
 
-    /// Sends a registration, and returns its epoch.
-    async fn register_in(&self, rack: Rack, previous: i64) -> Result<i64, Setback> {
-        let (node, request) =
-            (self.identity.node, registration(&self.identity, &self.endpoints, &rack, previous));
-        let (address, answer) =
-            self.controllers.call_named(&request, PATIENCE, |answer| answer.error_code).await;
+    /// Evaluates the answer of the controller at `address` to a registration, and returns its epoch.
+    fn registered(
+        &self,
+        rack: Rack,
+        (address, answer): (String, Result<BrokerRegistrationResponse, ClientError>),
+    ) -> Result<i64, Setback> {
+        let node = self.identity.node;
         let answer = answer
             .map_err(|error| Setback::new(is_passing(&error), JoinError::Controller { address, error }))?;
         match ErrorCode::from_number(answer.error_code) {
@@ -144,7 +150,10 @@ impl Pulse {
         let better = rack::better(&self.image(), &self.rack());
         // A registration would declare a failed disk to be working.
         let Some(rack) = better.filter(|_| !session.is_leaving()) else { return Ok(()) };
-        let epoch = self.register_in(rack.clone(), session.epoch).await;
+        let request = registration(&self.identity, &self.endpoints, &rack, session.epoch);
+        // The next heartbeat waits for this request.
+        let answered = self.controllers.call_quickly(&request, INTERVAL, |answer| answer.error_code).await;
+        let epoch = self.registered(rack.clone(), answered);
         let epoch = epoch.map_err(|setback| setback.error.to_string())?;
         tracing::info!(rack, "this host has changed to the rack with the most running brokers");
         // Controllers before Kafka 3.9 assign a new epoch.
@@ -174,7 +183,7 @@ impl Pulse {
         let wishes = *self.wishes();
         let epoch = self.session.borrow().epoch;
         let request = self.heartbeat(epoch, wishes);
-        let answer = self.controllers.beat(&request, INTERVAL).await;
+        let (_, answer) = self.controllers.call_quickly(&request, INTERVAL, |answer| answer.error_code).await;
         let answer = answer.map_err(|error| error.to_string())?;
         match ErrorCode::from_number(answer.error_code) {
             Some(ErrorCode::None) => {
