@@ -114,13 +114,23 @@ impl Broker {
     /// # Errors
     /// See [`Self::start`].
     pub fn start_on(io: Arc<dyn Io>, config: Config, judges: Arc<dyn Judges>) -> Starting {
-        Box::pin(Self::opened(io, config, judges))
+        Box::pin(Self::opened(io, config, judges, false))
+    }
+
+    /// Does the same as [`Self::start`], but waits while the cluster to join is not ready, and logs the reason. Drop the future to
+    /// give up.
+    ///
+    /// # Errors
+    /// See [`Self::start`].
+    pub fn start_waiting(config: Config, judges: Arc<dyn Judges>) -> Starting {
+        Box::pin(Self::opened(Arc::new(DiskIo), config, judges, true))
     }
 
     async fn opened(
         io: Arc<dyn Io>,
         mut config: Config,
         judges: Arc<dyn Judges>,
+        waits: bool,
     ) -> Result<Self, StartError> {
         config.check()?;
         let folder = DataFolder::open(&config.data, Arc::clone(&io))?;
@@ -129,7 +139,7 @@ impl Broker {
         let (server, address) = listen(&mut config).await?;
         let metrics_listener = listen_for_metrics(&config).await?;
         let endpoints: Vec<_> = config.listen.iter().map(Listener::endpoint).collect();
-        let cluster = cluster::join(&config, &catalogue, &endpoints).await?;
+        let cluster = cluster::join(&config, &catalogue, &endpoints, waits).await?;
         let known = catalogue.snapshot();
         let (groups, keeper) = Groups::start(&config, folder.path(), Arc::clone(&io), |topic| {
             known.topics.values().any(|known| known.id == topic)
@@ -348,7 +358,7 @@ fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
 /// Listens on all addresses for clients, and replaces port 0 in the configuration by the selected port. Returns the server and
 /// its first address.
 async fn listen(config: &mut Config) -> Result<(Server, SocketAddr), StartError> {
-    let mut server = Server::new(config.limits.server())?;
+    let mut server = config.server()?;
     for listener in &mut config.listen {
         let address = listener.address;
         let failed = |source| StartError::Listen { option: "listen", address, source };

@@ -5,13 +5,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use verbatim_wire::client::Security;
-use verbatim_wire::server::{self, ConfigError, Protection};
+use verbatim_wire::server::{self, ConfigError, Protection, Server};
 
 use crate::listeners::Listener;
 use crate::throttle;
 
 /// The longest metadata that older versions of OffsetFetch can return.
 const METADATA_BYTES_MAX: usize = 32_767;
+/// The time without a request after which a connection to a member of a cluster can be replaced by a new one. Followers fetch more often.
+const REPLACED_AFTER: Duration = Duration::from_secs(5);
 
 /// Determines when an append is acknowledged and readable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
@@ -137,6 +139,16 @@ impl Config {
         }
         Listener::check(&self.listen)?;
         self.limits.check()
+    }
+
+    /// Creates a server without an address. Any client of a cluster may connect to a member and then remain idle, which must keep
+    /// neither followers nor other clients out.
+    pub(crate) fn server(&self) -> Result<Server, ConfigError> {
+        let mut server = Server::new(self.limits.server())?;
+        if self.join.is_some() {
+            server.replace_idle_connections(REPLACED_AFTER);
+        }
+        Ok(server)
     }
 }
 

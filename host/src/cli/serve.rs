@@ -152,10 +152,10 @@ async fn serve(
     let advertise = config.listen.first().and_then(|first| first.advertise.clone());
     let connections_max = config.limits.connections_max;
     let broker = tokio::select! {
-        started = Broker::start(config, Arc::<Modules>::clone(&modules)) => {
+        started = Broker::start_waiting(config, Arc::<Modules>::clone(&modules)) => {
             started.context("cannot start the host")?
         }
-        // Joining a cluster can take long.
+        // A host waits for its cluster without limit.
         signal = signals.next() => {
             tracing::info!("{signal}: ending before the start is complete");
             return Ok(());

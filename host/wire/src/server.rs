@@ -184,6 +184,8 @@ pub struct Server {
     protections: Vec<Protection>,
     config: Config,
     budget: Arc<Budget>,
+    /// See [`Self::replace_idle_connections`].
+    replaced_after: Option<Duration>,
 }
 
 impl Server {
@@ -194,7 +196,13 @@ impl Server {
     pub fn new(config: Config) -> Result<Self, ConfigError> {
         config.check()?;
         let budget = Arc::new(Budget::new(config.in_flight_bytes_max));
-        Ok(Self { listeners: Vec::new(), protections: Vec::new(), config, budget })
+        Ok(Self { listeners: Vec::new(), protections: Vec::new(), config, budget, replaced_after: None })
+    }
+
+    /// Lets a new connection that would be refused at [`Config::connections_max`] replace the one that has gone longest without a request,
+    /// if this is at least `after`.
+    pub fn replace_idle_connections(&mut self, after: Duration) {
+        self.replaced_after = Some(after);
     }
 
     /// Creates a server that listens on this address. Port 0 selects a free port; see [`Server::local_addr`].
@@ -242,9 +250,10 @@ impl Server {
     /// Serves until `shutdown` completes. Then stops accepting and reading, waits up to [`Config::drain_max`]
     /// for admitted requests, and returns. Dropping the future closes all connections immediately.
     pub async fn run<S: Service>(self, service: Arc<S>, shutdown: impl Future<Output = ()>) {
-        let Self { listeners, protections, config, budget } = self;
+        let Self { listeners, protections, config, budget, replaced_after } = self;
         let (stop, stopped) = watch::channel(false);
         let shared = Arc::new(Shared::new(config, budget, protections, service));
+        shared.doors.replace_idle(replaced_after);
         let (mut connections, mut turn) = (JoinSet::new(), 0);
         tokio::pin!(shutdown);
         loop {

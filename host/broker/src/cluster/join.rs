@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use uuid::Uuid;
-use verbatim_metadata::{Admit, Endpoint, Image, JoinConfig, JoinError, Member, MemberError};
+use verbatim_metadata::{Admit, Backoff, Endpoint, Image, JoinConfig, JoinError, Member, MemberError};
 use verbatim_wire::client::{ClientConfig, Security};
 
+use super::peers::Peers;
 use super::records::TOPIC;
 use super::{Cluster, security};
 use crate::catalogue::{Catalogue, Membership, PartitionId};
@@ -138,11 +139,12 @@ pub(crate) async fn check_join(
 }
 
 /// Checks whether the data folder fits the configuration, and registers the host if it is to join a cluster. The host stays
-/// fenced until its partitions are open.
+/// fenced until its partitions are open. If `waits` is true, errors whose cause can pass are logged, and the step is repeated.
 pub(crate) async fn join(
     config: &Config,
     catalogue: &Arc<Catalogue>,
     endpoints: &[Endpoint],
+    waits: bool,
 ) -> Result<Option<Arc<Cluster>>, MembershipError> {
     let Some(Application { join, config: joining, membership, admit }) =
         application(config, catalogue, endpoints)?
@@ -150,12 +152,18 @@ pub(crate) async fn join(
         return Ok(None);
     };
     let (node, start) = (joining.node, joining.incarnation);
-    let member = Member::join(joining, admit).await?;
+    let member =
+        if waits { Member::join_when_ready(joining, admit) } else { Member::join(joining, admit) }.await?;
     let cluster_id = member.cluster_id().to_owned();
     tracing::info!(cluster = cluster_id, node, "registered as a broker of the cluster");
-    security::adopt(&member.image().security, catalogue);
     let member = Arc::new(member);
-    let opened = Cluster::open(Arc::clone(&member), client(&join.security), config.authorizer.clone()).await;
+    let open = || Cluster::open(Arc::clone(&member), client(&join.security), config.authorizer.clone());
+    let opened = tokio::select! {
+        opened = async { if waits { when_ready(&member, join, open).await } else { open().await } } => {
+            opened.map_err(MembershipError::from)
+        }
+        failure = member.failed() => Err(failure.into()),
+    };
     // A registration that is left behind would delay upgrades of the cluster.
     let is_unused = member.image().partitions_of(node).next().is_none();
     if opened.is_err()
@@ -165,6 +173,7 @@ pub(crate) async fn join(
         tracing::warn!(%error, node, "the registration of this host remains");
     }
     let cluster = opened?;
+    security::adopt(&member.image().security, catalogue);
     let joined = Membership {
         clean_epoch: None,
         starts: vec![topic_id::format(start)],
@@ -173,6 +182,42 @@ pub(crate) async fn join(
     };
     catalogue.set_membership(joined, Some(cluster_id))?;
     Ok(Some(Arc::new(cluster)))
+}
+
+/// Repeats `open` until it succeeds, or fails for a reason that cannot pass.
+async fn when_ready<F: Future<Output = Result<Cluster, ApiError>>>(
+    member: &Arc<Member>,
+    join: &Join,
+    open: impl Fn() -> F,
+) -> Result<Cluster, ApiError> {
+    let (peers, mut backoff) = (Peers::new(Arc::clone(member), client(&join.security)), Backoff::default());
+    loop {
+        let opened = async {
+            let factor = peers.setting("default.replication.factor").await?;
+            check_ready(&member.image(), factor).map_err(ApiError::storage)?;
+            open().await
+        };
+        match opened.await {
+            Err(error) if error.code.is_retriable() && !peers.is_denied() => backoff.wait(error.text).await,
+            opened => return opened,
+        }
+    }
+}
+
+/// Checks whether the records about copies can be read, or their topic can be created with `factor` replicas on stock brokers.
+fn check_ready(image: &Image, factor: usize) -> Result<(), String> {
+    let brokers =
+        image.brokers.values().filter(|broker| broker.accepts_replicas() && !broker.shutting_down).count();
+    match image.topic(TOPIC).and_then(|topic| topic.partitions.first()) {
+        None if brokers < factor => Err(format!(
+            "topic {TOPIC} needs {factor} brokers, but the cluster has {brokers}; start as many brokers as \
+             default.replication.factor requires"
+        )),
+        Some(partition) if partition.leader < 0 => {
+            Err(format!("topic {TOPIC} has no leader; start its brokers {:?}", partition.replicas))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Compares the data folder with the metadata of the cluster, and records that this start will be registered.

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::str::FromStr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use verbatim_wire::client::{ClientConfig, ClientError, Connection};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::DescribeConfigsRequest;
 use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::server::Protocol;
 
@@ -37,6 +38,8 @@ pub(crate) struct Peers {
     open: Mutex<HashMap<i32, Peer>>,
     /// Selects the broker for the next request that any broker can answer.
     turn: AtomicUsize,
+    /// Whether the last attempt to connect has failed because of the security settings.
+    denied: AtomicBool,
 }
 
 struct Peer {
@@ -47,7 +50,13 @@ struct Peer {
 impl Peers {
     pub(super) fn new(member: Arc<Member>, client: ClientConfig) -> Self {
         let (listener, open, turn) = (OnceCell::new(), Mutex::default(), AtomicUsize::new(0));
-        Self { member, listener, for_clients: Pool::new(client.clone()), client, open, turn }
+        let (for_clients, denied) = (Pool::new(client.clone()), AtomicBool::new(false));
+        Self { member, listener, for_clients, client, open, turn, denied }
+    }
+
+    /// Returns true if the last attempt to connect has failed because of the security settings.
+    pub(super) fn is_denied(&self) -> bool {
+        self.denied.load(Ordering::Relaxed)
     }
 
     /// Returns the connection to a broker.
@@ -77,6 +86,7 @@ impl Peers {
 
     async fn connect_to(&self, node: i32, address: &str) -> Result<Connection, ApiError> {
         let connected = Connection::connect(address, self.client.clone()).await;
+        self.denied.store(matches!(connected, Err(ClientError::Denied { .. })), Ordering::Relaxed);
         connected.map_err(|error| unavailable(format!("broker {node} at {address}: {error}")))
     }
 
@@ -204,6 +214,25 @@ impl Peers {
         value.and_then(|value| value.parse().ok()).ok_or_else(|| unreported(node, name))
     }
 
+    /// Asks any stock broker for its own settings with their synonyms. `keys` is `None` for all of them.
+    ///
+    /// # Errors
+    /// No stock broker can be reached, or it refuses the request.
+    pub(crate) async fn described(
+        &self,
+        keys: Option<Vec<StrBytes>>,
+        with_documentation: bool,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+        let (node, _) = self.any().await?;
+        let request = DescribeConfigsRequest::default()
+            .with_resources(vec![resource(node, keys)])
+            .with_include_synonyms(true)
+            .with_include_documentation(with_documentation);
+        let result = self.send(Some(node), i16::MAX, &request).await?.results.pop();
+        let result = result.filter(|result| result.error_code == 0);
+        result.map(|result| result.configs).ok_or_else(|| unreported(node, "its settings"))
+    }
+
     fn open(&self) -> MutexGuard<'_, HashMap<i32, Peer>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -213,16 +242,20 @@ fn address(listener: &Listener) -> String {
     format!("{}:{}", listener.host, listener.port)
 }
 
+fn resource(node: i32, keys: Option<Vec<StrBytes>>) -> DescribeConfigsResource {
+    DescribeConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_resource_name(StrBytes::from_string(node.to_string()))
+        .with_configuration_keys(keys)
+}
+
 /// Asks a broker for settings. Some have no value.
 async fn settings<const N: usize>(
     broker: &Connection,
     node: i32,
     names: [&'static str; N],
 ) -> Result<[Option<String>; N], ApiError> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_resource_name(StrBytes::from_string(node.to_string()))
-        .with_configuration_keys(Some(names.map(StrBytes::from_static_str).to_vec()));
+    let resource = resource(node, Some(names.map(StrBytes::from_static_str).to_vec()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let answer = broker.call(&request).await.map_err(|error| failed(&error))?;
     let value = |name: &str| {

@@ -93,7 +93,7 @@ families! {
     CONNECTIONS = Gauge "verbatim_connections" [] "Open connections.";
     CONNECTIONS_TAKEN = Counter "verbatim_connections_taken_total" [] "Accepted connections.";
     CONNECTIONS_REFUSED = Counter "verbatim_connections_refused_total" ["reason"]
-        "Connections refused because of a limit (connections-max, connections-per-ip-max) or closed before their first request to make room (gave-way).";
+        "Connections refused because of a limit (connections-max, connections-per-ip-max) or closed while idle to make room (gave-way).";
     IN_FLIGHT = Gauge "verbatim_in_flight_bytes" []
         "Size of requests and responses in flight, except for the first 16 KiB of each connection.";
     APPENDED_RECORDS = Counter "verbatim_appended_records_total" ["mode"]

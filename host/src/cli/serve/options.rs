@@ -108,7 +108,7 @@ pub(in super::super) struct ServeOptions {
     /// Maximum uncompressed size of a batch whose records are validated [default: 67108864]
     #[arg(long, env = "VERBATIM_INFLATE_BYTES_MAX", value_name = "BYTES")]
     inflate_bytes_max: Option<usize>,
-    /// Maximum number of connections [default: 1000]
+    /// Maximum number of connections [default: 1000, with --join 10000]
     #[arg(long, env = "VERBATIM_CONNECTIONS_MAX", value_name = "N")]
     connections_max: Option<usize>,
     /// Maximum number of connections from one IP address [default: 2147483647]
@@ -342,10 +342,12 @@ impl ServeOptions {
 
     fn limits(&self) -> Limits {
         let default = Limits::default();
+        // Every client of a cluster may connect to a member.
+        let connections_max = if self.join.is_empty() { default.connections_max } else { 10_000 };
         Limits {
             exact_batch_bytes_max: self.exact_batch_bytes_max.unwrap_or(default.exact_batch_bytes_max),
             inflate_bytes_max: self.inflate_bytes_max.unwrap_or(default.inflate_bytes_max),
-            connections_max: self.connections_max.unwrap_or(default.connections_max),
+            connections_max: self.connections_max.unwrap_or(connections_max),
             connections_per_ip_max: self.connections_per_ip_max.unwrap_or(default.connections_per_ip_max),
             request_bytes_max: self.request_bytes_max.unwrap_or(default.request_bytes_max),
             in_flight_requests_per_connection_max: self

@@ -2,12 +2,14 @@
 //!
 //! If a limit is reached, a new connection replaces the oldest one that has not sent a request yet. Normal
 //! clients send a request immediately, so this affects clients that only occupy connections. Each listener can always
-//! have a tenth of the total, so that clients cannot keep other brokers out.
+//! have a tenth of the total, so that clients cannot keep other brokers out. Optionally, the connection that has been idle for the
+//! longest time is replaced as well.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
 
@@ -35,6 +37,10 @@ struct Inside {
     by_listener: HashMap<usize, usize>,
     /// Connections that have not sent a request yet, in the order of their arrival.
     silent: BTreeMap<u64, Arc<Place>>,
+    /// The other connections, if they can be replaced.
+    spoken: HashMap<u64, Arc<Place>>,
+    /// The time without a request after which they can.
+    replaced_after: Option<Duration>,
     next: u64,
 }
 
@@ -43,6 +49,8 @@ struct Place {
     ip: IpAddr,
     listener: usize,
     number: u64,
+    /// The time of the last request.
+    used: Mutex<Instant>,
     lost: AtomicBool,
     replaced: Notify,
 }
@@ -59,6 +67,11 @@ impl Doors {
         Self { all_max, per_ip_max, inside: Mutex::default() }
     }
 
+    /// Sets the time without a request after which a connection can be replaced by a new one.
+    pub(super) fn replace_idle(&self, after: Option<Duration>) {
+        self.inside().replaced_after = after;
+    }
+
     /// Admits a connection. Replaces another one without a request if necessary.
     pub(super) fn enter(self: &Arc<Self>, ip: IpAddr, listener: usize) -> Result<Ticket, Refused> {
         // An IPv4 client may have an IPv4-mapped IPv6 address on a dual-stack socket.
@@ -69,12 +82,16 @@ impl Doors {
         }
         let has_share = inside.by_listener.get(&listener).copied().unwrap_or(0) >= self.all_max / 10;
         if inside.all >= self.all_max && has_share {
-            inside.replace_one(|_| true).ok_or(Refused::All(self.all_max))?;
+            inside
+                .replace_one(|_| true)
+                .or_else(|| inside.replace_idlest())
+                .ok_or(Refused::All(self.all_max))?;
         }
         let place = Arc::new(Place {
             ip,
             listener,
             number: inside.next,
+            used: Mutex::new(Instant::now()),
             lost: AtomicBool::new(false),
             replaced: Notify::new(),
         });
@@ -103,11 +120,22 @@ impl Inside {
         Some(())
     }
 
+    /// Closes the connection that has gone longest without a request, if this is long enough.
+    fn replace_idlest(&mut self) -> Option<()> {
+        let after = self.replaced_after?;
+        let idlest = self.spoken.values().min_by_key(|place| *place.used());
+        let place = Arc::clone(idlest.filter(|place| place.used().elapsed() >= after)?);
+        self.leave(&place);
+        place.replaced.notify_one();
+        Some(())
+    }
+
     fn leave(&mut self, place: &Place) {
         if place.lost.swap(true, Ordering::Relaxed) {
             return;
         }
         self.silent.remove(&place.number);
+        self.spoken.remove(&place.number);
         self.all = self.all.saturating_sub(1);
         self.by_listener.entry(place.listener).and_modify(|count| *count = count.saturating_sub(1));
         if let Some(count) = self.by_ip.get_mut(&place.ip) {
@@ -119,10 +147,27 @@ impl Inside {
     }
 }
 
+impl Place {
+    fn used(&self) -> MutexGuard<'_, Instant> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 impl Ticket {
-    /// Records that the connection has sent a request, so that it can no longer be replaced.
+    /// Records that the connection has sent its first request, so that it can no longer be replaced at once.
     pub(super) fn spoke(&self) {
-        self.doors.inside().silent.remove(&self.place.number);
+        self.used();
+        let mut inside = self.doors.inside();
+        if let Some(place) =
+            inside.silent.remove(&self.place.number).filter(|_| inside.replaced_after.is_some())
+        {
+            inside.spoken.insert(place.number, place);
+        }
+    }
+
+    /// Records the time of a request.
+    pub(super) fn used(&self) {
+        *self.place.used() = Instant::now();
     }
 
     /// Completes when the connection is replaced by another one.
@@ -160,6 +205,22 @@ mod tests {
         assert_eq!(doors.enter(ip(5), 0).unwrap_err(), Refused::All(3));
         drop(young);
         assert!(doors.enter(ip(5), 0).is_ok());
+    }
+
+    #[tokio::test]
+    async fn the_idlest_connection_is_replaced_if_this_is_enabled() {
+        let doors = Arc::new(Doors::new(2, 9));
+        doors.replace_idle(Some(Duration::MAX));
+        let [follower, idle] = [1, 2].map(|last| doors.enter(ip(last), 0).inspect(Ticket::spoke).unwrap());
+        assert_eq!(doors.enter(ip(3), 0).unwrap_err(), Refused::All(2));
+        doors.replace_idle(Some(Duration::from_millis(1)));
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        follower.used();
+        let new = doors.enter(ip(3), 0).unwrap();
+        idle.lost().await;
+        drop((follower, idle, new));
+        let inside = doors.inside();
+        assert_eq!((inside.all, inside.spoken.len()), (0, 0));
     }
 
     #[test]

@@ -25,7 +25,7 @@ pub(super) enum Ended {
     Unauthenticated(String),
     #[error("neither authenticated nor a complete first request within {0:?}")]
     NoHandshake(Duration),
-    #[error("replaced by another connection: it had not sent a request yet")]
+    #[error("replaced by another connection: it had not sent a request yet, or none for long")]
     GaveWay,
     #[error("idle for {0:?}")]
     Idle(Duration),

@@ -38,7 +38,7 @@ pub enum RefusedBy {
     All,
     /// [`super::Config::connections_per_ip_max`].
     FromAddress,
-    /// The connection had not sent a request yet, and was replaced by another one.
+    /// The connection had not sent a request yet or was idle, and was replaced by another one.
     GaveWay,
 }
 

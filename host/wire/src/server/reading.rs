@@ -59,6 +59,7 @@ pub(super) async fn read_requests<S: Service>(
         if login.is_complete() && handshake.take().is_some() {
             link.ticket.spoke();
         }
+        link.ticket.used();
         if login.is_complete() && !is_known {
             link.account.move_to(&link.shared.budget);
         }
