@@ -141,8 +141,7 @@ fn topic_row(property: &'static Property, values: &Values) -> Row {
     }
 }
 
-/// Returns the host's configuration under the names that Kafka's tools use. It does not change while the host
-/// runs.
+/// Returns the host's configuration under the names that Kafka's tools use.
 pub(super) fn broker_rows(host: &Host) -> Vec<Row> {
     let config = &host.config;
     let flush = match config.flush {
@@ -207,6 +206,19 @@ pub(super) fn broker_rows(host: &Host) -> Vec<Row> {
     own.into_iter()
         .map(|(name, kind, value, source, doc)| broker_row(name, kind, value, source, doc))
         .chain(twin_rows())
+        .chain(member_rows(host))
+        .collect()
+}
+
+/// Returns what a member of a cluster has registered.
+fn member_rows(host: &Host) -> Vec<Row> {
+    let Some(cluster) = &host.cluster else { return Vec::new() };
+    let node = host.config.node_id;
+    let rack = cluster.member.image().brokers.get(&node).and_then(|own| own.rack.clone());
+    let rack = rack.map(|rack| broker_row("broker.rack", STRING, rack, FROM_HOST, "Rack of this node."));
+    [broker_row("broker.id", 3, node.to_string(), FROM_HOST, "Id of this node.")]
+        .into_iter()
+        .chain(rack)
         .collect()
 }
 

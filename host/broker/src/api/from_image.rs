@@ -1,5 +1,7 @@
 //! Describes a cluster from this host's metadata, as any of its brokers does.
 
+use std::time::{Duration, Instant};
+
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
@@ -9,7 +11,9 @@ use kafka_protocol::messages::{BrokerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use verbatim_metadata::Image;
 use verbatim_metadata::image::{Partition, Topic};
+use verbatim_wire::ApiKey;
 use verbatim_wire::error::ErrorCode;
+use verbatim_wire::server::{Reply, ReplyFuture};
 
 use super::auto_create::INTERNAL;
 use super::k03_metadata::{find, refused};
@@ -17,7 +21,34 @@ use super::names;
 use super::size::{Size, TooLarge};
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
+use crate::cluster::Cluster;
 use crate::host::Host;
+
+/// The time for which a request waits for current metadata, which arrives soon after this process was paused.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);
+/// The pause between two checks.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// Returns true if the answer to this API would describe the cluster as it was long ago.
+pub(super) async fn is_outdated(cluster: &Cluster, key: ApiKey) -> bool {
+    if !matches!(key, ApiKey::Metadata | ApiKey::DescribeCluster) {
+        return false;
+    }
+    let began = Instant::now();
+    while cluster.member.is_cut_off() {
+        if began.elapsed() >= CATCH_UP_MAX {
+            return true;
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    false
+}
+
+/// Closes the connection, after which every client asks another broker.
+pub(super) fn refusal() -> ReplyFuture {
+    let reason = "the metadata of this host is outdated, because it cannot reach the controllers".to_owned();
+    Box::pin(std::future::ready(Reply::Close { reason }))
+}
 
 /// Returns the brokers without their addresses, which depend on the client's listener.
 pub(super) fn brokers(image: &Image, includes_fenced: bool) -> Vec<DescribeClusterBroker> {

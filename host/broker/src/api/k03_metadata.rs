@@ -5,7 +5,8 @@
 //! - The single node is leader and only replica of every partition, and the controller. The leader epoch is
 //!   the shown epoch. On an exact topic, this is the highest epoch of the source that was mirrored or
 //!   declared, or -1 if there is none.
-//! - A member of a cluster describes all its brokers and topics instead ([`super::from_image`]).
+//! - A member of a cluster describes all its brokers and topics instead ([`super::from_image`]). It closes the connection
+//!   if it has been cut off from the cluster for long.
 //! - An offline partition has no leader (5, LEADER_NOT_AVAILABLE), and its replica is listed as offline.
 //! - A topic that is named several times is described once, as in Kafka.
 //! - An unknown name is 3, an unknown id is 100, and an invalid name is 17.

@@ -4,7 +4,7 @@
 //!   requested ones. Unknown keys are ignored, as in Kafka. The source is the topic (1) or the default (5).
 //!   The last synonym is the corresponding broker property.
 //! - Brokers (resource type 4): the name is this node's id, or empty for cluster-wide defaults, of which
-//!   there are none. All values are read-only.
+//!   there are none. All values are read-only. A member of a cluster reports [the cluster's defaults](broker_defaults).
 //! - Needs DescribeConfigs for the topic (otherwise 29) or for the cluster (otherwise 31).
 //! - If a request names a resource twice, the second entry is 42.
 //! - In a cluster, v4 includes the [record](RecordedCopy) of a topic that is or was a copy.
@@ -24,6 +24,7 @@ use kafka_protocol::protocol::StrBytes;
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::in_cluster::RecordedCopy;
 
+use super::broker_defaults::{self, Asked};
 use super::configs::{self, Row};
 use super::size::{Size, TooLarge};
 use crate::access::Access;
@@ -34,7 +35,31 @@ use crate::errors::{self, ApiError};
 use crate::host::Host;
 use crate::topic_id;
 
-pub(super) fn handle(
+pub(super) async fn handle(
+    host: &Host,
+    access: &Access,
+    request: DescribeConfigsRequest,
+) -> Result<DescribeConfigsResponse, TooLarge> {
+    let node = host.config.node_id.to_string();
+    let is_this_host = |kind: i8, name: &str| kind == configs::BROKER && name == node;
+    let resource = request.resources.iter().find(|one| is_this_host(one.resource_type, &one.resource_name));
+    let asked = resource.map(|resource| Asked {
+        keys: resource.configuration_keys.clone(),
+        synonyms: request.include_synonyms,
+        docs: request.include_documentation,
+    });
+    let mut answer = own_answer(host, access, request)?;
+    let result = answer.results.iter_mut().find(|one| is_this_host(one.resource_type, &one.resource_name));
+    if let (Some(cluster), Some(asked), Some(result)) = (&host.cluster, asked, result)
+        && result.error_code == 0
+    {
+        broker_defaults::adopt(cluster, asked, result).await;
+    }
+    Ok(answer)
+}
+
+/// Answers from this host's own settings.
+fn own_answer(
     host: &Host,
     access: &Access,
     request: DescribeConfigsRequest,

@@ -4,6 +4,7 @@
 mod acl_fields;
 mod addresses;
 mod auto_create;
+mod broker_defaults;
 mod configs;
 mod from_image;
 mod group_fields;
@@ -107,6 +108,9 @@ async fn admit(host: Arc<Host>, context: RequestContext, request: Request) -> Re
     let (version, access) = (context.head.version, host.access(&context.principal, context.peer));
     let request = match &host.cluster {
         None => request,
+        Some(cluster) if from_image::is_outdated(cluster, request.key()).await => {
+            return from_image::refusal();
+        }
         Some(cluster) => match member::admit(&host, cluster, &access, &context, request).await {
             Ok(reply) => return reply,
             Err(own) => own,
@@ -212,7 +216,7 @@ async fn answer(host: &Host, access: &Access, version: i16, request: Request) ->
         Request::OffsetDelete(asked) => k47_offset_delete::handle(host, access, asked).await.into(),
         Request::SaslHandshake(_) => k17_sasl_handshake::handle().into(),
         Request::SaslAuthenticate(_) => k36_sasl_authenticate::handle().into(),
-        Request::ApiVersions(_) => k18_api_versions::handle(host).into(),
+        Request::ApiVersions(_) => k18_api_versions::handle(host, version).into(),
         Request::DeleteTopics(asked) => k20_delete_topics::handle(host, access, version, asked).await.into(),
         Request::DeleteRecords(asked) => k21_delete_records::handle(host, access, asked).await.into(),
         Request::InitProducerId(asked) => k22_init_producer_id::handle(host, access, &asked).into(),
@@ -223,7 +227,7 @@ async fn answer(host: &Host, access: &Access, version: i16, request: Request) ->
         Request::DescribeAcls(asked) => k29_describe_acls::handle(host, access, &asked)?.into(),
         Request::CreateAcls(asked) => k30_create_acls::handle(host, access, &asked).into(),
         Request::DeleteAcls(asked) => k31_delete_acls::handle(host, access, &asked).into(),
-        Request::DescribeConfigs(asked) => k32_describe_configs::handle(host, access, asked)?.into(),
+        Request::DescribeConfigs(asked) => k32_describe_configs::handle(host, access, asked).await?.into(),
         Request::AlterConfigs(asked) => k33_alter_configs::handle(host, access, asked).await.into(),
         Request::DescribeLogDirs(asked) => k35_describe_log_dirs::handle(host, access, asked).await?.into(),
         Request::CreatePartitions(asked) => k37_create_partitions::handle(host, access, asked).await.into(),
