@@ -1,17 +1,21 @@
 //! Hosts join clusters of earlier versions of Apache Kafka.
 
 use super::refused::is_refused;
-use super::{NODE, PATIENCE, Trial};
+use super::{NODE, PATIENCE, Trial, verbatim};
 use anyhow::{Context, ensure};
 use regex::Regex;
 use rustix::process::Signal;
 use verbatim_tests::BesideLog as _;
+use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{not_run, soak, tools};
+use verbatim_tests::{not_run, soak, tools, wait_for};
+use verbatim_wire::messages::DescribeClusterRequest;
 
 /// The newest version, which all other tests use. `make soak` installs those between it and the oldest one.
 const CURRENT: &str = "4.4.0";
+/// Each broker is a rack.
+const RACKS: [&str; 3] = ["1:broker.rack=b", "2:broker.rack=c", "3:broker.rack=a"];
 
 #[test]
 fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
@@ -36,23 +40,54 @@ fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
 
 fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
     let selected = format!("version={version}");
-    let settings = [LIVELY, &["default.replication.factor=3", &selected]].concat();
+    let settings = [LIVELY, &RACKS, &["default.replication.factor=3", "controllers=all", &selected]].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let controllers = ["--controllers", &kafka.controllers()];
     if needs_controllers {
         is_refused(&kafka, &Home::new()?, &[], "set --controllers")?;
     }
+    any_controller_may_come_first(&kafka)?;
     let Some(mut trial) = Trial::start(kafka, if needs_controllers { &controllers } else { &[] })? else {
         return Ok(());
     };
     let done = trial
         .ordinary_topics_are_moved(version)
         .and_then(|()| trial.copies_survive_a_kill())
+        .and_then(|()| trial.features_are_those_of_stock_brokers())
         .and_then(|()| trial.all_copies_are_promoted());
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
 }
 
+/// Checks that a host finds the active controller after a standby, which names no address before Kafka 3.9.
+fn any_controller_may_come_first(kafka: &Kafka) -> anyhow::Result<()> {
+    let (all, home) = (kafka.controllers(), Home::new()?);
+    let data = home.data().display().to_string();
+    all.split(',').try_for_each(|first| {
+        let join =
+            ["--node-id=100", "--join", &kafka.bootstrap(), "--controllers", &format!("{first},{all}")];
+        verbatim(&[&["serve", "--dry-run", "--listen=127.0.0.1:0", "--data", &data], &join[..]].concat())?
+            .success()
+            .map(drop)
+    })
+}
+
 impl Trial {
+    /// Stops the only broker in the host's rack. Before Kafka 3.9, the amended registration has a new epoch.
+    fn the_host_changes_its_rack(&mut self) -> anyhow::Result<()> {
+        let host = Client::connect(self.host.address())?;
+        let rack = || {
+            let brokers = host.call(&DescribeClusterRequest::default())?.brokers;
+            anyhow::Ok(brokers.into_iter().find(|one| one.broker_id == NODE).and_then(|own| own.rack))
+        };
+        let before = wait_for("rack", PATIENCE, rack)?;
+        let broker =
+            RACKS.iter().position(|setting| setting.ends_with(before.as_str())).context("no such rack")? + 1;
+        self.kafka.freeze(broker, true)?;
+        wait_for("another rack", PATIENCE, || Ok(rack()?.filter(|now| *now != before)))?;
+        self.kafka.freeze(broker, false)?;
+        self.copies_are_identical()
+    }
+
     /// Repeats moves in long runs, because the conditions for their end differ between versions.
     fn ordinary_topics_are_moved(&mut self, version: &str) -> anyhow::Result<()> {
         // From 4.3 on, the host refuses ordinary topics.
@@ -70,8 +105,9 @@ impl Trial {
 
     fn copies_survive_a_kill(&mut self) -> anyhow::Result<()> {
         self.copies_of_every_kind_are_replicated()?;
+        self.the_host_changes_its_rack()?;
         self.host.signal(Signal::KILL)?;
-        verbatim_tests::wait_for("another leader", PATIENCE, || {
+        wait_for("another leader", PATIENCE, || {
             let partitions = self.partitions("orders")?;
             let is_led = partitions.iter().all(|one| one.leader_id.0 != NODE && one.leader_id.0 >= 0);
             Ok(is_led.then_some(()))
