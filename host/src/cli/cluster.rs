@@ -1,21 +1,26 @@
-//! `verbatim cluster`: shows the state of copies in a Kafka cluster, and takes a host out of it.
+//! `verbatim cluster`: shows the state of copies in a Kafka cluster, elects leaders for them, and takes a host out of it.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
 
-use super::client::Bootstrap;
+use super::client::{Bootstrap, ClientProperties};
 use super::connect;
 use super::control::Operation;
 use super::control::client::{HostAddress, print_progress};
 use super::output::Output;
+use super::patience::patiently;
 use super::serve::ServeOptions;
 
 /// The topic in which hosts record their copies.
 pub(super) const RECORDS: &str = "__verbatim";
 
+mod elect;
+mod logs;
+mod ranking;
 mod status;
 mod survey;
 
@@ -23,8 +28,13 @@ mod survey;
 pub(super) enum Cluster {
     /// Show the brokers of a cluster, and the replicas of each copy with their lag
     ///
-    /// The exit code is 1 if a copy has no leader or too few in-sync replicas.
+    /// The exit code is 1 if a copy has no leader or fewer replicas than requested or in sync.
     Status,
+    /// Give each partition of a copy that has no leader to the running replica with the most data
+    ///
+    /// This is an unclean election: records that this replica lacks are lost, unless a mirror copies them again. It needs
+    /// no running host. The exit code is 1 if a partition remains without a leader.
+    Elect(elect::Elect),
     /// Take a running host out of its cluster
     ///
     /// The command moves all partitions to their other replicas, stops the host, and removes its registration. It refuses
@@ -43,22 +53,51 @@ pub(super) async fn missing_replicas(
     bootstrap: &Bootstrap,
     topics: &BTreeSet<&str>,
 ) -> anyhow::Result<Vec<String>> {
-    Ok(survey::survey(bootstrap).await?.problems_of(|topic| topics.contains(topic)))
+    Ok(survey::survey(bootstrap, &connect::connect(bootstrap).await?)
+        .await?
+        .problems_of(|topic| topics.contains(topic)))
+}
+
+/// Returns the options with which another command reads the same files as this one.
+pub(super) fn file_options(config: Option<&Path>, properties: Option<&ClientProperties>) -> String {
+    let properties = match properties {
+        Some(ClientProperties::File(file)) => Some(file.as_path()),
+        _ => None,
+    };
+    let option =
+        |name: &str, file: Option<&Path>| Some(format!(" --{name}={}", quoted(&file?.to_string_lossy())));
+    [option("config-file", config), option("command-config", properties)].into_iter().flatten().collect()
+}
+
+/// Quotes a word for a shell if necessary.
+fn quoted(word: &str) -> String {
+    let is_plain = |char: char| char.is_ascii_alphanumeric() || "-_.,:/".contains(char);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
 }
 
 impl Cluster {
     pub(super) fn run(
         self,
         file: &ServeOptions,
-        bootstrap: &Bootstrap,
+        (bootstrap, files): (&Bootstrap, &str),
         output: Output,
     ) -> anyhow::Result<ExitCode> {
         match self {
             Self::Status => {
-                let status = connect::block_on(survey::survey(bootstrap))?;
+                let survey = patiently(bootstrap, async |first| survey::survey(bootstrap, first).await);
+                let mut status = connect::block_on(survey)?;
+                status.advise(&format!(
+                    "verbatim cluster elect --bootstrap-server {}{files}",
+                    quoted(&bootstrap.address)
+                ));
                 output.write("cluster", &status, || status.lines())?;
                 Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
             }
+            Self::Elect(elect) => connect::block_on(elect.run(bootstrap, output)).map(|()| ExitCode::SUCCESS),
             Self::Leave(Leave { host }) => {
                 let done = host.request(file, Operation::Leave, &[], print_progress(output))?;
                 let node = done.get("node").and_then(Value::as_i64).unwrap_or_default();
@@ -66,5 +105,17 @@ impl Cluster {
                 Ok(ExitCode::SUCCESS)
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_name_cannot_add_a_command() {
+        let properties = ClientProperties::File("a'; $(b)".into());
+        let options = file_options(Some(Path::new("/etc/verbatim.toml")), Some(&properties));
+        assert_eq!(options, r" --config-file=/etc/verbatim.toml --command-config='a'\''; $(b)'");
     }
 }

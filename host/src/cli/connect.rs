@@ -10,9 +10,11 @@ use verbatim::wire::client::{ClientConfig, ClientError, Connection, Security};
 use verbatim::wire::error::{ErrorCode, describe};
 use verbatim::wire::messages::DescribeConfigsRequest;
 use verbatim::wire::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim::wire::messages::metadata_response::MetadataResponseBroker;
 use verbatim::wire::protocol::StrBytes;
 
 use super::client::Bootstrap;
+use super::patience::Temporary;
 
 /// The broker to connect to if none is specified.
 pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
@@ -38,8 +40,8 @@ pub(super) async fn connect(bootstrap: &Bootstrap) -> anyhow::Result<Connection>
 }
 
 /// Checks that a broker of the cluster responds, so that the operator does not have to wait for a dead or frozen one.
-pub(super) async fn reach(cluster: &ClusterConfig) -> anyhow::Result<()> {
-    connect_any(cluster.bootstrap.iter().cloned(), &cluster.client.security).await.map(drop)
+pub(super) async fn reach(cluster: &ClusterConfig) -> anyhow::Result<Connection> {
+    connect_any(cluster.bootstrap.iter().cloned(), &cluster.client.security).await
 }
 
 /// Tries the addresses in order. If one does not respond in time, the next one is tried in parallel.
@@ -113,9 +115,30 @@ pub(super) fn host_port(text: &str) -> Option<(String, u16)> {
 
 /// Returns the error code and message of a response as an error, unless the code is 0.
 pub(super) fn check(code: i16, text: Option<&StrBytes>) -> anyhow::Result<()> {
-    match (code, text) {
-        (0, _) => Ok(()),
-        (code, Some(text)) if !text.is_empty() => anyhow::bail!("{}: {}", describe(code), text.as_str()),
-        (code, _) => anyhow::bail!("{}", describe(code)),
-    }
+    let text = match (code, text) {
+        (0, _) => return Ok(()),
+        (code, Some(text)) if !text.is_empty() => format!("{}: {}", describe(code), text.as_str()),
+        (code, _) => describe(code),
+    };
+    // Clients retry a missing topic because it may be created soon. An operator has usually mistyped its name.
+    let may_pass = |code: ErrorCode| code.is_retriable() && code != ErrorCode::UnknownTopicOrPartition;
+    Err(if ErrorCode::from_number(code).is_some_and(may_pass) {
+        Temporary(text).into()
+    } else {
+        anyhow::anyhow!(text)
+    })
+}
+
+/// Connects to a broker that Metadata lists.
+pub(super) async fn connect_listed(
+    broker: &MetadataResponseBroker,
+    security: &Security,
+) -> anyhow::Result<Connection> {
+    connect_any([address_of(broker)].into_iter(), security).await
+}
+
+/// Returns HOST:PORT of a broker that Metadata lists.
+pub(super) fn address_of(broker: &MetadataResponseBroker) -> String {
+    let (host, port) = (broker.host.as_str(), broker.port);
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

@@ -19,6 +19,7 @@ mod logging;
 mod mirror;
 mod module;
 mod output;
+mod patience;
 mod produce;
 mod promote;
 mod serve;
@@ -55,7 +56,7 @@ struct Cli {
     /// Format of the results on stdout [default: text]
     #[arg(long, global = true, env = "VERBATIM_OUTPUT", value_enum, help_heading = GENERAL)]
     output: Option<Output>,
-    /// Broker that `topic`, `cluster status`, `promote` and `produce` connect to, and the default target of `mirror` [default:
+    /// Broker that `topic`, `cluster`, `promote` and `produce` connect to, and the default target of `mirror` [default:
     /// 127.0.0.1:9092]
     #[arg(long, global = true, env = "VERBATIM_BOOTSTRAP_SERVER", value_name = "HOST:PORT,..", help_heading = GENERAL)]
     bootstrap_server: Option<String>,
@@ -83,7 +84,7 @@ enum Command {
     /// Create, describe, list or delete topics
     #[command(subcommand)]
     Topic(topic::Topic),
-    /// Show the state of copies in a Kafka cluster, or take a host out of it
+    /// Show the state of copies in a Kafka cluster, elect leaders for them, or take a host out of the cluster
     #[command(subcommand)]
     Cluster(cluster::Cluster),
     /// Copy topics from any Kafka cluster into a host, byte for byte
@@ -132,6 +133,7 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
     // The logs of the demo's hosts are of no interest to its user.
     logging::start(log_format, if matches!(cli.command, Command::Demo(_)) { "error" } else { "info" })?;
     let bootstrap = cli.bootstrap_server.or(settings.bootstrap_server);
+    let files = cluster::file_options(cli.config_file.as_deref(), cli.command_config.as_ref());
     let properties = cli.command_config.or(settings.command_config);
     let bootstrap = Bootstrap {
         address: bootstrap.unwrap_or_else(|| connect::DEFAULT_BOOTSTRAP.to_owned()),
@@ -141,7 +143,7 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Demo(demo) => demo.run(),
         Command::Verify(verify) => return verify.run(settings.verify, &bootstrap.security, output),
         Command::Health(health) => return health.run(&settings.serve, &bootstrap.security, output),
-        Command::Cluster(cluster) => return cluster.run(&settings.serve, &bootstrap, output),
+        Command::Cluster(cluster) => return cluster.run(&settings.serve, (&bootstrap, &files), output),
         Command::Completions(completions) => completions.run(Cli::command()),
         Command::Man(man) => man.run(Cli::command()),
         Command::Serve(serve) => serve.run(settings.serve, &bootstrap.security, output),

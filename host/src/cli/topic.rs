@@ -19,8 +19,9 @@ use verbatim::wire::messages::{
 use verbatim::wire::protocol::StrBytes;
 
 use super::client::Bootstrap;
-use super::connect::{check, connect, is_host};
+use super::connect::{check, is_host};
 use super::output::{Output, table};
+use super::patience::patiently;
 
 /// The time limit for the broker, as sent in requests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -71,15 +72,33 @@ pub(super) enum Topic {
 
 impl Topic {
     pub(super) async fn run(self, bootstrap: &Bootstrap, output: Output) -> anyhow::Result<()> {
-        let broker = connect(bootstrap).await?;
+        let mut attempts = 0_u32;
+        let done = patiently(bootstrap, async |broker| {
+            attempts = attempts.saturating_add(1);
+            self.attempt(broker, output).await
+        });
+        match done.await {
+            Err(error)
+                if attempts > 1
+                    && matches!(self, Self::Create { dry_run: false, .. } | Self::Delete { .. }) =>
+            {
+                anyhow::bail!(
+                    "{error:#}; an earlier attempt of this command may have succeeded, see `verbatim topic list`"
+                )
+            }
+            done => done,
+        }
+    }
+
+    async fn attempt(&self, broker: &Connection, output: Output) -> anyhow::Result<()> {
         match self {
             Self::Create { name, partitions, replication_factor, config, dry_run } => {
                 let replicas = replication_factor.unwrap_or(DEFAULT_REPLICAS);
-                create(&broker, &name, (partitions, replicas), &config, dry_run, output).await
+                create(broker, name, (*partitions, replicas), config, *dry_run, output).await
             }
-            Self::Describe { name } => describe(&broker, &name, output).await,
-            Self::List => list(&broker, output).await,
-            Self::Delete { name } => delete(&broker, &name, output).await,
+            Self::Describe { name } => describe(broker, name, output).await,
+            Self::List => list(broker, output).await,
+            Self::Delete { name } => delete(broker, name, output).await,
         }
     }
 }
@@ -171,7 +190,10 @@ async fn describe(broker: &Connection, name: &str, output: Output) -> anyhow::Re
         name: name.to_owned(),
         id: format_topic_id(topic.topic_id),
         partitions: partitions(topic),
-        properties: own_properties(broker, name).await?,
+        properties: own_properties(broker, &[name])
+            .await?
+            .pop()
+            .context("the broker's answer names no topic")??,
     };
     output.write("topic", &described, || described.text())
 }
@@ -211,22 +233,34 @@ pub(super) fn check_topic(code: i16, name: &str) -> anyhow::Result<()> {
     check(code, None).with_context(|| format!("topic `{name}`"))
 }
 
-/// Returns the properties that are set for the topic itself, as opposed to defaults.
+/// The properties that are set for a topic itself, as opposed to defaults.
+pub(super) type Properties = BTreeMap<String, String>;
+
+/// Returns the properties of these topics in order, with one request.
 pub(super) async fn own_properties(
     broker: &Connection,
-    name: &str,
-) -> anyhow::Result<BTreeMap<String, String>> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(StrBytes::from_string(name.to_owned()))
-        .with_configuration_keys(None);
-    let answer = broker.call(&DescribeConfigsRequest::default().with_resources(vec![resource])).await?;
-    let result = answer.results.first().context("the broker's response contains no topic")?;
-    check(result.error_code, result.error_message.as_ref())?;
-    let own = result.configs.iter().filter(|row| row.config_source == FROM_TOPIC);
-    Ok(own
-        .map(|row| (row.name.to_string(), row.value.as_ref().map(ToString::to_string).unwrap_or_default()))
-        .collect())
+    names: &[&str],
+) -> anyhow::Result<Vec<anyhow::Result<Properties>>> {
+    let resource = |name: &&str| {
+        DescribeConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(StrBytes::from_string((*name).to_owned()))
+            .with_configuration_keys(None)
+    };
+    let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
+    let answer = broker.call(&request).await?;
+    let properties = |name: &&str| {
+        let result = answer.results.iter().find(|result| result.resource_name.as_str() == *name);
+        let result = result.context("the broker's response contains no topic")?;
+        check(result.error_code, result.error_message.as_ref())?;
+        let own = result.configs.iter().filter(|row| row.config_source == FROM_TOPIC);
+        Ok(own
+            .map(|row| {
+                (row.name.to_string(), row.value.as_ref().map(ToString::to_string).unwrap_or_default())
+            })
+            .collect())
+    };
+    Ok(names.iter().map(properties).collect())
 }
 
 fn partitions(topic: &MetadataResponseTopic) -> Vec<DescribedPartition> {
@@ -260,7 +294,7 @@ impl Described {
     }
 }
 
-fn topic_name(name: &str) -> TopicName {
+pub(super) fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 

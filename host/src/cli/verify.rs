@@ -8,6 +8,7 @@ use clap::Args;
 use regex::Regex;
 use verbatim::mirror::verify::{Options, Verification, Verifier};
 use verbatim::wire::client::Security;
+use verbatim::wire::messages::MetadataRequest;
 
 use super::connect::reach;
 use super::output::{Output, print_error};
@@ -24,6 +25,8 @@ const DRAWN_EVERY: Duration = Duration::from_millis(200);
 const BAR_COLUMNS: usize = 26;
 /// The exit code if the comparison could not be completed.
 const UNDECIDED: u8 = 2;
+/// The attempts of a request in a cluster with several brokers. They take 30 seconds, in which a failed leader is replaced.
+const FAILOVER_ATTEMPTS: u32 = 20;
 
 #[derive(Debug, Args)]
 pub(super) struct Verify {
@@ -59,12 +62,17 @@ impl Verify {
     }
 }
 
-async fn verify(options: Options, exclude: &[Regex]) -> anyhow::Result<Verification> {
-    let clusters = [Some(options.source.clone()), options.target.clone()];
-    let verifier = Verifier::new(options)?.exclude(exclude);
-    for cluster in clusters.iter().flatten() {
-        reach(cluster).await?;
+async fn verify(mut options: Options, exclude: &[Regex]) -> anyhow::Result<Verification> {
+    // Invalid options are reported before any connection.
+    Verifier::new(options.clone())?;
+    for cluster in [Some(&mut options.source), options.target.as_mut()].into_iter().flatten() {
+        let listed =
+            reach(cluster).await?.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await;
+        if listed.is_ok_and(|listed| listed.brokers.len() > 1) {
+            cluster.attempts_max = cluster.attempts_max.max(FAILOVER_ATTEMPTS);
+        }
     }
+    let verifier = Verifier::new(options)?.exclude(exclude);
     let drawing = terminal::shows_messages().then(|| tokio::spawn(draw(verifier.clone())));
     let report = verifier.verification().await;
     if let Some(drawing) = drawing {

@@ -1,5 +1,7 @@
 //! The state of the copies in a cluster, as text and as JSON.
 
+use std::collections::BTreeSet;
+
 use serde::Serialize;
 
 use super::super::output::table;
@@ -14,6 +16,8 @@ pub(super) struct Status {
     pub(super) cluster_id: String,
     /// The copies that need attention, each with the reason.
     pub(super) problems: Vec<String>,
+    /// The command that gives leaders to the partitions without one.
+    command: Option<String>,
     pub(super) brokers: Vec<BrokerStatus>,
     pub(super) copies: Vec<CopyStatus>,
 }
@@ -50,7 +54,7 @@ pub(super) enum State {
 }
 
 /// A partition of a copy.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub(super) struct CopyStatus {
     pub(super) topic: String,
     pub(super) partition: i32,
@@ -59,9 +63,12 @@ pub(super) struct CopyStatus {
     /// The requested number of replicas on stock brokers.
     pub(super) requested: usize,
     pub(super) replicas: Vec<ReplicaStatus>,
+    /// The lowest leader epoch of records that do not belong to the copy.
+    #[serde(skip)]
+    pub(super) epoch_boundary: i32,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct ReplicaStatus {
     pub(super) broker: i32,
     pub(super) in_sync: bool,
@@ -69,6 +76,42 @@ pub(super) struct ReplicaStatus {
     pub(super) end: Option<i64>,
     /// The number of offsets that it lacks, or null if this is unknown.
     pub(super) lag: Option<i64>,
+    /// The last leader epoch of the source in its log, and the end of that epoch. They are only known for stock brokers
+    /// while the partition has no leader.
+    pub(super) last_epoch: Option<i32>,
+    pub(super) last_epoch_end: Option<i64>,
+    /// True if a host answers that it does not have the partition, for example because its disk was replaced.
+    pub(super) lacks_log: bool,
+    #[serde(skip)]
+    pub(super) is_host: bool,
+}
+
+impl ReplicaStatus {
+    pub(super) fn new(broker: i32, in_sync: bool) -> Self {
+        Self { broker, in_sync, ..Self::default() }
+    }
+
+    /// Describes the replica. `lag` is used if it is known, and otherwise the end of its log.
+    fn describe(&self, brokers: &[BrokerStatus]) -> String {
+        let state = brokers.iter().find(|broker| broker.id == self.broker).map(|broker| broker.state);
+        let state = match (state, self.lag, self.copied_end()) {
+            (Some(State::Fenced) | None, ..) => "not running".to_owned(),
+            (Some(State::Unreachable), ..) => "unreachable".to_owned(),
+            (_, Some(lag), _) => format!("{lag} offsets behind"),
+            (_, _, Some(end)) => match self.last_epoch {
+                Some(epoch) => format!("ends at {end} in epoch {epoch}"),
+                None => format!("ends at {end}"),
+            },
+            _ if self.lacks_log => "has no log".to_owned(),
+            _ => "lag unknown".to_owned(),
+        };
+        format!("{} ({state})", self.broker)
+    }
+}
+
+/// Lists brokers by their ids.
+pub(super) fn listed<'a>(brokers: impl IntoIterator<Item = &'a i32>) -> String {
+    brokers.into_iter().map(i32::to_string).collect::<Vec<_>>().join(", ")
 }
 
 impl CopyStatus {
@@ -87,22 +130,12 @@ impl CopyStatus {
     fn problem(&self, brokers: &[BrokerStatus]) -> Option<String> {
         let of = |id: i32| brokers.iter().find(|broker| broker.id == id);
         let is_host = |id: i32| of(id).is_some_and(|broker| broker.kind == Kind::Verbatim);
-        let missing = self.replicas.iter().filter(|replica| !replica.in_sync).map(|replica| {
-            let state = match of(replica.broker).map(|broker| broker.state) {
-                Some(State::Running) => match replica.lag {
-                    Some(lag) => format!("{lag} offsets behind"),
-                    None => "lag unknown".to_owned(),
-                },
-                Some(State::Unreachable) => "unreachable".to_owned(),
-                Some(State::Fenced) | None => "not running".to_owned(),
-            };
-            format!("{} ({state})", replica.broker)
-        });
-        let missing: Vec<String> = missing.collect();
+        let missing = self.replicas.iter().filter(|replica| !replica.in_sync || self.leader < 0);
+        let missing: Vec<String> = missing.map(|replica| replica.describe(brokers)).collect();
         let stock = self.replicas.iter().filter(|replica| !is_host(replica.broker)).count();
         let name = format!("{}-{}", self.topic, self.partition);
         if self.leader < 0 {
-            return Some(format!("{name} has no leader; not in sync: {}", missing.join(", ")));
+            return Some(format!("{name} has no leader; replicas: {}", missing.join(", ")));
         }
         if of(self.leader).is_some_and(|broker| broker.state == State::Unreachable) {
             return Some(format!("{name} is unavailable: its leader {} is unreachable", self.leader));
@@ -115,8 +148,18 @@ impl CopyStatus {
                 missing.join(", ")
             ));
         }
-        (stock < self.requested)
-            .then(|| format!("{name} has {stock} of {} requested replicas on stock brokers", self.requested))
+        let is_wanted = |broker: &&BrokerStatus| {
+            broker.state == State::Fenced && self.replicas.iter().all(|replica| replica.broker != broker.id)
+        };
+        (stock < self.requested).then(|| {
+            let stopped = listed(brokers.iter().filter(is_wanted).map(|broker| &broker.id));
+            let cause = if stopped.is_empty() {
+                stopped
+            } else {
+                format!("; brokers that are not running: {stopped}")
+            };
+            format!("{name} has {stock} of {} requested replicas on stock brokers{cause}", self.requested)
+        })
     }
 
     fn row(&self) -> Vec<String> {
@@ -142,9 +185,26 @@ fn shown(value: Option<impl ToString>) -> String {
 impl Status {
     pub(super) fn new(cluster_id: String, brokers: Vec<BrokerStatus>, mut copies: Vec<CopyStatus>) -> Self {
         copies.iter_mut().for_each(CopyStatus::set_lags);
-        let mut status = Self { cluster_id, problems: Vec::new(), brokers, copies };
+        let mut status = Self { cluster_id, problems: Vec::new(), command: None, brokers, copies };
         status.problems = status.problems_of(|_| true);
         status
+    }
+
+    /// Returns the partitions without a leader for which a replica can be elected.
+    fn electable(&self) -> impl Iterator<Item = &CopyStatus> {
+        self.copies.iter().filter(|copy| copy.leader < 0 && !copy.ranking().is_empty())
+    }
+
+    /// Returns the brokers that do not answer, and may have the most data of these partitions.
+    fn silent(&self) -> BTreeSet<i32> {
+        self.electable().flat_map(CopyStatus::silent).collect()
+    }
+
+    /// Adds the command that elects leaders, if it is needed. `elect` is that command with the options for this cluster.
+    pub(super) fn advise(&mut self, elect: &str) {
+        let option = if self.silent().is_empty() { "" } else { " --allow-unresponsive-brokers" };
+        let is_needed = self.electable().next().is_some();
+        self.command = is_needed.then(|| format!("{elect}{option}"));
     }
 
     /// Returns the problems of the copies with these names.
@@ -160,6 +220,12 @@ impl Status {
             let more = self.problems.len().saturating_sub(PROBLEMS_MAX);
             lines.push(format!("{more} more partitions have problems"));
         }
+        lines.extend(self.command.iter().map(|command| match listed(&self.silent()).as_str() {
+            "" => format!("to elect the replicas with the most data, run: {command}"),
+            silent => format!(
+                "start the brokers that may have more data ({silent}), or give up that data with: {command}"
+            ),
+        }));
         let heading = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
         let mut brokers = vec![heading(&["BROKER", "ADDRESS", "KIND", "STATE", "COPIES LED"])];
         brokers.extend(self.brokers.iter().map(|broker| {
@@ -191,13 +257,18 @@ mod tests {
 
     fn copy(partition: i32, leader: i32, replicas: &[(i32, bool, i64)]) -> CopyStatus {
         let replica = |(broker, in_sync, end): &(i32, bool, i64)| ReplicaStatus {
-            broker: *broker,
-            in_sync: *in_sync,
             end: (*end >= 0).then_some(*end),
-            lag: None,
+            ..ReplicaStatus::new(*broker, *in_sync)
         };
         let replicas = replicas.iter().map(replica).collect();
-        CopyStatus { topic: "orders".to_owned(), partition, leader, requested: 2, replicas }
+        CopyStatus {
+            topic: "orders".to_owned(),
+            partition,
+            leader,
+            requested: 2,
+            replicas,
+            epoch_boundary: 100,
+        }
     }
 
     #[test]
@@ -222,8 +293,9 @@ mod tests {
         ];
         let expected = "\
 orders-1 has 1 of 3 replicas in sync; missing: 1 (40 offsets behind), 2 (not running)
-orders-2 has no leader; not in sync: 4 (lag unknown), 2 (not running)
-orders-3 has 1 of 2 requested replicas on stock brokers
+orders-2 has no leader; replicas: 4 (ends at 100), 2 (not running)
+orders-3 has 1 of 2 requested replicas on stock brokers; brokers that are not running: 2
+start the brokers that may have more data (2), or give up that data with: elect --allow-unresponsive-brokers
 BROKER  ADDRESS       KIND      STATE    COPIES LED
 1       kafka-1:9092  kafka     running  0
 2       ?             unknown   fenced   0
@@ -233,7 +305,9 @@ orders  0          4       4,1,3    100  1: 10, 3: 0
 orders  1          4       4        100  1: 40, 2: ?
 orders  2          none             ?    4: ?, 2: ?
 orders  3          4       4,1      0    1: 0";
-        assert_eq!(Status::new("id".to_owned(), brokers, copies).lines().to_string(), expected);
+        let mut status = Status::new("id".to_owned(), brokers, copies);
+        status.advise("elect");
+        assert_eq!(status.lines().to_string(), expected);
     }
 
     #[test]

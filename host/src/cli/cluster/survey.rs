@@ -10,30 +10,26 @@ use verbatim::batch::{Batch, frames};
 use verbatim::broker::format_topic_id;
 use verbatim::client::cluster::{Cluster, ClusterConfig, Partition, check_member};
 use verbatim::client::fetch::{FetchOnce, Place, Stop};
-use verbatim::wire::ApiKey;
 use verbatim::wire::client::{ClientConfig, ClientError, Connection, Security};
 use verbatim::wire::error::ErrorCode;
-use verbatim::wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim::wire::messages::metadata_request::MetadataRequestTopic;
 use verbatim::wire::messages::{
-    BrokerId, DescribeClusterRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse, TopicName,
+    BrokerId, DescribeClusterRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 use verbatim::wire::protocol::StrBytes;
 
 use super::super::Usage;
 use super::super::client::Bootstrap;
-use super::super::connect::{CONNECT_MAX, connect, is_host};
+use super::super::connect::{CONNECT_MAX, address_of, is_host};
+use super::super::patience::{Temporary, is_in_cluster};
 use super::RECORDS;
+use super::logs::{self, Named};
 use super::status::{BrokerStatus, CopyStatus, Kind, ReplicaStatus, State, Status};
 
 /// The maximum size of an answer with records in bytes.
 const ANSWER_BYTES: usize = 8 << 20;
 /// The lowest node id of spare brokers, which are replicas only while a host raises leader epochs.
 const SPARE_MIN: i32 = i32::MAX / 2;
-/// The replica id with which followers also answer ListOffsets.
-const ANY_REPLICA: i32 = -2;
-/// The timestamp that stands for the log end in ListOffsets.
-const LATEST: i64 = -1;
 
 /// The part of a record about a copy that this command needs.
 #[derive(Deserialize)]
@@ -41,11 +37,13 @@ struct Recorded {
     /// The number of replicas on stock brokers.
     replicas: usize,
     #[serde(default)]
+    epoch_boundary: i32,
+    #[serde(default)]
     promotion: serde_json::Value,
 }
 
-/// A partition by topic name and number.
-type Named = (String, i32);
+/// The partitions of a broker. Those without a leader have the boundary of their epochs.
+type Places = BTreeMap<Named, Option<i32>>;
 
 /// The records by topic id.
 type Records = BTreeMap<String, Recorded>;
@@ -53,25 +51,38 @@ type Records = BTreeMap<String, Recorded>;
 /// The answers of a broker about itself and its replicas.
 struct Answered {
     kind: Kind,
-    ends: BTreeMap<Named, i64>,
+    ends: BTreeMap<Named, Result<i64, i16>>,
+    epochs: BTreeMap<Named, (i32, i64)>,
 }
 
-/// Asks all brokers of the cluster.
-pub(super) async fn survey(bootstrap: &Bootstrap) -> anyhow::Result<Status> {
-    let first = connect(bootstrap).await?;
+impl Answered {
+    fn fill(&self, place: &Named, replica: &mut ReplicaStatus) {
+        const ABSENT: [ErrorCode; 2] = [ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownTopicOrPartition];
+        let end = self.ends.get(place);
+        replica.is_host = self.kind == Kind::Verbatim;
+        replica.end = end.and_then(|end| end.ok());
+        // A stock broker gives the same answer until it has read the metadata.
+        replica.lacks_log = replica.is_host && ABSENT.iter().any(|code| end == Some(&Err(code.number())));
+        (replica.last_epoch, replica.last_epoch_end) = self.epochs.get(place).copied().unzip();
+    }
+}
+
+/// Asks all brokers of the cluster to which `first` belongs.
+pub(super) async fn survey(bootstrap: &Bootstrap, first: &Connection) -> anyhow::Result<Status> {
     let metadata = first.call(&MetadataRequest::default().with_topics(None)).await?;
     // A standalone host has no records, and its users need no permission for them.
-    let is_cluster = first.version_of(ApiKey::DescribeQuorum).is_ok();
-    let recorded = match is_cluster && has_records(&first).await? {
+    let recorded = match is_in_cluster(first) && has_records(first).await? {
         true => read_records(bootstrap).await.with_context(|| format!("cannot read topic {RECORDS}"))?,
         false => BTreeMap::new(),
     };
     let mut copies = copies(&metadata, &recorded);
     let mut asked = JoinSet::new();
     for broker in &metadata.brokers {
-        let (id, address) = (broker.node_id.0, format!("{}:{}", broker.host.as_str(), broker.port));
+        let (id, address) = (broker.node_id.0, address_of(broker));
         let has_replica = |copy: &&CopyStatus| copy.replicas.iter().any(|replica| replica.broker == id);
-        let places = copies.iter().filter(has_replica).map(|copy| (copy.topic.clone(), copy.partition));
+        let places = copies.iter().filter(has_replica).map(|copy| {
+            ((copy.topic.clone(), copy.partition), (copy.leader < 0).then_some(copy.epoch_boundary))
+        });
         let (places, security) = (places.collect(), bootstrap.security.clone());
         let cluster = (bootstrap.address.clone(), metadata.cluster_id.clone());
         asked.spawn(async move { (id, ask(id, (&address, cluster), security, places).await) });
@@ -89,16 +100,16 @@ pub(super) async fn survey(bootstrap: &Bootstrap) -> anyhow::Result<Status> {
         let place = (copy.topic.clone(), copy.partition);
         for replica in &mut copy.replicas {
             let answer = answers.get(&replica.broker).and_then(|answer| answer.as_ref().ok());
-            replica.end = answer.and_then(|answer| answer.ends.get(&place).copied());
+            answer.into_iter().for_each(|answer| answer.fill(&place, replica));
         }
     }
-    let fenced = fenced(&first, &metadata, &copies).await;
+    let fenced = fenced(first, &metadata).await;
     let running = metadata.brokers.iter().map(|broker| {
         let id = broker.node_id.0;
         let answer = answers.remove(&id).and_then(Result::ok);
         BrokerStatus {
             id,
-            address: Some(format!("{}:{}", broker.host.as_str(), broker.port)),
+            address: Some(address_of(broker)),
             state: if answer.is_some() { State::Running } else { State::Unreachable },
             kind: answer.map_or(Kind::Unknown, |answer| answer.kind),
             leads: copies.iter().filter(|copy| copy.leader == id).count(),
@@ -143,17 +154,15 @@ fn copies(metadata: &MetadataResponse, recorded: &Records) -> Vec<CopyStatus> {
             continue;
         }
         for partition in &topic.partitions {
-            let replica = |broker: &BrokerId| ReplicaStatus {
-                broker: broker.0,
-                in_sync: partition.isr_nodes.contains(broker),
-                end: None,
-                lag: None,
-            };
+            let replica =
+                |broker: &BrokerId| ReplicaStatus::new(broker.0, partition.isr_nodes.contains(broker));
             copies.push(CopyStatus {
                 topic: named(topic.name.as_ref()).to_owned(),
                 partition: partition.partition_index,
                 leader: partition.leader_id.0,
                 requested: record.replicas,
+                // From the beginning of a promotion on, all records belong to the topic.
+                epoch_boundary: if record.promotion.is_null() { record.epoch_boundary } else { i32::MAX },
                 replicas: partition
                     .replica_nodes
                     .iter()
@@ -180,7 +189,7 @@ async fn read_records(bootstrap: &Bootstrap) -> anyhow::Result<Records> {
         let fetched = cluster.fetch_once(&partition, place, leader_epoch, how).await;
         let fetched = fetched.map_err(|stop| match stop {
             Stop::Failed(error) => error.into(),
-            _ => anyhow::anyhow!("its leader or data has changed; run the command again"),
+            _ => anyhow::Error::new(Temporary("its leader or data has changed".to_owned())),
         })?;
         for frame in frames(&fetched.batches) {
             let batch = Batch::parse(frame.bytes())?;
@@ -198,7 +207,10 @@ async fn read_records(bootstrap: &Bootstrap) -> anyhow::Result<Records> {
         if is_end {
             return Ok(recorded);
         }
-        ensure!(fetched.next.offset > place.offset, "the broker returns no data at offset {}", place.offset);
+        ensure!(
+            fetched.next.offset > place.offset,
+            Temporary(format!("the broker returns no data at offset {}", place.offset))
+        );
         place = fetched.next;
     }
 }
@@ -209,7 +221,7 @@ async fn ask(
     id: i32,
     (address, (origin, cluster_id)): (&str, (String, Option<StrBytes>)),
     security: Security,
-    places: Vec<Named>,
+    places: Places,
 ) -> anyhow::Result<Result<Answered, ClientError>> {
     let config = ClientConfig { connect_max: CONNECT_MAX, security, ..ClientConfig::default() };
     let broker = match Connection::connect(address, config).await {
@@ -223,38 +235,26 @@ async fn ask(
     }
 }
 
-async fn describe(broker: &Connection, id: i32, places: Vec<Named>) -> Result<Answered, ClientError> {
+async fn describe(broker: &Connection, id: i32, places: Places) -> Result<Answered, ClientError> {
     let is_host = is_host(broker, id).await?;
-    let mut topics: BTreeMap<String, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for (topic, index) in places {
-        let partition = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(LATEST);
-        topics.entry(topic).or_default().push(partition);
-    }
-    let topic = |(name, partitions)| {
-        let name = TopicName(StrBytes::from_string(name));
-        ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
+    let kind = is_host.map_or(Kind::Unknown, |is_host| if is_host { Kind::Verbatim } else { Kind::Kafka });
+    let ends = logs::ends(broker, places.keys()).await?;
+    let leaderless: Vec<(Named, i32)> = match kind {
+        Kind::Kafka => places.into_iter().filter_map(|(place, boundary)| Some((place, boundary?))).collect(),
+        _ => Vec::new(),
     };
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(ANY_REPLICA))
-        .with_topics(topics.into_iter().map(topic).collect());
-    let listed = if request.topics.is_empty() { Vec::new() } else { broker.call(&request).await?.topics };
-    let ends = listed.iter().flat_map(|topic| {
-        let found = topic.partitions.iter().filter(|partition| partition.error_code == 0);
-        found.map(|partition| ((topic.name.to_string(), partition.partition_index), partition.offset))
-    });
-    Ok(Answered {
-        kind: is_host.map_or(Kind::Unknown, |is_host| if is_host { Kind::Verbatim } else { Kind::Kafka }),
-        ends: ends.collect(),
-    })
+    Ok(Answered { kind, ends, epochs: logs::last_epochs(broker, leaderless.into_iter()).await? })
 }
 
 /// Returns the brokers that are registered but do not run, as far as the cluster reports them.
-async fn fenced(first: &Connection, metadata: &MetadataResponse, copies: &[CopyStatus]) -> Vec<BrokerStatus> {
+async fn fenced(first: &Connection, metadata: &MetadataResponse) -> Vec<BrokerStatus> {
     // Brokers before Kafka 4.0 do not report fenced ones. Those with replicas are then still known.
     let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
     let reported = first.call(&request).await.map(|answer| answer.brokers).unwrap_or_default();
+    let replicas =
+        metadata.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.replica_nodes);
     let mut addresses: BTreeMap<i32, Option<String>> =
-        copies.iter().flat_map(|copy| copy.replicas.iter().map(|replica| (replica.broker, None))).collect();
+        replicas.filter(|node| node.0 < SPARE_MIN).map(|node| (node.0, None)).collect();
     addresses.extend(reported.iter().map(|broker| {
         let address = format!("{}:{}", broker.host.as_str(), broker.port);
         (broker.broker_id.0, Some(address))

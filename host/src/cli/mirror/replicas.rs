@@ -13,6 +13,8 @@ use super::super::cluster::missing_replicas;
 
 /// The pause between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest interval between two messages about missing replicas.
+const SHOWN_EVERY: Duration = Duration::from_secs(5);
 /// The time after which replicas that make no progress are given up.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -24,6 +26,7 @@ pub(super) async fn in_sync(target: &Bootstrap, snapshot: &Snapshot) -> anyhow::
     let topics: BTreeSet<&str> =
         snapshot.partitions.iter().map(|status| status.target_topic.as_str()).collect();
     let (mut before, mut progressed) = (Vec::new(), Instant::now());
+    let mut shown: Option<(String, Instant)> = None;
     loop {
         let missing = match missing_replicas(target, &topics).await {
             Ok(missing) => missing,
@@ -32,10 +35,15 @@ pub(super) async fn in_sync(target: &Bootstrap, snapshot: &Snapshot) -> anyhow::
         };
         let Some(first) = missing.first() else { return Ok(()) };
         if missing != before {
-            if before.is_empty() {
-                tracing::info!(partitions = missing.len(), "waiting until all replicas are in sync");
-            }
             progressed = Instant::now();
+        }
+        if shown.as_ref().is_none_or(|(reason, at)| reason != first && at.elapsed() >= SHOWN_EVERY) {
+            tracing::info!(
+                partitions = missing.len(),
+                reason = first,
+                "waiting until all replicas are in sync"
+            );
+            shown = Some((first.clone(), Instant::now()));
         }
         ensure!(
             progressed.elapsed() < PATIENCE,

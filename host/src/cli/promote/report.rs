@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use verbatim::mirror::inventory::Item;
-use verbatim::wire::client::Connection;
-use verbatim::wire::messages::MetadataRequest;
+use verbatim::wire::messages::MetadataResponse;
 
 use super::super::output::{Output, table};
 use super::request::{Outcome, Refusal};
@@ -27,15 +26,15 @@ struct Promoted<'a> {
 }
 
 /// Reports the result for each partition.
-pub(super) async fn report(
-    broker: &Connection,
+pub(super) fn report(
+    metadata: Option<MetadataResponse>,
     topics: &BTreeMap<String, Selected>,
     outcomes: &BTreeMap<String, Outcome>,
     output: Output,
 ) -> anyhow::Result<()> {
     let mut rows = Vec::new();
     // They are unknown if the connection was lost.
-    let mut known = partitions(broker).await.unwrap_or_default();
+    let mut known = metadata.map(partitions).unwrap_or_default();
     for (topic, outcome) in outcomes {
         let (result, reason, reasons) = match outcome {
             Outcome::Done(result) => (*result, None, &[][..]),
@@ -63,15 +62,14 @@ pub(super) async fn report(
 }
 
 /// Returns the partitions of all topics with their leader epochs.
-async fn partitions(broker: &Connection) -> anyhow::Result<BTreeMap<String, Vec<(i32, i32)>>> {
-    let answer = broker.call(&MetadataRequest::default().with_topics(None)).await?;
+fn partitions(answer: MetadataResponse) -> BTreeMap<String, Vec<(i32, i32)>> {
     let topics = answer.topics.into_iter().filter_map(|topic| {
         let mut partitions: Vec<_> =
             topic.partitions.iter().map(|one| (one.partition_index, one.leader_epoch)).collect();
         partitions.sort_unstable();
         Some((topic.name?.to_string(), partitions))
     });
-    Ok(topics.collect())
+    topics.collect()
 }
 
 fn text(promoted: &[Promoted<'_>]) -> Vec<String> {

@@ -1,6 +1,10 @@
-//! Asks a host to promote a topic.
+//! Asks a host to promote topics.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use anyhow::Context as _;
+use verbatim::wire::client::Connection;
 use verbatim::wire::error::ErrorCode;
 use verbatim::wire::messages::IncrementalAlterConfigsRequest;
 use verbatim::wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -12,6 +16,7 @@ use verbatim::wire::protocol::StrBytes;
 use verbatim::wire::topic_properties::{EXACT, PROMOTION};
 
 use super::super::connect::check;
+use super::super::patience::is_temporary;
 use super::super::topic::TOPIC_RESOURCE;
 use super::select::Selected;
 
@@ -54,42 +59,80 @@ pub(super) struct Refusal {
     pub(super) may_pass: bool,
 }
 
-/// Promotes a topic, or only checks whether this is possible. Also returns what the host knows about its source.
-pub(super) async fn promote(
-    (topic, selected): (&str, &Selected),
-    accepted: Accepted,
-    only_check: bool,
-) -> anyhow::Result<(Outcome, Option<SourceActivity>)> {
-    let answer = send(topic, selected, accepted, only_check).await?;
-    let limited = |text: &str| text.chars().take(REASON_CHARS_MAX).collect::<String>();
-    if answer.error_code == ErrorCode::ReassignmentInProgress.number() {
-        return Ok((Outcome::Runs(limited(answer.error_message.as_deref().unwrap_or_default())), None));
+/// The answer of a host about one topic.
+pub(super) struct Answer {
+    pub(super) outcome: Outcome,
+    /// The host's knowledge about the source.
+    pub(super) activity: Option<SourceActivity>,
+    /// True for a refusal with a retriable error.
+    pub(super) is_temporary: bool,
+}
+
+/// One request to a host.
+pub(super) struct Request {
+    pub(super) host: Arc<Connection>,
+    pub(super) is_in_cluster: bool,
+    pub(super) topics: Vec<(String, Selected)>,
+    pub(super) accepted: Accepted,
+    pub(super) only_check: bool,
+}
+
+impl Request {
+    /// Promotes the topics, or only checks whether this is possible. Returns an answer for each one, in order.
+    pub(super) async fn send(&self) -> anyhow::Result<Vec<Answer>> {
+        let mut results = self.call(&self.topics, self.accepted, self.only_check).await?;
+        let mut answers = Vec::new();
+        for topic in &self.topics {
+            let result = results.remove(&topic.0).context("the broker's answer omits a topic")?;
+            answers.push(self.answer(topic, result).await?);
+        }
+        Ok(answers)
     }
-    let Err(refused) = check(answer.error_code, answer.error_message.as_ref()) else {
-        let result = match (selected.is_copy(), only_check) {
-            (false, _) => "already normal",
-            (true, true) => "can be promoted",
-            (true, false) => "promoted",
+
+    async fn answer(
+        &self,
+        topic: &(String, Selected),
+        result: AlterConfigsResourceResponse,
+    ) -> anyhow::Result<Answer> {
+        let limited = |text: &str| text.chars().take(REASON_CHARS_MAX).collect::<String>();
+        let answer = |outcome| Answer { outcome, activity: SourceActivity::of(&result), is_temporary: false };
+        if result.error_code == ErrorCode::ReassignmentInProgress.number() {
+            return Ok(answer(Outcome::Runs(limited(result.error_message.as_deref().unwrap_or_default()))));
+        }
+        let Err(refused) = check(result.error_code, result.error_message.as_ref()) else {
+            return Ok(answer(Outcome::Done(match (topic.1.is_copy(), self.only_check) {
+                (false, _) => "already normal",
+                (true, true) => "can be promoted",
+                (true, false) => "promoted",
+            })));
         };
-        return Ok((Outcome::Done(result), SourceActivity::of(&answer)));
-    };
-    let obstacles = Obstacle::all_in(&refused.to_string());
-    let may_pass = if obstacles.is_empty() && answer.error_code == ErrorCode::PolicyViolation.number() {
-        // Hosts of earlier releases send no tokens. A mirror can resolve every obstacle that an operator could accept.
-        let all = Accepted { aborts: true, missing_records: true, unresponsive_brokers: true };
-        send(topic, selected, all, true).await?.error_code == 0
-    } else {
-        !obstacles.is_empty() && obstacles.iter().all(|obstacle| obstacle.may_pass())
-    };
-    let text = with_options(limited(&refused.to_string()), &obstacles);
-    Ok((
-        Outcome::Refused(Refusal {
-            text,
-            tokens: obstacles.into_iter().map(Obstacle::name).collect(),
-            may_pass,
-        }),
-        None,
-    ))
+        let obstacles = Obstacle::all_in(&refused.to_string());
+        let may_pass = if obstacles.is_empty() && result.error_code == ErrorCode::PolicyViolation.number() {
+            // Hosts of earlier releases send no tokens. A mirror can resolve every obstacle that an operator could accept.
+            let all = Accepted { aborts: true, missing_records: true, unresponsive_brokers: true };
+            self.call(std::slice::from_ref(topic), all, true).await?.values().any(|one| one.error_code == 0)
+        } else {
+            !obstacles.is_empty() && obstacles.iter().all(|obstacle| obstacle.may_pass())
+        };
+        let text = with_options(limited(&refused.to_string()), &obstacles);
+        let refusal = Refusal { text, tokens: obstacles.into_iter().map(Obstacle::name).collect(), may_pass };
+        Ok(Answer { is_temporary: is_temporary(&refused), ..answer(Outcome::Refused(refusal)) })
+    }
+
+    async fn call(
+        &self,
+        topics: &[(String, Selected)],
+        accepted: Accepted,
+        only_check: bool,
+    ) -> anyhow::Result<BTreeMap<String, AlterConfigsResourceResponse>> {
+        let resources =
+            topics.iter().map(|(name, selected)| resource(name, selected, accepted, self.is_in_cluster));
+        let request = IncrementalAlterConfigsRequest::default()
+            .with_resources(resources.collect())
+            .with_validate_only(only_check);
+        let results = self.host.call(&request).await?.responses;
+        Ok(results.into_iter().map(|result| (result.resource_name.to_string(), result)).collect())
+    }
 }
 
 /// Replaces the values of the property in a message with the options that set them.
@@ -103,13 +146,13 @@ fn with_options(text: String, obstacles: &[Obstacle]) -> String {
         .replace(&format!("{PROMOTION}={ABORT}"), "--open-transactions abort")
 }
 
-async fn send(
+fn resource(
     topic: &str,
     selected: &Selected,
     accepted: Accepted,
-    only_check: bool,
-) -> anyhow::Result<AlterConfigsResourceResponse> {
-    let Selected { host, properties, is_in_cluster, .. } = selected;
+    is_in_cluster: bool,
+) -> AlterConfigsResource {
+    let properties = &selected.properties;
     let config = |name: &'static str, value: Option<String>| {
         AlterableConfig::default()
             .with_name(StrBytes::from_static_str(name))
@@ -118,9 +161,9 @@ async fn send(
     };
     // This has no effect on a normal topic, unless its promotion was interrupted: then it completes it.
     let mut configs = vec![config(EXACT, None)];
-    if selected.is_copy() || *is_in_cluster {
+    if selected.is_copy() || is_in_cluster {
         configs
-            .push(config(PROMOTION, Some(accepted.words(*is_in_cluster)).filter(|words| !words.is_empty())));
+            .push(config(PROMOTION, Some(accepted.words(is_in_cluster)).filter(|words| !words.is_empty())));
     }
     if selected.is_copy() && !is_in_cluster {
         // A copy may have settings of its source that a normal topic of a host refuses.
@@ -131,14 +174,10 @@ async fn send(
             .is_some_and(|bytes: u64| bytes < SEGMENT_BYTES_MIN);
         configs.extend(is_small.then(|| config(SEGMENT_BYTES, Some(SEGMENT_BYTES_MIN.to_string()))));
     }
-    let resource = AlterConfigsResource::default()
+    AlterConfigsResource::default()
         .with_resource_type(TOPIC_RESOURCE)
         .with_resource_name(StrBytes::from_string(topic.to_owned()))
-        .with_configs(configs);
-    let request = IncrementalAlterConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_validate_only(only_check);
-    host.call(&request).await?.responses.pop().context("the broker's answer names no topic")
+        .with_configs(configs)
 }
 
 impl Accepted {

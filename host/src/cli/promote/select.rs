@@ -1,29 +1,29 @@
 //! Finds the topics to promote, and their hosts.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use anyhow::Context as _;
-use verbatim::client::cluster::check_member;
 use verbatim::mirror::inventory::{Inventory, Item, Note, State};
-use verbatim::mirror::selection::Selection;
-use verbatim::wire::client::Connection;
-use verbatim::wire::messages::{MetadataRequest, MetadataResponse};
+use verbatim::mirror::selection::{self, Selection};
 use verbatim::wire::topic_properties::{EXACT, REPORT};
 
 use super::super::Usage;
-use super::super::client::Bootstrap;
-use super::super::connect::{connect, is_host};
+use super::super::patience::{Patience, is_temporary};
 use super::super::terminal::print_message;
-use super::super::topic::own_properties;
+use super::super::topic::{Properties, own_properties};
+use super::hosts::Hosts;
+
+/// The maximum number of topics in one request.
+pub(super) const TOPICS_MAX: usize = 100;
 
 /// A topic to promote.
+#[derive(Clone, Default)]
 pub(super) struct Selected {
-    /// The host that leads it.
-    pub(super) host: Rc<Connection>,
-    pub(super) properties: BTreeMap<String, String>,
-    pub(super) is_in_cluster: bool,
+    /// The node id of the host that has described it.
+    pub(super) host: i32,
+    pub(super) properties: Properties,
+    /// The reason why the host cannot describe it, for example because it is being created.
+    pub(super) undescribed: Option<String>,
     /// The known differences between the copy and its source.
     pub(super) differences: Vec<Item>,
 }
@@ -32,38 +32,61 @@ impl Selected {
     pub(super) fn is_copy(&self) -> bool {
         self.properties.get(EXACT).is_some_and(|value| value == "true")
     }
-}
 
-/// Returns the selected topics, and the patterns without a match. Prints the topics that are left out.
-pub(super) async fn select(
-    first: &Rc<Connection>,
-    bootstrap: &Bootstrap,
-    selection: &Selection,
-) -> anyhow::Result<(BTreeMap<String, Selected>, Vec<String>)> {
-    let answer = first.call(&MetadataRequest::default().with_topics(None)).await?;
-    let named = || answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic)));
-    let selected = selection.select(named().map(|(name, topic)| (name, topic.is_internal)));
-    check_names(selection, &named().map(|(name, _)| name).collect(), &selected.topics)?;
-    selected.warnings.iter().for_each(|warning| print_message(warning));
-    Note::all(&selected.excluded.items).iter().for_each(|note| print_message(&format!("note: {note}")));
-    let is_in_cluster = answer.brokers.iter().any(|broker| broker.node_id != answer.controller_id);
-    let mut hosts = BTreeMap::from([(answer.controller_id.0, Rc::clone(first))]);
-    let mut topics = BTreeMap::new();
-    for (name, topic) in named().filter(|(name, _)| selected.topics.contains(*name)) {
-        let leader = topic.partitions.first().map_or(answer.controller_id, |partition| partition.leader_id).0;
-        if let Entry::Vacant(unknown) = hosts.entry(leader) {
-            let other = other_host(bootstrap, &answer, leader).await?;
-            unknown.insert(other.map_or_else(|| Rc::clone(first), Rc::new));
-        }
-        let host = Rc::clone(hosts.get(&leader).unwrap_or(first));
-        let properties = own_properties(&host, name).await?;
+    fn new(name: &str, host: i32, properties: anyhow::Result<Properties>) -> anyhow::Result<Self> {
+        let properties = match properties {
+            Err(error) if is_temporary(&error) => {
+                return Ok(Self { host, undescribed: Some(error.to_string()), ..Self::default() });
+            }
+            properties => properties?,
+        };
         let report = Inventory::from_report(properties.get(REPORT).map_or("", String::as_str)).with_context(|| {
             format!("the property {REPORT} of topic {name} is damaged or from a later release; run the mirror again, or remove it")
         })?;
         let differences = report.items.into_iter().filter(|item| item.state >= State::Different).collect();
-        topics.insert(name.to_owned(), Selected { host, properties, is_in_cluster, differences });
+        Ok(Self { host, properties, undescribed: None, differences })
     }
+}
+
+/// Returns the selected topics, and the patterns without a match. Prints the topics that are left out.
+pub(super) async fn select(
+    hosts: &mut Hosts<'_>,
+    selection: &Selection,
+) -> anyhow::Result<(BTreeMap<String, Selected>, Vec<String>)> {
+    let mut patience = Patience::default();
+    let (topics, selected) = loop {
+        match describe(hosts, selection).await {
+            Err(error) if hosts.is_in_cluster => patience.bear(error).await?,
+            described => break described?,
+        }
+    };
+    selected.warnings.iter().for_each(|warning| print_message(warning));
+    Note::all(&selected.excluded.items).iter().for_each(|note| print_message(&format!("note: {note}")));
     Ok((topics, selected.unmatched))
+}
+
+async fn describe(
+    hosts: &mut Hosts<'_>,
+    selection: &Selection,
+) -> anyhow::Result<(BTreeMap<String, Selected>, selection::Selected)> {
+    let answer = hosts.metadata().await?;
+    let named = || answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic)));
+    let selected = selection.select(named().map(|(name, topic)| (name, topic.is_internal)));
+    let routes = hosts.route(&answer, &selected.topics).await?;
+    check_names(selection, &named().map(|(name, _)| name).collect(), &selected.topics)?;
+    let mut by_host: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
+    routes.iter().for_each(|(name, node)| by_host.entry(*node).or_default().push(name));
+    let mut topics = BTreeMap::new();
+    for (node, names) in by_host {
+        let host = hosts.get(node).context("the connection to a host is lost")?;
+        for names in names.chunks(TOPICS_MAX) {
+            let described = own_properties(&host, names).await.inspect_err(|_| hosts.forget(node))?;
+            for (name, properties) in names.iter().zip(described) {
+                topics.insert((*name).to_owned(), Selected::new(name, node, properties)?);
+            }
+        }
+    }
+    Ok((topics, selected))
 }
 
 /// Refuses a name with dots that selects only other topics. It may name a topic that was not copied, and a promotion
@@ -88,23 +111,4 @@ fn check_names(
         }
     }
     Ok(())
-}
-
-/// Connects to a broker if it is a host. Fails if its address leads to another cluster.
-async fn other_host(
-    bootstrap: &Bootstrap,
-    metadata: &MetadataResponse,
-    node: i32,
-) -> anyhow::Result<Option<Connection>> {
-    let Some(listed) = metadata.brokers.iter().find(|broker| broker.node_id.0 == node) else {
-        return Ok(None);
-    };
-    let address = format!("{}:{}", listed.host.as_str(), listed.port);
-    let Ok(broker) =
-        connect(&Bootstrap { address: address.clone(), security: bootstrap.security.clone() }).await
-    else {
-        return Ok(None);
-    };
-    check_member((&broker, &address), (&bootstrap.address, metadata.cluster_id.as_deref())).await?;
-    Ok((is_host(&broker, node).await.ok().flatten() == Some(true)).then_some(broker))
 }

@@ -80,18 +80,25 @@ impl Trial {
     ) -> anyhow::Result<()> {
         let copied = self.unfinished_copy(topic)?;
         let (writer, known) = (Writer::start(self, topic), self.home.log().len());
-        let (host, command) = (&self.host, [&["promote", topic], &FORCED[..]].concat());
-        thread::scope(|scope| {
-            let (mut promotion, began) = (scope.spawn(|| host.verbatim(&command, b"")), Instant::now());
-            while !host.log().get(known..).is_some_and(|new| new.contains(moment)) {
-                ensure!(began.elapsed() < PATIENCE, "the host does not reach this step");
-                if promotion.is_finished() {
-                    promotion = scope.spawn(|| host.verbatim(&command, b""));
-                }
-                thread::sleep(Duration::from_micros(200));
+        let address = self.host.bootstrap();
+        // The command outlives the host, and waits for its return.
+        let promote = || {
+            let (topic, address) = (topic.to_owned(), address.clone());
+            thread::spawn(move || {
+                super::super::verbatim(
+                    &[&["promote", &topic, "--bootstrap-server", &address], &FORCED[..]].concat(),
+                )
+            })
+        };
+        let (mut promotion, began) = (promote(), Instant::now());
+        while !self.host.log().get(known..).is_some_and(|new| new.contains(moment)) {
+            ensure!(began.elapsed() < PATIENCE, "the host does not reach this step");
+            if promotion.is_finished() {
+                promotion = promote();
             }
-            host.signal(Signal::KILL)
-        })?;
+            thread::sleep(Duration::from_micros(200));
+        }
+        self.host.signal(Signal::KILL)?;
         wait_for("end of the host", PATIENCE, || Ok((!self.host.is_running()).then_some(())))?;
         if self.home.log().get(known..).is_some_and(|new| new.contains(RESTORED)) {
             // The host must keep these records when it returns.
