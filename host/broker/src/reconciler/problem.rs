@@ -54,7 +54,7 @@ impl Problem {
                 "a copy has fewer replicas than wanted; it gets the others when more stock brokers run"
             }
             Self::Reduced(..) => {
-                "a partition has fewer replicas than requested; it gets the others when more stock brokers accept replicas"
+                "a partition has fewer replicas than requested, because too few stock brokers accept replicas"
             }
             Self::DiskFull => {
                 "the disk is full, so other brokers lead the copies that they have until it has room again"

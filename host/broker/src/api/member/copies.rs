@@ -10,7 +10,7 @@ use verbatim_wire::error::ErrorCode;
 
 use super::super::configs;
 use crate::catalogue::settings::Values;
-use crate::cluster::{Cluster, Stage, has_settings_of_copies};
+use crate::cluster::{Cluster, Stage, has_settings_of_copies, only_host};
 use crate::errors::ApiError;
 use crate::host::Host;
 
@@ -88,8 +88,11 @@ impl<'a> Copies<'a> {
 /// Returns a retriable error if the topic has no record.
 pub(in crate::api) fn recorded(host: &Host, name: &str) -> Result<Values, ApiError> {
     let found = host.cluster.as_ref().and_then(|cluster| {
-        let id = cluster.member.image().topic(name)?.id;
-        Some(cluster.last_record(id))
+        let image = cluster.member.image();
+        let topic = image.topic(name)?;
+        let record = cluster.last_record(topic.id);
+        // A client that creates this topic again completes its creation.
+        (record.is_some() || only_host(&image, topic) != Some(cluster.member.node())).then_some(record)
     });
     let record = found.ok_or_else(|| ApiError::unknown_topic(name))?;
     record.map(|record| record.properties).ok_or_else(|| unrecorded(name))

@@ -144,6 +144,10 @@ impl Planner<'_> {
                 self.push(index, action::Step::Evict { to: Some(filled), factor });
             } else {
                 self.report(index, Problem::Reduced(present.len(), factor));
+                // A cordon ends, but the cluster may never get another broker.
+                if image.brokers.values().filter(|broker| !broker.is_host).count() < factor {
+                    self.push(index, action::Step::ForgetFactor);
+                }
             }
         }
     }

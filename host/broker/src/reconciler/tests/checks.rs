@@ -17,11 +17,11 @@ impl World {
     pub(super) fn check_leader(&mut self, id: PartitionId, partition: &Partition) {
         let end = |node: &i32| self.shared.logs.get(&(id, *node)).copied().unwrap_or(0);
         let (own, acknowledged) = (end(&partition.leader), self.acknowledged.entry(id).or_default());
-        // A host may lose its disk before any other replica has more data than it has afterwards.
-        if self.lost.contains(&id)
-            && HOSTS.contains(&partition.leader)
-            && partition.replicas.iter().all(|node| end(node) <= own)
-        {
+        // All replicas with a record may be lost: those of both hosts, or that of a host whose followers were still empty.
+        let has_lost = |host: &i32| self.lost.contains(&(id, *host));
+        let may_be_gone =
+            HOSTS.iter().all(has_lost) || HOSTS.iter().any(has_lost) && HOSTS.contains(&partition.leader);
+        if may_be_gone && partition.replicas.iter().all(|node| end(node) <= own) {
             *acknowledged = own.min(*acknowledged);
         }
         assert!(own >= *acknowledged, "{id:?} has {own} of {acknowledged} records: {partition:?}");
@@ -59,7 +59,7 @@ impl World {
                 controller.edit().remove_topic(id.topic);
                 self.shared.confirmed.remove(&id.topic);
             } else if partition.leader < 0
-                && self.lost.contains(&id)
+                && HOSTS.iter().any(|host| self.lost.contains(&(id, *host)))
                 && lasted.is_none_or(|lasted| lasted >= ALONE_AFTER)
             {
                 let end = |node: &i32| self.shared.logs.get(&(id, *node)).copied().unwrap_or(-1);

@@ -181,8 +181,7 @@ impl Controller {
         let is_online = |node: &i32| is_active(&self.image, *node) && !self.offline.contains(&(id, *node));
         let current = partition.leader;
         let preferred = partition.replicas.first().filter(|_| elect == Elect::Preferred);
-        let mut candidates =
-            preferred.into_iter().chain([&current]).chain(&partition.replicas).copied();
+        let mut candidates = preferred.into_iter().chain([&current]).chain(&partition.replicas).copied();
         if let Some(leader) = candidates.find(|node| partition.isr.contains(node) && is_online(node)) {
             partition.leader = leader;
             return;

@@ -30,8 +30,8 @@ pub(super) struct World {
     pub(super) acknowledged: BTreeMap<PartitionId, i64>,
     /// The replication factors of ordinary topics.
     pub(super) factors: BTreeMap<Uuid, usize>,
-    /// The partitions of which a host has lost its log.
-    pub(super) lost: BTreeSet<PartitionId>,
+    /// The logs that hosts have lost.
+    pub(super) lost: BTreeSet<(PartitionId, i32)>,
     pub(super) operator_elections: usize,
     ids: u128,
 }
@@ -297,7 +297,7 @@ impl World {
                 .filter(|(_, one)| one.replicas.contains(&host))
             {
                 self.shared.controller.offline.insert((id, host));
-                self.lost.insert(id);
+                self.lost.insert((id, host));
             }
         }
     }
@@ -306,7 +306,7 @@ impl World {
         if self.is_down(host) && self.shared.logs.contains_key(&(id, host)) {
             self.hosts.get_mut(&host).unwrap().folder.damaged.insert(id);
             self.shared.logs.insert((id, host), 0);
-            self.lost.insert(id);
+            self.lost.insert((id, host));
         }
     }
 

@@ -40,6 +40,12 @@ impl Keeper<'_> {
         Ok(names.into_iter().collect())
     }
 
+    /// Returns true if the destination lists a copy that its host does not know. Its creation was interrupted, and another one
+    /// completes it.
+    pub(in crate::mirror) async fn is_unfinished(&self, topic: &Topic) -> bool {
+        matches!(self.find(topic).await, Ok(Some(_))) && matches!(self.find_configs(topic).await, Ok(None))
+    }
+
     /// Creates copies with one request. Returns a result for each one, in order. A topic that exists by now is no error.
     pub(in crate::mirror) async fn create(&self, missing: &[Missing<'_>]) -> Vec<Result<(), Trouble>> {
         for one in missing {

@@ -153,6 +153,12 @@ fn run<'a>(links: &'a Links, check: Check<'a>, created: Result<(), Trouble>) -> 
     Box::pin(async move {
         let mut learned = Learned::default();
         let result = if created.is_ok() { check.run(links, &mut learned).await } else { created };
+        let is_waiting =
+            matches!(result, Err(Trouble::Pass(_))) && check.may_create(links) && check.running == 0;
+        if is_waiting && links.keeper().is_unfinished(&check.topic).await {
+            // The next check shows the result.
+            links.keeper().create(&[check.missing(links)]).await;
+        }
         (check, learned, result)
     })
 }
