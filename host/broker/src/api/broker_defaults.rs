@@ -33,7 +33,7 @@ const OF_NODE: [&str; 13] = [
 /// The prefixes of further ones.
 const OF_NODE_PREFIXES: [&str; 4] = ["listener.name.", "max.connections", "ssl.", "verbatim."];
 
-/// What a request asks about this host.
+/// The part of a request that concerns this host.
 pub(super) struct Asked {
     /// `None` stands for all settings.
     pub(super) keys: Option<Vec<StrBytes>>,

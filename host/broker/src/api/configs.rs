@@ -210,7 +210,7 @@ pub(super) fn broker_rows(host: &Host) -> Vec<Row> {
         .collect()
 }
 
-/// Returns what a member of a cluster has registered.
+/// Returns the id and the rack of a member of a cluster.
 fn member_rows(host: &Host) -> Vec<Row> {
     let Some(cluster) = &host.cluster else { return Vec::new() };
     let node = host.config.node_id;

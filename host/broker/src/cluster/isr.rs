@@ -89,7 +89,7 @@ pub(crate) async fn propose(
     }
 }
 
-/// What an answer proves about a partition.
+/// The state of a partition, as far as an answer proves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     /// It has the proposal's epoch, so no controller has applied the proposal.

@@ -113,7 +113,7 @@ impl From<Failures> for Setback {
     }
 }
 
-/// How far this host has followed the log.
+/// The progress of this host in the log.
 #[derive(Debug)]
 pub(super) struct Progress {
     /// The end of the applied metadata.
@@ -201,14 +201,29 @@ impl Follower {
     }
 
     async fn catch_up_with(&mut self, address: &str) -> Result<Connection, Interruption> {
-        let connection = self.controllers.connect_to(address).await?;
+        let (connection, mut end) = self.first_step(address).await?;
         loop {
-            let Some(end) = self.step(&connection).await? else { continue };
-            self.controllers.set_active(address.to_owned());
-            if self.replica.committed() >= end {
-                return Ok(connection);
+            if let Some(end) = end {
+                self.controllers.set_active(address.to_owned());
+                if self.replica.committed() >= end {
+                    return Ok(connection);
+                }
+            }
+            end = self.step(&connection).await?;
+        }
+    }
+
+    /// Connects and fetches once. A controller that requires a login closes each connection then, but one that stops only the first.
+    async fn first_step(&mut self, address: &str) -> Result<(Connection, Option<i64>), Interruption> {
+        for _ in 0..2 {
+            let connection = self.controllers.connect_to(address).await?;
+            match self.step(&connection).await {
+                Err(Interruption::Client(ClientError::Closed { .. })) => {}
+                end => return Ok((connection, end?)),
             }
         }
+        let problem = format!("{address} closes each connection instead of sending its log");
+        Err(ClientError::Denied { problem, remedy: "it probably requires SASL".to_owned() }.into())
     }
 
     /// Follows the log until it cannot be applied, and returns the reason.
