@@ -29,9 +29,11 @@ const DEFAULTS: [&str; 3] = ["default.replication.factor=2", "num.partitions=7",
 
 #[test]
 fn a_host_is_a_good_member() -> anyhow::Result<()> {
-    let Some(kafka) = Kafka::start_with(2, &[LIVELY, &RACKS, &DEFAULTS, &[OLD_LEVEL]].concat())? else {
+    let Some(mut kafka) = Kafka::start_with(2, &[LIVELY, &RACKS, &DEFAULTS, &[OLD_LEVEL]].concat())? else {
         return Ok(());
     };
+    waiting::wrong_logins_are_final(&kafka)?;
+    waiting::a_host_waits_for_enough_brokers(&mut kafka)?;
     let Some(mut trial) = Trial::start(kafka, &["--connections-max", "40"])? else { return Ok(()) };
     let steps = [
         Trial::features_are_those_of_stock_brokers,
@@ -40,7 +42,7 @@ fn a_host_is_a_good_member() -> anyhow::Result<()> {
         Trial::stopped_hosts_get_no_replicas,
         Trial::features_are_those_of_stock_brokers,
         Trial::requests_for_any_broker_are_passed_on,
-        Trial::idle_clients_keep_nobody_out,
+        Trial::idle_clients_are_replaced,
         Trial::hosts_wait_for_their_cluster,
     ];
     let done = steps.iter().try_for_each(|step| step(&mut trial));
@@ -79,7 +81,7 @@ impl Trial {
     }
 
     /// Occupies all connections of the host like clients that have only asked it for metadata.
-    fn idle_clients_keep_nobody_out(&mut self) -> anyhow::Result<()> {
+    fn idle_clients_are_replaced(&mut self) -> anyhow::Result<()> {
         let connect = || Client::connect(self.host.address()).ok();
         let idle: Vec<Client> =
             (0..50).map(|_| wait_for("connection", PATIENCE, || Ok(connect()))).collect::<Result<_, _>>()?;

@@ -70,6 +70,12 @@ fn a_host_joins_a_secured_cluster() -> anyhow::Result<()> {
     let home = verbatim_tests::host::Home::new()?;
     is_refused(&kafka, &home, &secured[2..], "start it with --authorizer")?;
     let super_users = ["--authorizer", "--super-users", "User:broker;User:ANONYMOUS"];
+    let no_login = file(
+        "tls.properties",
+        &fs::read_to_string(&login)?.replace("SASL_SSL", "SSL").replace("sasl.", "#"),
+    )?;
+    let no_login = [&secured[2..], &super_users, &["--controllers-config", &no_login]].concat();
+    is_refused(&kafka, &home, &no_login, "it probably requires SASL")?;
     let listen = ["--listen", listen.as_str()];
     let Some(mut trial) = Trial::start(kafka, &[&secured[..], &super_users, &listen].concat())? else {
         return Ok(());

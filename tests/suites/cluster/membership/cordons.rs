@@ -159,7 +159,7 @@ fn shows(member: &Member, what: &str, is_met: impl Fn(&Image) -> bool) -> anyhow
     wait_for(what, PATIENCE, || Ok(Some(member.image()).filter(|image| is_met(image))))
 }
 
-/// Returns the settings of a member that stays fenced and serves nobody.
+/// Returns the settings of a member that stays fenced and has no server.
 fn config(bootstrap: &str) -> anyhow::Result<JoinConfig> {
     let (name, host) = ("PLAINTEXT".to_owned(), "127.0.0.1".to_owned());
     Ok(JoinConfig {

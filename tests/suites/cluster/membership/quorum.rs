@@ -34,8 +34,8 @@ fn hosts_find_new_controllers() -> anyhow::Result<()> {
         return Ok(());
     }
     let folder = tempfile::tempdir()?;
-    let (old, address) = (free_address()?, free_address()?);
-    let start = |id, role, address| start(folder.path(), (id, role, address), old);
+    let (old, new, address) = (free_address()?, [free_address()?, free_address()?], free_address()?);
+    let start = |id, role, address| start(folder.path(), (id, role, address), [old, new[0], new[1]]);
     let (first, _broker) = (start(1, "controller", old)?, start(4, "broker", address)?);
     let join =
         |node| Home::new().map(|home| home.arguments(&["--join", &address.to_string(), "--node-id", node]));
@@ -50,7 +50,6 @@ fn hosts_find_new_controllers() -> anyhow::Result<()> {
         ensure!(finalized(&Client::connect(host.address())?, "kraft.version")? == Some(1));
         // This host does not see the new voters in the log.
         host.signal(Signal::STOP)?;
-        let new = [free_address()?, free_address()?];
         let _new = [start(2, "controller", new[0])?, start(3, "controller", new[1])?];
         let broker = Client::connect(address)?;
         wait_for("three voters", PATIENCE, || Ok((voters(&broker)? == 3).then_some(())))?;
@@ -82,11 +81,11 @@ fn voters(broker: &Client) -> anyhow::Result<usize> {
     Ok(answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.current_voters.len()).sum())
 }
 
-/// Starts a node with an id, a role and an address. Further controllers add themselves to the quorum of the `first` one.
+/// Starts a node with an id, a role and an address. Further controllers add themselves to the quorum of the first one.
 fn start(
     folder: &Path,
     (id, role, address): (i32, &str, SocketAddr),
-    first: SocketAddr,
+    [first, second, third]: [SocketAddr; 3],
 ) -> anyhow::Result<Node> {
     let tool = |name| tools::find(name)?.context("Kafka is missing");
     let (is_controller, properties) = (role == "controller", folder.join(format!("{id}.properties")));
@@ -97,7 +96,7 @@ fn start(
          listeners={listener}://{address}\n\
          advertised.listeners={listener}://{address}\n\
          controller.listener.names=CONTROLLER\n\
-         controller.quorum.bootstrap.servers={first}\n\
+         controller.quorum.bootstrap.servers={first},{second},{third}\n\
          controller.quorum.auto.join.enable={is_controller}\n\
          log.cleaner.dedupe.buffer.size=4194304\n\
          log.dirs={}\n",

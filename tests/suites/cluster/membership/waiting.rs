@@ -1,11 +1,54 @@
-//! Hosts in a cluster that is not running.
+//! Hosts in a cluster that is not ready.
 
+use super::super::refused::is_refused;
 use super::super::verbatim;
 use super::{PATIENCE, Trial};
 use anyhow::{Context, ensure};
+use std::fs;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, free_address};
+use verbatim_tests::kafka::Kafka;
 use verbatim_tests::wait_for;
+use verbatim_wire::messages::{BrokerId, UnregisterBrokerRequest};
+
+pub(super) fn wrong_logins_are_final(kafka: &Kafka) -> anyhow::Result<()> {
+    let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
+                 sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required username=\"a\" password=\"b\";";
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("login.properties");
+    for (option, expected) in
+        [("--join-config", "cannot ask broker"), ("--controllers-config", "from controller")]
+    {
+        for properties in [login, "security.protocol=SSL"] {
+            fs::write(&file, properties)?;
+            is_refused(kafka, &Home::new()?, &[option, &file.display().to_string()], expected)?;
+        }
+    }
+    Ok(())
+}
+
+/// Starts the first host of a cluster that lacks a broker for the default replication factor, and removes it afterwards.
+pub(super) fn a_host_waits_for_enough_brokers(kafka: &mut Kafka) -> anyhow::Result<()> {
+    let broker = Client::connect(kafka.listener(1, "PLAINTEXT")?)?;
+    let unregister = |node| {
+        let answer = broker.call(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(node)))?;
+        ensure!(answer.error_code == 0, "{answer:?}");
+        Ok(())
+    };
+    kafka.kill(2)?;
+    unregister(2)?;
+    let home = Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", "105"]);
+    let host = home.start()?;
+    let logs = |text: &str| {
+        wait_for(text, PATIENCE, || Ok(home.log().contains(text).then_some(()))).with_context(|| home.log())
+    };
+    logs("topic __verbatim needs 2 brokers, but the cluster has 1")?;
+    kafka.start_again(2)?;
+    logs("serves on")?;
+    host.stop()?;
+    unregister(105)?;
+    wait_for("both brokers", PATIENCE, || Ok((broker.brokers()? == 2).then_some(())))
+}
 
 impl Trial {
     pub(super) fn hosts_wait_for_their_cluster(&mut self) -> anyhow::Result<()> {
