@@ -37,7 +37,10 @@ const RULES: [&[&str]; 7] = [
 ];
 
 /// The other requests that a host passes on: key, version, and a body that changes nothing.
-const PASSED_ON: [(i16, i16, &[u8]); 8] = [
+const PASSED_ON: [(i16, i16, &[u8]); 12] = [
+    (38, 3, b"\0\0\x01\0\0\0\0\0\0\0\0\0"),
+    (39, 2, b"\x02?\0\0\0\0\0\0\0\0\0"),
+    (40, 2, b"\x02?\0\0\0\0\0\0\0\0\0"),
     (43, 2, b"\0\x01\0\0\x70\0\0"),
     (45, 0, b"\0\0\x70\0\x01\0"),
     (46, 0, b"\0\0\x70\0\0\0"),
@@ -46,6 +49,7 @@ const PASSED_ON: [(i16, i16, &[u8]); 8] = [
     (64, 0, b"\0\0\x70\0\0"),
     (80, 0, b"\x02?\0\0\x70\0\0\0\0\x09an unknown disk!\x01\0"),
     (81, 0, b"\x02?\0\0\0\x09an unknown disk!\0"),
+    (94, 0, b"\0\0\x70\0\0"),
 ];
 
 #[test]
@@ -155,7 +159,7 @@ fn passed_on(client: &Client) -> Seen {
     let ask = |(key, version, body): (i16, i16, &[u8])| {
         let answer = client.call_raw((key, version), body)?;
         // The code follows the header, and in most answers a throttle time.
-        let at = if key == ApiKey::DescribeQuorum.number() { 5 } else { 9 };
+        let at = if key == ApiKey::DescribeQuorum.number() || (38..=40).contains(&key) { 5 } else { 9 };
         let code = answer.get(at..).and_then(<[u8]>::first_chunk).context("no error code")?;
         Ok((format!("API {key}"), i16::from_be_bytes(*code).into()))
     };
