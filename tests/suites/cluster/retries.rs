@@ -31,15 +31,18 @@ type Step = fn(&mut Site) -> anyhow::Result<()>;
 
 #[test]
 fn clients_continue_after_temporary_failures() -> anyhow::Result<()> {
-    run(&[
-        ("ordinary and deleted topics", Site::stopped_topics_heal),
-        ("a wiped host", Site::a_mirror_starts_before_a_wiped_host_has_its_copies),
-        ("a failover", Site::new_topics_are_copied_after_a_failover),
-        ("a host without copies", Site::any_host_answers_for_any_copy),
-        ("promotions", Site::any_address_promotes),
-        ("missing replicas", Site::missing_replicas_are_named),
-        ("elections", Site::the_replica_with_most_data_is_elected),
-    ])
+    run(
+        &[],
+        &[
+            ("ordinary and deleted topics", Site::stopped_topics_heal),
+            ("a wiped host", Site::a_mirror_starts_before_a_wiped_host_has_its_copies),
+            ("a failover", Site::new_topics_are_copied_after_a_failover),
+            ("a host without copies", Site::any_host_answers_for_any_copy),
+            ("promotions", Site::any_address_promotes),
+            ("missing replicas", Site::missing_replicas_are_named),
+            ("elections", Site::the_replica_with_most_data_is_elected),
+        ],
+    )
 }
 
 #[test]
@@ -48,21 +51,34 @@ fn clients_outlast_long_failures() -> anyhow::Result<()> {
         verbatim_tests::not_run("a frozen host, and a minute without a replica, which `make soak` covers");
         return Ok(());
     }
-    run(&[
-        ("a frozen host", Site::a_frozen_host_is_passed_over),
-        ("a single run", Site::a_single_run_names_a_missing_broker),
-    ])
+    run(
+        &[],
+        &[
+            ("a frozen host", Site::a_frozen_host_is_passed_over),
+            ("a single run", Site::a_single_run_names_a_missing_broker),
+        ],
+    )
 }
 
-fn run(steps: &[(&str, Step)]) -> anyhow::Result<()> {
-    let settings = [LIVELY, &["default.replication.factor=3"]].concat();
+#[test]
+fn leaders_are_elected_in_the_oldest_version() -> anyhow::Result<()> {
+    if !verbatim_tests::soak() {
+        verbatim_tests::not_run("elections in Kafka 3.7, which `make soak` covers");
+        return Ok(());
+    }
+    run(&["version=3.7.2"], &[("elections", Site::the_replica_with_most_data_is_elected)])
+}
+
+fn run(settings: &[&str], steps: &[(&str, Step)]) -> anyhow::Result<()> {
+    let settings = [LIVELY, &["default.replication.factor=3"], settings].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let source_home = Home::new()?;
     let (source, runtime) = (source_home.start()?, Runtime::new()?);
     let mut site = Site { kafka, source, runtime, homes: BTreeMap::new(), hosts: BTreeMap::new() };
     for node in [NODE, SECOND, THIRD] {
         let arguments = ["--join", &site.kafka.bootstrap(), "--node-id", &node.to_string()];
-        site.homes.insert(node, Home::new()?.arguments(&arguments));
+        let controllers = ["--controllers", &site.kafka.controllers()];
+        site.homes.insert(node, Home::new()?.arguments(&arguments).arguments(&controllers));
     }
     site.start(NODE)?;
     for (name, step) in steps {

@@ -81,7 +81,8 @@ fn a_promotion_sees_what_the_mirror_cannot_copy() -> anyhow::Result<()> {
     wait_for("a report", PATIENCE, || {
         Ok(scene.new.run("setting orders produce.at.offset.report")?.contains("denied").then_some(()))
     })?;
-    scene.expect("promote orders", 1, &["orders-1 are denied"])?;
+    // The report may name only one partition yet.
+    scene.expect("promote orders", 1, &["its copy is incomplete: partition", " denied: source"])?;
     drop(running);
     scene.old.run("permit")?;
     scene.expect("mirror --once --topics orders", 0, &[])?;

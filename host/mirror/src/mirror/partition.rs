@@ -45,6 +45,7 @@ impl Task {
                 let Halt { state, may_heal, .. } = halt;
                 self.cell.halt(halt);
                 if may_heal {
+                    self.topic.doubt(true);
                     self.topic.halted(self.partition.index);
                 }
                 if state == State::TargetNotExact {
@@ -55,15 +56,16 @@ impl Task {
     }
 
     async fn copy(&self, mut tries: Tries) -> Result<(), End> {
-        let mut backoff = Backoff::default();
+        let (mut backoff, mut has_missed_copy) = (Backoff::default(), false);
         loop {
             let begun = Instant::now();
             let trouble = tokio::select! {
                 biased;
                 end = self.topic.ended() => return Err(end),
-                ended = self.attempt(&mut tries) => match ended {
+                ended = self.attempt_checked(&mut tries, &mut has_missed_copy) => match ended {
                     Ok(()) => return Ok(()),
                     Err(Trouble::Halt(halt)) if halt.may_heal && halt.state == State::TargetNotExact => {
+                        has_missed_copy = true;
                         self.without_copy(halt, tries.progress || backoff.failures() == 0).await
                     }
                     Err(Trouble::Halt(halt)) => self.confirmed(halt).await,
@@ -96,6 +98,22 @@ impl Task {
             self.links.look_now.notify_one();
         }
         self.topic.is_promoted()
+    }
+
+    /// Checks a copy that was missing before it is written to again. It may be a new one with other properties.
+    async fn attempt_checked(&self, tries: &mut Tries, has_missed_copy: &mut bool) -> Result<(), Trouble> {
+        if *has_missed_copy {
+            let keeper = self.links.keeper();
+            let Some(copy) = self.stop.run_until_cancelled(keeper.configs(&self.topic)).await else {
+                return Ok(());
+            };
+            keeper.check(&self.topic, &copy?).map_err(|trouble| match trouble {
+                Trouble::Halt(halt) => Trouble::Halt(Halt { may_heal: true, ..halt }),
+                trouble => trouble,
+            })?;
+            *has_missed_copy = false;
+        }
+        self.attempt(tries).await
     }
 
     async fn attempt(&self, tries: &mut Tries) -> Result<(), Trouble> {

@@ -9,6 +9,7 @@ use verbatim_wire::exact_producer::SourcePosition;
 use super::state::State;
 use super::task::Task;
 use super::trouble::{Halt, Side, Trouble};
+use crate::backoff::Patience;
 use crate::cluster::{At, Cluster, ClusterError, Partition};
 
 /// The interval between two checks.
@@ -17,7 +18,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// Runs until this future is dropped or, with `once`, checks the source one time.
 pub(super) async fn watch(task: &Task) {
     let known = task.cell.status();
-    let mut promoted_at = None;
+    let (mut promoted_at, mut patience) = (None, Patience::new());
     if known.source_end >= 0 && !task.cell.is_promoted() {
         task.cell.promoted(known.end, None);
     }
@@ -27,7 +28,12 @@ pub(super) async fn watch(task: &Task) {
             Err(_) if task.cell.is_promoted() && task.cell.state() == State::Diverged => {}
             // The old topic is deleted sooner or later.
             Err(ClusterError::Unknown(_)) => task.cell.promoted(promoted_at.unwrap_or(known.end), None),
-            Err(error) if task.links.config.once => task.cell.halt(Halt::failed(error.cause())),
+            Err(error) if task.links.config.once => {
+                if error.is_temporary() && patience.waits().await {
+                    continue;
+                }
+                task.cell.halt(Halt::failed(error.cause()));
+            }
             // A source that is down gets no records.
             Err(error) if task.cell.is_promoted() && !error.is_unauthorized() => {}
             Err(error) => match Trouble::of_cluster(Side::Source, &error) {

@@ -16,6 +16,8 @@ const ONCE_FAILURES_MAX: u32 = 8;
 const ONCE_DENIALS_MAX: u32 = 4;
 /// The error with which Kafka's brokers answer unexpected failures, for example while they shut down.
 const UNEXPECTED: i16 = ErrorCode::UnknownServerError.number();
+const UNAUTHORIZED: [ErrorCode; 2] =
+    [ErrorCode::TopicAuthorizationFailed, ErrorCode::ClusterAuthorizationFailed];
 const GRANT: &str = "Grant this user Read, Describe and DescribeConfigs on the topic at the source. At the destination, it also needs \
     Create, Write, Alter and AlterConfigs on it, and ClusterAction on the cluster.";
 
@@ -420,7 +422,9 @@ impl From<ExactError> for Trouble {
     fn from(error: ExactError) -> Self {
         let said = error.to_string();
         match error {
-            ExactError::Unavailable { .. } | ExactError::Ended => {
+            ExactError::Unavailable { .. }
+            | ExactError::Ended
+            | ExactError::Refused { code: UNEXPECTED, .. } => {
                 Self::Pass(format!("destination: {said}").into())
             }
             ExactError::Realign { .. } | ExactError::Fenced { .. } => {
@@ -435,6 +439,10 @@ impl From<ExactError> for Trouble {
             }
             ExactError::PolicyViolation { .. } => Self::Halt(Halt::policy(said)),
             ExactError::TooLarge { .. } => Self::Halt(Halt::too_large(said)),
+            // A permission may be granted while the mirror runs.
+            ExactError::Refused { code, .. } if UNAUTHORIZED.iter().any(|known| known.number() == code) => {
+                Self::Halt(Halt { may_heal: true, ..Halt::failed(said) })
+            }
             ExactError::InvalidRecord { .. }
             | ExactError::InvalidWrite { .. }
             | ExactError::Refused { .. } => Self::Halt(Halt::failed(said)),
