@@ -191,7 +191,7 @@ impl Site {
 
     /// Creates a topic with a record at the source.
     fn add(&self, topic: &str) -> anyhow::Result<()> {
-        self.source.create_topic(topic, 2, &[])?;
+        self.source.create_topic(topic, 2, &["retention.ms=-1"])?;
         self.produce(topic).map(drop)
     }
 
