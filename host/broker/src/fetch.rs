@@ -4,6 +4,7 @@ pub(crate) mod find;
 pub(crate) mod memory;
 pub(crate) mod poll;
 pub(crate) mod replica;
+pub(crate) mod rest;
 pub(crate) mod sessions;
 
 use std::sync::Arc;
@@ -24,6 +25,9 @@ const ZSTD_FROM: i16 = 10;
 /// The maximum distance between the first and the last offset in an answer to a follower.
 const OFFSETS_MAX: i64 = i32::MAX as i64;
 
+/// The first Fetch version with the epoch of the last fetched batch, whose responses can report a diverging epoch.
+pub(crate) const DIVERGING_FROM: i16 = 12;
+
 /// The first Fetch version that identifies topics by id.
 pub(crate) const IDS_FROM: i16 = 13;
 
@@ -36,6 +40,8 @@ pub(crate) struct Ask {
     pub(crate) current_epoch: i32,
     /// The first requested offset.
     pub(crate) offset: i64,
+    /// The log start of a follower, or -1.
+    pub(crate) start: i64,
     /// The leader epoch of the last batch that the client has fetched, or -1.
     pub(crate) last_epoch: i32,
     /// The approximate maximum size in bytes.
@@ -149,6 +155,9 @@ pub(crate) fn read(reader: &Reader, ask: Ask, bound: i64, min_one: bool) -> Resu
             }
             other => ApiError::storage(other.to_string()),
         })?;
+    if let Some(diverging) = replica::overlap(ask, &fetched.bytes) {
+        return Ok(Part { diverging: Some(diverging), ..Part::empty(fetched.view, ask) });
+    }
     let (mut end, mut zstd) = (ask.offset, false);
     let mut bytes = fetched.bytes;
     for frame in frames(&bytes.clone()) {

@@ -11,6 +11,7 @@
 //! | it learns a decision while data is not flushed | flushes first |
 //! | it writes an offset without a batch | also flushes |
 //! | it removes what the source has deleted | also does so by itself, as soon as the high watermark permits it |
+//! | the start of the source falls | may still follow the earlier one, so the step is omitted until it has |
 //! | its last epoch ends with its last batch | may include the following offsets without batches, and those that the source has reported |
 //! | it proposes to remove a follower from the ISR | depends on time, so the model decides which one is late |
 //! | a follower fetches one batch | sends several, of which the first one counts |
@@ -66,6 +67,15 @@ const MIXED_READER: Scene = Scene {
     ..MIXED_HOSTS
 };
 
+const MIXED_STARTS: Scene = Scene {
+    name: "mixed-starts",
+    settings: PLAIN.settings,
+    empty_offsets: false,
+    falling_start: true,
+    long_batches: true,
+    ..MIXED_HOSTS
+};
+
 /// A host leads again, and another one may have acknowledged more than its high watermark shows. The last follower has only what is
 /// below the latter.
 const LATE_FOLLOWER: Scene =
@@ -81,7 +91,7 @@ const LOSS_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlearn no
     kill node=0\nfence node=0\nreturn node=0 end=0";
 
 /// A truncation waits for the next leader epoch. Meanwhile, the source deletes the diverged batch.
-const OVERTAKEN_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlearn node=0\nwrite node=0\nflush node=0\n\
+const OVERTAKEN_STEPS: &str = "fetch node=1 leader=0\nfetch node=2 leader=0\nalter leader=0 node=1\nlearn node=0\nwrite node=0\nflush node=0\n\
     source-election kept=0 epoch=2 end=4\nwrite node=0\nsource-retention\nlearn node=0";
 
 /// A host knows an epoch of the source without batches, and then follows a leader that still has a batch of an earlier one.
@@ -92,12 +102,12 @@ const EMPTY_EPOCH_STEPS: &str = "pause node=0\nlearn node=1\nwrite node=1\nsourc
 const EMPTIED: Scene = Scene { name: "emptied-follower", settings: PLAIN.settings, ..MIXED_HOSTS };
 const EMPTIED_STEPS: &str = "fetch node=1 leader=0\nalter leader=0 node=1\nlearn node=0\nwrite node=0\nwrite node=0\n\
     write node=0\nflush node=0\nfetch node=1 leader=0\nfetch node=1 leader=0\nfetch node=1 leader=0\nsource-retention\n\
-    trim node=0\nfetch node=1 leader=0\nsource-election kept=1 epoch=2 end=4\nwrite node=0\nlearn node=0\nlearn node=1\n\
+    trim node=0\nfetch node=2 leader=0\nfetch node=1 leader=0\nsource-election kept=1 epoch=2 end=4\nwrite node=0\nlearn node=0\nlearn node=1\n\
     fetch node=1 leader=0\npause node=0\nlearn node=1\nwrite node=1";
 
 /// A consumer has read batches that the host then removes.
 const TRUNCATED_READER_STEPS: &str = "write node=0\nwrite node=0\nwrite node=0\nflush node=0\nread node=0\nread node=0\n\
-    read node=0\nsource-election kept=1 epoch=2 end=4\nwrite node=0\nlearn node=0\nread node=0";
+    read node=0\nfetch node=1 leader=0\nfetch node=2 leader=0\nsource-election kept=1 epoch=2 end=4\nwrite node=0\nlearn node=0\nread node=0";
 
 /// A consumer has read batches that the next leader has yet to copy.
 const EARLY_READER_STEPS: &str = "write node=0\nwrite node=0\nwrite node=0\nflush node=0\nread node=0\nread node=0\n\
@@ -189,7 +199,7 @@ fn a_host_behaves_like_the_model() {
     }
     let (mut random, mut happened) = (Random::new(seed), 0);
     let sound = SOUND.iter().map(|sound| &sound.scene);
-    let scenes: Vec<&Scene> = sound.chain([&MIXED, &MIXED_HOSTS, &MIXED_READER]).collect();
+    let scenes: Vec<&Scene> = sound.chain([&MIXED, &MIXED_HOSTS, &MIXED_READER, &MIXED_STARTS]).collect();
     for _ in 0..if soaks { 100 * WALKS } else { WALKS } {
         for scene in &scenes {
             let mut pair = Pair::new(scene);

@@ -23,6 +23,7 @@ mod reader;
 mod replicate;
 pub(crate) mod retention;
 mod role;
+pub(crate) mod segments;
 mod table;
 
 #[cfg(test)]

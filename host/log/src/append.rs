@@ -60,6 +60,12 @@ pub(crate) fn apply(log: &mut Log, commit: &Commit<'_>) -> Result<(), ApplyError
     check_online(log)?;
     let plan = Plan::new(log, commit)?;
     log.write_owed_facts().map_err(|error| log.failure(None, error))?;
+    let is_empty = plan.batches.is_empty() && !plan.declares && commit.cut.is_none();
+    let is_known =
+        plan.shown_epoch == log.facts.shown_epoch && commit.source.or(log.source()) == log.source();
+    if is_empty && is_known {
+        return Ok(());
+    }
     if let Some(to) = commit.cut {
         cut::cut(log, to)?;
         log.write_owed_facts().map_err(|error| log.failure(commit.cut, error))?;

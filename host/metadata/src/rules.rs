@@ -74,3 +74,31 @@ pub fn may_append<E: Ord>(batch: &E, leader_epoch: &E) -> bool {
 pub fn may_reach<E: Ord>(batch: &E, unused: &E, verified: bool) -> bool {
     batch <= unused || verified
 }
+
+/// Decides whether the log may be truncated to `to` (rule 12). Returns `None` until this is known.
+///
+/// `starts` are the log starts of all other replicas, as far as they have reported them in the current leader epoch. One of them
+/// can be above ours after a change of the leader. Such a replica may never notice new batches below its start.
+pub fn may_truncate<O: Ord>(to: &O, starts: impl IntoIterator<Item = Option<O>>) -> Option<bool> {
+    let mut verdict = Some(true);
+    for start in starts {
+        match start {
+            Some(start) if start > *to => return Some(false),
+            Some(_) => {}
+            None => verdict = None,
+        }
+    }
+    verdict
+}
+
+/// Decides whether a follower must begin again at our log start (rule 13). Without a `last` epoch, it has no batch, and nothing shows
+/// that the source has deleted the batches that we have below its `offset`.
+pub fn must_restart<E, O: Ord>(offset: &O, last: Option<E>, log_start: &O) -> bool {
+    last.is_none() && offset > log_start
+}
+
+/// Decides whether a follower can append the batch at `base` that contains its `offset` (rule 14). Only an empty log can continue
+/// inside a batch. Otherwise, the follower must be truncated to `base`.
+pub fn may_send<O: Ord>(base: &O, offset: &O, follower_start: &O) -> bool {
+    base >= offset || follower_start >= offset
+}

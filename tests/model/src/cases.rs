@@ -4,7 +4,7 @@ use crate::checker::Failure;
 use crate::controller::Settings;
 use crate::properties::Violation;
 use crate::scene::{Elections, Flaw, Kind, PLAIN, Scene};
-use crate::steps::events;
+use crate::steps::{Action, events};
 
 const HOST_AND_STOCK: &[Kind] = &[Kind::Host, Kind::Stock];
 const TWO_HOSTS: &[Kind] = &[Kind::Host, Kind::Host, Kind::Stock];
@@ -28,6 +28,43 @@ const RISING: Scene = Scene {
     faults: 2,
     ..PLAIN
 };
+
+/// An unclean election may bring back records that the source has deleted.
+const FALLING: Scene = Scene {
+    name: "falling-start",
+    kinds: &[Kind::Host, Kind::Host],
+    retention: true,
+    falling_start: true,
+    faults: 3,
+    ..TRUNCATION
+};
+
+/// The same with a stock broker, after the first host has deleted a record that the second one still has, and the source has
+/// replaced it.
+const FALLING_WITH_STOCK: Scene = Scene {
+    name: "falling-start-with-stock",
+    kinds: TWO_HOSTS,
+    offsets: 1,
+    faults: 4,
+    prelude: &[
+        Action::Write(0),
+        Action::Fetch(1, 0),
+        Action::Fetch(1, 0),
+        Action::Alter(0, 1),
+        Action::Learn(0),
+        Action::SourceRetention,
+        Action::Trim(0),
+        Action::Pause(0),
+        Action::Learn(0),
+        Action::Learn(1),
+        Action::SourceElection { start: Some(0), kept: 0, epoch: 2, end: 1 },
+    ],
+    ..FALLING
+};
+
+/// Log starts may lie inside batches, also inside those that a truncation removes.
+const LONG_BATCHES: Scene =
+    Scene { name: "long-batches", long_batches: true, retention: true, offsets: 3, faults: 3, ..TRUNCATION };
 
 /// A scene in which the protocol holds.
 pub struct Sound {
@@ -94,6 +131,21 @@ pub const SOUND: &[Sound] = &[
         occur: &[events::REDUCED_ISR],
         overcome: &[events::UNCLEAN, events::TRUNCATED, events::TAKEOVER],
     },
+    Sound {
+        scene: FALLING,
+        occur: &[events::STOPPED],
+        overcome: &[events::SENT_BACK, events::TRUNCATED, events::SECOND_HOST],
+    },
+    Sound {
+        scene: FALLING_WITH_STOCK,
+        occur: &[events::STOPPED],
+        overcome: &[events::SENT_BACK, events::TRUNCATED, events::TAKEOVER],
+    },
+    Sound {
+        scene: LONG_BATCHES,
+        occur: &[events::STOPPED],
+        overcome: &[events::INSIDE_BATCH, events::TRUNCATED],
+    },
 ];
 
 /// A broken rule.
@@ -140,7 +192,25 @@ pub const BROKEN: &[Broken] = &[
     broken(6, &[Flaw::ServesBeforeTruncation], Scene { reader: true, ..TRUNCATION }, SPLICED),
     broken(7, &[Flaw::WaitsForEmptyOffsets], Scene { empty_offsets: true, ..PLAIN }, Failure::Stuck),
     broken(8, &[Flaw::KeepsLowEpoch], Scene { leader_epoch: 2, ..TRUNCATION }, Failure::Stuck),
-    broken(9, &[Flaw::ReachesLeaderEpochs], Scene { leader_epoch: 2, faults: 2, ..TRUNCATION }, SPLICED),
+    broken(
+        9,
+        &[Flaw::TruncatesBelowOtherStarts, Flaw::ReachesLeaderEpochs],
+        Scene { leader_epoch: 2, faults: 2, ..TRUNCATION },
+        SPLICED,
+    ),
     broken(10, &[Flaw::JoinsAtHighWatermark], Scene { losses: true, ..PLAIN }, LOST),
     broken(11, &[Flaw::AppendsRepeatedWrites], PLAIN, Failure::Violation(Violation::Duplicated)),
+    broken(12, &[Flaw::TruncatesBelowOtherStarts], FALLING_WITH_STOCK, LOST),
+    broken(
+        13,
+        &[Flaw::TruncatesBelowOtherStarts, Flaw::TrustsEmptyFollowers],
+        Scene { offsets: 1, ..FALLING },
+        LOST,
+    ),
+    broken(
+        14,
+        &[Flaw::SendsOverlappingBatches],
+        Scene { faults: 2, ..LONG_BATCHES },
+        Failure::Violation(Violation::PartitionFailed),
+    ),
 ];

@@ -9,6 +9,13 @@ use crate::steps::Action;
 impl Scene {
     /// Lists all steps that are possible and may change something.
     pub(crate) fn possible(&self, state: &State, actions: &mut Vec<Action>) {
+        self.unscripted(state, actions);
+        if let Some(next) = self.prelude.get(usize::from(state.played)) {
+            actions.retain(|action| action == next);
+        }
+    }
+
+    fn unscripted(&self, state: &State, actions: &mut Vec<Action>) {
         if state.faults > 0 {
             self.faults(state, actions);
         }
@@ -51,16 +58,30 @@ impl Scene {
             Elections::Clean => {
                 let epochs = [next, next + 1].into_iter();
                 actions.extend(epochs.map(|epoch| Action::SourceElection {
+                    start: None,
                     kept: log.end,
                     epoch,
                     end: self.offsets,
                 }));
             }
             Elections::Unclean => {
-                for kept in log.start..=log.end {
-                    // The epoch may skip numbers, and the new leader may not have written yet.
-                    let choices = [(next, self.offsets), (next + 1, self.offsets), (next, kept)];
-                    actions.extend(choices.map(|(epoch, end)| Action::SourceElection { kept, epoch, end }));
+                // Epochs cannot reveal a difference below the start of the source, so such records do not return.
+                let differs = |replica: &Replica| {
+                    replica.log.common_end(&source.whole) < replica.log.end.min(log.start)
+                };
+                let falls = self.falling_start && log.start > 0 && !state.replicas.iter().any(differs);
+                for start in [None].into_iter().chain(falls.then_some(Some(0))) {
+                    let ends = start.unwrap_or(log.start)..=log.end;
+                    for kept in ends.filter(|kept| source.whole.base(*kept) == *kept) {
+                        // The epoch may skip numbers, and the new leader may not have written yet.
+                        let choices = [(next, self.offsets), (next + 1, self.offsets), (next, kept)];
+                        actions.extend(choices.map(|(epoch, end)| Action::SourceElection {
+                            start,
+                            kept,
+                            epoch,
+                            end,
+                        }));
+                    }
                 }
             }
         }
@@ -87,7 +108,11 @@ impl Scene {
         if self.kinds[usize::from(node)] == Kind::Host {
             // After any crash, a part of what was not flushed may be gone.
             let least = if self.losses { replica.log.start } else { replica.durable };
-            actions.extend((least..replica.log.end).map(|end| Action::Return(node, end)));
+            actions.extend(
+                (least..replica.log.end)
+                    .filter(|end| replica.log.base(*end) == *end)
+                    .map(|end| Action::Return(node, end)),
+            );
             if self.losses {
                 actions.push(Action::ReturnEmpty(node));
             }
@@ -105,7 +130,8 @@ impl Scene {
                 actions.push(Action::Flush(node));
             }
             // A mirror truncates a copy that differs before it reports what the source has deleted.
-            let is_equal = replica.log.common_end(source) == replica.log.end;
+            let is_equal =
+                replica.log.common_end(source) == replica.log.end && !state.source.is_apart(&replica.log);
             if is_equal && lead.truncation.is_none() && replica.log.start < source.start {
                 actions.push(Action::Trim(node));
             }

@@ -6,7 +6,7 @@ use crate::controller::Node;
 use crate::log::{Batch, Epochs, Log, Number};
 use crate::properties::Violation;
 use crate::rules::{self, EpochEnd};
-use crate::scene::{Flaw, Kind};
+use crate::scene::{Elections, Flaw, Kind};
 use crate::state::Replica;
 use crate::steps::{Turn, events};
 
@@ -15,6 +15,8 @@ use crate::steps::{Turn, events};
 pub struct Request {
     /// The partition's leader epoch that the follower knows.
     pub epoch: Number,
+    /// The start of its log.
+    pub start: Number,
     /// The end of its log.
     pub offset: Number,
     /// The latest epoch of its log.
@@ -80,7 +82,7 @@ impl Turn<'_> {
             Kind::Host => follower.log.batches_end(),
             Kind::Stock => follower.log.end,
         };
-        let request = Request { epoch: follower.epoch, offset, last };
+        let request = Request { epoch: follower.epoch, start: follower.log.start, offset, last };
         let answer = self.answer(leader, node, request);
         self.exchange = Some((leader, request, answer));
         self.receive(node, answer, self.state.replica(leader).log.start);
@@ -90,6 +92,18 @@ impl Turn<'_> {
         let replica = *self.state.replica(leader);
         let log = replica.log;
         let Request { offset, last, .. } = request;
+        let is_host = self.kind(leader) == Kind::Host;
+        let restarts = is_host
+            && !self.scene.has(Flaw::TrustsEmptyFollowers)
+            && rules::must_restart(&offset, last, &log.start);
+        if is_host && self.scene.source == Elections::Unclean {
+            self.state.replica_mut(leader).lead.starts[usize::from(follower)] =
+                (!restarts).then_some(request.start);
+        }
+        if restarts {
+            self.note(events::SENT_BACK);
+            return Answer::Diverging(EpochEnd { epoch: 0, end: log.start });
+        }
         if offset < log.start || offset > log.end && last.is_none() {
             return Answer::OutOfRange { start: log.start, end: log.end };
         }
@@ -112,6 +126,11 @@ impl Turn<'_> {
             lead.restarted = lead.restarted.without(follower);
             self.advance(leader);
         }
+        let base = log.base(offset);
+        let overlaps = is_host
+            && !self.scene.has(Flaw::SendsOverlappingBatches)
+            && !rules::may_send(&base, &offset, &request.start);
+        let diverging = diverging.or(overlaps.then_some(EpochEnd { epoch: last.unwrap_or(0), end: base }));
         let replica = self.state.replica(leader);
         diverging.map_or(
             Answer::Records {
@@ -154,7 +173,9 @@ impl Turn<'_> {
                 let end = truncation(&epochs(kind, &before), before.log.end, leader);
                 self.truncate_follower(node, end);
                 let start = before.log.start;
-                if kind == Kind::Host && (end < start || (end == start && leader_start < start)) {
+                let is_inside = before.log.base(end) < end;
+                if kind == Kind::Host && (is_inside || end < start || (end == start && leader_start < start))
+                {
                     self.restart_follower(node, leader_start);
                 }
             }
@@ -183,7 +204,7 @@ impl Turn<'_> {
         let follower = self.state.replica(node);
         let valid = follower.log.common_end(&self.state.source.log).min(self.state.acknowledged);
         let known = follower.high_watermark.min(valid);
-        if (end..known).any(|at| follower.log.batch(at).is_some()) {
+        if (end.max(self.state.source.deleted)..known).any(|at| follower.log.batch(at).is_some()) {
             self.violation = Some(Violation::HighWatermarkTruncated);
         }
         let follower = self.state.replica_mut(node);
@@ -194,6 +215,25 @@ impl Turn<'_> {
         follower.durable = end;
     }
 
+    /// Prepares a follower for a batch that begins below its end. Returns false if it fails instead.
+    fn continues_inside_batch(&mut self, node: Node, leader_start: Number) -> bool {
+        let log = self.state.replica(node).log;
+        let offset = if self.kind(node) == Kind::Host { log.batches_end() } else { log.end };
+        self.note(events::INSIDE_BATCH);
+        match self.kind(node) {
+            // Kafka begins again with the whole batch.
+            Kind::Stock if log.start == offset => self.restart_follower(node, offset - 1),
+            Kind::Host if log.start == offset => {}
+            Kind::Host if leader_start >= offset => self.restart_follower(node, leader_start),
+            _ => {
+                self.state.replica_mut(node).failed = true;
+                self.violation = Some(Violation::PartitionFailed);
+                return false;
+            }
+        }
+        true
+    }
+
     fn append_follower(
         &mut self,
         node: Node,
@@ -202,15 +242,18 @@ impl Turn<'_> {
         start: Number,
     ) {
         let kind = self.kind(node);
+        if batch.is_some_and(|(_, batch)| batch.before() > 0) && !self.continues_inside_batch(node, start) {
+            return;
+        }
         let follower = self.state.replica_mut(node);
         // A batch from a later epoch than the partition's is ignored.
         if let Some((offset, batch)) = batch.filter(|(_, batch)| batch.epoch() <= follower.epoch) {
-            let end = follower.log.batches_end();
+            let end = if kind == Kind::Host { follower.log.batches_end() } else { follower.log.end };
             follower.log.truncate(end);
             follower.high_watermark = follower.high_watermark.min(end);
             follower.log.append(offset, Some(batch));
             if kind == Kind::Stock {
-                follower.epochs.assign(batch.epoch(), offset);
+                follower.epochs.assign(batch.epoch(), offset - batch.before());
             }
         }
         let end = follower.log.end;

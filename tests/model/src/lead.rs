@@ -9,7 +9,9 @@ use crate::steps::{Turn, events};
 
 /// The next step of a host for the mirror.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Write {
+pub enum Write {
+    /// Nothing: the mirror stops and reports that the copy cannot follow the source.
+    Stop,
     /// Remove what the source does not have any more.
     Truncate,
     /// Raise the leader epoch above that of the next batch.
@@ -20,20 +22,35 @@ pub(crate) enum Write {
 
 impl Scene {
     /// Returns what a leading host does with the mirror's next write. `None` if it refuses the write or there is none.
-    pub(crate) fn next_write(&self, state: &State, node: Node) -> Option<Write> {
+    pub fn next_write(&self, state: &State, node: Node) -> Option<Write> {
         let (replica, source) = (state.replica(node), &state.source.log);
         let current = state.partition.leader == Some(node) && state.partition.epoch == replica.epoch;
         if replica.lead.isr.len() < self.settings.min_in_sync {
             return None;
         }
-        if replica.lead.truncation.is_some() || replica.log.common_end(source) < replica.log.end {
+        if replica.lead.truncation.is_some() {
             return current.then_some(Write::Truncate);
+        }
+        let to = state.source.truncation(&replica.log);
+        if state.source.is_apart(&replica.log) || to < replica.log.start {
+            return Some(Write::Stop);
+        }
+        if to < replica.log.end {
+            let others = state.partition.replicas.without(node).iter();
+            let starts = others.map(|other| replica.lead.starts[usize::from(other)]);
+            let may = self.has(Flaw::TruncatesBelowOtherStarts) || rules::may_truncate(&to, starts)?;
+            return current.then_some(if may { Write::Truncate } else { Write::Stop });
         }
         let offset = replica.log.end;
         if self.has(Flaw::AppendsRepeatedWrites) && offset > replica.log.start && offset < source.end {
             return Some(Write::Append(offset, replica.log.batch_before(offset)));
         }
-        let batch = source.batch(offset);
+        let batch = source.whole_batch(offset);
+        // Without a falling start, it makes no difference whether a mirror skips deleted records or stops.
+        let is_lost = self.falling_start && offset < source.start;
+        if is_lost || source.base(offset) < offset && replica.log.start < offset {
+            return Some(Write::Stop);
+        }
         let high = batch.is_some_and(|batch| !rules::may_append(&batch.epoch(), &replica.epoch));
         if high && !self.has(Flaw::KeepsLowEpoch) {
             return current.then_some(Write::RaiseEpoch);
@@ -99,9 +116,9 @@ impl Turn<'_> {
 
     /// A host truncates its log to what it had in common with the source when the mirror asked for it.
     fn follow_truncation(&mut self, node: Node) {
-        let source = self.state.source.log;
+        let source = self.state.source;
         let replica = self.state.replica_mut(node);
-        let end = replica.lead.truncation.take().unwrap_or(replica.log.common_end(&source));
+        let end = replica.lead.truncation.take().unwrap_or(source.truncation(&replica.log));
         replica.log.truncate(end);
         replica.durable = replica.durable.min(end);
         replica.high_watermark = replica.high_watermark.min(end);
@@ -115,27 +132,28 @@ impl Turn<'_> {
     /// The mirror writes to a host.
     pub(crate) fn write(&mut self, node: Node) {
         let Some(write) = self.scene.next_write(&self.state, node) else { return };
-        let source = self.state.source.log;
+        let source = self.state.source;
         let replica = self.state.replica_mut(node);
         let (offset, batch) = match write {
+            Write::Stop => return self.note(events::STOPPED),
             Write::Truncate if replica.lead.truncation.is_some() => return self.follow_truncation(node),
             Write::Truncate if self.scene.has(Flaw::TruncatesWithinEpoch) => {
                 return self.follow_truncation(node);
             }
             Write::Truncate => {
-                replica.lead.truncation = Some(replica.log.common_end(&source));
+                replica.lead.truncation = Some(source.truncation(&replica.log));
                 return self.raise_epoch();
             }
             Write::RaiseEpoch => return self.raise_epoch(),
             Write::Append(offset, batch) => (offset, batch),
         };
         replica.log.append(offset, batch);
-        let epoch = replica.epoch;
+        let (epoch, end) = (replica.epoch, replica.log.end);
         if epoch > self.state.writer.0 {
             self.state.writer = (epoch, offset);
         }
         if !self.scene.late_flushes {
-            self.state.replica_mut(node).durable = offset + 1;
+            self.state.replica_mut(node).durable = end;
             self.advance(node);
         }
     }
@@ -185,6 +203,9 @@ impl Turn<'_> {
 
     fn acknowledge(&mut self, node: Node) {
         let replica = *self.state.replica(node);
+        if self.state.source.is_apart(&replica.log) {
+            return;
+        }
         let valid = replica.log.common_end(&self.state.source.log).min(replica.high_watermark);
         let (epoch, offset) = self.state.writer;
         if replica.epoch < epoch && valid > offset {

@@ -10,7 +10,7 @@ pub mod checker;
 mod choices;
 pub mod controller;
 pub mod fetch;
-mod lead;
+pub mod lead;
 pub mod log;
 mod outside;
 pub mod properties;

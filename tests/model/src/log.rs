@@ -10,25 +10,51 @@ pub const OFFSETS: usize = 4;
 /// Offsets and epochs of the model.
 pub type Number = u8;
 
-/// A batch of the source with one record. Its leader epoch and its offset at the source identify it: a source never writes
-/// another batch with the same ones.
+/// A batch of the source, as seen from one of its records. Its leader epoch and its offset at the source identify it: a source
+/// never writes another batch with the same ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Batch(u8);
 
+/// Marks the first record of a batch of two.
+const FIRST: u8 = 4;
+/// Marks the second one.
+const SECOND: u8 = 8;
+
 impl Batch {
-    /// The batch that the source wrote under `epoch` at `offset`.
+    /// The batch of one record that the source wrote under `epoch` at `offset`.
     pub fn new(epoch: Number, offset: Number) -> Self {
-        Self(epoch << 3 | offset)
+        Self(epoch << 4 | offset)
+    }
+
+    /// The first record of a batch of two.
+    pub fn long(epoch: Number, offset: Number) -> Self {
+        Self(Self::new(epoch, offset).0 | FIRST)
     }
 
     /// The leader epoch.
     pub fn epoch(self) -> Number {
-        self.0 >> 3
+        self.0 >> 4
     }
 
-    /// The offset at the source.
+    /// The offset of the record at the source.
     pub fn offset(self) -> Number {
-        self.0 & 7
+        self.0 & 3
+    }
+
+    /// The number of records before this one.
+    pub fn before(self) -> Number {
+        Number::from(self.0 & SECOND != 0)
+    }
+
+    /// The number of all records.
+    pub fn records(self) -> Number {
+        1 + Number::from(self.0 & (FIRST | SECOND) != 0)
+    }
+
+    /// The batch as seen from its first record.
+    #[must_use]
+    pub fn first(self) -> Self {
+        if self.before() == 0 { self } else { Self::long(self.epoch(), self.offset() - 1) }
     }
 }
 
@@ -65,17 +91,38 @@ impl Log {
         (self.start..self.end).rev().find(|at| self.batch(*at).is_some()).map_or(self.start, |last| last + 1)
     }
 
-    /// Appends a batch, or an offset without one.
+    /// The batch that a fetch from this offset begins with, also just below a start that lies inside it.
+    pub fn whole_batch(&self, offset: Number) -> Option<Batch> {
+        self.batch(offset).or(self.batch(offset + 1).filter(|next| next.before() > 0).map(Batch::first))
+    }
+
+    /// The first offset of the batch that contains this one.
+    pub fn base(&self, offset: Number) -> Number {
+        offset - self.batch(offset).map_or(0, Batch::before)
+    }
+
+    /// Appends the whole batch that has a record at this offset, or an offset without a batch.
     pub fn append(&mut self, offset: Number, batch: Option<Batch>) {
         self.batches[usize::from(offset)] = batch.unwrap_or_default();
         self.end = offset + 1;
+        match batch {
+            Some(batch) if batch.before() > 0 && offset > self.start => {
+                self.batches[usize::from(offset - 1)] = batch.first();
+            }
+            Some(batch) if batch.0 & FIRST != 0 => {
+                self.batches[usize::from(self.end)] = Batch(Batch::new(batch.epoch(), self.end).0 | SECOND);
+                self.end += 1;
+            }
+            _ => {}
+        }
     }
 
-    /// Removes everything from `end` on.
+    /// Removes everything from `end` on, and the whole batch that contains it.
     pub fn truncate(&mut self, end: Number) {
+        let base = self.base(end);
         self.end = self.end.min(end);
         self.start = self.start.min(self.end);
-        self.batches[usize::from(self.end)..].fill(Batch::default());
+        self.batches[usize::from(base.min(self.end))..].fill(Batch::default());
     }
 
     /// Removes everything below `start`.
@@ -107,7 +154,11 @@ impl fmt::Debug for Log {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{}[", self.start)?;
         for offset in self.start..self.end {
-            let separator = if offset == self.start { "" } else { " " };
+            let separator = match self.base(offset) < offset {
+                true => "+",
+                false if offset == self.start => "",
+                false => " ",
+            };
             match self.batch(offset) {
                 Some(batch) if batch.offset() == offset => write!(out, "{separator}{}", batch.epoch())?,
                 Some(batch) => write!(out, "{separator}{}@{}", batch.epoch(), batch.offset())?,

@@ -2,19 +2,30 @@
 
 use crate::controller::{Election, Node, Partition, Settings};
 use crate::fetch::end_in_host;
-use crate::log::{Batch, Log, Number};
+use crate::log::{Log, Number};
 use crate::scene::{Flaw, Kind};
 use crate::steps::{Turn, events};
 
 impl Turn<'_> {
-    /// The source elects a leader that has the records below `kept`, and writes up to `end`.
-    pub(crate) fn elect_at_source(&mut self, kept: Number, epoch: Number, end: Number) {
+    /// The source elects a leader that has the records from `start` to `kept`, and writes up to `end`.
+    pub(crate) fn elect_at_source(
+        &mut self,
+        start: Option<Number>,
+        kept: Number,
+        epoch: Number,
+        end: Number,
+    ) {
         let source = &mut self.state.source;
-        source.log.truncate(kept);
+        let start = start.unwrap_or(source.log.start);
+        source.whole.truncate(kept);
         source.epoch = epoch;
-        for offset in kept..end {
-            source.log.append(offset, Some(Batch::new(epoch, offset)));
+        while source.whole.end < end {
+            let offset = source.whole.end;
+            source.whole.append(offset, Some(self.scene.batch(epoch, offset, end)));
         }
+        source.log = source.whole;
+        source.log.advance_start(start);
+        source.deleted = source.deleted.min(kept);
         self.state.acknowledged = self.state.acknowledged.min(kept);
     }
 

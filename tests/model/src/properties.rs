@@ -2,7 +2,7 @@
 
 use crate::log::{Epochs, Log, Number};
 use crate::scene::{Kind, Scene};
-use crate::state::{Replica, State};
+use crate::state::{Replica, Source, State};
 
 /// A property that does not hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub fn violated(before: &State, state: &State, scene: &Scene) -> Option<Violatio
     if let Some(node) = state.partition.leader {
         let leader = state.replica(node);
         let current = leader.leads(node) && leader.epoch == state.partition.epoch;
-        if current && !holds(&leader.log, &state.source.log, state.acknowledged) {
+        if current && !holds(&leader.log, &state.source, state.acknowledged) {
             return Some(Violation::AcknowledgedLost);
         }
     }
@@ -47,7 +47,7 @@ pub fn violated(before: &State, state: &State, scene: &Scene) -> Option<Violatio
         if (log.start..log.end).any(|at| log.batch(at).is_some_and(|batch| batch.offset() != at)) {
             return Some(Violation::Duplicated);
         }
-        if logs.clone().skip(place + 1).any(|other| spliced(log, other)) {
+        if logs.clone().skip(place + 1).any(|other| spliced(log, other, state.source.deleted)) {
             return Some(Violation::Spliced);
         }
     }
@@ -56,15 +56,14 @@ pub fn violated(before: &State, state: &State, scene: &Scene) -> Option<Violatio
     wrong.then_some(Violation::WrongEpochs)
 }
 
-/// Returns true if a log has all batches of the source below `end` that neither has deleted as too old.
-fn holds(log: &Log, source: &Log, end: Number) -> bool {
-    let mut offsets = log.start.max(source.start)..end;
-    offsets.all(|at| source.batch(at).is_none_or(|batch| log.batch(at) == Some(batch)))
+/// Returns true if a log has all records of the source below `end` that the source has never deleted.
+fn holds(log: &Log, source: &Source, end: Number) -> bool {
+    (source.deleted..end).all(|at| source.log.batch(at).is_none_or(|batch| log.batch(at) == Some(batch)))
 }
 
-/// Returns true if two logs share a batch, but not everything before it. A batch of the source has only one past.
-fn spliced(one: &Log, other: &Log) -> bool {
-    let (start, end) = (one.start.max(other.start), one.end.min(other.end));
+/// Returns true if two logs share a batch, but not everything from `start` up to it. A batch of the source has only one past.
+fn spliced(one: &Log, other: &Log, start: Number) -> bool {
+    let (start, end) = (one.start.max(other.start).max(start), one.end.min(other.end));
     let same = |at: &u8| one.batch(*at) == other.batch(*at);
     let shared = (start..end).rev().find(|at| same(at) && one.batch(*at).is_some());
     shared.is_some_and(|shared| !(start..shared).all(|at| same(&at)))

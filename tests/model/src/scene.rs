@@ -3,6 +3,7 @@
 use crate::controller::{Nodes, Partition, Settings};
 use crate::log::{Batch, Log, Number};
 use crate::state::{REPLICAS, Reader, Replica, Source, State};
+use crate::steps::Action;
 
 /// The program that keeps a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +53,12 @@ pub enum Flaw {
     JoinsAtHighWatermark,
     /// Rule 11: a write that the mirror repeats is appended once more.
     AppendsRepeatedWrites,
+    /// Rule 12: the host truncates its log without regard to the starts of other replicas.
+    TruncatesBelowOtherStarts,
+    /// Rule 13: a follower without batches continues at any offset of the log.
+    TrustsEmptyFollowers,
+    /// Rule 14: a follower with batches gets one that begins below its end.
+    SendsOverlappingBatches,
 }
 
 /// Elections at the source.
@@ -87,6 +94,10 @@ pub struct Scene {
     pub empty_offsets: bool,
     /// The source deletes old records.
     pub retention: bool,
+    /// An unclean election may bring them back.
+    pub falling_start: bool,
+    /// Batches have two records where possible, except for the first one that the source has written.
+    pub long_batches: bool,
     /// Disks of hosts may lose data.
     pub losses: bool,
     /// A consumer reads the copy.
@@ -95,6 +106,8 @@ pub struct Scene {
     pub late_flushes: bool,
     /// Followers learn the controller's decisions in steps of their own. Otherwise only leaders learn them late.
     pub late_followers: bool,
+    /// The first steps of every run. They leave more faults for a rare situation. Their own faults count.
+    pub prelude: &'static [Action],
     /// The rules that the host breaks.
     pub flaws: &'static [Flaw],
 }
@@ -110,10 +123,13 @@ pub const PLAIN: Scene = Scene {
     source: Elections::None,
     empty_offsets: false,
     retention: false,
+    falling_start: false,
+    long_batches: false,
     losses: false,
     reader: false,
     late_flushes: false,
     late_followers: false,
+    prelude: &[],
     flaws: &[],
 };
 
@@ -121,6 +137,12 @@ impl Scene {
     /// Returns true if the host has this flaw.
     pub fn has(&self, flaw: Flaw) -> bool {
         self.flaws.contains(&flaw)
+    }
+
+    /// The batch that the source writes at an offset, if it writes up to `end`.
+    pub(crate) fn batch(&self, epoch: Number, offset: Number, end: Number) -> Batch {
+        let is_long = self.long_batches && offset + 2 <= end;
+        if is_long { Batch::long(epoch, offset) } else { Batch::new(epoch, offset) }
     }
 
     /// The state in which the copy was just created: the first host leads it, and no other replica is in sync.
@@ -144,18 +166,20 @@ impl Scene {
         replicas[0].lead.isr = partition.isr;
         let mut log = Log::default();
         let written = self.offsets - u8::from(self.source == Elections::Clean);
-        for offset in 0..written {
-            let empty = self.empty_offsets && offset % 2 == 1;
-            log.append(offset, (!empty).then(|| Batch::new(1, offset)));
+        while log.end < written {
+            let empty = self.empty_offsets && log.end % 2 == 1;
+            let end = if log.end == 0 { 1 } else { written };
+            log.append(log.end, (!empty).then(|| self.batch(1, log.end, end)));
         }
         State {
-            source: Source { log, epoch: 1 },
+            source: Source { log, epoch: 1, whole: log, deleted: 0 },
             partition,
             replicas,
             reader: self.reader.then(Reader::default),
             acknowledged: 0,
             writer: (0, 0),
             faults: self.faults,
+            played: 0,
         }
     }
 }

@@ -13,6 +13,23 @@ pub struct Source {
     pub log: Log,
     /// The leader epoch of what it writes next.
     pub epoch: Number,
+    /// Its log with everything that was deleted, which another of its replicas may still have.
+    pub whole: Log,
+    /// From here on, it has never deleted one of its current records.
+    pub deleted: Number,
+}
+
+impl Source {
+    /// Returns true if a mirror finds that a copy begins above the end of what it has in common with the source.
+    pub fn is_apart(&self, copy: &Log) -> bool {
+        let first = copy.next_batch(copy.start);
+        copy.start > self.deleted && first.is_none_or(|(at, batch)| self.whole.batch(at) != Some(batch))
+    }
+
+    /// The end to which a mirror truncates a copy that differs.
+    pub fn truncation(&self, copy: &Log) -> Number {
+        copy.base(copy.common_end(&self.log))
+    }
 }
 
 /// A replica of the copy, on a host or on a stock broker.
@@ -50,6 +67,8 @@ pub struct Leadership {
     pub start: Number,
     /// Up to where the followers' fetches have proved their logs.
     pub positions: [Option<Number>; REPLICAS],
+    /// The log starts that they have reported, if the source can be truncated.
+    pub starts: [Option<Number>; REPLICAS],
     /// Followers that restarted since.
     pub restarted: Nodes,
     /// The end to which a host truncates its log as soon as the next leader epoch begins. It accepts nothing until then.
@@ -89,6 +108,8 @@ pub struct State {
     pub writer: (Number, Number),
     /// Faults that may still happen.
     pub faults: u8,
+    /// The number of steps of the scene's prelude that have been taken.
+    pub played: u8,
 }
 
 impl State {

@@ -3,6 +3,7 @@
 use crate::checker::{Model, Outcome};
 use crate::controller::{Node, Partition};
 use crate::fetch::{Answer, Request};
+use crate::lead::Write;
 use crate::log::Number;
 use crate::properties::{self, Violation};
 use crate::scene::{Kind, Scene};
@@ -13,6 +14,8 @@ use crate::state::{Replica, State};
 pub enum Action {
     /// The source elects a leader that lacks its last records, and continues.
     SourceElection {
+        /// Where the new leader's log begins, if it has records that the former one had deleted.
+        start: Option<Number>,
         /// Where the new leader's log ends.
         kept: Number,
         /// The new leader epoch.
@@ -93,8 +96,14 @@ pub mod events {
     pub const TRIMMED: u32 = 1 << 13;
     /// A broker acts as leader after the controller elected another one.
     pub const TWO_LEADERS: u32 = 1 << 14;
+    /// The mirror stops, because the copy cannot follow the source.
+    pub const STOPPED: u32 = 1 << 15;
+    /// A follower without batches was sent back to its leader's start.
+    pub const SENT_BACK: u32 = 1 << 16;
+    /// A follower continued inside a batch.
+    pub const INSIDE_BATCH: u32 = 1 << 17;
     /// All events with their names.
-    pub const NAMES: [(u32, &str); 15] = [
+    pub const NAMES: [(u32, &str); 18] = [
         (ACKNOWLEDGED, "acknowledged"),
         (REDUCED_ISR, "reduced-isr"),
         (TAKEOVER, "takeover"),
@@ -110,6 +119,9 @@ pub mod events {
         (RAISED, "raised"),
         (TRIMMED, "trimmed"),
         (TWO_LEADERS, "two-leaders"),
+        (STOPPED, "stopped"),
+        (SENT_BACK, "sent-back"),
+        (INSIDE_BATCH, "inside-batch"),
     ];
 }
 
@@ -139,10 +151,13 @@ impl Turn<'_> {
     /// Takes a step that is possible.
     fn act(&mut self, action: Action) {
         match action {
-            Action::SourceElection { kept, epoch, end } => self.elect_at_source(kept, epoch, end),
+            Action::SourceElection { start, kept, epoch, end } => {
+                self.elect_at_source(start, kept, epoch, end)
+            }
             Action::SourceRetention => {
-                let log = &mut self.state.source.log;
-                log.advance_start(log.start + 1);
+                let source = &mut self.state.source;
+                source.log.advance_start(source.log.start + 1);
+                source.deleted = source.deleted.max(source.log.start);
             }
             Action::Kill(node) => {
                 let Replica { log, epochs, high_watermark, durable, .. } = *self.state.replica(node);
@@ -176,6 +191,7 @@ impl Scene {
     pub fn turn(&self, state: &State, action: Action) -> Turn<'_> {
         let mut turn = Turn { scene: self, state: state.clone(), events: 0, violation: None, exchange: None };
         turn.state.faults -= u8::from(action.is_fault());
+        turn.state.played += u8::from(self.prelude.get(usize::from(state.played)) == Some(&action));
         turn.act(action);
         if !self.late_followers {
             for node in state.partition.replicas.iter() {
@@ -207,6 +223,7 @@ impl Model for Scene {
     fn step(&self, state: &State, action: Action) -> Outcome<State, Violation> {
         let turn = self.turn(state, action);
         let outside = match action {
+            _ if turn.state.played > state.played => false,
             Action::Return(node, end) => end < state.replica(node).log.end,
             Action::ReturnEmpty(_) => true,
             _ => action.is_fault(),
@@ -214,9 +231,14 @@ impl Model for Scene {
         Outcome { state: turn.state, events: turn.events, outside, violation: turn.violation }
     }
 
-    /// Every replica is in sync and has what the source has, the preferred leader leads, and the consumer has read all.
+    /// Every replica is in sync and has what the source has, the preferred leader leads, and the consumer has read all. Or
+    /// the mirror stops, which it may only do after the source's start has fallen or if it lies inside a batch.
     fn is_settled(&self, state: &State) -> bool {
         let State { source, partition, .. } = state;
+        let may_stop = self.falling_start || self.long_batches;
+        if may_stop && state.replica(0).leads(0) && self.next_write(state, 0) == Some(Write::Stop) {
+            return true;
+        }
         let end = source.log.end;
         let equal = partition.replicas.iter().all(|node| {
             let replica = state.replica(node);

@@ -16,8 +16,10 @@ impl Action {
     /// The name of the step, and its numbers with their names.
     fn words(self) -> (&'static str, Vec<(&'static str, u8)>) {
         match self {
-            Self::SourceElection { kept, epoch, end } => {
-                ("source-election", vec![("kept", kept), ("epoch", epoch), ("end", end)])
+            Self::SourceElection { start, kept, epoch, end } => {
+                let (start, others) =
+                    (start.map(|start| ("start", start)), [("kept", kept), ("epoch", epoch), ("end", end)]);
+                ("source-election", start.into_iter().chain(others).collect())
             }
             Self::SourceRetention => ("source-retention", vec![]),
             Self::Kill(node) => ("kill", vec![("node", node)]),
@@ -55,7 +57,12 @@ impl FromStr for Action {
         let number = |word: &str| word.split_once('=').and_then(|(_, number)| number.parse().ok());
         let numbers: Option<Vec<u8>> = rest.split_whitespace().map(number).collect();
         let action = match (name, numbers.unwrap_or_default().as_slice()) {
-            ("source-election", &[kept, epoch, end]) => Self::SourceElection { kept, epoch, end },
+            ("source-election", &[kept, epoch, end]) => {
+                Self::SourceElection { start: None, kept, epoch, end }
+            }
+            ("source-election", &[start, kept, epoch, end]) => {
+                Self::SourceElection { start: Some(start), kept, epoch, end }
+            }
             ("source-retention", []) => Self::SourceRetention,
             ("kill", &[node]) => Self::Kill(node),
             ("pause", &[node]) => Self::Pause(node),
@@ -80,7 +87,7 @@ impl FromStr for Action {
 
 impl fmt::Display for Request {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "leader-epoch={} offset={}", self.epoch, self.offset)?;
+        write!(out, "leader-epoch={} start={} offset={}", self.epoch, self.start, self.offset)?;
         self.last.map_or(Ok(()), |last| write!(out, " last-epoch={last}"))
     }
 }

@@ -13,6 +13,7 @@ use verbatim_mirror::mirror::state::{PartitionStatus, State};
 use verbatim_tests::exact::{TIMESTAMP_MS, batch, order};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::segments;
+use verbatim_wire::tag::RequestTag;
 
 /// Checks the state of a partition, the words in its reason, and that there is a remedy.
 fn stopped(found: &PartitionStatus, state: State, words: &[&str]) {
@@ -43,6 +44,29 @@ fn nothing_is_written_to_a_normal_topic_or_to_a_copy_of_another_topic() -> anyho
     assert_eq!(good.state, State::CaughtUp);
     assert!(copied(&pair, "bad-normal")?.is_empty() && copied(&pair, "bad-other")?.is_empty());
     pair.check_whole("good", 0)?;
+    pair.stop()
+}
+
+/// The copies have neither batches nor epochs, like a follower that has restarted at its leader's start.
+#[test]
+fn an_empty_copy_stops_if_the_source_has_records_below_its_start() -> anyhow::Result<()> {
+    let pair = Pair::new()?;
+    let last = batch(4, 3, &["e"])?;
+    for (topic, start) in [("fallen", 0), ("kept", 4)] {
+        let batches = [batch(0, 3, &["a", "b", "c", "d"])?, last.clone()].concat();
+        let emptied = RequestTag { end_to: Some(4), ..order((0, -1), (4, 4), 1) };
+        let writes =
+            [(&pair.source, order((0, -1), (start, 5), 3), batches), (&pair.copy, emptied, Vec::new())];
+        for (side, tag, batches) in writes {
+            side.create_topic(topic, 1, EXACT)?;
+            let answer = side.produce((topic, 0), Some(&tag), &batches)?;
+            ensure!(answer.error_code == 0, "{answer:?}");
+        }
+    }
+    let snapshot = pair.once(&["fallen", "kept"])?;
+    let [fallen, kept] = snapshot.partitions.as_slice() else { unreachable!("{snapshot:#?}") };
+    stopped(fallen, State::Diverged, &["has fallen to 0", "empty copy at 4"]);
+    assert_eq!((kept.state, copied(&pair, "kept")?), (State::CaughtUp, last), "{kept:#?}");
     pair.stop()
 }
 

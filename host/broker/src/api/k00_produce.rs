@@ -19,7 +19,7 @@
 //!   ([`crate::quotas`]) are throttled in the same way, but their records are accepted. If both apply, the
 //!   longer time is used.
 //! - In a cluster, a request with acks = all waits for the in-sync replicas until its timeout, and then gets
-//!   error 7. A standalone host has no followers to wait for.
+//!   error 7. A standalone host has no followers to wait for. A batch above the segment size of a stock replica is 19.
 //!
 //! Not supported: transactional batches on normal topics, which the module refuses (53) because there is no
 //! transaction coordinator; current leader and node endpoints (v10).
@@ -199,6 +199,9 @@ async fn queue(
         let epochs = epochs.chain(batches.iter().map(|batch| batch.facts.header.leader_epoch));
         let highest = epochs.fold(tag.source_epoch, i32::max);
         cluster.check_source_epoch(topic.id, highest, leadership.epoch())?;
+        if let Some(largest) = batches.iter().map(|batch| batch.bytes.len()).max() {
+            host.partitions.segment_sizes.check(&reader, largest)?;
+        }
     }
     let entries = tag.map_or_else(Vec::new, |tag| tag.entries);
     let id = PartitionId { topic: topic.id, index: u32::try_from(part.index).unwrap_or(0) };

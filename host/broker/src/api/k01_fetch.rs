@@ -24,7 +24,8 @@
 //! - A client over its quota ([`crate::quotas`]) gets a response without records and with a throttle time,
 //!   during which the host does not read from its connection (KIP-219). A response never contains more
 //!   records than the quota allows per window, except for a single batch.
-//! - In a cluster, followers read beyond the high watermark, and their fetches report their positions.
+//! - In a cluster, followers read beyond the high watermark, and their fetches report their positions. The records of a partition
+//!   never exceed the follower's segment size; a larger batch is 18. An idle follower's session rests ([`crate::fetch::rest`]).
 //!
 //! Not supported: preferred replicas, snapshots and current leaders; privileged fetch sessions of followers.
 
@@ -49,15 +50,14 @@ use crate::fetch::find::Finder;
 use crate::fetch::memory::{self, Reservation};
 use crate::fetch::poll::{Enough, Parts, TopicRef, Wanted, poll};
 use crate::fetch::replica::{self, Replica};
-use crate::fetch::sessions::{Changes, Key, Session};
-use crate::fetch::{Ask, IDS_FROM, Part};
+use crate::fetch::rest::Rest;
+use crate::fetch::sessions::{Changes, Key, Session, Turn};
+use crate::fetch::{Ask, DIVERGING_FROM, IDS_FROM, Part};
 use crate::host::Host;
 use crate::quotas::rates::Identity;
 use crate::quotas::{Meters, Verdict};
 use crate::throttle;
 
-/// The first version whose responses can report a diverging epoch.
-const DIVERGING_FROM: i16 = 12;
 /// The first version that describes a follower by node id and registration.
 const REPLICA_STATE_FROM: i16 = 15;
 /// The epoch of a request that begins a session.
@@ -104,36 +104,56 @@ async fn handle(
         return full(host, access, (version, client), request, (enough, begins)).await;
     }
     let changes = changes(version, request);
-    let next = host
-        .connections
-        .sessions
-        .next(changes, Instant::now(), |session| wanted_by((host, access), version, request, session));
-    let (turn, wanted) = match next {
-        Ok(Some(next)) => next,
-        // The session has no partitions left.
-        Ok(None) => return full(host, access, (version, client), request, (enough, false)).await,
-        Err(code) => return (refusal(code, 0), host.connections.fetch_memory.take(0)),
-    };
-    let id = turn.id();
-    record(host, &wanted).await;
-    let (parts, reservation) = tokio::select! {
-        polled = poll(&host.connections.fetch_memory, &wanted, enough) => polled,
-        () = turn.overtaken() => {
-            return (refusal(ErrorCode::InvalidFetchSessionEpoch, id), host.connections.fetch_memory.take(0));
+    let is_unchanged = changes.asked.is_empty() && changes.forgotten.is_empty();
+    let refused = |code, id| (refusal(code, id), host.connections.fetch_memory.take(0));
+    let (turn, rest) =
+        match host.connections.sessions.next(changes, Instant::now(), |session| session.rest.take()) {
+            Ok(Some(next)) => next,
+            // The session has no partitions left.
+            Ok(None) => return full(host, access, (version, client), request, (enough, false)).await,
+            Err(code) => return refused(code, 0),
+        };
+    let idle = replica(host, version, request).filter(|_| is_unchanged && access.replication().is_ok());
+    let answer = async {
+        if let (Some(rest), Some(replica)) = (rest, idle)
+            && let Some(rest) = rest.wait(replica, enough).await
+        {
+            turn.with(|session| session.rest = Some(rest))?;
+            return Ok((answer(turn.id(), std::iter::empty()), host.connections.fetch_memory.take(0)));
         }
+        let wanted = turn.with(|session| wanted_by((host, access), version, request, session))?;
+        incremental(host, (&turn, &wanted), (client, idle), enough).await
     };
+    let answer = tokio::select! {
+        answer = answer => answer,
+        () = turn.overtaken() => Err(ErrorCode::InvalidFetchSessionEpoch),
+    };
+    answer.unwrap_or_else(|code| refused(code, turn.id()))
+}
+
+/// Answers a request of a session with the partitions that have changed. `idle` is the follower if its request has no changes.
+async fn incremental(
+    host: &Host,
+    (turn, wanted): (&Turn, &Arc<[Wanted]>),
+    (client, idle): (Option<Identity<'_>>, Option<Replica>),
+    enough: Enough<'_>,
+) -> Result<(FetchResponse, Reservation), ErrorCode> {
+    let rest = idle
+        .zip(host.cluster.as_ref())
+        .map(|(replica, cluster)| Rest::begin(replica, wanted, cluster.lag_max));
+    record(host, wanted).await;
+    let (parts, reservation) = poll(&host.connections.fetch_memory, wanted, enough).await;
     let verdict = metered(host, client, &parts);
     if !verdict.given {
-        return (throttled_response(id, verdict), host.connections.fetch_memory.take(0));
+        return Ok((throttled_response(turn.id(), verdict), host.connections.fetch_memory.take(0)));
     }
-    match turn.choose(&parts) {
-        Ok(chosen) => {
-            let chosen = wanted.iter().zip(parts).zip(chosen).filter(|(_, chosen)| *chosen);
-            let answer = answer(id, chosen.map(|(part, _)| part));
-            (answer.with_throttle_time_ms(verdict.wait_ms), reservation)
-        }
-        Err(code) => (refusal(code, id), host.connections.fetch_memory.take(0)),
+    let chosen = turn.choose(&parts)?;
+    if rest.is_some() && !chosen.contains(&true) {
+        turn.with(|session| session.rest = rest)?;
     }
+    let chosen = wanted.iter().zip(parts).zip(chosen).filter(|(_, chosen)| *chosen);
+    let answer = answer(turn.id(), chosen.map(|(part, _)| part));
+    Ok((answer.with_throttle_time_ms(verdict.wait_ms), reservation))
 }
 
 /// Answers a request for all partitions, regardless of changes.
@@ -201,7 +221,7 @@ fn enough<'a>(host: &'a Host, client: Option<Identity<'_>>, request: &FetchReque
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
     let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(limits.fetch_wait_ms_max);
     let until = Instant::now() + Duration::from_millis(wait_ms);
-    Enough { max_bytes, min_bytes, until, stopping: &host.stopping }
+    Enough { max_bytes, min_bytes, until, stopping: &host.stopping, sizes: &host.partitions.segment_sizes }
 }
 
 /// Returns the partitions that the request names.
@@ -340,6 +360,7 @@ fn ask(version: i16, part: &FetchPartition, committed: bool) -> Ask {
         version,
         current_epoch: part.current_leader_epoch,
         offset: part.fetch_offset,
+        start: part.log_start_offset,
         last_epoch: part.last_fetched_epoch,
         max_bytes: usize::try_from(part.partition_max_bytes).unwrap_or(0),
         committed,

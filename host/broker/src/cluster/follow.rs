@@ -3,35 +3,29 @@
 //! A stock broker takes over when this host stops. After its return, the host fetches what it lacks, joins the in-sync replicas
 //! and asks the controller for the leadership, because only a host accepts writes of a mirror.
 
+mod fetcher;
+mod schedule;
+mod segments;
+
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use tokio::task::JoinSet;
 use verbatim_metadata::Image;
-use verbatim_wire::client::Connection;
 use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use verbatim_wire::messages::fetch_response::PartitionData;
 use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::{BrokerId, FetchRequest, ListOffsetsRequest, TopicName};
+use verbatim_wire::messages::{BrokerId, ListOffsetsRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
-use super::peers::failed;
+use self::fetcher::Fetcher;
 use super::{Cluster, Stage};
 use crate::catalogue::{Catalogue, PartitionId, Topic};
 use crate::errors::ApiError;
-use crate::partition::{Boundary, Partitions, Replicated, Skipped};
+use crate::partition::{Boundary, Partitions, Replicated, Skipped, Worker};
 
-/// The maximum size of an answer in bytes.
-const ANSWER_BYTES: i32 = 16 << 20;
-/// The maximum size of a partition's records in an answer.
-const PARTITION_BYTES: i32 = 1 << 20;
-/// The time for which a leader waits for new records.
-const WAIT_MS: i32 = 500;
-/// The pause after an error, or while there is nothing to follow.
-const PAUSE: Duration = Duration::from_millis(200);
 /// The interval between two searches for new leaders without a change of the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The timestamp that stands for the log start in ListOffsets.
@@ -44,14 +38,13 @@ pub(crate) struct Follower {
     pub(crate) partitions: Arc<Partitions>,
     /// The partitions that other brokers lead, as of the last change of the metadata.
     followed: ArcSwap<ByLeader>,
-    /// The positions behind the ends of this host's logs, by partition and leader epoch.
-    skipped: Mutex<BTreeMap<(PartitionId, i32), Skipped>>,
 }
 
 /// Partitions that other brokers lead, by leader.
 type ByLeader = BTreeMap<i32, BTreeMap<PartitionId, Followed>>;
 
 /// A partition that another broker leads.
+#[derive(Clone)]
 struct Followed {
     topic: Arc<Topic>,
     id: PartitionId,
@@ -60,16 +53,17 @@ struct Followed {
 
 impl Follower {
     pub(crate) fn new(cluster: Arc<Cluster>, catalogue: Arc<Catalogue>, partitions: Arc<Partitions>) -> Self {
-        Self { cluster, catalogue, partitions, followed: ArcSwap::default(), skipped: Mutex::default() }
+        Self { cluster, catalogue, partitions, followed: ArcSwap::default() }
     }
 
-    fn skipped(&self) -> MutexGuard<'_, BTreeMap<(PartitionId, i32), Skipped>> {
-        self.skipped.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Follows all leaders until the task is cancelled, each with its own connection.
+    /// Follows all leaders until the task is cancelled, each with its own connection. Also observes the disk and the segment
+    /// sizes of followers.
     pub(crate) async fn run(self: Arc<Self>) {
-        tokio::join!(self.follow_all(), self.partitions.watch_disk());
+        tokio::join!(
+            self.follow_all(),
+            self.partitions.watch_disk(),
+            segments::run(&self.cluster, &self.catalogue, &self.partitions)
+        );
     }
 
     async fn follow_all(self: &Arc<Self>) {
@@ -85,7 +79,7 @@ impl Follower {
                 leaders.entry(leader).or_insert_with(|| {
                     let follower = Arc::clone(self);
                     let mut task = JoinSet::new();
-                    task.spawn(async move { follower.follow(leader).await });
+                    task.spawn(Fetcher::new(follower, leader).run());
                     task
                 });
             }
@@ -115,104 +109,6 @@ impl Follower {
         followed
     }
 
-    /// Follows one leader.
-    async fn follow(&self, leader: i32) {
-        let mut connection = None;
-        let mut reported = false;
-        loop {
-            let followed = self.followed.load_full();
-            // The task ends soon if there is nothing to follow any more.
-            let Some(followed) = followed.get(&leader) else {
-                tokio::time::sleep(PAUSE).await;
-                continue;
-            };
-            match self.fetch(leader, &mut connection, followed).await {
-                Ok(()) => reported = false,
-                Err(error) => {
-                    connection = None;
-                    if !std::mem::replace(&mut reported, true) {
-                        tracing::warn!(leader, %error, "copies cannot be fetched from their leader at the moment");
-                    }
-                    tokio::time::sleep(PAUSE).await;
-                }
-            }
-        }
-    }
-
-    async fn fetch(
-        &self,
-        leader: i32,
-        connection: &mut Option<Connection>,
-        followed: &BTreeMap<PartitionId, Followed>,
-    ) -> Result<(), ApiError> {
-        let request = self.request(followed);
-        if request.topics.is_empty() {
-            tokio::time::sleep(PAUSE).await;
-            return Ok(());
-        }
-        let connection = match connection {
-            Some(open) => open,
-            None => connection.insert(self.cluster.peers.connect(leader).await?),
-        };
-        let answer = connection.call(&request).await.map_err(|error| failed(&error))?;
-        if answer.error_code != 0 {
-            return Err(refused(answer.error_code));
-        }
-        let mut waits = false;
-        for topic in answer.responses {
-            for data in topic.partitions {
-                let index = u32::try_from(data.partition_index).unwrap_or(u32::MAX);
-                let id = PartitionId { topic: topic.topic_id, index };
-                let Some(one) = followed.get(&id) else { continue };
-                waits |= self.take(connection, one, data).await?;
-            }
-        }
-        if waits || self.partitions.is_disk_full() {
-            tokio::time::sleep(PAUSE).await;
-        }
-        Ok(())
-    }
-
-    fn request(&self, followed: &BTreeMap<PartitionId, Followed>) -> FetchRequest {
-        let mut topics: Vec<FetchTopic> = Vec::new();
-        for one in followed.values() {
-            if !self.cluster.is_for_hosts(one.id.topic) {
-                continue;
-            }
-            let Ok(reader) = self.partitions.opened(&one.topic, one.id.index) else { continue };
-            let view = reader.view();
-            if view.offline.is_some() {
-                continue;
-            }
-            let skipped = self.skipped().get(&(one.id, one.leader_epoch)).copied();
-            let Skipped { offset, epoch } = Skipped::next(&view, skipped);
-            let partition = FetchPartition::default()
-                .with_partition(i32::try_from(one.id.index).unwrap_or(i32::MAX))
-                .with_current_leader_epoch(one.leader_epoch)
-                .with_fetch_offset(offset)
-                .with_last_fetched_epoch(epoch)
-                .with_log_start_offset(view.start)
-                .with_partition_max_bytes(PARTITION_BYTES);
-            match topics.last_mut().filter(|topic| topic.topic_id == one.id.topic) {
-                Some(topic) => topic.partitions.push(partition),
-                None => {
-                    let topic = FetchTopic::default().with_topic_id(one.id.topic);
-                    topics.push(topic.with_partitions(vec![partition]));
-                }
-            }
-        }
-        let member = &self.cluster.member;
-        let replica = ReplicaState::default()
-            .with_replica_id(BrokerId(member.node()))
-            .with_replica_epoch(member.session().epoch);
-        FetchRequest::default()
-            .with_replica_state(replica)
-            .with_max_wait_ms(WAIT_MS)
-            .with_min_bytes(1)
-            .with_max_bytes(ANSWER_BYTES)
-            .with_topics(topics)
-    }
-
     /// Returns which batches belong to the copy, or `None` if the topic now belongs to the stock brokers.
     fn boundary(&self, one: &Followed) -> Option<Boundary> {
         let (epoch, stage) =
@@ -220,74 +116,71 @@ impl Follower {
         (stage < Some(Stage::Released)).then_some(Boundary { epoch, is_sealed: stage.is_some() })
     }
 
-    /// Applies a leader's answer for one partition. Returns true if the leader cannot answer yet, or the answer cannot be stored.
+    /// Applies a leader's answer for one partition. `skipped` is the position behind the end of the log from which this host has fetched,
+    /// and `asked` that of its request. Returns the next value of `skipped`.
+    ///
+    /// # Errors
+    /// Fails if the leader cannot answer yet, or the answer cannot be stored.
     async fn take(
         &self,
-        connection: &Connection,
-        one: &Followed,
+        (leader, one): (i32, &Followed),
+        (asked, skipped): (Skipped, Option<Skipped>),
         data: PartitionData,
-    ) -> Result<bool, ApiError> {
-        let Some(boundary) = self.boundary(one) else { return Ok(false) };
+    ) -> Result<Option<Skipped>, ApiError> {
+        let Some(boundary) = self.boundary(one) else { return Ok(skipped) };
+        let is_full = self.partitions.is_disk_full();
+        let (start, diverging) = (data.log_start_offset, data.diverging_epoch);
         let replicated = match ErrorCode::from_number(data.error_code) {
-            Some(ErrorCode::None) if data.diverging_epoch.end_offset >= 0 => {
-                let (epoch, end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
-                Replicated::Diverging { epoch, end, start: data.log_start_offset }
+            // A truncation that fails halfway would take the partition offline.
+            Some(ErrorCode::None) if diverging.end_offset >= 0 && is_full => return Ok(skipped),
+            Some(ErrorCode::None) if diverging.end_offset >= 0 => {
+                Replicated::Diverging { epoch: diverging.epoch, end: diverging.end_offset, start }
             }
-            Some(ErrorCode::None) => Replicated::Records {
-                records: data.records.unwrap_or_default(),
-                high_watermark: data.high_watermark,
-                start: data.log_start_offset,
-                boundary,
-            },
-            Some(ErrorCode::OffsetOutOfRange) => match log_start(connection, one).await? {
-                Some(start) => Replicated::Restart(start),
-                None => return Ok(true),
-            },
-            // The metadata of one side is older.
-            _ => return Ok(true),
-        };
-        let (id, epoch, appender) = (one.id, one.leader_epoch, self.partitions.appender(one.id));
-        let keeps = matches!(replicated, Replicated::Records { .. });
-        // The worker has logged an error, which must not hold back the other partitions of the answer.
-        let Ok(skipped) = appender.call(move |worker| worker.replicate(id, epoch, replicated)).await? else {
-            return Ok(true);
-        };
-        let key = (id, epoch);
-        match skipped {
-            Some(skipped) => {
-                // Another host may have raised the boundary for these records, or promoted the copy.
-                self.cluster.refresh().await?;
-                if self.boundary(one) != Some(boundary) {
-                    return Ok(false);
-                }
-                let (topic, offset) = (&one.topic.name, skipped.offset);
-                tracing::warn!(
-                    topic,
-                    partition = id.index,
-                    offset,
-                    "records that a stock broker has accepted do not belong to the copy; they are removed when this host leads again"
-                );
-                self.skipped().insert(key, skipped);
+            Some(ErrorCode::None) => {
+                // Following the leader's start may still free some space.
+                let records = data.records.filter(|_| !is_full).unwrap_or_default();
+                Replicated::Records { records, high_watermark: data.high_watermark, start, boundary }
             }
-            None if !keeps => drop(self.skipped().remove(&key)),
-            None => {}
+            Some(ErrorCode::OffsetOutOfRange) => Replicated::Restart(self.log_start(leader, one).await?),
+            _ => return Err(refused(data.error_code)),
+        };
+        let (id, epoch) = (one.id, one.leader_epoch);
+        let kept = skipped.filter(|_| matches!(replicated, Replicated::Records { .. }));
+        let replicate = move |worker: &mut Worker| {
+            // The answer of the previous leader may have changed the log since the request.
+            let position = worker.partitions.get(&id).map(|own| Skipped::next(&own.log().view(), skipped));
+            if position == Some(asked) { worker.replicate(id, epoch, replicated) } else { Ok(None) }
+        };
+        let Some(found) = self.partitions.appender(id).call(replicate).await?? else { return Ok(kept) };
+        // Another host may have raised the boundary for these records, or promoted the copy.
+        self.cluster.refresh().await?;
+        if self.boundary(one) != Some(boundary) {
+            return Ok(kept);
         }
-        Ok(false)
+        tracing::warn!(
+            topic = one.topic.name,
+            partition = id.index,
+            offset = found.offset,
+            "records that a stock broker has accepted do not belong to the copy; they are removed when this host leads again"
+        );
+        Ok(Some(found))
     }
-}
 
-/// Asks the leader for the start of its log. Returns `None` if it cannot answer yet.
-async fn log_start(connection: &Connection, one: &Followed) -> Result<Option<i64>, ApiError> {
-    let partition = ListOffsetsPartition::default()
-        .with_partition_index(i32::try_from(one.id.index).unwrap_or(i32::MAX))
-        .with_current_leader_epoch(one.leader_epoch)
-        .with_timestamp(EARLIEST);
-    let name = TopicName(StrBytes::from_string(one.topic.name.clone()));
-    let topic = ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-    let answer = connection.call(&request).await.map_err(|error| failed(&error))?;
-    let partition = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
-    Ok(partition.filter(|partition| partition.error_code == 0).map(|partition| partition.offset))
+    /// Asks the leader for the start of its log. On the connection for fetches, the request would wait for them.
+    async fn log_start(&self, leader: i32, one: &Followed) -> Result<i64, ApiError> {
+        let partition = ListOffsetsPartition::default()
+            .with_partition_index(i32::try_from(one.id.index).unwrap_or(i32::MAX))
+            .with_current_leader_epoch(one.leader_epoch)
+            .with_timestamp(EARLIEST);
+        let name = TopicName(StrBytes::from_string(one.topic.name.clone()));
+        let topic = ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition]);
+        let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
+        let answer = self.cluster.peers.ask(leader, &request).await?;
+        match answer.topics.iter().flat_map(|topic| &topic.partitions).next() {
+            Some(partition) if partition.error_code == 0 => Ok(partition.offset),
+            other => Err(refused(other.map_or(-1, |partition| partition.error_code))),
+        }
+    }
 }
 
 fn refused(code: i16) -> ApiError {

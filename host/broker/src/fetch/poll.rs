@@ -18,6 +18,7 @@ use super::memory::{FetchMemory, Reservation};
 use super::{Ask, Part, Ruled};
 use crate::errors::ApiError;
 use crate::partition::Reader;
+use crate::partition::segments::SegmentSizes;
 
 /// A topic as identified by the request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -59,6 +60,8 @@ pub(crate) struct Enough<'a> {
     pub(crate) until: Instant,
     /// Cancelled when the host shuts down.
     pub(crate) stopping: &'a CancellationToken,
+    /// Limits the records for followers.
+    pub(crate) sizes: &'a Arc<SegmentSizes>,
 }
 
 /// Waits until enough data is available, an error occurs, the time is over, or the host shuts down. Returns
@@ -207,7 +210,7 @@ async fn read_within(
     reservation: &mut Reservation,
 ) -> Parts {
     let max_bytes = enough.max_bytes.min(reservation.bytes());
-    let parts = read_all(wanted, max_bytes).await;
+    let parts = read_all(wanted, max_bytes, enough.sizes).await;
     if bytes(&parts) <= reservation.bytes() {
         return parts;
     }
@@ -216,10 +219,10 @@ async fn read_within(
         () = memory.beyond(reservation) => {}
         () = enough.stopping.cancelled() => {}
     }
-    read_all(wanted, max_bytes).await
+    read_all(wanted, max_bytes, enough.sizes).await
 }
 
-async fn read_all(wanted: &Arc<[Wanted]>, max_bytes: usize) -> Parts {
+async fn read_all(wanted: &Arc<[Wanted]>, max_bytes: usize, sizes: &Arc<SegmentSizes>) -> Parts {
     let ruled: Vec<_> = wanted
         .iter()
         .map(|one| one.reader.clone().and_then(|reader| super::rule(&reader, one.ask)))
@@ -227,9 +230,9 @@ async fn read_all(wanted: &Arc<[Wanted]>, max_bytes: usize) -> Parts {
     if !ruled.iter().any(|ruled| matches!(ruled, Ok(Ruled::Read(_)))) {
         return ruled.into_iter().map(|ruled| ruled.and_then(nothing_to_read)).collect();
     }
-    let shared = Arc::clone(wanted);
+    let (shared, sizes) = (Arc::clone(wanted), Arc::clone(sizes));
     // Read on a blocking thread, because the disk may be slow.
-    let reading = tokio::task::spawn_blocking(move || read_blocking(&shared, ruled, max_bytes));
+    let reading = tokio::task::spawn_blocking(move || read_blocking(&shared, ruled, max_bytes, &sizes));
     match reading.await {
         Ok(parts) => parts,
         Err(error) => {
@@ -246,7 +249,12 @@ fn nothing_to_read(ruled: Ruled) -> Result<Part, ApiError> {
     }
 }
 
-fn read_blocking(wanted: &[Wanted], ruled: Vec<Result<Ruled, ApiError>>, max_bytes: usize) -> Parts {
+fn read_blocking(
+    wanted: &[Wanted],
+    ruled: Vec<Result<Ruled, ApiError>>,
+    max_bytes: usize,
+    sizes: &SegmentSizes,
+) -> Parts {
     let (mut left, mut first) = (max_bytes, true);
     let mut parts = Vec::with_capacity(wanted.len());
     for (one, ruled) in wanted.iter().zip(ruled) {
@@ -254,7 +262,13 @@ fn read_blocking(wanted: &[Wanted], ruled: Vec<Result<Ruled, ApiError>>, max_byt
             (Ok(Ruled::Done(part)), _) => Ok(part),
             (Ok(Ruled::Read(bound)), Ok(reader)) => {
                 let ask = Ask { max_bytes: one.ask.max_bytes.min(left), ..one.ask };
-                super::read(reader, ask, bound, first)
+                match ask.replica {
+                    Some(replica) => {
+                        let segment_bytes = sizes.of_replica(reader, replica.node);
+                        super::replica::read(reader, (replica, segment_bytes), ask, bound, first)
+                    }
+                    None => super::read(reader, ask, bound, first),
+                }
             }
             (Err(error), _) => Err(error),
             (_, Err(error)) => Err(error.clone()),

@@ -6,12 +6,15 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use verbatim_batch::frames;
 use verbatim_contract::EpochAnswer;
 use verbatim_log::View;
 use verbatim_metadata::rules::{self, EpochEnd};
+use verbatim_wire::error::ErrorCode;
 
-use super::{Ask, Part, Ruled};
+use super::{Ask, DIVERGING_FROM, Part, Ruled};
 use crate::errors::ApiError;
+use crate::partition::segments::too_large;
 use crate::partition::{Fetched, Leadership, Reader};
 
 /// A follower that fetches.
@@ -29,7 +32,7 @@ pub(crate) struct Replica {
 /// Returns 6 if the node is not a replica, and 1 if the offset is outside the log.
 pub(super) fn rule(reader: &Reader, replica: Replica, view: &Arc<View>, ask: Ask) -> Result<Ruled, ApiError> {
     leadership(reader, replica)?;
-    let is_unknown = ask.offset > view.end && ask.last_epoch < 0;
+    let is_unknown = ask.offset > view.end && ask.last_epoch < 0 && !must_restart(view, ask);
     if ask.offset < view.start || is_unknown {
         return Err(super::out_of_range(view, ask.offset));
     }
@@ -40,15 +43,52 @@ pub(super) fn rule(reader: &Reader, replica: Replica, view: &Arc<View>, ask: Ask
     Ok(if ask.offset >= view.end { Ruled::Done(empty) } else { Ruled::Read(view.end) })
 }
 
+/// Performs [`super::read`] for a follower that can append `segment_bytes` at once. While this size is unknown, it gets single batches.
+///
+/// # Errors
+/// Also returns 18 if the next batch is larger. A stock follower logs this and tries again.
+pub(super) fn read(
+    reader: &Reader,
+    (replica, segment_bytes): (Replica, Option<usize>),
+    ask: Ask,
+    bound: i64,
+    min_one: bool,
+) -> Result<Part, ApiError> {
+    let Some(limit) = segment_bytes else {
+        return super::read(reader, Ask { max_bytes: 0, ..ask }, bound, min_one || ask.max_bytes > 0);
+    };
+    let part = super::read(reader, Ask { max_bytes: ask.max_bytes.min(limit), ..ask }, bound, min_one)?;
+    match part.records.len() {
+        bytes if bytes > limit => {
+            Err(too_large(reader, ErrorCode::RecordListTooLarge, replica.node, (bytes, limit)))
+        }
+        _ => Ok(part),
+    }
+}
+
 /// Returns the point at which a follower's log diverges from this one.
 fn diverging(view: &View, ask: Ask) -> Option<EpochAnswer> {
     if ask.last_epoch < 0 {
-        return None;
+        // A follower without epochs truncates to the end in the answer, whatever its epoch is.
+        return must_restart(view, ask).then_some(EpochAnswer { epoch: 0, end: view.start });
     }
     // Epochs without data may begin behind the last batch.
     let before = Some(view.epochs.before(ask.offset.min(view.batches_end))).filter(|epoch| *epoch >= 0);
     let found = rules::diverging_end(&ask.offset, ask.last_epoch, before, |epoch| epoch_end(view, epoch))?;
     Some(EpochAnswer { epoch: found.epoch, end: found.end })
+}
+
+fn must_restart(view: &View, ask: Ask) -> bool {
+    let last = Some(ask.last_epoch).filter(|last| *last >= 0);
+    ask.version >= DIVERGING_FROM && rules::must_restart(&ask.offset, last, &view.start)
+}
+
+/// Returns the end to which a follower must truncate its log if it cannot append these batches, because the first one overlaps it.
+pub(super) fn overlap(ask: Ask, records: &[u8]) -> Option<EpochAnswer> {
+    ask.replica.filter(|_| ask.version >= DIVERGING_FROM)?;
+    let base = frames(records).next()?.header()?.base_offset;
+    let answer = EpochAnswer { epoch: ask.last_epoch.max(0), end: base };
+    (!rules::may_send(&base, &ask.offset, &ask.start)).then_some(answer)
 }
 
 /// Returns the largest epoch with data that is not above `epoch`, and where it ends. If all epochs are above it, returns the
@@ -76,6 +116,7 @@ pub(crate) fn record(reader: &Reader, replica: Replica, ask: Ask) -> Result<bool
     let leadership = leadership(reader, replica)?;
     let view = reader.view();
     reader.check_leader_epoch(&view, ask.current_epoch)?;
+    leadership.set_start(replica.node, (!must_restart(&view, ask)).then_some(ask.start));
     // A fetch that diverges or lies outside the log proves nothing.
     if !(view.start..=view.end).contains(&ask.offset) || diverging(&view, ask).is_some() {
         return Ok(false);

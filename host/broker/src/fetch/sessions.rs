@@ -153,12 +153,20 @@ impl Turn {
     ///
     /// # Errors
     /// Returns 71 if another request of the session has arrived in the meantime.
-    pub(crate) fn choose(self, parts: &Parts) -> Result<Vec<bool>, ErrorCode> {
+    pub(crate) fn choose(&self, parts: &Parts) -> Result<Vec<bool>, ErrorCode> {
+        self.with(|session| session.record(parts))
+    }
+
+    /// Calls a function with the session.
+    ///
+    /// # Errors
+    /// As [`Self::choose`].
+    pub(crate) fn with<T>(&self, call: impl FnOnce(&mut Session) -> T) -> Result<T, ErrorCode> {
         let mut session = lock(&self.session);
         if session.epoch() != self.epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
-        Ok(session.record(parts))
+        Ok(call(&mut session))
     }
 }
 

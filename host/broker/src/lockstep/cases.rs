@@ -1,4 +1,4 @@
-//! Cases outside the model, which has only batches of one record, one mirror, and a source that regains nothing.
+//! Cases outside the model, which has only batches of up to two records, one mirror, and disks that do not fail.
 
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_contract::{EpochEntry, Request};
@@ -48,7 +48,9 @@ fn accepts(host: &mut Host, request: Request, batches: &[Vec<u8>]) -> bool {
     is_accepted
 }
 
+/// Requests a truncation after the other replica has reported a start of 0.
 fn truncate(host: &mut Host, request: Request, to: i64) {
+    host.leadership().unwrap().set_start(1 - host.node, Some(0));
     assert!(!accepts(host, Request { truncate_to: Some(to), ..request }, &[]));
     assert_eq!(host.leadership().unwrap().truncation(), Some(to));
 }
@@ -74,12 +76,20 @@ fn failover(batches: &[Vec<u8>], start: i64, end: i64) -> (Host, Host) {
 
 /// Lets a host fetch one batch at a time, and checks that it becomes equal to its leader.
 fn follow(follower: &mut Host, leader: &mut Host) {
+    fetch(follower, leader);
+    assert_eq!(follower.content(), leader.content());
+}
+
+fn fetch(follower: &mut Host, leader: &mut Host) {
     let replica = Some(Replica { node: follower.node, broker_epoch: 0 });
     let current_epoch = leader.leadership().unwrap().epoch();
     for _ in 0..FETCHES {
         let (offset, last_epoch) = follower.position();
+        let start = follower.content().start;
         let answer =
-            match served(leader, Ask { current_epoch, offset, ..ask(0, 0, last_epoch, replica) }).unwrap() {
+            match served(leader, Ask { current_epoch, offset, start, ..ask(0, 0, last_epoch, replica) })
+                .unwrap()
+            {
                 Reply::OutOfRange => Replicated::Restart(leader.content().start),
                 Reply::Diverging(epoch, end) => {
                     Replicated::Diverging { epoch, end, start: leader.content().start }
@@ -91,7 +101,6 @@ fn follow(follower: &mut Host, leader: &mut Host) {
             };
         follower.receive(current_epoch, answer).unwrap();
     }
-    assert_eq!(follower.content(), leader.content());
 }
 
 #[test]
@@ -125,8 +134,8 @@ fn a_follower_ignores_a_late_answer_of_a_former_leader() {
 /// The source elects a replica that has only the first batch, and has not deleted it.
 #[test]
 fn a_follower_fetches_what_its_leader_has_below_its_start() {
-    // The start lies inside a batch, between batches, or at the end. An empty log shows no difference once the leader has reached it.
-    for (start, waits) in [(5, false), (5, true), (6, false), (6, true), (8, false)] {
+    // The start lies inside a batch, between batches, or at the end.
+    for (start, waits) in [(5, false), (5, true), (6, false), (6, true), (8, false), (8, true)] {
         println!("start {start}, waits {waits}");
         let (mut first, mut second) = failover(&batches(&[0, 2, 4, 6], 2, 1), start, 8);
         truncate(&mut second, request((8, 1), 0..2, 2), 2);
@@ -139,6 +148,38 @@ fn a_follower_fetches_what_its_leader_has_below_its_start() {
         elect(&mut first, BOUNDARY + 3);
         assert_eq!(first.content(), second.content());
     }
+}
+
+#[test]
+fn a_truncation_waits_for_all_starts_and_is_refused_below_one() {
+    // With a start of 8, the follower has no batch, and fetches all of them again.
+    for (start, expected) in [(2, Some(2)), (5, None), (8, Some(2))] {
+        let (mut first, mut second) = failover(&batches(&[0, 2, 4, 6], 2, 1), start, 8);
+        let truncates = |host: &mut Host| {
+            assert!(!accepts(host, Request { truncate_to: Some(2), ..request((8, 1), 0..2, 2) }, &[]));
+            host.leadership().unwrap().truncation()
+        };
+        assert_eq!(truncates(&mut second), None, "start {start} is unknown");
+        fetch(&mut first, &mut second);
+        assert_eq!(truncates(&mut second), expected, "start {start}");
+    }
+}
+
+#[test]
+fn a_stalled_follower_gets_a_new_leader_epoch_that_removes_nothing() {
+    let (mut first, mut second) = (leader(0, &batches(&[0], 10, 1), 10), Host::new(1, 1));
+    follow(&mut second, &mut first);
+    let is_stalled = |host: &Host| {
+        host.leadership().unwrap().has_stalled_follower(host.content().end, std::time::Instant::now())
+    };
+    assert!(!is_stalled(&first), "the follower has everything");
+    assert!(accepts(&mut first, request((10, 1), 0..20, 1), &batches(&[10], 10, 1)));
+    assert!(is_stalled(&first));
+    let before = first.content();
+    first.renew_epoch();
+    assert_eq!(first.leadership().unwrap().truncation(), Some(20));
+    elect(&mut first, BOUNDARY + 1);
+    assert_eq!((first.content(), first.leadership().unwrap().truncation()), (before, None));
 }
 
 #[test]

@@ -47,15 +47,17 @@ pub(super) fn ids(nodes: Nodes) -> Vec<i32> {
     nodes.iter().map(i32::from).collect()
 }
 
-/// Returns the bytes of a batch of the model that lies at `offset`.
+/// Returns the bytes of a batch of the model that has a record at `offset`.
 pub(super) fn bytes(offset: Number, batch: Batch) -> Stored {
-    let identity = [batch.epoch(), batch.offset()];
-    let batch = BatchBuilder::new(i64::from(offset)).leader_epoch(i32::from(batch.epoch()));
-    Stored(batch.record(NewRecord::new(0, 0).value(&identity)).build().unwrap())
+    let identity = [batch.epoch(), batch.first().offset()];
+    let empty = BatchBuilder::new(i64::from(offset - batch.before())).leader_epoch(i32::from(batch.epoch()));
+    let records = (0..batch.records()).map(|delta| NewRecord::new(i32::from(delta), 0).value(&identity));
+    Stored(records.fold(empty, BatchBuilder::record).build().unwrap())
 }
 
 pub(super) fn content(log: &Log, high_watermark: Number) -> Content {
-    let batches = (log.start..log.end).filter_map(|offset| Some(bytes(offset, log.batch(offset)?)));
+    let firsts = (log.start..log.end).filter(|offset| *offset == log.start || log.base(*offset) == *offset);
+    let batches = firsts.filter_map(|offset| Some(bytes(offset, log.batch(offset)?)));
     Content {
         start: i64::from(log.start),
         end: i64::from(log.end),
@@ -89,6 +91,7 @@ pub(super) fn ask(leader_epoch: Number, offset: Number, last_epoch: i32, replica
         version: 17,
         current_epoch: i32::from(leader_epoch),
         offset: i64::from(offset),
+        start: 0,
         last_epoch,
         max_bytes: 1 << 20,
         committed: false,

@@ -179,6 +179,12 @@ impl Host {
         self.worker().assign(id, assignment, &hurry)
     }
 
+    /// Requests a new leader epoch for a follower that has stopped.
+    pub(super) fn renew_epoch(&mut self) {
+        let id = self.id();
+        self.worker().renew_epoch(id);
+    }
+
     /// Judges and applies a request of the mirror. Returns true if it is accepted.
     pub(super) fn write(
         &mut self,

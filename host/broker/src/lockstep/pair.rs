@@ -5,6 +5,7 @@ use verbatim_engine::Incoming;
 use verbatim_metadata::rules;
 use verbatim_model::controller::Node;
 use verbatim_model::fetch::{Answer, Request};
+use verbatim_model::lead::Write;
 use verbatim_model::log::{Log, Number};
 use verbatim_model::scene::{Flaw, Kind, Scene};
 use verbatim_model::state::{REPLICAS, State};
@@ -59,6 +60,13 @@ impl<'a> Pair<'a> {
 
     /// Takes a step on both sides and compares them.
     pub(super) fn step(&mut self, action: Action) -> Result<(), Difference> {
+        let is_late = |(node, _): &(Node, Host)| {
+            let replica = self.state.replica(*node);
+            replica.leads(*node) && replica.log.start < self.reported[usize::from(*node)].start
+        };
+        if matches!(action, Action::SourceElection { start: Some(_), .. }) && self.hosts.iter().any(is_late) {
+            return Ok(());
+        }
         let action = self.adapt(action)?;
         self.take(action)?;
         self.complete()
@@ -221,12 +229,16 @@ impl<'a> Pair<'a> {
     /// Sends what the mirror writes next, and then the same request once more.
     fn write(&mut self, node: Node, before: &State) {
         let (source, log) = (&before.source, &before.replica(node).log);
-        let (common, offset) = (log.common_end(&source.log), log.end);
+        let (common, offset) = (source.truncation(log), log.end);
+        let is_refused_by_host = common < log.end && common >= log.start && !source.is_apart(log);
+        if self.scene.next_write(before, node) == Some(Write::Stop) && !is_refused_by_host {
+            return;
+        }
         let mut request = self.declare(before, node);
         let mut batches = Vec::new();
         if common < log.end {
             request.truncate_to = Some(i64::from(common));
-        } else if let Some(batch) = source.log.batch(offset) {
+        } else if let Some(batch) = source.log.whole_batch(offset) {
             if !self.admits(node, batch.epoch()) {
                 return;
             }
@@ -258,7 +270,7 @@ impl<'a> Pair<'a> {
     /// Returns a request of the mirror that changes nothing but the position of the source.
     fn declare(&mut self, state: &State, node: Node) -> Produce {
         let (source, log) = (&state.source, &state.replica(node).log);
-        let common = i64::from(log.common_end(&source.log));
+        let common = i64::from(source.truncation(log));
         let reader = self.host(node).unwrap().reader();
         // Up to there, the source has the same epochs.
         let epoch_before = reader.map_or(-1, |reader| reader.view().epochs.before(common));
@@ -289,8 +301,11 @@ impl<'a> Pair<'a> {
             let replica = state.replica(node);
             let log = &replica.log;
             let has_everything = log.end == source.log.end && log.common_end(&source.log) == log.end;
+            // The report would move the start, which the model leaves open for a source whose start can fall.
+            let moves_start = self.scene.falling_start && log.start < source.log.start;
             if replica.leads(node)
                 && has_everything
+                && !(moves_start || source.is_apart(log))
                 && self.host(node).is_some()
                 && self.admits(node, source.epoch)
             {
@@ -338,6 +353,7 @@ impl<'a> Pair<'a> {
         let replica = Replica { node: i32::from(follower), broker_epoch: self.starts[usize::from(follower)] };
         if let Some(host) = self.host(leader) {
             let ask = ask(request.epoch, request.offset, last_epoch, Some(replica));
+            let ask = Ask { start: i64::from(request.start), ..ask };
             for current_epoch in [ask.current_epoch - 1, ask.current_epoch + 1] {
                 if served(host, Ask { current_epoch, offset: 0, ..ask }).is_ok() {
                     return Err(format!("a follower may fetch under leader epoch {current_epoch}"));

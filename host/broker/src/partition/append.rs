@@ -221,14 +221,14 @@ impl Worker {
             let Some(partition) = self.partitions.get_mut(&id) else { continue };
             if let Role::Leader(_) = partition.role() {
                 // Followers fetch the data while this host makes it durable.
-                partition.reader().wake();
+                partition.announce();
             }
             if self.setup.flush != FlushPolicy::Always {
                 partition.advance();
             } else if let Err(error) = self.counters.flushed(id, || partition.flush()) {
                 failed.insert(id, report(partition.topic(), id, &error));
             }
-            partition.reader().wake();
+            partition.announce();
         }
         for one in pending {
             let outcome = match failed.get(&one.id) {
@@ -256,7 +256,7 @@ impl Worker {
             if let Err(error) = self.counters.flushed(*id, || partition.flush()) {
                 report(partition.topic(), *id, &error);
             }
-            partition.reader().wake();
+            partition.announce();
         }
     }
 

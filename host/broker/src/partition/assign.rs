@@ -61,7 +61,7 @@ impl Worker {
         }
         // Truncate before anybody is served under the new epoch, so that consumers notice it.
         let cut = match partition.role() {
-            Role::Leader(before) => before.truncation(),
+            Role::Leader(before) => before.truncation().filter(|to| *to < partition.log().end()),
             Role::Sole { .. } | Role::Idle => None,
         };
         let takes_over = matches!(partition.role(), Role::Idle);
@@ -91,6 +91,24 @@ impl Worker {
         tracing::debug!(topic = partition.topic().name, partition = id.index, epoch, "leading a partition");
         self.advance(id);
         Ok(())
+    }
+
+    /// Requests a new leader epoch by a truncation that removes nothing. Stock followers that have given up the partition then continue.
+    pub(crate) fn renew_epoch(&mut self, id: PartitionId) {
+        let Some(partition) = self.partitions.get(&id).filter(|partition| !partition.is_sealed()) else {
+            return;
+        };
+        if let Role::Leader(leadership) = partition.role()
+            && leadership.truncation().is_none()
+            && leadership.delays_truncation(partition.log().end())
+        {
+            let topic = &partition.topic().name;
+            tracing::info!(
+                topic,
+                partition = id.index,
+                "a follower has stopped fetching; raising the leader epoch"
+            );
+        }
     }
 
     /// Moves the high watermark as far as the followers allow, and sends the responses that waited for it.

@@ -216,7 +216,7 @@ mod tests {
         simulated.set_capacity(Some(0));
         assert!(write("compacted-log.tmp").is_err() && !disk.is_full(), "a compaction");
         assert!(write("0.log").is_err() && disk.is_full());
-        for (capacity, is_full) in [(0, true), (RESERVE, true), (2 * RESERVE, false)] {
+        for (capacity, is_full) in [(0, true), (RESERVE / 2, true), (2 * RESERVE, false)] {
             simulated.set_capacity(Some(capacity));
             disk.test();
             assert_eq!((disk.is_full(), simulated.used()), (is_full, 0), "{capacity} bytes");

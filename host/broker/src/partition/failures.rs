@@ -1,4 +1,4 @@
-//! Logs failures of the disk at a limited rate. Clients repeat their writes many times per second.
+//! Logs failures of partitions at a limited rate. Clients and followers repeat their requests many times per second.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::disk::lacks_space;
+use super::reader::Reader;
 use crate::catalogue::{PartitionId, Topic};
 use crate::errors::ApiError;
 
@@ -42,12 +43,28 @@ pub(crate) fn report(topic: &Topic, id: PartitionId, error: &(dyn Error + 'stati
     let mut causes = std::iter::successors(Some(error), |error| (*error).source());
     let is_full = causes.any(|cause| cause.downcast_ref().is_some_and(lacks_space));
     let failure = (!is_full).then(|| (id, error.to_string()));
-    let due = LOGGED.lock().unwrap_or_else(PoisonError::into_inner).record(failure, Instant::now());
-    if let Some(repeated) = due {
+    if let Some(repeated) = record(failure) {
         let repeated = Some(repeated).filter(|repeated| *repeated > 0);
         tracing::error!(topic = topic.name, partition = id.index, %error, repeated, "disk failure");
     }
     ApiError::storage(format!("{error}, topic=`{}`, partition=`{}`", topic.name, id.index))
+}
+
+/// Logs why a follower cannot get a batch.
+pub(super) fn report_unreplicated(reader: &Reader, reason: &str) {
+    let id = reader.id();
+    if record(Some((id, reason.to_owned()))).is_some() {
+        tracing::error!(
+            topic = reader.topic_name(),
+            partition = id.index,
+            reason,
+            "a batch cannot be replicated"
+        );
+    }
+}
+
+fn record(failure: Failure) -> Option<u64> {
+    LOGGED.lock().unwrap_or_else(PoisonError::into_inner).record(failure, Instant::now())
 }
 
 #[cfg(test)]

@@ -46,6 +46,8 @@ struct State {
     /// The end of the log when this leader epoch began.
     start: i64,
     followers: BTreeMap<i32, Follower>,
+    /// The log starts that followers have reported, also with fetches that diverge.
+    starts: BTreeMap<i32, i64>,
     /// The followers that the module permits to join the in-sync replicas.
     admitted: BTreeSet<i32>,
     /// In-sync replicas that have been proposed, until the controller has decided.
@@ -99,6 +101,7 @@ impl Leadership {
             assignment,
             start: end,
             followers: BTreeMap::new(),
+            starts: BTreeMap::new(),
             admitted: BTreeSet::new(),
             proposed: None,
             repeats: false,
@@ -140,6 +143,7 @@ impl Leadership {
         }
         state.proposed = None;
         state.followers.retain(|node, _| assignment.replicas.contains(node));
+        state.starts.retain(|node, _| assignment.replicas.contains(node));
         state.assignment = assignment;
     }
 
@@ -178,6 +182,30 @@ impl Leadership {
             self.hurry.notify_one();
         }
         state.next_high_watermark(self.node) > state.high_watermark
+    }
+
+    /// Records the log start of a follower. `None` means that it is about to change.
+    pub(crate) fn set_start(&self, node: i32, start: Option<i64>) {
+        let starts = &mut self.state().starts;
+        match start {
+            Some(start) => starts.insert(node, start),
+            None => starts.remove(&node),
+        };
+    }
+
+    /// Returns the other replicas with their log starts, as far as they have reported them in this leader epoch.
+    pub(crate) fn starts(&self) -> Vec<(i32, Option<i64>)> {
+        let state = self.state();
+        let others = state.assignment.replicas.iter().filter(|id| **id != self.node);
+        others.map(|id| (*id, state.starts.get(id).copied())).collect()
+    }
+
+    /// Returns true if a follower of a running broker lacks batches up to `end`, and has stopped fetching before `since`.
+    pub(crate) fn has_stalled_follower(&self, end: i64, since: Instant) -> bool {
+        let state = self.state();
+        state.followers.iter().any(|(id, follower)| {
+            !state.assignment.offline.contains(id) && follower.offset < end && follower.fetched.0 < since
+        })
     }
 
     /// Returns the end to which the log must be truncated when the next leader epoch begins.

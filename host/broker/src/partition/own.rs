@@ -8,7 +8,7 @@ use verbatim_batch::{Codec, HEADER_LEN};
 use verbatim_compression::{InflateError, Inflater, deflate, inflate};
 use verbatim_contract::{Comparison, CutPreview, Policy, ProducerState, Replica, Unreadable};
 use verbatim_engine::{Incoming, Partition, Stamp};
-use verbatim_log::{ApplyError, Log, LogError};
+use verbatim_log::{ApplyError, Log, LogError, View};
 use verbatim_metadata::rules;
 
 use super::reader::Reader;
@@ -23,6 +23,8 @@ struct Inner {
     log: Log,
     role: Role,
     reader: Arc<Reader>,
+    /// The view for which [`OwnPartition::announce`] has last woken readers.
+    announced: Arc<View>,
     topic: Arc<Topic>,
     policy: Policy,
     keys: Keys,
@@ -76,6 +78,7 @@ impl OwnPartition {
         let keys = Keys::of(&topic);
         Self(Box::new(Inner {
             id,
+            announced: log.view(),
             log,
             role,
             reader,
@@ -110,6 +113,15 @@ impl OwnPartition {
     /// Moves the high watermark after a change of the log.
     pub(crate) fn advance(&mut self) {
         self.0.role.advance(&mut self.0.log);
+    }
+
+    /// Wakes waiting requests if the log has changed. Each of them would visit all its partitions.
+    pub(crate) fn announce(&mut self) {
+        let view = self.0.log.view();
+        if !Arc::ptr_eq(&view, &self.0.announced) {
+            self.0.announced = view;
+            self.0.reader.wake();
+        }
     }
 
     pub(crate) fn role(&self) -> &Role {

@@ -5,6 +5,7 @@
 mod differential;
 mod judged_by;
 mod keys;
+mod truncation;
 
 use std::collections::hash_map::Entry;
 use std::time::Instant;
@@ -201,12 +202,8 @@ impl Worker {
             self.counters.refused(refusal.reason);
             return refused(partition, request, refusal);
         }
-        if let (Some(to), Role::Leader(leadership)) = (plan.cut(), partition.role())
-            && to < partition.log().end()
-            && leadership.delays_truncation(to)
-        {
-            partition.forget_source_start();
-            return Outcome { tag: tag(partition, request, None), ..Outcome::refused(truncating(to)) };
+        if let Some(Err(error)) = plan.cut().map(|to| truncation::check(partition, to)) {
+            return Outcome { tag: tag(partition, request, None), ..Outcome::refused(error) };
         }
         let outcome = apply(partition, id, request, plan);
         if outcome.is_done() {
@@ -266,7 +263,7 @@ fn closed(partition: &OwnPartition, id: PartitionId) -> Option<ApiError> {
     if let Role::Leader(leadership) = partition.role()
         && let Some(to) = leadership.truncation()
     {
-        return Some(truncating(to));
+        return Some(truncation::pending(to));
     }
     if !partition.is_sealed() {
         return None;
@@ -274,11 +271,6 @@ fn closed(partition: &OwnPartition, id: PartitionId) -> Option<ApiError> {
     // This also applies to mirrors, because the promotion may still be refused.
     let text = format!("the topic is being promoted, try again, {}", place());
     Some(ApiError::new(ErrorCode::NotLeaderOrFollower, text))
-}
-
-fn truncating(to: i64) -> ApiError {
-    let text = format!("the leader epoch is being raised before the truncation, cut=`{to}`");
-    ApiError::new(ErrorCode::NotLeaderOrFollower, text)
 }
 
 fn with_producers(partition: &OwnPartition, batches: Vec<Incoming>) -> Vec<Incoming> {

@@ -1,7 +1,7 @@
 //! The state of a partition that requests read without waiting for its append thread.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
 use tokio::sync::Notify;
@@ -21,7 +21,7 @@ pub(crate) struct Reader {
     /// Reads concurrently with the append thread.
     pub(crate) log: LogReader,
     role: ArcSwap<Role>,
-    waiters: Mutex<Vec<Arc<Notify>>>,
+    waiters: Mutex<Vec<Weak<Notify>>>,
     deleted: AtomicBool,
     topic: Arc<Topic>,
     index: u32,
@@ -71,6 +71,10 @@ impl Reader {
     /// Identifies the partition.
     pub(crate) fn id(&self) -> PartitionId {
         PartitionId { topic: self.topic.id, index: self.index }
+    }
+
+    pub(crate) fn topic_name(&self) -> &str {
+        &self.topic.name
     }
 
     pub(super) fn set_role(&self, role: Role) {
@@ -164,25 +168,30 @@ impl Reader {
         self.view().shown_epoch
     }
 
-    /// Registers a waiter that is woken at the next change of the readable data.
+    /// Registers a waiter that is woken at the next change of the readable data, unless it has been dropped.
     pub(crate) fn watch(&self, waiter: &Arc<Notify>) {
-        self.waiters().push(Arc::clone(waiter));
+        let mut waiters = self.waiters();
+        if waiters.len() == waiters.capacity() {
+            waiters.retain(|other| other.strong_count() > 0);
+        }
+        waiters.push(Arc::downgrade(waiter));
     }
 
     /// Removes a waiter.
     pub(crate) fn unwatch(&self, waiter: &Arc<Notify>) {
-        self.waiters().retain(|other| !Arc::ptr_eq(other, waiter));
+        self.waiters().retain(|other| other.as_ptr() != Arc::as_ptr(waiter));
     }
 
     /// Wakes all waiters.
     pub(crate) fn wake(&self) {
-        for waiter in std::mem::take(&mut *self.waiters()) {
+        let waiters = std::mem::take(&mut *self.waiters());
+        for waiter in waiters.iter().filter_map(Weak::upgrade) {
             // `notify_one` stores a permit if the waiter is not waiting yet.
             waiter.notify_one();
         }
     }
 
-    fn waiters(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Notify>>> {
+    fn waiters(&self) -> std::sync::MutexGuard<'_, Vec<Weak<Notify>>> {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

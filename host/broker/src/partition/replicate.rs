@@ -65,7 +65,8 @@ impl Worker {
         let stored = match replicated {
             Replicated::Records { records, high_watermark, start, boundary } => {
                 let log = partition.log_mut();
-                store(log, &records, boundary).and_then(|found| {
+                let emptied = if is_overtaken(log, &records, start) { log.clear(start) } else { Ok(()) };
+                emptied.and_then(|()| store(log, &records, boundary)).and_then(|found| {
                     skipped = found;
                     if records.is_empty() && log.end() < start {
                         // The leader has deleted everything.
@@ -94,11 +95,21 @@ fn flush(log: &mut Log) -> Result<(), ApplyError> {
     log.flush().map_err(|source| ApplyError::Failed { cut: None, source })
 }
 
+/// Returns true if the leader has deleted all batches of this log, and its first one overlaps the last of them.
+fn is_overtaken(log: &Log, records: &[u8], leader_start: i64) -> bool {
+    let view = log.view();
+    let first = frames(records).next().and_then(|frame| frame.header());
+    view.start < view.batches_end
+        && view.batches_end <= leader_start
+        && first.is_some_and(|first| first.base_offset < view.batches_end)
+}
+
 /// Truncates the log. The flush records which part of it must exist at the next start.
 fn truncate(log: &mut Log, to: i64, leader_start: i64) -> Result<(), ApplyError> {
     let start = log.position().start;
     // After an unclean election at the source, the leader may have other batches below this log's start.
-    let keeps_start = to > start || (to == start && leader_start >= start);
+    let keeps_batches = to.min(log.view().batches_end) > start;
+    let keeps_start = keeps_batches || (to >= start && leader_start >= start);
     // The start of either log may lie inside a batch.
     let failed = |source| ApplyError::Failed { cut: None, source };
     if keeps_start && log.cut_preview(to).map_err(failed)?.at_boundary {

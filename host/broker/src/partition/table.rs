@@ -15,6 +15,7 @@ use super::append::{Appender, Worker};
 use super::disk::Disk;
 use super::open::Folder;
 use super::reader::{Reader, not_leader};
+use super::segments::SegmentSizes;
 use crate::catalogue::{PartitionId, Snapshot, Topic};
 use crate::errors::ApiError;
 
@@ -43,6 +44,7 @@ pub(crate) struct Partitions {
     pub(crate) folder: DataFolder,
     disk: Disk,
     pub(crate) appenders: Vec<Appender>,
+    pub(crate) segment_sizes: Arc<SegmentSizes>,
     table: RwLock<HashMap<PartitionId, Slot>>,
     /// The metadata of the cluster that this host has joined.
     cluster: Option<watch::Receiver<Arc<Image>>>,
@@ -56,7 +58,8 @@ impl Partitions {
         cluster: Option<watch::Receiver<Arc<Image>>>,
     ) -> Self {
         let disk = Disk::new(io, folder.path());
-        Self { folder, disk, appenders, table: RwLock::default(), cluster }
+        let segment_sizes = Arc::new(SegmentSizes::new(cluster.clone()));
+        Self { folder, disk, appenders, segment_sizes, table: RwLock::default(), cluster }
     }
 
     /// Returns true from a write that failed for lack of space until [`Self::watch_disk`] has found room again.

@@ -2,8 +2,8 @@
 
 use tokio::time::Instant;
 use verbatim_wire::exact_producer::{
-    Aligned as Common, CopyState, EpochEnd, ExactError, ExactPartition, Found, Histories, SourcePosition,
-    Target, Truncate, align as agree,
+    Aligned as Common, Apart, CopyState, EpochEnd, ExactError, ExactPartition, Found, Histories,
+    SourcePosition, Target, Truncate, align as agree,
 };
 use verbatim_wire::tag::EpochEntry;
 
@@ -67,12 +67,26 @@ pub(super) async fn align(task: &Task, again: bool) -> Result<Option<Aligned>, T
         return if source.end == 0 { Ok(None) } else { Err(Trouble::Halt(Halt::no_epochs())) };
     }
     let logs = Logs { copy: copy_state(task, found).await?, source };
+    check_start(logs)?;
     let mut both = Both(task);
     match agree(&mut both, logs.copy).await? {
         Common::Continue { .. } => resume(task, writer, logs, compared).await.map(Some),
         Common::Truncate { to } => Err(truncated(task, writer, logs, to).await),
         Common::Stop { why } => Err(Trouble::Halt(Halt::apart(why, found.end, found.last_epoch))),
     }
+}
+
+/// Checks that the source has no records below a copy without batches and epochs, as after an unclean election that has lowered its
+/// log start. Nothing shows whether they are the records that it had deleted.
+fn check_start(Logs { copy, source }: Logs) -> Result<(), Trouble> {
+    if copy.last_epoch >= 0 || copy.start < copy.end || source.start >= copy.start {
+        return Ok(());
+    }
+    let reason = format!(
+        "the log start of the source has fallen to {}, below the empty copy at {}, so it may have records that the copy cannot store",
+        source.start, copy.start
+    );
+    Err(Trouble::Halt(Halt { reason, ..Halt::apart(Apart::NothingInCommon, copy.end, copy.last_epoch) }))
 }
 
 async fn resume(

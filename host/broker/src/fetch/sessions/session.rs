@@ -7,6 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::errors::ApiError;
 use crate::fetch::poll::{Parts, TopicRef};
+use crate::fetch::rest::Rest;
 use crate::fetch::{Ask, Part};
 
 /// Marks a position that has not been sent yet or must be sent again.
@@ -43,6 +44,8 @@ pub(crate) struct Session {
     next_place: u64,
     /// Cancels the previous request if it is still waiting.
     overtaken: CancellationToken,
+    /// Set between two requests if the previous one found no changes.
+    pub(crate) rest: Option<Rest>,
 }
 
 impl Session {
@@ -56,6 +59,7 @@ impl Session {
             places: HashMap::new(),
             next_place: 0,
             overtaken: CancellationToken::new(),
+            rest: None,
         }
     }
 
@@ -205,6 +209,7 @@ mod tests {
         version: 12,
         current_epoch: -1,
         offset: 0,
+        start: -1,
         last_epoch: -1,
         max_bytes: 1,
         committed: false,

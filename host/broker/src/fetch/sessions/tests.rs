@@ -17,6 +17,7 @@ fn ask() -> Ask {
         version: 13,
         current_epoch: -1,
         offset: 0,
+        start: -1,
         last_epoch: -1,
         max_bytes: 1,
         committed: false,
