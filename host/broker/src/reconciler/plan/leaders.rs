@@ -1,5 +1,6 @@
 //! Lets a host lead each copy, because only a host accepts the writes of a mirror.
 
+use verbatim_metadata::Image;
 use verbatim_metadata::image::Partition;
 
 use super::{ALONE_AFTER, Planner};
@@ -61,15 +62,7 @@ impl Planner<'_> {
                 continue;
             }
             if self.facts.is_disk_full {
-                // Only a host can complete a promotion, which may need no room.
-                let succeeds = |other: &i32| {
-                    *other != node
-                        && is_active(image, *other)
-                        && (copy.promotion.is_none() || is_host(image, *other))
-                };
-                if partition.isr.iter().any(succeeds) {
-                    self.push(index, Step::Abdicate);
-                }
+                self.step_back(index, partition, copy);
                 continue;
             }
             let chief = chief.filter(|chief| index > 0 && partition.isr.contains(chief));
@@ -78,14 +71,37 @@ impl Planner<'_> {
             }
             let (mut hosts, stock) = split(image, partition);
             let is_next = hosts.iter().find(|host| partition.isr.contains(host)) == Some(&node);
-            let may_reorder = partition.removing.is_empty() && spare_in(image, partition).is_none();
             if partition.replicas.first() == Some(&node) {
                 self.push(index, Step::Lead);
-            } else if may_reorder && (chief.is_some() || is_next && stock.contains(&partition.leader)) {
+            } else if may_reorder(image, partition)
+                && (chief.is_some() || is_next && stock.contains(&partition.leader))
+            {
                 // The controller only elects the first replica on request.
                 hosts.sort_by_key(|host| *host != node);
                 self.push(index, Step::Reassign(Some([hosts, stock].concat())));
             }
         }
     }
+
+    /// Lets another broker lead a partition, if possible a host.
+    fn step_back(&mut self, index: usize, partition: &Partition, copy: &CopyRecord) {
+        let (node, image) = (self.facts.node, &*self.facts.image);
+        let others =
+            || partition.isr.iter().copied().filter(|other| *other != node && is_active(image, *other));
+        let has_host = others().any(|other| is_host(image, other));
+        let (mut hosts, stock) = split(image, partition);
+        // Only a host can complete a promotion, which may need no room.
+        if partition.leader == node && (has_host || copy.promotion.is_none() && others().next().is_some()) {
+            self.push(index, Step::Abdicate);
+        } else if has_host && hosts.last() != Some(&node) && may_reorder(image, partition) {
+            // The other host would wait for this one to take over from a stock broker.
+            hosts.sort_by_key(|host| *host == node);
+            self.push(index, Step::Reassign(Some([hosts, stock].concat())));
+        }
+    }
+}
+
+/// Returns true if another order of the replicas does not disturb a move.
+fn may_reorder(image: &Image, partition: &Partition) -> bool {
+    partition.removing.is_empty() && spare_in(image, partition).is_none()
 }

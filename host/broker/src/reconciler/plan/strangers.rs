@@ -179,6 +179,12 @@ impl Nodes<'_> {
             wanted.sort_by_key(|node| (!self.is_active(*node), !partition.isr.contains(node)));
             return (!wanted.is_empty()).then_some(Step::Move(wanted));
         }
+        // An unclean election does not complete a move, but the next change does.
+        if !partition.removing.is_empty()
+            && target.iter().chain(&partition.adding).all(|node| partition.isr.contains(node))
+        {
+            return Some(Step::Move(target));
+        }
         if partition.leader != self.own {
             return None;
         }

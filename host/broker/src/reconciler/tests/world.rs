@@ -146,7 +146,9 @@ impl World {
             let acknowledged = self.acknowledged.entry(id).or_default();
             *acknowledged = reached.unwrap_or(0).max(*acknowledged);
         }
-        controller.change(id, Elect::Current, |partition| partition.isr = isr);
+        if isr != partition.isr {
+            controller.change(id, Elect::Current, |partition| partition.isr = isr);
+        }
     }
 
     fn pick<T: Copy>(&mut self, all: &[T]) -> T {

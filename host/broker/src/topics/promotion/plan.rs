@@ -105,7 +105,8 @@ impl Promoted<'_> {
             let keeps_data = partition.leader >= 0 && !partition.adding.contains(&partition.leader);
             return keeps_data.then_some(None);
         }
-        (running.iter().any(has_data) && running != target(partition)).then_some(Some(running))
+        let is_due = running.iter().all(has_data) || running != target(partition);
+        (running.iter().any(has_data) && is_due).then_some(Some(running))
     }
 }
 
