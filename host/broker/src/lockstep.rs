@@ -113,6 +113,11 @@ const TRUNCATED_READER_STEPS: &str = "write node=0\nwrite node=0\nwrite node=0\n
 const EARLY_READER_STEPS: &str = "write node=0\nwrite node=0\nwrite node=0\nflush node=0\nread node=0\nread node=0\n\
     read node=0\npause node=0\nlearn node=1\nwrite node=1\nflush node=1\nread node=1";
 
+/// Followers begin inside a batch, which the source then replaces.
+const REPLACED_START_STEPS: &str = "write node=0\nwrite node=0\nflush node=0\nsource-retention\nsource-retention\ntrim node=0\n\
+    fetch node=1 leader=0\nfetch node=1 leader=0\nfetch node=2 leader=0\nfetch node=2 leader=0\n\
+    source-election start=0 kept=0 epoch=2 end=4\nwrite node=0";
+
 const STATES_MAX: usize = 1_000_000;
 const STEPS: usize = 60;
 /// The number of random walks through each scene.
@@ -178,6 +183,7 @@ fn a_host_behaves_like_the_model() {
     let default = if soaks { RandomState::new().hash_one(WALKS) } else { SEED };
     let seed = std::env::var(SEED_VARIABLE).map_or(default, |text| text.parse().unwrap());
     println!("{SEED_VARIABLE}={seed}");
+    let (mut random, mut happened) = (Random::new(seed), 0);
     for (scene, steps) in [
         (&LATE_FOLLOWER, LATE_FOLLOWER_STEPS),
         (&LOSS, LOSS_STEPS),
@@ -186,6 +192,7 @@ fn a_host_behaves_like_the_model() {
         (&MIXED_READER, EMPTY_EPOCH_STEPS),
         (&MIXED_READER, TRUNCATED_READER_STEPS),
         (&MIXED_READER, EARLY_READER_STEPS),
+        (&MIXED_STARTS, REPLACED_START_STEPS),
     ] {
         let mut pair = Pair::new(scene);
         for action in trace::parse(steps).unwrap() {
@@ -196,8 +203,8 @@ fn a_host_behaves_like_the_model() {
             );
             pair.step(action).unwrap_or_else(|difference| panic!("{}", explain(&pair, &difference)));
         }
+        happened |= pair.events;
     }
-    let (mut random, mut happened) = (Random::new(seed), 0);
     let sound = SOUND.iter().map(|sound| &sound.scene);
     let scenes: Vec<&Scene> = sound.chain([&MIXED, &MIXED_HOSTS, &MIXED_READER, &MIXED_STARTS]).collect();
     for _ in 0..if soaks { 100 * WALKS } else { WALKS } {
