@@ -1,11 +1,14 @@
 //! An immutable description of a cluster: brokers, topics, partitions and settings.
 
+mod alone;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
+pub use self::alone::Alone;
+use self::alone::Shrunk;
 use crate::security::Security;
 
 /// The content of a cluster's metadata at one moment.
@@ -20,7 +23,7 @@ pub struct Image {
     pub(crate) topics: BTreeMap<String, Arc<Topic>>,
     pub(crate) names: HashMap<Uuid, String>,
     pub(crate) settings: BTreeMap<Resource, Arc<BTreeMap<String, String>>>,
-    pub(crate) alone: Arc<BTreeMap<(Uuid, usize), Alone>>,
+    pub(crate) shrunk: Arc<BTreeMap<(Uuid, usize), Shrunk>>,
     /// Only partitions with a replica in one of the two lists have an entry.
     pub(crate) eligible: Arc<BTreeMap<(Uuid, usize), Eligible>>,
     /// The features that each broker supports.
@@ -47,28 +50,6 @@ pub(crate) struct Eligible {
     pub(crate) elr: Vec<i32>,
     /// The last known ones, which may have lost data.
     pub(crate) last_known: Vec<i32>,
-}
-
-/// A period in which a host is the leader and the only in-sync replica of a partition, after the others have left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Alone {
-    /// The host.
-    pub node: i32,
-    /// The moment at which this process has learned that the period began.
-    pub seen: Instant,
-    /// The length of the period by the controller's clock, once the partition has lost its leader.
-    pub lasted: Option<Duration>,
-    /// The beginning by the controller's clock, in milliseconds.
-    pub(crate) began_ms: i64,
-}
-
-impl Alone {
-    /// Describes a period, for example in a simulation.
-    #[must_use]
-    pub fn new(node: i32, seen: Instant, lasted: Option<Duration>) -> Self {
-        Self { node, seen, lasted, began_ms: 0 }
-    }
 }
 
 /// A resource with settings.
@@ -219,22 +200,6 @@ impl Image {
         all.filter(move |(_, _, partition)| partition.replicas.contains(&node))
     }
 
-    /// Returns the period in which a host is or was last alone with a partition. Returns `None` if the partition has had another in-sync
-    /// replica or a new leader since, or if a snapshot hides the beginning.
-    #[must_use]
-    pub fn alone(&self, topic: Uuid, index: usize) -> Option<Alone> {
-        self.alone.get(&(topic, index)).copied()
-    }
-
-    /// Sets the result of [`Self::alone`].
-    pub fn set_alone(&mut self, topic: Uuid, index: usize, alone: Option<Alone>) {
-        match alone {
-            Some(alone) => Arc::make_mut(&mut self.alone).insert((topic, index), alone),
-            None if self.alone(topic, index).is_none() => None,
-            None => Arc::make_mut(&mut self.alone).remove(&(topic, index)),
-        };
-    }
-
     /// Adds a topic, or replaces the one with its id.
     pub fn set_topic(&mut self, topic: Topic) {
         self.names.insert(topic.id, topic.name.clone());
@@ -246,7 +211,7 @@ impl Image {
         let Some(name) = self.names.remove(&id) else { return };
         let partitions = self.topics.remove(&name).map_or(0, |topic| topic.partitions.len());
         for index in 0..partitions {
-            self.set_alone(id, index, None);
+            self.forget_changes(id, index);
             self.set_eligible((id, index), Eligible::default());
         }
         self.settings.remove(&Resource { kind: TOPIC, name });

@@ -1,6 +1,5 @@
 //! Membership in a KRaft cluster.
 
-mod alone;
 mod apply;
 mod brokers;
 mod controllers;

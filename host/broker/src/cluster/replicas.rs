@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 use verbatim_metadata::Image;
-use verbatim_metadata::image::Partition;
+use verbatim_metadata::image::{Broker, Partition};
 use verbatim_wire::names::first_of;
 
 use crate::catalogue::PartitionId;
@@ -51,9 +51,15 @@ pub(crate) fn spare_of(host: i32) -> i32 {
 /// Returns true for the spare broker of a host, even if it is not registered at the moment.
 pub(crate) fn is_spare(image: &Image, node: i32) -> bool {
     let Some(host) = image.brokers.get(&spare_of(node)).filter(|broker| broker.is_host) else { return false };
-    // The registrations of a stopped host and its spare broker differ only in their ids.
-    let is_second = !host.fenced || node > spare_of(node);
-    image.brokers.get(&node).is_none_or(|broker| broker.is_host && broker.fenced && is_second)
+    // Beside a stopped host, the ids do not suffice, because that of the host may be the higher one. The spare broker registers after
+    // its host, and a later start of the host has another incarnation.
+    let is_second = |spare: &Broker| {
+        node > spare_of(node) && (spare.incarnation == host.incarnation) == (spare.epoch > host.epoch)
+    };
+    image
+        .brokers
+        .get(&node)
+        .is_none_or(|broker| broker.is_host && broker.fenced && (!host.fenced || is_second(broker)))
 }
 
 /// Returns the active hosts in the order of their ids.
@@ -117,21 +123,23 @@ pub(crate) fn check_uncordoned<'a>(
 mod tests {
     use std::sync::Arc;
 
-    use verbatim_metadata::image::Broker;
-
     use super::*;
 
     #[test]
     fn spare_and_removed_brokers_are_neither_hosts_nor_stock_brokers() {
         let (spare, high) = (spare_of(100), 2_000_000_000);
         let brokers = [(1, false), (100, true), (spare, true), (high, false), (spare_of(high), true)];
-        let broker =
-            |(node, fenced)| (node, Arc::new(Broker { is_host: node > 1, fenced, ..Broker::default() }));
+        let broker = |(node, fenced)| {
+            let epoch = i64::from([spare, spare_of(high)].contains(&node));
+            (node, Arc::new(Broker { is_host: node > 1, fenced, epoch, ..Broker::default() }))
+        };
         let mut image = Image::default();
         image.brokers = brokers.map(broker).into();
         let replicas = vec![100, high, 3, 1, spare, spare_of(high)];
         let partition = Partition { replicas, ..Partition::default() };
         assert_eq!(split(&image, &partition), (vec![100, high], vec![1]));
+        image.brokers.extend([broker((high, true))]);
+        assert!(!is_spare(&image, high), "a stopped host with a high id is kept");
         image.brokers.remove(&spare);
         assert_eq!(spare_in(&image, &partition), Some(spare));
     }

@@ -137,6 +137,7 @@ impl Reconciler {
     /// in the metadata has therefore been deleted.
     pub(super) fn facts(&self) -> Facts {
         let (cluster, member) = (&self.cluster, &self.cluster.member);
+        let is_current = member.is_current();
         let (changing, catalogue, stored, records, as_of, image) = self.topics.locks.frozen(|changing| {
             let catalogue = self.catalogue.snapshot();
             let stored = catalogue.topics.values().map(|topic| (topic.id, self.stored(&catalogue, topic)));
@@ -152,7 +153,7 @@ impl Reconciler {
             node: member.node(),
             as_of,
             is_registered: image.brokers.get(&member.node()).is_some_and(|own| own.epoch == session.epoch),
-            is_current: member.is_current(),
+            is_current,
             standing: match (cluster.is_leaving(), session.is_leaving()) {
                 (true, _) => Standing::Leaving,
                 (false, true) => Standing::Stopping,

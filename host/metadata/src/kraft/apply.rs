@@ -2,10 +2,10 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Instant;
 
 use uuid::Uuid;
 
-use super::alone;
 use super::record::{Change, Record};
 use crate::Image;
 use crate::image::{Partition, Resource, Topic};
@@ -47,7 +47,7 @@ impl Image {
                 let place = place(topic, index)?;
                 self.put_partition(place, partition)?;
                 self.set_eligible(place, eligible);
-                self.set_alone(topic, place.1, None);
+                self.forget_changes(topic, place.1);
             }
             Record::PartitionChanged { topic, index, change } => {
                 self.change_partition(place(topic, index)?, change, time_ms)?;
@@ -92,10 +92,7 @@ impl Image {
         let partition = partition.ok_or_else(|| unknown_partition(topic, index))?;
         let before = Arc::clone(partition);
         Arc::make_mut(partition).change(change);
-        let after = Arc::clone(partition);
-        let is_host = self.brokers.get(&after.leader).is_some_and(|leader| leader.is_host);
-        let period = alone::next(self.alone(topic, index), (&before, &after), is_host, time_ms);
-        self.set_alone(topic, index, period);
+        self.note_change(topic, index, &before, (time_ms, Instant::now()));
         if elr.is_some() || last_known.is_some() {
             let mut eligible = self.eligible.get(&place).cloned().unwrap_or_default();
             replace(&mut eligible.elr, elr);

@@ -25,11 +25,11 @@ impl Planner<'_> {
                 continue;
             }
             // A raise ends the current move, so a promotion lets new replicas catch up first.
-            let mut awaited = partition.adding.iter().filter(|node| !partition.isr.contains(node));
+            let awaited = partition.adding.iter().filter(|node| !partition.isr.contains(node));
             let promotion =
                 copy.promotion.as_ref().filter(|_| !awaited.clone().any(|node| is_running(image, *node)));
-            // The controller would not move the partition to its stock brokers before the stopped one is in sync.
-            let ends_move = promotion.is_some() && awaited.next().is_some();
+            // The controller would not move the partition to its stock brokers while an added one is stopped.
+            let ends_move = promotion.is_some() && !partition.adding.is_empty();
             let truncates = replica.led.as_ref().is_some_and(|led| led.truncates);
             let next = partition.leader_epoch.saturating_add(i32::from(truncates || ends_move));
             let wanted = promotion.map_or(copy.epoch_boundary, |promotion| promotion.epoch).max(next);

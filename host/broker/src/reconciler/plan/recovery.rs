@@ -33,12 +33,13 @@ impl Planner<'_> {
     fn recover_partition(&mut self, index: usize, partition: &Partition) {
         let (node, image, replica) = (self.facts.node, &*self.facts.image, self.replicas.get(index));
         let is_usable = replica.is_some_and(|replica| replica.is_usable());
-        let alone = image.alone(self.topic.id, index);
-        let is_safe = alone.is_some_and(|alone| alone.lasted.is_some_and(|lasted| lasted < ALONE_AFTER));
-        if is_usable && partition.leader < 0 && partition.isr.iter().all(|other| *other == node) {
+        let is_awaited = partition.isr.iter().all(|other| *other == node);
+        if is_usable && partition.leader < 0 && is_awaited {
             self.push(index, Step::Lead);
         }
-        if is_usable && (partition.leader == node || !is_safe) || replica.is_some_and(|one| one.has_failed) {
+        // These replicas have everything that was acknowledged. Another one may be longer because it has missed a truncation.
+        let recent = image.last_in_sync(self.topic.id, index, ALONE_AFTER);
+        if is_usable && !recent.contains(&node) || replica.is_some_and(|replica| replica.has_failed) {
             return;
         }
         let others = known(image, partition).filter(|other| *other != node).collect();
@@ -46,6 +47,8 @@ impl Planner<'_> {
             (self.compare(index, others), replica.and_then(|replica| replica.end));
         let ahead: Vec<i32> =
             ends.iter().filter(|(_, end)| Some(*end) > own).map(|(other, _)| *other).collect();
+        ends.extend(own.map(|end| (node, end)));
+        let best = self.by_length(&mut ends, &recent).filter(|best| recent.contains(best));
         if partition.leader == node && !ahead.is_empty() {
             self.report(index, Problem::Behind(ahead));
             self.push(index, Step::Abdicate);
@@ -58,15 +61,13 @@ impl Planner<'_> {
             if own.is_some() {
                 self.push(index, Step::MarkComplete);
             }
-        } else if is_safe {
-            ends.extend(own.map(|end| (node, end)));
-            // Another host with the most data must declare its replica first, so it elects itself.
-            let was_alone = alone.is_some_and(|alone| alone.node == node);
-            let is_own_task = |best: i32| best == node || was_alone && !is_usable && is_stock(image, best);
-            if self.by_length(&mut ends).is_some_and(is_own_task) {
+        } else if let Some(best) = best {
+            // A host with the most data must declare its replica first, so it elects itself.
+            let was_alone = image.alone(self.topic.id, index).is_some_and(|alone| alone.node == node);
+            if best == node || was_alone && is_stock(image, best) {
                 self.elect_first(index, partition, &ends, Step::Reassign);
             }
-        } else if partition.isr.iter().all(|other| *other == node) {
+        } else if is_awaited && !is_usable {
             self.report(index, Problem::Behind(ahead));
         }
     }
@@ -86,10 +87,12 @@ impl Planner<'_> {
         (ends, silent)
     }
 
-    /// Sorts replicas by the length of their logs, active stock brokers first among equals. Returns the first one if it is active.
-    pub(super) fn by_length(&self, ends: &mut [(i32, i64)]) -> Option<i32> {
+    /// Sorts replicas by the length of their logs. Among equals, the `preferred` ones come first, then active ones and stock brokers.
+    /// Returns the first one if it is active.
+    pub(super) fn by_length(&self, ends: &mut [(i32, i64)], preferred: &[i32]) -> Option<i32> {
         let image = &*self.facts.image;
-        ends.sort_by_key(|(node, end)| (Reverse(*end), !is_active(image, *node), !is_stock(image, *node)));
+        let merits = |node: i32| (preferred.contains(&node), is_active(image, node), is_stock(image, node));
+        ends.sort_by_key(|(node, end)| Reverse((*end, merits(*node))));
         ends.first().map(|(node, _)| *node).filter(|node| is_active(image, *node))
     }
 

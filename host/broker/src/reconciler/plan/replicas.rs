@@ -80,7 +80,10 @@ impl Planner<'_> {
             // The free hosts take turns by topic, because one host must lead all its partitions.
             let turn = usize::from(self.topic.id.as_bytes()[0]).checked_rem(free.len());
             if is_due && turn.and_then(|turn| free.get(turn)) == Some(&node) {
-                hosts.truncate(HOSTS - 1);
+                // A stopped host that remained would keep the move from ending, and this host from leading.
+                if hosts.len() >= HOSTS {
+                    hosts.clear();
+                }
                 self.push(index, Step::Reassign(Some([hosts, vec![node], stock].concat())));
             }
         }

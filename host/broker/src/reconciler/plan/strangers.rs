@@ -92,7 +92,10 @@ impl Planner<'_> {
             }
             Some(Step::Recover) => {
                 let ends = self.longest(index, partition);
-                if !ends.is_empty() && self.replicas.is_empty() && !self.needs_proof {
+                if !ends.is_empty()
+                    && self.replicas.is_empty()
+                    && !has_settings_of_copies(nodes.image, &self.topic.name)
+                {
                     self.elect_first(index, partition, &ends, evict);
                 }
             }
@@ -116,7 +119,7 @@ impl Planner<'_> {
         } else {
             (stock.into_iter().map(|node| (node, 0)).collect(), Vec::new())
         };
-        if silent.is_empty() && self.by_length(&mut ends).is_some() {
+        if silent.is_empty() && self.by_length(&mut ends, &[]).is_some() {
             return ends;
         }
         if !stopped.is_empty() {

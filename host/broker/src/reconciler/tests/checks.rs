@@ -17,10 +17,9 @@ impl World {
     pub(super) fn check_leader(&mut self, id: PartitionId, partition: &Partition) {
         let end = |node: &i32| self.shared.logs.get(&(id, *node)).copied().unwrap_or(0);
         let (own, acknowledged) = (end(&partition.leader), self.acknowledged.entry(id).or_default());
-        // All replicas with a record may be lost: those of both hosts, or that of a host whose followers were still empty.
+        // A host may lose its disk before any other replica has more data than it has afterwards.
         let has_lost = |host: &i32| self.lost.contains(&(id, *host));
-        let may_be_gone =
-            HOSTS.iter().all(has_lost) || HOSTS.iter().any(has_lost) && HOSTS.contains(&partition.leader);
+        let may_be_gone = HOSTS.iter().any(has_lost) && HOSTS.contains(&partition.leader);
         if may_be_gone && partition.replicas.iter().all(|node| end(node) <= own) {
             *acknowledged = own.min(*acknowledged);
         }
@@ -52,7 +51,9 @@ impl World {
     fn elect_as_operator(&mut self) {
         for (id, partition) in self.shared.controller.partitions() {
             let controller = &mut self.shared.controller;
-            let lasted = controller.image.alone(id.topic, id.index as usize).and_then(|alone| alone.lasted);
+            let recent = controller.image.last_in_sync(id.topic, id.index as usize, ALONE_AFTER);
+            let end = |node: &i32| self.shared.logs.get(&(id, *node)).copied().unwrap_or(-1);
+            let is_safe = recent.iter().map(end).max() == partition.replicas.iter().map(end).max();
             let is_damaged =
                 |node: &i32| self.hosts.get(node).is_some_and(|host| host.folder.damaged.contains(&id));
             if partition.replicas.iter().all(is_damaged) {
@@ -60,9 +61,8 @@ impl World {
                 self.shared.confirmed.remove(&id.topic);
             } else if partition.leader < 0
                 && HOSTS.iter().any(|host| self.lost.contains(&(id, *host)))
-                && lasted.is_none_or(|lasted| lasted >= ALONE_AFTER)
+                && !is_safe
             {
-                let end = |node: &i32| self.shared.logs.get(&(id, *node)).copied().unwrap_or(-1);
                 let longest = partition.replicas.iter().copied().max_by_key(end).unwrap();
                 controller.offline.remove(&(id, longest));
                 controller

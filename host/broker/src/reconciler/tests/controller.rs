@@ -6,10 +6,10 @@ use std::time::Instant;
 
 use uuid::Uuid;
 use verbatim_metadata::Image;
-use verbatim_metadata::image::{Alone, Broker, Partition, Topic};
+use verbatim_metadata::image::{Broker, Partition, Topic};
 
 use crate::catalogue::PartitionId;
-use crate::cluster::replicas::{id_of, is_active, is_host, is_settled, target};
+use crate::cluster::replicas::{id_of, is_active, is_settled, target};
 use crate::cluster::settings::CLEAN_ELECTIONS;
 
 /// The way in which a change selects the leader.
@@ -22,6 +22,7 @@ pub(super) enum Elect {
 
 pub(super) struct Controller {
     pub(super) image: Arc<Image>,
+    began: Instant,
     pub(super) now: Instant,
     /// Whether the last in-sync replica leaves them, too, as with eligible leader replicas (KIP-966).
     empties_isr: bool,
@@ -34,7 +35,8 @@ pub(super) struct Controller {
 impl Controller {
     pub(super) fn new(empties_isr: bool) -> Self {
         let (image, last_leaders, offline) = Default::default();
-        Self { image, now: Instant::now(), empties_isr, last_leaders, offline, epoch: 0 }
+        let now = Instant::now();
+        Self { image, began: now, now, empties_isr, last_leaders, offline, epoch: 0 }
     }
 
     pub(super) fn edit(&mut self) -> &mut Image {
@@ -170,11 +172,11 @@ impl Controller {
         } else if before.leader >= 0 {
             self.last_leaders.insert(id, before.leader);
         }
-        let alone = self.alone(id, &before, &after);
         let mut topic = Topic::clone(self.image.topic_by_id(id.topic).unwrap());
         topic.partitions[id.index as usize] = Arc::new(after);
         self.edit().set_topic(topic);
-        self.edit().set_alone(id.topic, id.index as usize, alone);
+        let time = ((self.now - self.began).as_millis().try_into().unwrap(), self.now);
+        self.edit().note_change(id.topic, id.index as usize, &before, time);
     }
 
     fn elect(&self, id: PartitionId, partition: &mut Partition, elect: Elect) {
@@ -194,19 +196,6 @@ impl Controller {
         partition.leader = last.into_iter().chain(any).copied().find(is_online).unwrap_or(-1);
         if partition.leader >= 0 {
             partition.isr = vec![partition.leader];
-        }
-    }
-
-    fn alone(&self, id: PartitionId, before: &Partition, after: &Partition) -> Option<Alone> {
-        let has_shrunk =
-            after.isr == [after.leader] && before.isr.len() > 1 && before.isr.contains(&after.leader);
-        if has_shrunk && is_host(&self.image, after.leader) {
-            return Some(Alone::new(after.leader, self.now, None));
-        }
-        let alone = self.image.alone(id.topic, id.index as usize).filter(|_| after.isr.len() <= 1)?;
-        match after.leader {
-            ..0 => Some(Alone::new(alone.node, alone.seen, alone.lasted.or(Some(self.now - alone.seen)))),
-            leader => Some(alone).filter(|alone| alone.node == leader && alone.lasted.is_none()),
         }
     }
 }

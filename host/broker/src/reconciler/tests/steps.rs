@@ -51,7 +51,7 @@ impl Host {
                     self.folder.reduced.entry(id).or_insert(*factor);
                 }
                 let is_refused = shared.refused == Some(facts.name_of(id.topic));
-                if !is_refused && !(shared.is_flaky && shared.random.one_in(8)) {
+                if !(is_refused || shared.is_flaky && shared.random.one_in(8)) {
                     self.record(facts, id, step, shared);
                     self.request(facts, id, step, shared);
                 }

@@ -54,6 +54,9 @@ impl Promoted<'_> {
             Stage::Sealed if partitions.iter().any(|partition| partition.leader_epoch < promotion.epoch) => {
                 wait("raising the leader epochs")
             }
+            Stage::Sealed if partitions.iter().any(|partition| !partition.adding.is_empty()) => {
+                wait("waiting until the added replicas have all data")
+            }
             Stage::Sealed => Next::Release,
             Stage::Released => Next::Restore,
             Stage::Restored => {
