@@ -1,11 +1,12 @@
 //! A host recovers without an operator, in a cluster that forbids deletions and permits unclean elections.
 
 use super::promotion::{FORCED, PATIENT};
-use super::{NODE, OLD_LEVEL, PATIENCE, Trial, ordinary, spread, verbatim, write};
+use super::{NODE, OLD_LEVEL, PATIENCE, Trial, ordinary, reassign, spread, verbatim, write};
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs;
+use std::time::Duration;
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
@@ -96,7 +97,7 @@ impl Trial {
         self.features_are_upgraded()?;
         let mut names = (0..).map(|number| format!("refused-{number}"));
         wait_for("cordon", PATIENCE, || {
-            std::thread::sleep(std::time::Duration::from_millis(500));
+            std::thread::sleep(Duration::from_millis(500));
             Ok((ordinary::create_on(&broker, &names.next().context("no name")?, &[1, SECOND])? != 0)
                 .then_some(()))
         })
@@ -130,11 +131,12 @@ impl Trial {
         let source = home.start()?;
         source.create_topic("left", 2, &[])?;
         operator.run("set __verbatim max.message.bytes 10")?;
+        let (client, exact) = (Client::connect(self.host.address())?, [("produce.at.offset", "true")]);
         let mut names = (0..).map(|number| format!("early-{number}"));
         wait_for("refused record", PATIENCE, || {
-            Ok(self.host.create_topic(&names.next().context("no name")?, 1, &[EXACT]).err().map(drop))
+            Ok(client.create_topic(&names.next().context("no name")?, 1, &exact).err().map(drop))
         })?;
-        ensure!(self.host.create_topic("left", 1, &[EXACT]).is_err());
+        ensure!(client.create_topic("left", 1, &exact).is_err());
         let is_reported = |line: &str| line.contains("delete.topic.enable=false") && line.contains("left");
         wait_for("report", PATIENCE, || Ok(self.home.log().lines().any(is_reported).then_some(())))?;
         operator.run("set __verbatim max.message.bytes")?;
@@ -179,24 +181,32 @@ impl Trial {
         ["default", "explicit"].iter().try_for_each(|topic| self.has(topic, |one| one.isr_nodes.len() == 4))
     }
 
+    /// Kills two brokers and a moment later the host, which is therefore the last leader. The first broker is the controller.
     fn a_blackout_with_a_lost_disk_ends(&mut self) -> anyhow::Result<()> {
         let (before, after) = (batch(0, 1, &["a"])?, batch(1, 1, &["b"])?);
-        self.write("default", &order((0, -1), (0, 1), 1), &before)?;
-        self.is_replicated(("default", 0), 0, &before)?;
-        self.has("many-0", |one| one.isr_nodes.len() == 2)?;
-        (1..=3).try_for_each(|broker| self.kafka.kill(broker))?;
+        self.create("dark", "1", Some("2"))?;
+        self.has("dark", |one| one.isr_nodes.len() == 3)?;
+        let replicas = [NODE, 2, 3].map(BrokerId);
+        reassign(&Client::connect(self.host.address())?, "dark", &replicas)?;
+        self.write("dark", &order((0, -1), (0, 1), 1), &before)?;
+        self.has("dark", |one| one.replica_nodes == replicas && one.isr_nodes.len() == 3)?;
+        (2..=3).try_for_each(|broker| self.kafka.kill(broker))?;
+        std::thread::sleep(Duration::from_secs(2));
         self.host.signal(Signal::KILL)?;
-        wait_for("end of the host", PATIENCE, || Ok((!self.host.is_running()).then_some(())))?;
+        self.has("dark", |one| one.leader_id.0 < 0)?;
         fs::remove_dir_all(self.home.data())?;
-        (1..=3).try_for_each(|broker| self.kafka.start_again(broker))?;
+        (2..=3).try_for_each(|broker| self.kafka.start_again(broker))?;
+        self.has("dark", |one| one.leader_id.0 < 0)?;
         self.host = self.home.start()?;
-        self.is_replicated(("default", 0), 0, &before)?;
-        self.write("default", &order((1, 1), (0, 2), 1), &after)?;
+        self.replicas = 2;
+        self.is_replicated(("dark", 0), 0, &before)?;
+        self.write("dark", &order((1, 1), (0, 2), 1), &after)?;
         self.has("many-0", |one| one.leader_id == NODE && one.isr_nodes.len() == 2)
     }
 
     fn create(&self, topic: &str, partitions: &str, replicas: Option<&str>) -> anyhow::Result<()> {
         let mut command = vec!["topic", "create", topic, "--partitions", partitions, "--config", EXACT];
+        command.extend(["--config", "retention.ms=-1"]);
         command.extend(replicas.into_iter().flat_map(|replicas| ["--replication-factor", replicas]));
         self.host.verbatim(&command, b"")?.success().map(drop)
     }

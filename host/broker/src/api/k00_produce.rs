@@ -99,9 +99,13 @@ pub(super) async fn admit(
     };
     let snapshot = host.catalogue.snapshot();
     let bytes = records_bytes(&request);
-    let mut topics = Vec::with_capacity(request.topic_data.len());
-    for data in request.topic_data {
-        topics.push(queue_topic(host, (access, &snapshot), common, data).await);
+    let mut submissions = Vec::new();
+    let prepare = |data| prepare_topic(host, (access, &snapshot), common, data, &mut submissions);
+    let topics = request.topic_data.into_iter().map(prepare).collect();
+    // Queued without pauses, the parts of a request wake each append thread once and share its flushes.
+    for submission in submissions {
+        // If the host is shutting down, the part's response says this.
+        let _ = host.partitions.appender(submission.id).produce(submission).await;
     }
     let (host, acks) = (Arc::clone(host), common.acks);
     Box::pin(async move {
@@ -130,11 +134,12 @@ fn throttled(reply: Reply, wait_ms: i32) -> Reply {
     reply.muted(throttle::mute(wait_ms))
 }
 
-async fn queue_topic(
+fn prepare_topic(
     host: &Host,
     (access, snapshot): (&Access, &Snapshot),
     common: Common<'_>,
     data: TopicProduceData,
+    submissions: &mut Vec<Submission>,
 ) -> TopicAnswers {
     let found = if common.version >= IDS_FROM {
         snapshot
@@ -155,7 +160,7 @@ async fn queue_topic(
     for part in data.partition_data {
         let index = part.index;
         let queued = match &found {
-            Ok(topic) => queue(host, topic, common, part).await,
+            Ok(topic) => prepare(host, topic, common, part, submissions),
             Err(error) => Err(error.clone()),
         };
         let waiting = queued.unwrap_or_else(|error| Waiting::Ready(Outcome::refused(error)));
@@ -177,11 +182,12 @@ fn check_write(host: &Host, access: &Access, topic: &Topic) -> Result<(), ApiErr
     if topic.settings.exact { access.replication() } else { Ok(()) }
 }
 
-async fn queue(
+fn prepare(
     host: &Host,
     topic: &Topic,
     common: Common<'_>,
     part: PartitionProduceData,
+    submissions: &mut Vec<Submission>,
 ) -> Result<Waiting, ApiError> {
     let reader = host.partitions.find_for_writing(topic, part.index)?;
     let tag = match tag::request_tag(&part) {
@@ -206,10 +212,7 @@ async fn queue(
     let entries = tag.map_or_else(Vec::new, |tag| tag.entries);
     let id = PartitionId { topic: topic.id, index: u32::try_from(part.index).unwrap_or(0) };
     let (answer, answered) = oneshot::channel();
-    host.partitions
-        .appender(id)
-        .produce(Submission { id, request, entries, batches, answer, until: common.until })
-        .await?;
+    submissions.push(Submission { id, request, entries, batches, answer, until: common.until });
     Ok(Waiting::Judged(answered))
 }
 

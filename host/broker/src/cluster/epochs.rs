@@ -9,12 +9,15 @@ use verbatim_wire::error::ErrorCode;
 
 use super::Cluster;
 use super::copy::SOURCE_EPOCH_MAX;
-use super::placement::{CHANGES_MAX, Placement, Reassignment, Refused, unavailable};
+use super::placement::{Placement, Reassignment, Refused, unavailable};
 use super::replicas::Place;
 use crate::errors::ApiError;
 
 /// The highest number by which a leader epoch is raised at once. Its cancellations must fit into one request.
 pub(crate) const RAISE_MAX: i32 = 10_000;
+
+/// The number of cancellations in a request for several partitions. The controller answers no heartbeats meanwhile.
+const CANCELLATIONS_MAX: usize = 2_500;
 
 /// The knowledge about leader epochs that this host has gathered since its start.
 #[derive(Clone, Debug, Default)]
@@ -114,7 +117,7 @@ fn cancellations(raises: &[Raise], refused: &Refused) -> Vec<Vec<Reassignment>> 
     for raise in raises.iter().filter(|raise| !refused.contains_key(&raise.place)) {
         let by = usize::try_from(raise.by.min(RAISE_MAX)).unwrap_or(0);
         let cancelled = std::iter::repeat_n((raise.place.clone(), None), by);
-        match requests.last_mut().filter(|request| request.len().saturating_add(by) <= CHANGES_MAX) {
+        match requests.last_mut().filter(|request| request.len().saturating_add(by) <= CANCELLATIONS_MAX) {
             Some(request) => request.extend(cancelled),
             None => requests.push(cancelled.collect()),
         }
@@ -129,9 +132,9 @@ mod tests {
     #[test]
     fn the_cancellations_of_a_partition_are_in_one_request() {
         let raise = |(index, by)| Raise { place: ("t".to_owned(), index), replicas: Vec::new(), by };
-        let raises = [(0, 6_000), (1, 3_000), (2, 3_000), (3, i32::MAX), (4, 7)].map(raise);
+        let raises = [(0, 1_000), (1, 1_000), (2, 1_000), (3, i32::MAX), (4, 7)].map(raise);
         let refused = Refused::from([(("t".to_owned(), 4), ApiError::policy("no"))]);
         let lengths: Vec<usize> = cancellations(&raises, &refused).iter().map(Vec::len).collect();
-        assert_eq!(lengths, [9_000, 3_000, 10_000]);
+        assert_eq!(lengths, [2_000, 1_000, 10_000]);
     }
 }

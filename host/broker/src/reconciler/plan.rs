@@ -48,6 +48,7 @@ pub(super) fn plan(facts: &Facts) -> Vec<Action> {
     }
     storage::remove_deleted(facts, &mut actions);
     epochs::extend_few_raises(facts, &mut actions);
+    epochs::postpone_raises(facts, &mut actions);
     let of_cluster = cluster_steps(facts).into_iter();
     actions.extend(of_cluster.map(|step| Action { topic: Uuid::nil(), index: 0, step, needs_proof: false }));
     actions

@@ -13,6 +13,9 @@ use crate::reconciler::facts::{Facts, Standing};
 use crate::reconciler::problem::Problem;
 use crate::reconciler::schedule::RAISES_MAX;
 
+/// The number of replicas that may be catching up while leader epochs are raised ahead. All brokers read each raise.
+const CATCHING_UP_MAX: usize = 100;
+
 impl Planner<'_> {
     /// Raises the leader epochs that a write, a truncation or a promotion waits for.
     pub(super) fn raise_epochs(&mut self, copy: &CopyRecord) {
@@ -109,6 +112,21 @@ pub(super) fn extend_few_raises(facts: &Facts, actions: &mut [Action]) {
         if let Some((from, to)) = extended(action) {
             action.step = Step::Raise { from, to };
         }
+    }
+}
+
+/// Postpones the raises that nothing waits for while the stock brokers are busy with many new replicas.
+pub(super) fn postpone_raises(facts: &Facts, actions: &mut Vec<Action>) {
+    let is_ahead = |action: &Action| matches!(action.step, Step::RaiseAhead { .. });
+    let copies = facts.stored.keys().filter_map(|id| facts.image.topic_by_id(*id));
+    let mut catching_up = copies.flat_map(|topic| &topic.partitions).flat_map(|partition| {
+        partition
+            .adding
+            .iter()
+            .filter(|node| !partition.isr.contains(node) && is_running(&facts.image, **node))
+    });
+    if actions.iter().any(is_ahead) && catching_up.nth(CATCHING_UP_MAX).is_some() {
+        actions.retain(|action| !is_ahead(action));
     }
 }
 

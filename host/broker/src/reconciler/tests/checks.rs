@@ -53,9 +53,10 @@ impl World {
             let controller = &mut self.shared.controller;
             let recent = controller.image.last_in_sync(id.topic, id.index as usize, ALONE_AFTER);
             let end = |node: &i32| self.shared.logs.get(&(id, *node)).copied().unwrap_or(-1);
-            let is_safe = recent.iter().map(end).max() == partition.replicas.iter().map(end).max();
             let is_damaged =
                 |node: &i32| self.hosts.get(node).is_some_and(|host| host.folder.damaged.contains(&id));
+            let intact = recent.iter().filter(|node| !is_damaged(node));
+            let is_safe = intact.map(end).max() == partition.replicas.iter().map(end).max();
             if partition.replicas.iter().all(is_damaged) {
                 controller.edit().remove_topic(id.topic);
                 self.shared.confirmed.remove(&id.topic);
