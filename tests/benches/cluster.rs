@@ -1,18 +1,15 @@
 //! Measures copies in a cluster of five stock brokers and a host:
-//! - the time from the creation of a copy with 1,000 partitions until all replicas are in sync;
 //! - how quickly three followers fetch a partition from the host, compared with the same followers and a stock broker as the leader, and the
 //!   processor time that the leader needs for this;
-//! - the time without a leader after the host was killed;
-//! - the time for the promotion of the 1,000 partitions, and for how long each of them accepts no writes.
+//! - the time without a leader for a copy with 1,000 partitions after the host was killed.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use verbatim_tests::bench;
-use verbatim_tests::client::{Client, Write};
+use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::Kafka;
@@ -48,16 +45,13 @@ fn main() -> anyhow::Result<()> {
     let broker = Client::connect(*kafka.addresses().first().context("no broker")?)?;
     replicate(&kafka, &host, &broker)?;
 
-    let began = Instant::now();
     let (partitions, arguments) = (MANY.to_string(), ["--replication-factor", "3", "--config", EXACT]);
     host.verbatim(
         &[&["topic", "create", "many", "--partitions", &partitions], &arguments[..]].concat(),
         b"",
     )?
     .success()?;
-    let created = began.elapsed();
     wait_until(&broker, "many", |partition| partition.isr_nodes.len() == 4)?;
-    println!("{MANY} partitions: created after {created:.1?}, in sync after {:.1?}", began.elapsed());
 
     let began = Instant::now();
     host.signal(Signal::KILL)?;
@@ -65,53 +59,6 @@ fn main() -> anyhow::Result<()> {
         partition.leader_id.0 > 0 && partition.leader_id.0 != LEADERS[0]
     })?;
     println!("{MANY} partitions: led by other brokers {:.1?} after the host was killed", began.elapsed());
-
-    drop(host);
-    let host = home.start()?;
-    wait_until(&broker, "many", |partition| {
-        partition.leader_id == LEADERS[0] && partition.isr_nodes.len() == 4
-    })?;
-    promote(&kafka, &host)
-}
-
-/// Promotes the largest copy, and writes to each of its partitions as soon as a stock broker accepts this.
-fn promote(kafka: &Kafka, host: &Host) -> anyhow::Result<()> {
-    let brokers = kafka.addresses().into_iter().map(Client::connect).collect::<anyhow::Result<Vec<_>>>()?;
-    let first = brokers.first().context("no broker")?;
-    let record = batch(0, -1, &["an ordinary value"])?;
-    let command = || host.verbatim(&["promote", "many", "--force"], b"")?.success();
-    wait_until(&Client::connect(host.address())?, "many", |partition| partition.leader_id == LEADERS[0])?;
-    let (began, mut written) = (Instant::now(), BTreeMap::new());
-    let total = std::thread::scope(|scope| {
-        let promotion = scope.spawn(|| command().map(|_| began.elapsed()));
-        while written.len() < usize::try_from(MANY)? && began.elapsed() < PATIENCE {
-            std::thread::sleep(Duration::from_millis(250));
-            let partitions = partitions(first, "many")?;
-            for (node, broker) in (1..).zip(&brokers) {
-                let due = partitions
-                    .iter()
-                    .filter(|one| one.leader_id.0 == node && !written.contains_key(&one.partition_index));
-                let writes: Vec<_> = due
-                    .map(|one| Write {
-                        partition: ("many", one.partition_index),
-                        tag: None,
-                        batches: &record,
-                    })
-                    .collect();
-                let answers =
-                    if writes.is_empty() { Vec::new() } else { broker.produce_together(&writes)? };
-                let accepted = writes.iter().zip(answers).filter(|(_, answer)| answer.error_code == 0);
-                written.extend(accepted.map(|(write, _)| (write.partition.1, began.elapsed())));
-            }
-        }
-        promotion.join().ok().context("the promotion has failed")?
-    })?;
-    let (least, most) =
-        written.values().min().zip(written.values().max()).context("no write was accepted")?;
-    println!(
-        "{} partitions: promoted after {total:.1?}; each was not writable for {least:.1?} to {most:.1?}",
-        written.len()
-    );
     Ok(())
 }
 

@@ -51,7 +51,7 @@ impl Site {
 
         self.start(NODE)?;
         self.status_shows(
-            "wiped-0 has no leader; replicas: 100 (has no log), 2 (ends at 1 in epoch 1), 3 (ends at 2",
+            "wiped-0 has no leader; replicas: 100 (ends at 0), 2 (ends at 1 in epoch 1), 3 (ends at 2",
         )?;
         let status: Value =
             serde_json::from_str(&self.at_broker(&["cluster", "status", "--output", "json"])?.stdout)?;
