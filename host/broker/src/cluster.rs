@@ -206,7 +206,34 @@ impl Cluster {
 
     /// Changes the records of copies.
     pub(crate) async fn store(&self, changes: &[Change]) -> Result<(), ApiError> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        self.check_records()?;
         self.records.write(changes).await
+    }
+
+    /// Checks that enough replicas of the records are in sync to change them.
+    ///
+    /// # Errors
+    /// Returns a retriable error that names the other replicas.
+    pub(crate) fn check_records(&self) -> Result<(), ApiError> {
+        let image = self.member.image();
+        let Some(records) = image.topic(TOPIC).and_then(|topic| topic.partitions.first()) else {
+            return Ok(());
+        };
+        let needed =
+            replicas::min_insync(&image, TOPIC, records.leader, self.min_insync).min(records.replicas.len());
+        if records.leader >= 0 && records.isr.len() >= needed {
+            return Ok(());
+        }
+        let is_missing = |node: &&i32| !records.isr.contains(node) || !replicas::is_running(&image, **node);
+        let missing: Vec<&i32> = records.replicas.iter().filter(is_missing).collect();
+        let text = format!(
+            "the topic {TOPIC} has fewer in-sync replicas than min.insync.replicas, so copies can be neither created nor promoted; start \
+             the brokers {missing:?}, or lower this setting of {TOPIC}"
+        );
+        Err(ApiError::new(ErrorCode::NotEnoughReplicas, text))
     }
 
     /// Removes the ACLs and the records of deleted copies.

@@ -125,7 +125,12 @@ impl Reconciler {
                         problem.log(&facts.name_of(action.topic), action.index);
                     }
                 }
-                Step::Wait(reason) => self.topics.progress.set(action.topic, reason),
+                // The failure of a step that the promotion waits for says more, and remains.
+                Step::Wait(reason) => {
+                    if present.insert((action.topic, reason)) && !reported.contains(&(action.topic, reason)) {
+                        self.topics.progress.set(action.topic, reason);
+                    }
+                }
                 _ => return true,
             }
             false

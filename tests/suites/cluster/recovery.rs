@@ -1,12 +1,17 @@
 //! A host recovers without an operator, in a cluster that forbids deletions and permits unclean elections.
 
+use super::load::{LIVE, Writer};
 use super::promotion::{FORCED, PATIENT};
 use super::{NODE, OLD_LEVEL, PATIENCE, Trial, ordinary, reassign, spread, verbatim, write};
 use anyhow::{Context, ensure};
+use regex::Regex;
 use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
+use tokio::runtime::Runtime;
+use verbatim_client::cluster::ClusterConfig;
+use verbatim_mirror::mirror::{Mirror, MirrorConfig};
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
@@ -38,6 +43,7 @@ fn a_host_needs_no_operator() -> anyhow::Result<()> {
         Trial::ordinary_topics_leave_a_stopped_host,
         Trial::new_copies_remain_and_added_partitions_are_spread,
         Trial::an_interrupted_creation_is_completed,
+        Trial::a_stalled_mirror_counts_as_running,
         Trial::stopped_brokers_delay_neither_copies_nor_promotions,
         Trial::a_blackout_with_a_lost_disk_ends,
     ];
@@ -157,6 +163,31 @@ impl Trial {
         wait_for("the cluster's default", PATIENCE, is_default)
     }
 
+    /// Lets a source grow while the mirror's writes wait for a broker that is frozen but not fenced yet.
+    fn a_stalled_mirror_counts_as_running(&mut self) -> anyhow::Result<()> {
+        let home = Home::new()?;
+        let source = home.start()?;
+        source.create_topic(LIVE, 1, &["retention.ms=-1"])?;
+        let [from, to] = [&source, &self.host].map(|host| ClusterConfig::new([host.bootstrap()]));
+        let mut config = MirrorConfig::new(from, to);
+        config.topics.push(Regex::new(LIVE)?);
+        let runtime = Runtime::new()?;
+        let (mirror, writer) =
+            (runtime.block_on(async { Mirror::start(config) }), Writer::start(source.address()));
+        self.has(LIVE, |one| one.isr_nodes.len() == 4)?;
+        wait_for("copied record", PATIENCE, || {
+            Ok(mirror.snapshot().partitions.iter().any(|one| one.end > 0).then_some(()))
+        })?;
+        self.kafka.freeze(3, true)?;
+        let promotion = self.host.verbatim(&["promote", LIVE, "--allow-unresponsive-brokers"], b"");
+        self.kafka.freeze(3, false)?;
+        writer.stop()?;
+        runtime.block_on(mirror.stop());
+        let promotion = promotion?;
+        ensure!(!promotion.status.success(), "{promotion}");
+        self.has(LIVE, |one| one.leader_id == NODE && one.isr_nodes.len() == 4)
+    }
+
     fn stopped_brokers_delay_neither_copies_nor_promotions(&mut self) -> anyhow::Result<()> {
         let record = batch(0, 1, &["a"])?;
         self.create("single", "3", Some("1"))?;
@@ -170,6 +201,15 @@ impl Trial {
         }
         let status = verbatim(&["cluster", "status", "--bootstrap-server", &self.host.bootstrap()])?;
         ensure!(!status.status.success() && status.stdout.contains("default-0"), "{status}");
+        let mut operator = Operator::start(&self.kafka.listener(1, "PLAINTEXT")?.to_string())?;
+        operator.run("set __verbatim min.insync.replicas 3")?;
+        let (client, exact) = (Client::connect(self.host.address())?, [("produce.at.offset", "true")]);
+        let mut names = (0..).map(|number| format!("unrecorded-{number}"));
+        wait_for("refusal that names the broker", PATIENCE, || {
+            let created = client.create_topic(&names.next().context("no name")?, 1, &exact);
+            Ok(created.is_err_and(|error| error.to_string().contains("start the brokers [3]")).then_some(()))
+        })?;
+        operator.run("set __verbatim min.insync.replicas")?;
         self.promote("single", &FORCED)?.success()?;
         self.has("single", |one| {
             matches!(stock(&one.replica_nodes)[..], [1 | 2]) && one.replica_nodes.len() == 1

@@ -69,6 +69,7 @@ impl Cluster {
     }
 
     async fn create_together(&self, copies: &[NewCopy]) -> Result<Vec<Result<Uuid, ApiError>>, ApiError> {
+        self.check_records()?;
         let node = self.member.node();
         let topics = copies.iter().map(|(topic, _)| creatable(topic, node)).collect();
         let request = CreateTopicsRequest::default().with_timeout_ms(WAIT_MS).with_topics(topics);

@@ -93,6 +93,13 @@ pub(crate) fn target(partition: &Partition) -> Vec<i32> {
     partition.replicas.iter().copied().filter(|node| !partition.removing.contains(node)).collect()
 }
 
+/// Returns the value of `min.insync.replicas` that a leader applies to a topic. `default` is that of the brokers' files.
+pub(crate) fn min_insync(image: &Image, topic: &str, leader: i32, default: usize) -> usize {
+    let name = "min.insync.replicas";
+    let value = image.topic_setting(topic, name).or_else(|| image.broker_setting(leader, name));
+    value.and_then(|value| value.trim().parse().ok()).unwrap_or(default)
+}
+
 /// Returns the replicas on cordoned stock brokers. The controller refuses every change that keeps one.
 pub(crate) fn cordoned(image: &Image, partition: &Partition) -> impl Iterator<Item = i32> {
     let is_cordoned = |node: &i32| {

@@ -240,7 +240,8 @@ impl Worker {
             let reached = self.partitions.get(&one.id).map(|partition| partition.log().view().high_watermark);
             match one.end.filter(|end| outcome.is_done() && reached.is_some_and(|reached| reached < *end)) {
                 Some(end) => {
-                    let waiting = Waiting { end, until: one.until, outcome, answer: one.answer };
+                    let waiting =
+                        Waiting { end, since: Instant::now(), until: one.until, outcome, answer: one.answer };
                     self.waiting.entry(one.id).or_default().push(waiting);
                 }
                 // The connection may be closed. The written data remains.

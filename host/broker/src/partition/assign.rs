@@ -20,6 +20,7 @@ use crate::errors::ApiError;
 pub(crate) struct Waiting {
     /// The offset that the high watermark must reach.
     pub(super) end: i64,
+    pub(super) since: Instant,
     /// The time limit of the request.
     pub(super) until: Instant,
     pub(super) outcome: Outcome,
@@ -130,9 +131,10 @@ impl Worker {
         }
     }
 
-    /// Refuses requests whose time limit has passed. The data remains in the log, so a retry may find it there.
-    pub(crate) fn expire_waiting(&mut self) {
-        let now = Instant::now();
+    /// Refuses requests whose time limit has passed. The data remains in the log, so a retry may find it there. Returns the moment since which the oldest request
+    /// has waited.
+    pub(crate) fn expire_waiting(&mut self) -> Option<Instant> {
+        let (now, oldest) = (Instant::now(), self.waiting.values().flatten().map(|one| one.since).min());
         for one in
             self.waiting.values_mut().flat_map(|waiting| waiting.extract_if(.., |one| one.until <= now))
         {
@@ -140,6 +142,7 @@ impl Worker {
             one.refuse(ApiError::new(ErrorCode::RequestTimedOut, text));
         }
         self.waiting.retain(|_, waiting| !waiting.is_empty());
+        oldest
     }
 }
 

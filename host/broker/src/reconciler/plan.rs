@@ -16,7 +16,7 @@ pub(super) use self::recovery::ALONE_AFTER;
 use super::action::{Action, Step};
 use super::facts::{Facts, Replica, Standing};
 use super::problem::Problem;
-use crate::cluster::replicas::{is_host, is_running, is_spare, spare_of};
+use crate::cluster::replicas::{is_host, is_running, is_spare, min_insync, spare_of};
 use crate::cluster::settings::{CLEAN_ELECTIONS, describe_settings};
 use crate::cluster::{CopyRecord, Stage, TOPIC, has_settings_of_copies};
 use crate::topics::promotion::plan::{Next, Promoted};
@@ -87,11 +87,7 @@ impl<'a> Planner<'a> {
 
     /// Returns the value of `min.insync.replicas`.
     fn min_insync(&self) -> usize {
-        let (image, name) = (&self.facts.image, "min.insync.replicas");
-        let value = image
-            .topic_setting(&self.topic.name, name)
-            .or_else(|| image.broker_setting(self.facts.node, name));
-        value.and_then(|value| value.trim().parse().ok()).unwrap_or(self.facts.min_insync)
+        min_insync(&self.facts.image, &self.topic.name, self.facts.node, self.facts.min_insync)
     }
 
     /// Plans the requests about a copy.

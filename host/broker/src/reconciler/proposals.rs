@@ -1,7 +1,7 @@
 //! Keeps the in-sync replicas of the partitions that this host leads in line with their followers.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::Reconciler;
 use crate::catalogue::PartitionId;
@@ -37,7 +37,14 @@ impl Reconciler {
         loop {
             tokio::time::sleep(INTERVAL).await;
             for appender in &self.partitions.appenders {
-                if appender.update(Worker::expire_waiting).await.is_err() {
+                let topics = Arc::clone(&self.topics);
+                let expire = move |worker: &mut Worker| {
+                    worker
+                        .expire_waiting()
+                        .into_iter()
+                        .for_each(|since| topics.mirrors.waits(since, Instant::now()));
+                };
+                if appender.update(expire).await.is_err() {
                     return;
                 }
             }

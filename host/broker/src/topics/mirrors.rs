@@ -17,6 +17,11 @@ const MIRRORS_MAX: usize = 4;
 /// The maximum length of a stored client id in bytes.
 const NAME_BYTES_MAX: usize = 100;
 
+/// The time after which a write that waits for followers holds up the mirror's other writes and reports.
+const STALLS_AFTER: Duration = Duration::from_millis(500);
+/// The longest time between two reports of a mirror, and between two looks at the waiting writes.
+const GAP_MAX: Duration = Duration::from_secs(2);
+
 /// A client that writes to exact topics.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MirrorClient {
@@ -28,9 +33,30 @@ pub struct MirrorClient {
 
 /// The mirrors of each topic with the times of their last writes.
 #[derive(Debug, Default)]
-pub(crate) struct Mirrors(Mutex<HashMap<Uuid, Vec<(MirrorClient, Instant)>>>);
+pub(crate) struct Mirrors {
+    topics: Mutex<HashMap<Uuid, Vec<(MirrorClient, Instant)>>>,
+    /// The beginning of the last period in which writes were stalled, and the last moment at which they still were.
+    stall: Mutex<Option<(Instant, Instant)>>,
+}
 
 impl Mirrors {
+    /// Records that a write has waited for followers since this moment.
+    pub(crate) fn waits(&self, since: Instant, now: Instant) {
+        if now.duration_since(since) >= STALLS_AFTER {
+            let mut stall = self.stall.lock().unwrap_or_else(PoisonError::into_inner);
+            let ongoing = stall.filter(|(_, seen)| now.duration_since(*seen) < GAP_MAX);
+            *stall = Some((ongoing.map_or(since, |(began, _)| began.min(since)), now));
+        }
+    }
+
+    /// Returns true if a mirror that has been silent for this time may only be waiting for this host's answers.
+    pub(crate) fn may_be_stalled(&self, silent: Duration, now: Instant) -> bool {
+        let stall = *self.stall.lock().unwrap_or_else(PoisonError::into_inner);
+        stall.is_some_and(|(began, seen)| {
+            now.duration_since(seen) < GAP_MAX * 2 && silent <= now.duration_since(began) + GAP_MAX
+        })
+    }
+
     /// Records an exact write.
     pub(crate) fn wrote(&self, topic: Uuid, (address, name): Client<'_>) {
         let name = name.get(..name.floor_char_boundary(NAME_BYTES_MAX)).unwrap_or_default();
@@ -65,7 +91,7 @@ impl Mirrors {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, Vec<(MirrorClient, Instant)>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -74,6 +100,16 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
+
+    #[test]
+    fn a_stall_explains_only_the_silence_that_began_with_it() {
+        let (mirrors, began, seconds) = (Mirrors::default(), Instant::now(), Duration::from_secs);
+        mirrors.waits(began, began + Duration::from_millis(10));
+        assert!(!mirrors.may_be_stalled(Duration::ZERO, began + seconds(1)));
+        (1..=8).for_each(|second| mirrors.waits(began, began + seconds(second)));
+        let is_stalled = |silent, now| mirrors.may_be_stalled(seconds(silent), began + seconds(now));
+        assert_eq!([is_stalled(10, 9), is_stalled(60, 9), is_stalled(15, 15)], [true, false, false]);
+    }
 
     #[test]
     fn the_number_of_mirrors_per_topic_is_limited() {

@@ -209,8 +209,10 @@ impl Status {
 
     /// Returns the problems of the copies with these names.
     pub(super) fn problems_of(&self, is_included: impl Fn(&str) -> bool) -> Vec<String> {
-        let included = self.copies.iter().filter(|copy| is_included(&copy.topic));
-        included.filter_map(|copy| copy.problem(&self.brokers)).collect()
+        let mut included: Vec<_> = self.copies.iter().filter(|copy| is_included(&copy.topic)).collect();
+        // Only the first problems are shown, and a missing leader is the worst.
+        included.sort_by_key(|copy| copy.leader >= 0);
+        included.into_iter().filter_map(|copy| copy.problem(&self.brokers)).collect()
     }
 
     /// Formats the status for people, with the problems first.
@@ -292,8 +294,8 @@ mod tests {
             copy(3, 4, &[(4, true, 0), (1, true, 0)]),
         ];
         let expected = "\
-orders-1 has 1 of 3 replicas in sync; missing: 1 (40 offsets behind), 2 (not running)
 orders-2 has no leader; replicas: 4 (ends at 100), 2 (not running)
+orders-1 has 1 of 3 replicas in sync; missing: 1 (40 offsets behind), 2 (not running)
 orders-3 has 1 of 2 requested replicas on stock brokers; brokers that are not running: 2
 start the brokers that may have more data (2), or give up that data with: elect --allow-unresponsive-brokers
 BROKER  ADDRESS       KIND      STATE    COPIES LED

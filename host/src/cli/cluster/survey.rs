@@ -67,12 +67,29 @@ impl Answered {
     }
 }
 
+/// Describes the failure to read the records, with the stopped brokers that have them.
+fn unreadable(metadata: &MetadataResponse) -> String {
+    let records = metadata
+        .topics
+        .iter()
+        .filter(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == RECORDS));
+    let replicas = records.flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replica_nodes);
+    let stopped = replicas.filter(|node| metadata.brokers.iter().all(|broker| broker.node_id != **node));
+    match stopped.map(|node| node.0.to_string()).collect::<Vec<_>>().join(",").as_str() {
+        "" => format!("cannot read topic {RECORDS}"),
+        stopped => format!(
+            "cannot read topic {RECORDS}; start the brokers with its replicas ({stopped}), or if they are lost, elect another one with \
+             kafka-leader-election --election-type unclean"
+        ),
+    }
+}
+
 /// Asks all brokers of the cluster to which `first` belongs.
 pub(super) async fn survey(bootstrap: &Bootstrap, first: &Connection) -> anyhow::Result<Status> {
     let metadata = first.call(&MetadataRequest::default().with_topics(None)).await?;
     // A standalone host has no records, and its users need no permission for them.
     let recorded = match is_in_cluster(first) && has_records(first).await? {
-        true => read_records(bootstrap).await.with_context(|| format!("cannot read topic {RECORDS}"))?,
+        true => read_records(bootstrap).await.with_context(|| unreadable(&metadata))?,
         false => BTreeMap::new(),
     };
     let mut copies = copies(&metadata, &recorded);

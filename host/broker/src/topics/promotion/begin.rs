@@ -97,7 +97,10 @@ impl Topics {
         let (mut ended, mut copies) = (BTreeMap::new(), Vec::new());
         let locks = self.lock_all(due.iter().map(|one| one.topic).collect()).await;
         // A promotion needs the records, so a validation fails without them, too.
-        let refreshed = if due.is_empty() { Ok(()) } else { cluster.refresh().await };
+        let refreshed = match cluster.check_records() {
+            Ok(()) if !due.is_empty() => cluster.refresh().await,
+            checked => checked,
+        };
         let image = cluster.member.image();
         for (one, lock) in due.iter().zip(&locks) {
             match lock.as_ref().map(drop).and(refreshed.as_ref().map(drop)) {

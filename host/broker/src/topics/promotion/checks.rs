@@ -1,6 +1,6 @@
 //! Finds the obstacles to a promotion.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use verbatim_wire::promotion::{ABORT, BEHIND, MISSING_RECORDS, Obstacle, SourceActivity};
@@ -41,6 +41,10 @@ impl Topics {
         });
         let (quiet, silent, unconfirmed) =
             times.reduce(|one, other| (one.0.min(other.0), one.1.min(other.1), one.2.max(other.2)))?;
+        // A mirror cannot report while its writes wait for a broker that has just failed, but it is running.
+        if self.mirrors.may_be_stalled(silent, Instant::now()) {
+            return Some(SourceActivity::new(quiet, Duration::ZERO, unconfirmed.max(silent)));
+        }
         Some(SourceActivity::new(quiet, silent, unconfirmed))
     }
 
