@@ -20,6 +20,7 @@ Architecture: amd64
 Maintainer: {maintainer}
 Installed-Size: {size}
 Depends: libc6 (>= 2.{glibc}), libgcc-s1, passwd
+Suggests: libgssapi-krb5-2
 Section: net
 Priority: optional
 Description: exact copies of Kafka topics

@@ -22,6 +22,7 @@ mod history;
 mod hostile;
 mod inventory;
 mod kept;
+mod kerberos;
 mod limits;
 mod metrics;
 mod mirror_basic;

@@ -317,6 +317,11 @@ impl Kafka {
         let log = File::options().append(true).create(true).open(log)?;
         let mut command = Command::new(self.server.program());
         command.arg(self.properties_of(id)).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        // A setting such as `-Dname=value` is a system property of Java.
+        let settings = fs::read_to_string(self.properties_of(id))?;
+        command.envs(
+            settings.lines().find(|line| line.starts_with("-D")).map(|line| ("JDK_JAVA_OPTIONS", line)),
+        );
         let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         self.broker(id)?.child = Some(child);
         Ok(())

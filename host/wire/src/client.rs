@@ -12,7 +12,9 @@ mod checks;
 mod config;
 mod diagnosis;
 mod error;
+mod failure;
 pub(crate) mod http;
+mod kerberos;
 mod oauth;
 mod quoted;
 mod sasl;
@@ -101,7 +103,8 @@ impl Connection {
         address: impl Address<Form>,
         config: ClientConfig,
     ) -> Result<Self, ClientError> {
-        connect(address.host_and_port(), config).await
+        let address = address.host_and_port();
+        failure::with_retries(|| connect(address.clone(), config.clone())).await
     }
 
     /// Connects without sending a request, so [`Connection::versions`] is empty. For tests that send their

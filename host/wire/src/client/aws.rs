@@ -101,10 +101,12 @@ impl Aws {
         if let Some((found, _)) = last.as_ref().filter(|(_, until)| *until > Instant::now()) {
             return Ok(found.clone());
         }
-        let found = self.source.find().await.map_err(|problem| ClientError::Denied {
-            problem: format!("there are no AWS credentials to authenticate with: {problem}"),
-            remedy: "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or awsProfileName in sasl.jaas.config"
-                .to_owned(),
+        let found = self.source.find().await.map_err(|failure| {
+            let remedy =
+                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or awsProfileName in sasl.jaas.config";
+            let sentence =
+                |problem: &str| format!("there are no AWS credentials to authenticate with: {problem}");
+            failure.within(sentence).into_error(remedy)
         })?;
         *last = Some((found.clone(), Instant::now() + KEPT));
         Ok(found)

@@ -9,7 +9,7 @@ use crate::response::ResponseError;
 /// The reason why a request to a broker failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The connection could not be opened.
+    /// The connection could not be opened, or its login has failed for a reason that can pass.
     #[error("connecting failed: {0}")]
     Connect(std::io::Error),
     /// The security settings of both sides do not match, or the broker refuses the client. A retry does not

@@ -11,6 +11,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::error::ClientError;
+use super::failure::Failure;
 use super::tls::Tls;
 
 /// Maximum size of an answer in bytes.
@@ -22,9 +24,9 @@ pub(crate) async fn ask(
     request: Request<String>,
     tls: Option<&Tls>,
     patience: Duration,
-) -> Result<(StatusCode, Bytes), String> {
+) -> Result<(StatusCode, Bytes), Failure> {
     let asked = timeout(patience, connect_and_ask(request, tls)).await;
-    asked.unwrap_or_else(|_| Err(format!("no answer within {patience:?}")))
+    asked.unwrap_or_else(|_| Err(Failure::temporary(format!("no answer within {patience:?}"))))
 }
 
 /// Returns HOST:PORT of a URI.
@@ -36,7 +38,7 @@ pub(super) fn address(uri: &Uri) -> Option<String> {
 async fn connect_and_ask(
     mut request: Request<String>,
     tls: Option<&Tls>,
-) -> Result<(StatusCode, Bytes), String> {
+) -> Result<(StatusCode, Bytes), Failure> {
     let uri = request.uri().clone();
     let address = address(&uri).ok_or_else(|| "its address has no host".to_owned())?;
     let authority = uri.authority().map_or("", |authority| authority.as_str());
@@ -44,22 +46,25 @@ async fn connect_and_ask(
     request.headers_mut().insert(HOST, host);
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     *request.uri_mut() = path.parse().map_err(|_| "its path is malformed".to_owned())?;
-    let stream = TcpStream::connect(&address).await.map_err(|error| error.to_string())?;
+    let stream = TcpStream::connect(&address).await.map_err(Failure::temporary)?;
     match (uri.scheme_str() == Some("https"), tls) {
         (false, _) => exchange(request, stream).await,
         (true, Some(tls)) => {
-            let stream = tls.handshake(&address, stream).await;
-            exchange(request, stream.map_err(|error| error.to_string())?).await
+            let stream = tls.handshake(&address, stream).await.map_err(|error| Failure {
+                is_temporary: !matches!(error, ClientError::Denied { .. }),
+                text: error.to_string(),
+            });
+            exchange(request, stream?).await
         }
-        (true, None) => Err("https:// is not supported here".to_owned()),
+        (true, None) => Err("https:// is not supported here".into()),
     }
 }
 
 async fn exchange<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     request: Request<String>,
     stream: S,
-) -> Result<(StatusCode, Bytes), String> {
-    let text = |error: hyper::Error| error.to_string();
+) -> Result<(StatusCode, Bytes), Failure> {
+    let text = |error: hyper::Error| Failure { is_temporary: !error.is_parse(), text: error.to_string() };
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
     let connection = tokio::spawn(connection);
@@ -67,5 +72,5 @@ async fn exchange<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     let status = answer.status();
     let body = Limited::new(answer.into_body(), ANSWER_BYTES_MAX).collect().await;
     connection.abort();
-    Ok((status, body.map_err(|error| error.to_string())?.to_bytes()))
+    Ok((status, body.map_err(Failure::temporary)?.to_bytes()))
 }

@@ -1,6 +1,8 @@
 //! Tokens for OAUTHBEARER from a file, or from a server that issues them for client credentials (RFC 6749,
 //! section 4.4).
 
+pub(super) mod extensions;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,10 +15,10 @@ use tokio::time::Instant;
 
 use super::aws::Aws;
 use super::error::ClientError;
+use super::failure::Failure;
 use super::http;
 use super::tls::Tls;
-use crate::properties::Secret;
-use crate::properties::{Properties, PropertyError};
+use crate::properties::{JAAS, Properties, PropertyError, Secret};
 
 const URL: &str = "sasl.oauthbearer.token.endpoint.url";
 /// The time within which a server must issue a token.
@@ -24,6 +26,16 @@ const PATIENCE: Duration = Duration::from_secs(20);
 const HANDLER: &str = "sasl.login.callback.handler.class";
 /// Amazon's class that creates tokens from AWS credentials.
 const HANDLER_OF_AWS: &str = "software.amazon.msk.auth.iam.IAMOAuthBearerLoginCallbackHandler";
+/// The names of Kafka's own class for tokens, in all versions.
+const HANDLERS_OF_KAFKA: [&str; 2] = [
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
+    "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerLoginCallbackHandler",
+];
+/// Properties that select a grant with a signed assertion (RFC 7523).
+const ASSERTIONS: [&str; 2] =
+    ["sasl.oauthbearer.assertion.file", "sasl.oauthbearer.assertion.private.key.file"];
+/// The trusted authorities for the server that issues tokens, as Java's options.
+const TRUST: &str = "ssl.truststore.";
 
 /// The source of tokens.
 #[derive(Debug)]
@@ -50,44 +62,40 @@ impl Issuer {
     pub(super) fn new(properties: &Properties) -> Result<Self, PropertyError> {
         // In librdkafka, this property selects between this method and a callback of the application.
         properties.text(&["sasl.oauthbearer.method"]);
-        if properties.text(&[HANDLER]) == Some(HANDLER_OF_AWS) {
+        let handler = properties.text(&[HANDLER]);
+        if handler == Some(HANDLER_OF_AWS) {
             return Ok(Self::Aws(Box::new(Aws::new(properties)?)));
         }
-        let why = "OAUTHBEARER needs a token: file:///PATH of one, or the https:// address of a server that issues them";
-        let url = properties.text(&[URL]).ok_or_else(|| PropertyError::missing(URL, why))?;
-        if let Some(path) = url.strip_prefix("file://") {
+        let foreign = handler.filter(|handler| !HANDLERS_OF_KAFKA.contains(handler));
+        let url = properties.text(&[URL]).ok_or_else(|| without_url(properties, foreign.is_some()))?;
+        if foreign.is_some() {
+            tracing::warn!(
+                "{HANDLER} has no effect, because Java classes cannot be run: tokens come from {URL}"
+            );
+        }
+        if let Some(path) = url.strip_prefix("file://").or_else(|| url.strip_prefix("file:")) {
             return Ok(Self::File(PathBuf::from(path)));
         }
-        // The address itself may contain secrets, so errors omit it.
-        let wrong = |expected: &str| PropertyError::hidden(URL, expected);
-        if url.contains('@') {
-            return Err(wrong("an address without a user, as credentials have properties of their own"));
+        if let Some(name) = ASSERTIONS.into_iter().find(|name| !properties.shown(name).is_empty()) {
+            let expected = format!(
+                "left out, because assertions are not supported: use a client's secret, or {URL}=file:///PATH of a token \
+                 that another program renews"
+            );
+            return Err(PropertyError::hidden(name, expected));
         }
-        let expected = "an address that begins with https://, http:// or file:///";
-        let url: Uri = url.parse().map_err(|_| wrong(expected))?;
-        url.host().ok_or_else(|| wrong(expected))?;
-        let tls = match url.scheme_str() {
-            Some("https") => Some(Tls::of_issuers(properties)?),
-            Some("http") => None,
-            _ => return Err(wrong(expected)),
+        Ok(Self::Server(Box::new(Server::new(properties, url)?)))
+    }
+
+    /// Returns true for the options of the login module that have an effect.
+    pub(super) fn uses(&self, option: &str) -> bool {
+        let of_issuer = match self {
+            Self::File(_) => false,
+            Self::Server(_) => {
+                ["clientId", "clientSecret", "scope"].contains(&option) || option.starts_with(TRUST)
+            }
+            Self::Aws(_) => true,
         };
-        let client = |what: &str, option| -> Result<Secret, PropertyError> {
-            let name = format!("sasl.oauthbearer.client.credentials.client.{what}");
-            let given = properties.secret(&[&name, &format!("sasl.oauthbearer.client.{what}")]);
-            let given = given.map_or_else(|| properties.login(option), |given| Ok(Some(given)))?;
-            let why = format!("{URL} needs it; sasl.jaas.config can hold {option}");
-            given.ok_or_else(|| PropertyError::missing(&name, why))
-        };
-        let credentials = format!("{}:{}", client("id", "clientId")?.0, client("secret", "clientSecret")?.0);
-        let credentials = Secret(format!("Basic {}", BASE64_STANDARD.encode(credentials)));
-        let mut form = form_urlencoded::Serializer::new(String::new());
-        form.append_pair("grant_type", "client_credentials");
-        let scope = properties.secret(&["sasl.oauthbearer.scope"]);
-        if let Some(scope) = scope.map_or_else(|| properties.login("scope"), |scope| Ok(Some(scope)))? {
-            form.append_pair("scope", &scope.0);
-        }
-        let (form, last) = (form.finish(), Mutex::new(None));
-        Ok(Self::Server(Box::new(Server { url, tls, credentials, form, last })))
+        of_issuer || option.starts_with(extensions::PREFIX)
     }
 
     /// Returns a valid token.
@@ -100,34 +108,99 @@ impl Issuer {
     }
 }
 
+/// Returns the error for properties whose tokens come from an unsupported source, or from none.
+fn without_url(properties: &Properties, has_own_class: bool) -> PropertyError {
+    let is_unsecured = properties.login_options().iter().any(|option| option.starts_with("unsecuredLogin"))
+        || properties.text(&["enable.sasl.oauthbearer.unsecure.jwt"]) == Some("true");
+    let cause = match (has_own_class, is_unsecured) {
+        (true, _) => format!("the Java class in {HANDLER} cannot be run, and "),
+        (false, true) => "unsecured tokens are not created, and ".to_owned(),
+        (false, false) => String::new(),
+    };
+    let need = "OAUTHBEARER needs a token: file:///PATH of one, or the https:// address of a server that issues them";
+    PropertyError::missing(URL, format!("{cause}{need}"))
+}
+
 fn read(file: &Path) -> Result<Secret, ClientError> {
     let text = std::fs::read_to_string(file).map_err(|error| ClientError::Denied {
         problem: format!("the token cannot be read from {}: {error}", file.display()),
         remedy: format!("write it there, or change {URL}"),
     })?;
-    Ok(Secret(text.trim().to_owned()))
+    Ok(Secret(text.trim_start_matches('\u{feff}').trim().to_owned()))
+}
+
+/// Returns the settings for the server. Both reference clients can name other authorities for it than for the brokers.
+fn tls(properties: &Properties) -> Result<Tls, PropertyError> {
+    let mut own = properties.login_secrets(&[JAAS])?;
+    own.retain(|(name, _)| name.starts_with(TRUST));
+    for form in ["location", "pem"] {
+        own.extend(
+            properties.secret(&[&format!("https.ca.{form}")]).map(|ca| (format!("ssl.ca.{form}"), ca)),
+        );
+    }
+    if own.is_empty() {
+        return Tls::of_issuers(properties);
+    }
+    Tls::of_issuers(&Properties::new(own.into_iter().map(|(name, value)| (name, value.0)))?)
 }
 
 impl Server {
+    fn new(properties: &Properties, url: &str) -> Result<Self, PropertyError> {
+        // The address itself may contain secrets, so errors omit it.
+        let wrong = |expected: &str| PropertyError::hidden(URL, expected);
+        if url.contains('@') {
+            return Err(wrong("an address without a user, as credentials have properties of their own"));
+        }
+        let expected = "an address that begins with https://, http:// or file:///";
+        let url: Uri = url.parse().map_err(|_| wrong(expected))?;
+        url.host().ok_or_else(|| wrong(expected))?;
+        let tls = match url.scheme_str() {
+            Some("https") => Some(tls(properties)?),
+            Some("http") => None,
+            _ => return Err(wrong(expected)),
+        };
+        let client = |what: &str, option| -> Result<Secret, PropertyError> {
+            let name = format!("sasl.oauthbearer.client.credentials.client.{what}");
+            let given = properties.secret(&[&name, &format!("sasl.oauthbearer.client.{what}")]);
+            let given = given.map_or_else(|| properties.login(option), |given| Ok(Some(given)))?;
+            let why = format!("{URL} needs it; sasl.jaas.config can hold {option}");
+            given.ok_or_else(|| PropertyError::missing(&name, why))
+        };
+        let mut credentials = [client("id", "clientId")?.0, client("secret", "clientSecret")?.0];
+        if properties
+            .text(&["sasl.oauthbearer.header.urlencode"])
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        {
+            credentials = credentials.map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect());
+        }
+        let credentials = Secret(format!("Basic {}", BASE64_STANDARD.encode(credentials.join(":"))));
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.append_pair("grant_type", "client_credentials");
+        let scope = properties.secret(&["sasl.oauthbearer.scope"]);
+        if let Some(scope) = scope.map_or_else(|| properties.login("scope"), |scope| Ok(Some(scope)))? {
+            form.append_pair("scope", &scope.0);
+        }
+        let (form, last) = (form.finish(), Mutex::new(None));
+        Ok(Self { url, tls, credentials, form, last })
+    }
+
     async fn token(&self) -> Result<Secret, ClientError> {
         let mut last = self.last.lock().await;
         if let Some((token, _)) = last.as_ref().filter(|(_, until)| *until > Instant::now()) {
             return Ok(token.clone());
         }
-        let (token, lifetime) = self.ask().await.map_err(|problem| ClientError::Denied {
-            problem: format!(
-                "no token from {}{}: {problem}",
-                http::address(&self.url).unwrap_or_default(),
-                self.url.path()
-            ),
-            remedy: format!("check {URL}, the client's id and its secret"),
+        let (token, lifetime) = self.ask().await.map_err(|failure| {
+            let server = http::address(&self.url).unwrap_or_default();
+            let failure =
+                failure.within(|problem| format!("no token from {server}{}: {problem}", self.url.path()));
+            failure.into_error(format!("check {URL}, the client's id and its secret"))
         })?;
         // The token is renewed before it expires.
         *last = Some((token.clone(), Instant::now() + lifetime.mul_f32(0.8)));
         Ok(token)
     }
 
-    async fn ask(&self) -> Result<(Secret, Duration), String> {
+    async fn ask(&self) -> Result<(Secret, Duration), Failure> {
         let request = Request::post(self.url.clone())
             .header(AUTHORIZATION, &self.credentials.0)
             .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
@@ -136,7 +209,7 @@ impl Server {
             .map_err(|error| error.to_string())?;
         let (status, body) = http::ask(request, self.tls.as_ref(), PATIENCE).await?;
         if !status.is_success() {
-            return Err(format!("HTTP status {status}"));
+            return Err(Failure::of_status(status));
         }
         let answer: serde_json::Value =
             serde_json::from_slice(&body).map_err(|_| "its answer is not JSON".to_owned())?;

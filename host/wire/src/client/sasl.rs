@@ -1,9 +1,9 @@
 //! SASL authentication.
 //!
-//! rsasl provides the mechanisms. Delegation tokens are not supported, because they need an extension of
+//! rsasl provides PLAIN, SCRAM and OAUTHBEARER. Delegation tokens are not supported, because they need an extension of
 //! SCRAM that it lacks.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,23 +12,27 @@ use kafka_protocol::protocol::StrBytes;
 use rsasl::callback::{Context, Request, SessionCallback, SessionData};
 use rsasl::config::SASLConfig;
 use rsasl::prelude::{Mechname, SASLClient, Session, SessionError};
-use rsasl::property::{AuthId, OAuthBearerToken, Password};
+use rsasl::property::{AuthId, OAuthBearerKV, OAuthBearerToken, Password};
 
 use super::Connection;
 use super::aws::{self, Aws};
 use super::diagnosis;
 use super::error::ClientError;
-use super::oauth::Issuer;
+use super::failure::Failure;
+use super::kerberos::{self, Kerberos};
+use super::oauth::{Issuer, extensions};
 use super::quoted::short;
-use super::scram;
+use super::{scram, transport};
 use crate::error::{ErrorCode, describe};
-use crate::properties::Secret;
-use crate::properties::{Properties, PropertyError};
+use crate::properties::{JAAS, Properties, PropertyError, Secret};
 
 /// The supported mechanisms.
-const MECHANISMS: [&str; 5] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "AWS_MSK_IAM"];
+const MECHANISMS: [&str; 6] =
+    ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI", "AWS_MSK_IAM"];
 /// Maximum number of messages, which is more than any mechanism needs.
 const STEPS_MAX: usize = 8;
+/// With these words, Amazon MSK refuses a login that exceeds its rate of new connections.
+const TOO_MANY_CONNECTS: &str = "too many connects";
 
 /// A mechanism with its credentials.
 #[derive(Debug)]
@@ -41,30 +45,47 @@ pub(super) struct Sasl {
 enum Credentials {
     /// Evaluated for each authentication, because the referenced files may change.
     Password(Mutex<Properties>),
-    Token(Issuer),
+    /// With the SASL extensions.
+    Token(Issuer, Vec<(String, Secret)>),
+    Kerberos(Arc<Kerberos>),
     Aws(Box<Aws>),
 }
 
 /// The credentials for one authentication.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 struct Shown {
     /// Empty if the secret already identifies the user.
     user: String,
     secret: Secret,
+    extensions: Vec<(String, Secret)>,
+}
+
+impl Credentials {
+    /// Returns true if an option of the login module has an effect.
+    fn use_option(&self, option: &str) -> bool {
+        match self {
+            Self::Password(_) => ["username", "password", "tokenauth", "serviceName"].contains(&option),
+            Self::Token(issuer, _) => issuer.uses(option),
+            Self::Kerberos(_) => kerberos::OPTIONS.contains(&option),
+            Self::Aws(_) => true,
+        }
+    }
 }
 
 impl Sasl {
     pub(super) fn new(properties: &Properties) -> Result<Self, PropertyError> {
         let names = ["sasl.mechanism", "sasl.mechanisms"];
         let expected = format!("one of {}", MECHANISMS.join(", "));
-        let asked = properties.text(&names).ok_or_else(|| {
+        let asked = properties.text(&names).or_else(|| Kerberos::is_meant(properties).then_some("GSSAPI"));
+        let asked = asked.ok_or_else(|| {
             PropertyError::missing(names[0], format!("security.protocol asks for SASL; expected {expected}"))
         })?;
         let mechanism = MECHANISMS.into_iter().find(|name| name.eq_ignore_ascii_case(asked));
         let given = if properties.shown(names[0]).is_empty() { names[1] } else { names[0] };
         let mechanism = mechanism.ok_or_else(|| properties.wrong(given, &expected))?;
         let credentials = match mechanism {
-            "OAUTHBEARER" => Credentials::Token(Issuer::new(properties)?),
+            "OAUTHBEARER" => Credentials::Token(Issuer::new(properties)?, extensions::read(properties)?),
+            "GSSAPI" => Credentials::Kerberos(Arc::new(Kerberos::new(properties)?)),
             "AWS_MSK_IAM" => {
                 check_handler(properties)?;
                 Credentials::Aws(Box::new(Aws::new(properties)?))
@@ -74,6 +95,11 @@ impl Sasl {
                 Credentials::Password(Mutex::new(properties.clone()))
             }
         };
+        let mut unused = properties.login_options();
+        unused.retain(|option| !credentials.use_option(option));
+        if !unused.is_empty() {
+            tracing::warn!(options = unused.join(", "), "options in {JAAS} without effect");
+        }
         Ok(Self { mechanism, credentials })
     }
 
@@ -85,7 +111,10 @@ impl Sasl {
         self.greet(connection).await?;
         let address = &connection.address;
         let shown = self.shown(address).await?;
-        let failed = |problem: &str| self.failed(address, &shown.user, problem);
+        let failed = |problem: &str| self.failed(address, &shown.user, problem.into());
+        if let Credentials::Kerberos(kerberos) = &self.credentials {
+            return self.present_ticket(connection, kerberos, &shown).await;
+        }
         if let Credentials::Aws(_) = &self.credentials {
             let (said, lifetime) = self.say(connection, &shown, shown.secret.0.clone().into()).await?;
             return aws::check(&said).map(|()| lifetime).map_err(|problem| failed(&problem));
@@ -111,6 +140,27 @@ impl Sasl {
         Err(failed("the exchange does not end"))
     }
 
+    /// Exchanges the messages of GSSAPI.
+    async fn present_ticket(
+        &self,
+        connection: &Connection,
+        kerberos: &Arc<Kerberos>,
+        shown: &Shown,
+    ) -> Result<Option<Duration>, ClientError> {
+        let failed = |failure| self.failed(&connection.address, &shown.user, failure);
+        let begun = kerberos.begin(transport::host(&connection.address)).await;
+        let (mut exchange, mut message) = begun.map_err(failed)?;
+        let mut is_last = false;
+        for _ in 0..STEPS_MAX {
+            let (said, lifetime) = self.say(connection, shown, message.into()).await?;
+            if is_last {
+                return Ok(lifetime);
+            }
+            (message, is_last) = exchange.answer(&said).map_err(failed)?;
+        }
+        Err(failed("the exchange does not end".into()))
+    }
+
     /// Sends a message of the mechanism. Returns the broker's answer, and the lifetime of the session if it
     /// is limited.
     async fn say(
@@ -124,7 +174,9 @@ impl Sasl {
         if answer.error_code != ErrorCode::None.number() {
             let text = answer.error_message.map(|text| shown.secret.removed_from(&text));
             let text = text.unwrap_or_else(|| describe(answer.error_code));
-            return Err(self.failed(&connection.address, &shown.user, &text));
+            let is_temporary = ErrorCode::from_number(answer.error_code).is_some_and(ErrorCode::is_retriable)
+                || text.to_ascii_lowercase().contains(TOO_MANY_CONNECTS);
+            return Err(self.failed(&connection.address, &shown.user, Failure { text, is_temporary }));
         }
         let lifetime = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
         Ok((answer.auth_bytes, lifetime.map(Duration::from_millis)))
@@ -134,7 +186,7 @@ impl Sasl {
     fn check(&self, turn: usize, said: &Bytes, secret: &Secret) -> Result<(), String> {
         match (&self.credentials, turn) {
             // The broker reports the reason, and waits for another message before it refuses the client.
-            (Credentials::Token(_), _) if !said.is_empty() => {
+            (Credentials::Token(..), _) if !said.is_empty() => {
                 Err(secret.removed_from(&String::from_utf8_lossy(said)))
             }
             (Credentials::Password(_), 1) if self.mechanism != "PLAIN" => scram::check_first(said),
@@ -146,11 +198,18 @@ impl Sasl {
     /// Returns the current user and password, or a valid token.
     async fn shown(&self, address: &str) -> Result<Shown, ClientError> {
         let properties = match &self.credentials {
-            Credentials::Token(issuer) => {
-                return Ok(Shown { user: String::new(), secret: issuer.token().await? });
+            Credentials::Token(issuer, extensions) => {
+                return Ok(Shown {
+                    secret: issuer.token().await?,
+                    extensions: extensions.clone(),
+                    ..Shown::default()
+                });
+            }
+            Credentials::Kerberos(kerberos) => {
+                return Ok(Shown { user: kerberos.principal().to_owned(), ..Shown::default() });
             }
             Credentials::Aws(aws) => {
-                return Ok(Shown { user: String::new(), secret: aws.message(address).await? });
+                return Ok(Shown { secret: aws.message(address).await?, ..Shown::default() });
             }
             Credentials::Password(properties) => properties,
         };
@@ -163,7 +222,7 @@ impl Sasl {
             }
             Err(error) => {
                 tracing::warn!(%error, "the previous password is used");
-                password(&properties).map_err(|error| self.failed(address, "", &error.to_string()))
+                password(&properties).map_err(|error| self.failed(address, "", error.to_string().into()))
             }
         }
     }
@@ -195,22 +254,26 @@ impl Sasl {
         client.start_suggested([&name]).map_err(|error| error.to_string())
     }
 
-    fn failed(&self, address: &str, user: &str, problem: &str) -> ClientError {
-        let (shown, remedy) = match &self.credentials {
-            Credentials::Password(_) => {
-                (format!(" as `{user}`"), "check the user, its password and the address")
+    fn failed(&self, address: &str, user: &str, failure: Failure) -> ClientError {
+        let remedy = match &self.credentials {
+            Credentials::Password(_) => "check the user, its password and the address".to_owned(),
+            Credentials::Token(..) => {
+                "check the token, its audience, its scope and the SASL extensions".to_owned()
             }
-            Credentials::Token(_) => (String::new(), "check the token, its audience and its scope"),
-            Credentials::Aws(_) => (
-                String::new(),
-                "check that the credentials' policy allows kafka-cluster:Connect, and the region",
+            Credentials::Kerberos(_) => format!(
+                "check the principal and its keytab or run kinit, and check {} and krb5.conf (KRB5_CONFIG)",
+                kerberos::SERVICE
             ),
+            Credentials::Aws(_) => {
+                "check that the credentials' policy allows kafka-cluster:Connect, and the region".to_owned()
+            }
         };
-        let mechanism = self.mechanism;
-        ClientError::Denied {
-            problem: format!("{address} does not authenticate this client{shown} by {mechanism} ({problem})"),
-            remedy: remedy.to_owned(),
-        }
+        let (mechanism, user) =
+            (self.mechanism, if user.is_empty() { String::new() } else { format!(" as `{user}`") });
+        let sentence = |problem: &str| {
+            format!("{address} does not authenticate this client{user} by {mechanism} ({problem})")
+        };
+        failure.within(sentence).into_error(remedy)
     }
 }
 
@@ -232,12 +295,21 @@ fn password(properties: &Properties) -> Result<Shown, PropertyError> {
         let why = format!("sasl.mechanism needs it; sasl.jaas.config can hold {option}");
         given.ok_or_else(|| PropertyError::missing(property, why))
     };
-    Ok(Shown { user: of("sasl.username", "username")?.0, secret: of("sasl.password", "password")? })
+    if properties.login("tokenauth")?.is_some_and(|value| value.0.eq_ignore_ascii_case("true")) {
+        let expected =
+            "left out, because delegation tokens are not supported: use the credentials of the token's owner";
+        return Err(PropertyError::hidden(&format!("tokenauth in {JAAS}"), expected));
+    }
+    let (user, secret) = (of("sasl.username", "username")?.0, of("sasl.password", "password")?);
+    Ok(Shown { user, secret, ..Shown::default() })
 }
 
 impl SessionCallback for Shown {
     fn callback(&self, _: &SessionData, _: &Context, request: &mut Request<'_>) -> Result<(), SessionError> {
+        let extensions: Vec<_> =
+            self.extensions.iter().map(|(key, value)| (key.as_str(), value.0.as_str())).collect();
         request
+            .satisfy::<OAuthBearerKV>(&extensions)?
             .satisfy::<AuthId>(&self.user)?
             .satisfy::<Password>(self.secret.0.as_bytes())?
             .satisfy::<OAuthBearerToken>(&self.secret.0)?;

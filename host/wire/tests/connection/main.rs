@@ -17,6 +17,7 @@ use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::server::Config;
 use verbatim_wire::{ApiKey, ErrorCode, Request, Response, frame, request, response};
 
+mod logins;
 mod peers;
 mod stub;
 

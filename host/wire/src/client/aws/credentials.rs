@@ -1,5 +1,6 @@
 //! AWS credentials, which are searched in the same places and order as by Amazon's own tools.
 
+use super::super::failure::Failure;
 use super::environment::{Environment, Profile};
 use super::metadata;
 use super::roles::{Role, Roles};
@@ -52,7 +53,7 @@ impl Credentials {
 impl Source {
     /// Returns valid credentials. A named profile or role has no substitute: other credentials could belong
     /// to another user.
-    pub(super) async fn find(&self) -> Result<Credentials, String> {
+    pub(super) async fn find(&self) -> Result<Credentials, Failure> {
         let found = match (&self.keys, &self.profile) {
             (Some(keys), _) => keys.clone(),
             (None, Some(name)) => self.of_profile(name).await?.ok_or_else(|| without_keys(name))?,
@@ -64,7 +65,7 @@ impl Source {
         }
     }
 
-    async fn of_environment(&self) -> Result<Credentials, String> {
+    async fn of_environment(&self) -> Result<Credentials, Failure> {
         let variable = |name: &str| self.environment.get(name);
         let names = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"];
         if let Some(found) = Credentials::new(variable, names) {
@@ -78,18 +79,18 @@ impl Source {
         if variable("AWS_PROFILE").is_some() || self.environment.read_profile(name)?.is_some() {
             match self.of_profile(name).await? {
                 Some(found) => return Ok(found),
-                None if variable("AWS_PROFILE").is_some() => return Err(without_keys(name)),
+                None if variable("AWS_PROFILE").is_some() => return Err(without_keys(name).into()),
                 None => {}
             }
         }
-        match metadata::of_container(&self.environment).await? {
+        match metadata::of_container(&self.environment, self.roles.tls().ok()).await? {
             Some(found) => Ok(found),
             None => metadata::of_instance(&self.environment).await,
         }
     }
 
     /// Follows references between profiles to one with keys, then assumes their roles in reverse order.
-    async fn of_profile(&self, name: &str) -> Result<Option<Credentials>, String> {
+    async fn of_profile(&self, name: &str) -> Result<Option<Credentials>, Failure> {
         let (mut roles, mut name) = (Vec::new(), name.to_owned());
         let profile = loop {
             let profile = self.environment.read_profile(&name)?;
@@ -100,7 +101,8 @@ impl Source {
             if roles.len() == PROFILES_MAX {
                 return Err(format!(
                     "more than {PROFILES_MAX} profiles refer to each other, one is `{name}`"
-                ));
+                )
+                .into());
             }
             refuse_unsupported(&profile, &name)?;
             roles.push(Role::new(arn, profile.get("role_session_name"), profile.get("external_id")));
@@ -111,7 +113,7 @@ impl Source {
         };
         let names = ["aws_access_key_id", "aws_secret_access_key", "aws_session_token"];
         let Some(mut found) = Credentials::new(|name| profile.get(name), names) else {
-            return refuse_unsupported(&profile, &name).map(|()| None);
+            return Ok(refuse_unsupported(&profile, &name).map(|()| None)?);
         };
         while let Some(role) = roles.pop() {
             found = self.roles.assume(&role, &found).await?;

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use hyper::header::CONTENT_TYPE;
 use hyper::{Request, Uri};
 
+use super::super::failure::Failure;
 use super::super::http;
 use super::super::quoted::short;
 use super::super::tls::Tls;
@@ -15,6 +16,9 @@ use crate::properties::PropertyError;
 
 const VARIABLE: &str = "AWS_ENDPOINT_URL_STS";
 const VERSION: &str = "2011-06-15";
+/// Codes of temporary errors whose HTTP status is 400.
+const TEMPORARY: [&str; 4] =
+    ["Throttling", "ThrottlingException", "RequestLimitExceeded", "IDPCommunicationError"];
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A role to be assumed.
@@ -69,8 +73,13 @@ impl Roles {
         Self { url, region: region.unwrap_or("us-east-1").to_owned(), tls }
     }
 
+    /// Returns the settings for HTTPS.
+    pub(super) fn tls(&self) -> Result<&Tls, String> {
+        self.tls.as_ref().map_err(ToString::to_string)
+    }
+
     /// Returns the credentials of a role, authenticated with other credentials.
-    pub(super) async fn assume(&self, role: &Role, by: &Credentials) -> Result<Credentials, String> {
+    pub(super) async fn assume(&self, role: &Role, by: &Credentials) -> Result<Credentials, Failure> {
         let uri: Uri = self.url.parse().map_err(malformed)?;
         let request = sign::Request {
             host: uri.authority().map_or("", |authority| authority.as_str()),
@@ -84,7 +93,7 @@ impl Roles {
     }
 
     /// Returns the credentials of a role, authenticated with a token from another service.
-    pub(super) async fn assume_with_token(&self, role: &Role, file: &str) -> Result<Credentials, String> {
+    pub(super) async fn assume_with_token(&self, role: &Role, file: &str) -> Result<Credentials, Failure> {
         let token = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
         let mut parameters = role.parameters("AssumeRoleWithWebIdentity");
         parameters.push(("WebIdentityToken", token.trim().to_owned()));
@@ -93,10 +102,11 @@ impl Roles {
         self.ask(role, request.body(sign::query(&parameters)).map_err(malformed)?).await
     }
 
-    async fn ask(&self, role: &Role, request: Request<String>) -> Result<Credentials, String> {
+    async fn ask(&self, role: &Role, request: Request<String>) -> Result<Credentials, Failure> {
         let failed = |problem: &str| format!("{} does not let it assume {} ({problem})", self.url, role.arn);
-        let tls = self.tls.as_ref().map_err(|error| failed(&error.to_string()))?;
-        let (status, body) = http::ask(request, Some(tls), PATIENCE).await.map_err(|error| failed(&error))?;
+        let tls = self.tls().map_err(|error| failed(&error))?;
+        let (status, body) =
+            http::ask(request, Some(tls), PATIENCE).await.map_err(|failure| failure.within(failed))?;
         let text = String::from_utf8_lossy(&body);
         let answer = roxmltree::Document::parse(&text);
         let text = |name: &str| {
@@ -106,7 +116,10 @@ impl Roles {
         let names = ["AccessKeyId", "SecretAccessKey", "SessionToken"];
         // The error message may contain signed data, so only its code is returned.
         let code = || {
-            failed(&format!("HTTP status {status}, {}", short(text("Code").unwrap_or("without a reason"))))
+            let code = text("Code").unwrap_or("without a reason");
+            let mut failure = Failure::of_status(status);
+            failure.is_temporary |= TEMPORARY.contains(&code);
+            failure.within(|status| failed(&format!("{status}, {}", short(code))))
         };
         Credentials::new(text, names).filter(|_| status.is_success()).ok_or_else(code)
     }

@@ -85,7 +85,12 @@ fn a_server() -> String {
                 request.push_str(std::str::from_utf8(&bytes[..read]).unwrap());
             }
             let answer = answer(&request);
-            let status = if answer.contains("<Error>") { "403 Forbidden" } else { "200 OK" };
+            let status = match answer.as_str() {
+                "" => "503 Service Unavailable",
+                answer if answer.contains("Throttling") => "400 Bad Request",
+                answer if answer.contains("<Error>") => "403 Forbidden",
+                _ => "200 OK",
+            };
             let head = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n", answer.len());
             stream.write_all(format!("{head}{answer}").as_bytes()).unwrap();
         }
@@ -106,6 +111,10 @@ fn answer(request: &str) -> String {
         "/latest/meta-data/iam/security-credentials/role" if has("x-aws-ec2-metadata-token: imds") => {
             json("EC2")
         }
+        "/v1/latest/api/token" => "<Error>".to_owned(),
+        "/v1/latest/meta-data/iam/security-credentials/" => "role".to_owned(),
+        "/v1/latest/meta-data/iam/security-credentials/role" => json("IMDSv1"),
+        busy if busy.starts_with("/busy") => String::new(),
         _ => {
             let query = if path == "/" { request } else { path };
             let value = |name: &str| query.split_once(&format!("{name}="))?.1.split(['&', ' ']).next();
@@ -113,6 +122,9 @@ fn answer(request: &str) -> String {
             let (by, role) = (by.split("%2F").next().unwrap(), value("RoleArn").unwrap());
             if role == "denied" {
                 return "<E><Error><Code>AccessDenied</Code><Message>geheim</Message></Error></E>".to_owned();
+            }
+            if role == "throttled" {
+                return "<E><Error><Code>Throttling</Code></Error></E>".to_owned();
             }
             format!(
                 "<R xmlns='https://sts.amazonaws.com/doc/2011-06-15/'><Credentials><AccessKeyId>{role}-by-{by}\
@@ -181,6 +193,42 @@ async fn credentials_are_found_where_amazons_programs_look() {
     assert_eq!(region(files).unwrap(), "eu-north-1", "that of the profile");
     assert_eq!(region([files[0], ("AWS_REGION", "eu-west-3")]).unwrap(), "eu-west-3");
     assert!(region([("", ""); 2]).unwrap_err().to_string().contains("AWS_REGION"));
+}
+
+#[tokio::test]
+async fn only_outages_of_the_services_are_temporary() {
+    let server = a_server();
+    let (busy, old) = (format!("{server}/busy"), format!("{server}/v1"));
+    let (instance, container) = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_FULL_URI");
+    let role = |name| format!("awsRoleArn={name} awsRoleAccessKeyId=k awsRoleSecretAccessKey=s");
+    let found = async |options: &str, one: (&str, &str), two: (&str, &str)| {
+        let variables = [("AWS_ENDPOINT_URL_STS", server.as_str()), (instance, &server), one, two];
+        aws(options, variables).unwrap().credentials().await.map(|found| found.key.0)
+    };
+    let none = ("", "");
+    assert_eq!(found("", (instance, &old), none).await.unwrap(), "IMDSv1");
+    for (options, one, two, is_temporary, expected) in [
+        (role("throttled"), none, none, true, "400 Bad Request, Throttling"),
+        (role("r"), ("AWS_ENDPOINT_URL_STS", busy.as_str()), none, true, "503"),
+        (role("denied"), none, none, false, "AccessDenied"),
+        (String::new(), (container, &busy), none, true, "503"),
+        (String::new(), (instance, &busy), none, true, "503"),
+        (String::new(), (instance, &old), ("AWS_EC2_METADATA_V1_DISABLED", "true"), false, "403"),
+    ] {
+        let error = found(&options, one, two).await.unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
+        assert_eq!(error.is_temporary_login_failure(), is_temporary, "{error}");
+    }
+    // This server reads the handshake and hangs up.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let https = format!("https://{}", listener.local_addr().unwrap());
+    let first_byte = thread::spawn(move || {
+        let mut byte = [0];
+        listener.accept().unwrap().0.read_exact(&mut byte).unwrap();
+        byte[0]
+    });
+    found("", (container, &https), none).await.unwrap_err();
+    assert_eq!(first_byte.join().unwrap(), 22, "a TLS handshake");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,95 @@
+//! Failures of a login, which are either temporary or need a change of the configuration.
+
+use std::future::Future;
+use std::io;
+use std::time::Duration;
+
+use hyper::StatusCode;
+
+use super::error::ClientError;
+
+/// The pauses before the further attempts of one connection. Its caller decides about later ones.
+const PAUSES: [Duration; 3] =
+    [Duration::from_millis(200), Duration::from_millis(600), Duration::from_secs(1)];
+/// Distinguishes a temporary failure of a login from other errors of [`ClientError::Connect`].
+const TEMPORARY: io::ErrorKind = io::ErrorKind::ResourceBusy;
+
+/// The reason why a broker, or a server for tokens, tickets or credentials, did not help.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub(crate) struct Failure {
+    pub(super) text: String,
+    pub(super) is_temporary: bool,
+}
+
+impl Failure {
+    pub(super) fn temporary(text: impl ToString) -> Self {
+        Self { text: text.to_string(), is_temporary: true }
+    }
+
+    /// Returns the failure for an HTTP status other than success.
+    pub(super) fn of_status(status: StatusCode) -> Self {
+        let is_temporary = match status {
+            StatusCode::NOT_IMPLEMENTED | StatusCode::HTTP_VERSION_NOT_SUPPORTED => false,
+            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_EARLY | StatusCode::TOO_MANY_REQUESTS => true,
+            _ => status.is_server_error(),
+        };
+        Self { text: format!("HTTP status {status}"), is_temporary }
+    }
+
+    /// Replaces the text by a sentence that contains it.
+    pub(super) fn within(self, sentence: impl FnOnce(&str) -> String) -> Self {
+        Self { text: sentence(&self.text), ..self }
+    }
+
+    /// Returns the error of the connection. The remedy applies unless the failure is temporary.
+    pub(super) fn into_error(self, remedy: impl ToString) -> ClientError {
+        if self.is_temporary {
+            return ClientError::Connect(io::Error::new(TEMPORARY, self.text));
+        }
+        ClientError::Denied { problem: self.text, remedy: remedy.to_string() }
+    }
+}
+
+impl From<String> for Failure {
+    fn from(text: String) -> Self {
+        Self { text, is_temporary: false }
+    }
+}
+
+impl From<&str> for Failure {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+impl From<Failure> for String {
+    fn from(failure: Failure) -> Self {
+        failure.text
+    }
+}
+
+impl ClientError {
+    /// Returns true if the broker answers, but the login has failed for a reason that can pass, such as an outage of the
+    /// server that issues tokens.
+    #[must_use]
+    pub fn is_temporary_login_failure(&self) -> bool {
+        matches!(self, Self::Connect(error) if error.kind() == TEMPORARY)
+    }
+}
+
+/// Repeats an attempt to connect a few times while its login fails temporarily.
+pub(super) async fn with_retries<T, F: Future<Output = Result<T, ClientError>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, ClientError> {
+    for pause in PAUSES {
+        match attempt().await {
+            Err(error) if error.is_temporary_login_failure() => {
+                tracing::debug!(%error, "the login is repeated");
+                tokio::time::sleep(pause).await;
+            }
+            done => return done,
+        }
+    }
+    attempt().await
+}
