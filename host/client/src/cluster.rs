@@ -8,9 +8,11 @@
 //! [`Cluster::call_controller`] and [`Cluster::call_broker`].
 
 mod acls;
+mod allowance;
 mod ask;
 mod call;
 mod epochs;
+mod gap;
 mod groups;
 mod identity;
 mod known;
@@ -27,9 +29,10 @@ mod types;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use verbatim_wire::ErrorCode;
 use verbatim_wire::client::{ClientConfig, Connection};
 use verbatim_wire::exact_producer::EpochEnd;
 use verbatim_wire::tag::EpochEntry;
@@ -42,6 +45,8 @@ use metadata::Asked;
 use tries::Tries;
 
 pub use acls::{Acl, Outcome};
+pub(crate) use allowance::Allowance;
+pub(crate) use gap::REMOTE_WAIT_MAX;
 pub use groups::GroupOffset;
 pub use identity::check_member;
 pub use known::LEFT_OUT;
@@ -75,6 +80,9 @@ struct Inner {
     identity: Identity,
     /// Selects the broker for the next request that any broker can answer.
     turn: AtomicUsize,
+    /// True if the last Metadata request had a version whose leader epochs may be outdated.
+    has_stale_epochs: AtomicBool,
+    allowance: Allowance,
 }
 
 impl Cluster {
@@ -82,8 +90,9 @@ impl Cluster {
     pub fn new(config: ClusterConfig) -> Self {
         let bootstrap = config.bootstrap.iter().map(|address| Arc::new(Link::new(address.clone()))).collect();
         let (known, asked, turn) = (Mutex::default(), Asked::default(), AtomicUsize::new(0));
-        let identity = Identity::default();
-        Self { inner: Arc::new(Inner { config, bootstrap, known, asked, identity, turn }) }
+        let (identity, has_stale_epochs, allowance) = Default::default();
+        let inner = Inner { config, bootstrap, known, asked, identity, turn, has_stale_epochs, allowance };
+        Self { inner: Arc::new(inner) }
     }
 
     /// Returns the configuration.
@@ -155,7 +164,8 @@ impl Cluster {
         read_committed: bool,
     ) -> BoxFuture<'a, Result<Option<ListedOffset>, ClusterError>> {
         Box::pin(async move {
-            self.call_leader(
+            self.call_leader_with(
+                ask::fault,
                 &format!("ListOffsets of {partition}"),
                 partition,
                 ask::list_offsets_version_min(at, read_committed),
@@ -167,8 +177,8 @@ impl Cluster {
     }
 
     /// Returns the first offset that the leader stores locally, or -1 if the cluster does not support this
-    /// request and therefore has no remote storage. Below this offset, a fetch that times out while waiting
-    /// for remote storage returns no data and no error (KIP-405), which does not prove that there is no data.
+    /// request. Below this offset, a fetch that times out while waiting for remote storage returns no data
+    /// and no error (KIP-405), which does not prove that there is no data.
     ///
     /// # Errors
     /// As [`Cluster::partition`].
@@ -176,6 +186,9 @@ impl Cluster {
         match self.list_offset(partition, At::EarliestLocal, false).await {
             Ok(local) => Ok(local.map_or(-1, |local| local.offset)),
             Err(ClusterError::Unsupported(_)) => Ok(-1),
+            Err(ClusterError::Refused { code, .. }) if code == ErrorCode::UnsupportedVersion.number() => {
+                Ok(-1)
+            }
             Err(error) => Err(error),
         }
     }
@@ -190,7 +203,8 @@ impl Cluster {
         epoch: i32,
     ) -> BoxFuture<'a, Result<EpochEnd, ClusterError>> {
         Box::pin(async move {
-            self.call_leader(
+            self.call_leader_with(
+                ask::fault,
                 &format!("OffsetForLeaderEpoch of {partition}"),
                 partition,
                 0,
@@ -209,7 +223,8 @@ impl Cluster {
         leader_epoch: i32,
         epoch: i32,
     ) -> Result<Option<EpochEnd>, ClusterError> {
-        self.call_leader(
+        self.call_leader_with(
+            ask::fault,
             &format!("OffsetForLeaderEpoch of {partition}"),
             partition,
             ask::EPOCH_END_FENCED_FROM,
@@ -358,6 +373,10 @@ impl Cluster {
     ) -> Result<(PartitionInfo, Arc<Connection>), Fault> {
         let (info, link) = self.leader(partition, refresh).await?;
         Ok((info, link.connection(&self.inner).await?))
+    }
+
+    pub(crate) fn allowance(&self) -> &Allowance {
+        &self.inner.allowance
     }
 
     /// Creates the retry state of one request. `what` describes the request in errors.

@@ -46,7 +46,14 @@
 //! leader epoch or an offset out of range reveals a truncation. Before such an end counts as proved, the
 //! fetcher sends OffsetForLeaderEpoch under the same leader epoch to verify that the log reaches the
 //! position. Before Fetch v9 (Apache Kafka before 2.1), no end is ever proved.
+//!
+//! Before Fetch v13 (Apache Kafka before 3.1), requests name topics instead of their ids. After each answer with new data,
+//! the fetcher then asks the broker for the topic's id or, if there is none, fetches the previous batch again.
+//!
+//! A partition that returns no data below its end may be in remote storage. It is fetched over a third connection, with
+//! a wait time that doubles from half a second to 16 seconds.
 
+mod absence;
 mod board;
 mod broker;
 mod exchange;
@@ -58,6 +65,7 @@ mod pace;
 mod room;
 mod settle;
 mod shared;
+mod witness;
 
 use std::num::NonZeroU64;
 use std::sync::Arc;
@@ -141,7 +149,8 @@ pub struct Piece {
     /// watermark. This requires that the partition was fetched alone, under its current epoch and with its
     /// last fetched epoch (if there was earlier data; before Fetch v12, OffsetForLeaderEpoch replaces the
     /// latter), and that the leader answered with zero bytes and without an error, throttling, a preferred
-    /// replica or a diverging epoch.
+    /// replica or a diverging epoch. In addition, the leader must store the position locally or, if it does not tell, have
+    /// had time to read, and the topic must be compacted and without remote storage.
     pub proves_end: bool,
     /// The aborted transactions to which the batches belong, as producer ids and first offsets. Empty unless
     /// the fetcher [reads committed data](Fetcher::start_committed).
@@ -168,11 +177,12 @@ pub enum Stop {
         epoch: i32,
     },
     /// The broker process may not contain the data that was read. It was restarted, became the leader since,
-    /// or cannot be distinguished from such a process because all connections to it were lost. Compare both
+    /// or cannot be distinguished from such a process because all connections to it were lost. Without topic ids, also
+    /// if no batch shows that the topic is still the same. Compare both
     /// sides, then [continue](Followed::resume_since). Only reported to readers that passed the time of their
     /// last comparison.
     Interrupted,
-    /// The topic was deleted, or another topic has its name (with a different id).
+    /// The topic was deleted, or another topic has its name (with a different id or, without ids, different batches).
     Gone(String),
     /// A batch at or after this offset is damaged.
     Corrupt(i64),

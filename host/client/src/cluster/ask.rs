@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use verbatim_wire::ErrorCode;
+use verbatim_wire::error::describe;
 use verbatim_wire::exact_producer::EpochEnd;
 use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_wire::messages::describe_producers_request::TopicRequest;
@@ -17,7 +18,8 @@ use verbatim_wire::messages::{
 };
 use verbatim_wire::protocol::StrBytes;
 
-use super::types::{At, ListedOffset, Partition, Producer, TopicConfig};
+use super::tries::Fault;
+use super::types::{At, ClusterError, ListedOffset, Partition, Producer, TopicConfig};
 
 /// The error code if the answer does not contain the requested partition or topic: UNKNOWN_SERVER_ERROR.
 pub(super) const NOT_ANSWERED: i16 = -1;
@@ -32,6 +34,19 @@ pub(super) const EPOCH_END_FENCED_FROM: i16 = 2;
 /// Returns true if the leader refused the leader epoch of the request (R32).
 pub(super) fn is_other_epoch(code: i16) -> bool {
     matches!(ErrorCode::from_number(code), Some(ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch))
+}
+
+/// Classifies an error of ListOffsets or OffsetForLeaderEpoch. Like Java's consumer, retries all errors except missing
+/// permissions. A request for which the broker is too old is not repeated either.
+pub(super) fn fault(what: &str, code: i16) -> Fault {
+    match Fault::of_code(what, code) {
+        Fault::Final(error @ ClusterError::Refused { .. })
+            if !error.is_unauthorized() && code != ErrorCode::UnsupportedVersion.number() =>
+        {
+            Fault::Passing(describe(code))
+        }
+        fault => fault,
+    }
 }
 
 fn name(partition: &Partition) -> TopicName {
@@ -77,7 +92,10 @@ pub(super) fn listed(answer: ListOffsetsResponse, of: &Partition) -> Result<Opti
     let listed =
         topic.and_then(|topic| topic.partitions.into_iter().find(|one| one.partition_index == of.index));
     let listed = listed.ok_or(NOT_ANSWERED)?;
-    if listed.error_code != 0 {
+    // Messages of format 0 have no timestamps.
+    if listed.error_code == ErrorCode::UnsupportedForMessageFormat.number() {
+        return Ok(None);
+    } else if listed.error_code != 0 {
         return Err(listed.error_code);
     }
     Ok((listed.offset >= 0).then_some(ListedOffset {
@@ -101,6 +119,8 @@ pub(super) fn ended(answer: &OffsetForLeaderEpochResponse, of: &Partition) -> Re
     let end = topic.and_then(|topic| topic.partitions.iter().find(|one| one.partition == of.index));
     let end = end.ok_or(NOT_ANSWERED)?;
     match end.error_code {
+        // Redpanda repeats an epoch that it does not know.
+        0 if end.end_offset < 0 => Ok(EpochEnd { epoch: -1, end: -1 }),
         0 => Ok(EpochEnd { epoch: end.leader_epoch, end: end.end_offset }),
         code => Err(code),
     }

@@ -3,13 +3,16 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientError, Connection};
+use verbatim_wire::{ApiKey, RequestBody};
 
 use super::link::Link;
 use super::tries::{Fault, is_passing};
 use super::types::{ClusterError, Partition, PartitionInfo};
 use super::{Cluster, Topics};
+
+/// The first version of Metadata (Kafka 2.4) whose leader epochs are current while a partition is reassigned (KAFKA-9212).
+const RELIABLE_EPOCHS_FROM: i16 = 9;
 
 impl Cluster {
     /// Sends a request to a partition's leader in the highest common version from `version_min` on. `build`
@@ -27,12 +30,25 @@ impl Cluster {
         build: impl Fn(&PartitionInfo, i16) -> R,
         read: impl Fn(R::Response) -> Result<T, i16>,
     ) -> Result<T, ClusterError> {
+        self.call_leader_with(Fault::of_code, what, partition, version_min, build, read).await
+    }
+
+    /// Does the same as [`Cluster::call_leader`], with a function that classifies error codes.
+    pub(super) async fn call_leader_with<R: RequestBody, T>(
+        &self,
+        fault: fn(&str, i16) -> Fault,
+        what: &str,
+        partition: &Partition,
+        version_min: i16,
+        build: impl Fn(&PartitionInfo, i16) -> R,
+        read: impl Fn(R::Response) -> Result<T, i16>,
+    ) -> Result<T, ClusterError> {
         let (build, read) = (&build, &read);
         self.repeat(what.to_owned(), |refresh| async move {
             let (leader, link) = self.leader(partition, refresh).await?;
             let (connection, version) = self.reach::<R>(&link, version_min).await?;
             let answer = send(&link, &connection, version, &build(&leader, version)).await?;
-            read(answer).map_err(|code| Fault::of_code(what, code))
+            read(answer).map_err(|code| fault(what, code))
         })
         .await
     }
@@ -187,13 +203,16 @@ impl Cluster {
     }
 
     /// Returns a connection and the version for a request.
-    async fn reach<R: RequestBody>(
+    pub(super) async fn reach<R: RequestBody>(
         &self,
         link: &Link,
         version_min: i16,
     ) -> Result<(Arc<Connection>, i16), Fault> {
         let connection = link.connection(&self.inner).await?;
         let version = version_of::<R>(&connection, version_min)?;
+        if R::KEY == ApiKey::Metadata {
+            self.inner.has_stale_epochs.store(version < RELIABLE_EPOCHS_FROM, Ordering::Relaxed);
+        }
         Ok((connection, version))
     }
 }

@@ -107,6 +107,18 @@ impl Known {
         self.topics.insert(name, Topic { info, replicas, code: answer.error_code, question, lower });
     }
 
+    /// Updates the epoch of a partition's leader, unless a later one is known.
+    pub(super) fn raise(&mut self, topic: &str, info: PartitionInfo) {
+        let Some(topic) = self.topics.get_mut(topic).filter(|topic| topic.info.id == info.topic_id) else {
+            return;
+        };
+        let known = topic.info.partitions.iter_mut().find(|known| known.index == info.index);
+        if let Some(known) = known.filter(|known| known.leader_epoch < info.leader_epoch) {
+            *known = info;
+        }
+        topic.lower.remove(&info.index);
+    }
+
     /// Returns true if a request later than `question` has returned this topic.
     pub(super) fn reported_after(&self, topic: &str, question: u64) -> bool {
         self.topics.get(topic).is_some_and(|topic| topic.question > question)

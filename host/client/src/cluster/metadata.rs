@@ -9,10 +9,10 @@ use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
 use verbatim_wire::messages::{MetadataRequest, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
-use super::Cluster;
 use super::link::Link;
 use super::tries::Fault;
-use super::types::{ClusterError, Partition, PartitionInfo, TopicInfo, Topics};
+use super::types::{At, ClusterError, Partition, PartitionInfo, TopicInfo, Topics};
+use super::{Cluster, ask};
 use crate::BoxFuture;
 
 /// The first version that does not create the requested topics.
@@ -93,7 +93,23 @@ impl Cluster {
         }
         self.refresh(&partition.topic).await?;
         let unanswered = || Fault::Passing("the cluster does not list the partition".to_owned());
-        self.known().partition(partition).unwrap_or_else(|| Err(unanswered()))
+        let mut info = self.known().partition(partition).unwrap_or_else(|| Err(unanswered()))?;
+        if info.leader_epoch >= 0
+            && self.inner.has_stale_epochs.load(Ordering::Relaxed)
+            && let Some(epoch) = self.own_epoch(partition, info.leader).await
+            && epoch > info.leader_epoch
+        {
+            info.leader_epoch = epoch;
+            self.known().raise(&partition.topic, info);
+        }
+        Ok(info)
+    }
+
+    /// Returns the epoch that a leader itself reports with the end of its log.
+    async fn own_epoch(&self, partition: &Partition, leader: i32) -> Option<i32> {
+        let link = self.known().node(leader).ok()?;
+        let answer = self.ask(&link, 1, &ask::list_offsets(partition, -1, At::Latest, false)).await.ok()?;
+        Some(ask::listed(answer, partition).ok()??.leader_epoch)
     }
 
     /// Returns a partition that has a leader, and the leader's link.
@@ -146,6 +162,10 @@ impl Cluster {
             let answer = self.ask_any(VERSION_MIN, &request).await?;
             if answer.error_code != 0 {
                 return Err(Fault::of_code("Metadata", answer.error_code));
+            }
+            // A broker with ZooKeeper answers like this from its start until the controller has informed it.
+            if answer.brokers.is_empty() && answer.topics.iter().all(|topic| topic.partitions.is_empty()) {
+                return Err(Fault::Passing("the broker does not know its cluster yet".to_owned()));
             }
             self.known().absorb(&answer, question, names.is_none());
             Ok(())

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::exchange::Ask;
 use super::holder::{Holder, Sent};
+use super::witness::{Examined, Origin, Witness};
 use super::{Leader, Place, Room, Stop};
 use crate::cluster::Partition;
 
@@ -31,6 +32,8 @@ pub(super) enum Phase {
     /// Will be fetched in a request of its own, because a full answer may have omitted it, or to prove that
     /// it has no data.
     Alone,
+    /// Will be fetched in a request of its own that waits, because its data may be in remote storage.
+    Patient,
     /// Will be fetched by the request that waits for data: the partition had no data last time.
     Cold,
     /// Part of a request in flight.
@@ -65,11 +68,22 @@ pub(super) struct Line {
     pub(super) bytes_wanted: usize,
     /// The offset of a batch that was damaged in the last answer.
     pub(super) damaged: Option<i64>,
-    /// The high watermark below which there was no data, and when this was proved.
-    pub(super) proved: Option<(i64, Instant)>,
+    /// The end below which missing data was explained, and the time at which this must be repeated.
+    pub(super) explained: Option<(i64, Instant)>,
+    pub(super) patience: Option<Patience>,
+    /// The time since which a quota has withheld all answers.
+    pub(super) withheld_since: Option<Instant>,
+    pub(super) witness: Witness,
     /// The broker process that is known to contain the earlier batches, if the reader requested this check.
     pub(super) holder: Option<Holder>,
     pub(super) news: Arc<Notify>,
+}
+
+/// The time that a leader gets to read the data below an offset.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Patience {
+    pub(super) wait: Duration,
+    pub(super) until: i64,
 }
 
 /// A piece whose checksums are not yet verified.
@@ -84,11 +98,19 @@ pub(super) struct Raw {
     pub(super) room: Room,
 }
 
+impl Raw {
+    /// Creates a piece without batches.
+    pub(super) fn empty(from: Place, leader: Leader, proves_end: bool) -> Self {
+        Self { batches: Bytes::new(), from, leader, proves_end, aborted: Vec::new(), room: Room::default() }
+    }
+}
+
 /// A broker's queues of partitions.
 #[derive(Debug, Default)]
 pub(super) struct Node {
     hot: VecDeque<Entry>,
     alone: VecDeque<Entry>,
+    patient: VecDeque<Entry>,
     cold: VecDeque<Entry>,
     /// True if the last request was for a single partition.
     was_alone: bool,
@@ -100,6 +122,7 @@ pub(super) struct Node {
     /// The end of the broker's throttle time (KIP-219).
     quiet_until: Option<Instant>,
     pub(super) wake_hot: Arc<Notify>,
+    pub(super) wake_patient: Arc<Notify>,
     pub(super) wake_cold: Arc<Notify>,
 }
 
@@ -146,6 +169,7 @@ impl Board {
         let queue = match phase {
             Phase::Hot => &mut node.hot,
             Phase::Alone => &mut node.alone,
+            Phase::Patient => &mut node.patient,
             _ => &mut node.cold,
         };
         if front {
@@ -153,10 +177,10 @@ impl Board {
         } else {
             queue.push_back(entry);
         }
-        if phase == Phase::Cold && !node.is_waiting {
-            node.wake_cold.notify_one();
-        } else {
-            node.wake_hot.notify_one();
+        match phase {
+            Phase::Cold if !node.is_waiting => node.wake_cold.notify_one(),
+            Phase::Patient => node.wake_patient.notify_one(),
+            _ => node.wake_hot.notify_one(),
         }
         true
     }
@@ -186,6 +210,14 @@ impl Board {
         }
         let is_alone = false;
         Picked { asks, is_alone }
+    }
+
+    /// Selects a partition whose data is slow to read, with its wait time.
+    pub(super) fn pick_patient(&mut self, node: i32, bytes_max: usize) -> Option<(Ask, Duration)> {
+        let Self { lines, nodes, .. } = self;
+        let ask = take(lines, &mut nodes.get_mut(&node)?.patient, Phase::Patient, bytes_max, 1).pop()?;
+        let patience = lines.get(&ask.line).and_then(|line| line.patience);
+        Some((ask, patience.map_or(Duration::ZERO, |patience| patience.wait)))
     }
 
     /// Selects the partitions for the request that waits for data.
@@ -231,7 +263,7 @@ impl Board {
             {
                 line.place = piece.from;
                 line.phase = Phase::Parked;
-                line.proved = None;
+                line.explained = None;
             }
         }
     }
@@ -244,9 +276,33 @@ impl Board {
 }
 
 impl Line {
-    /// Returns true if the answer to this request can be passed to the reader.
-    pub(super) fn is_answered_by_holder(&mut self, sent: Sent) -> bool {
-        self.holder.as_mut().is_none_or(|holder| holder.answers(sent))
+    /// Returns the reason why the answer to this request cannot be passed to the reader, if there is one.
+    pub(super) fn refusal(&mut self, sent: Sent, examined: Option<Examined>) -> Option<Stop> {
+        let origin = examined.map_or(Origin::Same, |examined| examined.origin);
+        if origin == Origin::Unsure {
+            // The comparison comes after the new witness was read, so it also confirms the witness.
+            self.holder.iter_mut().for_each(Holder::doubt);
+        }
+        if !matches!(origin, Origin::Other(_)) {
+            self.witness = examined.map_or(self.witness, |examined| examined.next);
+        }
+        match origin {
+            _ if self.holder.as_mut().is_some_and(|holder| !holder.answers(sent)) => Some(Stop::Interrupted),
+            Origin::Other(offset) => Some(Stop::Gone(format!(
+                "the topic of {} was deleted and created again: it has another batch at offset {offset}",
+                self.partition
+            ))),
+            Origin::Same | Origin::Unsure => None,
+        }
+    }
+
+    /// Returns the phase for data that may be slow to read, or else this one.
+    pub(super) fn patient_or(&self, phase: Phase) -> Phase {
+        if self.patience.is_some_and(|patience| self.place.offset < patience.until) {
+            Phase::Patient
+        } else {
+            phase
+        }
     }
 }
 
@@ -273,6 +329,7 @@ fn take(
             place: line.place,
             leader_epoch: line.leader_epoch,
             bytes_max: bytes_max.max(line.bytes_wanted),
+            witness: line.witness,
         });
     }
     asks

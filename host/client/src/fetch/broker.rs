@@ -3,6 +3,7 @@
 //! Kafka answers the requests of a connection in order, so a waiting request would delay all later ones. This
 //! is why there are two connections. Partitions that run out of data while the other request waits are
 //! checked every tenth of the wait time, so that their data is not delayed by a request that was sent before.
+//! A third connection is opened for partitions whose data is in remote storage.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use super::exchange::{Answer, Ask, Terms, exchange};
 use super::holder::Sent;
 use super::room;
 use super::shared::Shared;
-use crate::cluster::Fault;
+use super::witness::{self, examine};
+use crate::cluster::{Fault, REMOTE_WAIT_MAX};
 
 /// The time for which connections remain open after a broker has lost all followed partitions.
 const LINGER: Duration = Duration::from_secs(10);
@@ -35,10 +37,13 @@ const LOOK_MIN: Duration = Duration::from_millis(10);
 pub(super) fn start(shared: &Arc<Shared>, node: i32) {
     let task = Arc::clone(shared);
     shared.spawn(async move {
-        let (hot, cold) = (Lane::new(&task, node), Lane::new(&task, node));
+        let lane = |wait_max| Lane { shared: Arc::clone(&task), node, wait_max, link: None };
+        let (hot, cold, patient) =
+            (lane(task.config.wait_max), lane(task.config.wait_max), lane(REMOTE_WAIT_MAX));
         tokio::select! {
             () = hot.ask_at_once() => {}
             () = cold.wait_for_data() => {}
+            () = patient.wait_for_storage() => {}
             () = unused(&task, node) => {}
         }
     });
@@ -60,6 +65,8 @@ async fn unused(shared: &Shared, node: i32) {
 struct Lane {
     shared: Arc<Shared>,
     node: i32,
+    /// The longest time for which its requests let the broker wait.
+    wait_max: Duration,
     link: Option<Link>,
 }
 
@@ -70,10 +77,6 @@ struct Link {
 }
 
 impl Lane {
-    fn new(shared: &Arc<Shared>, node: i32) -> Self {
-        Self { shared: Arc::clone(shared), node, link: None }
-    }
-
     async fn ask_at_once(mut self) {
         let Some(wake) = self.wake(|node| &node.wake_hot) else { return };
         let look = (self.shared.config.wait_max / 10).max(LOOK_MIN);
@@ -118,6 +121,22 @@ impl Lane {
         }
     }
 
+    /// Fetches one partition at a time, because Kafka reads remote data of only one partition for each request.
+    async fn wait_for_storage(mut self) {
+        let Some(wake) = self.wake(|node| &node.wake_patient) else { return };
+        loop {
+            let bytes_max = self.shared.config.partition_bytes_max.min(self.answer_bytes());
+            let picked = self.shared.board().pick_patient(self.node, bytes_max);
+            match picked {
+                Some((ask, wait)) => {
+                    let bytes = ask.bytes_max;
+                    self.ask(vec![ask], wait, 1, bytes, true).await;
+                }
+                None => wake.notified().await,
+            }
+        }
+    }
+
     fn wake(&self, of: impl Fn(&super::board::Node) -> &Arc<Notify>) -> Option<Arc<Notify>> {
         self.shared.board().nodes.get(&self.node).map(|node| Arc::clone(of(node)))
     }
@@ -131,9 +150,10 @@ impl Lane {
         config.answer_bytes_max.min(part.max(ANSWER_MIN)).min(self.paced_bytes()).max(1)
     }
 
-    /// Returns the maximum size of an answer at which the traffic is smooth.
+    /// Returns the maximum size of an answer at which the traffic is smooth, and which a quota lets through.
     fn paced_bytes(&self) -> usize {
-        self.shared.pace.answer_bytes_max(self.shared.board().nodes.len())
+        let paced = self.shared.pace.answer_bytes_max(self.shared.board().nodes.len());
+        paced.min(self.shared.cluster.allowance().bytes())
     }
 
     /// Sends a request and handles the answer.
@@ -145,8 +165,8 @@ impl Lane {
         let terms = Terms { wait, bytes_min, bytes_max, read_committed: self.shared.read_committed };
         match self.exchange(&asks, terms).await {
             Ok((sent, answer)) => {
-                let read = answer.bytes;
-                self.shared.settle(sent, asks, answer, room, bytes_max, is_alone);
+                let read = answer.bytes.saturating_add(answer.other_bytes);
+                self.shared.settle(sent, asks, answer, room, terms, is_alone);
                 self.shared.pace.pay(read).await;
             }
             Err(fault) => self.shared.unanswered(asks, fault),
@@ -180,7 +200,13 @@ impl Lane {
             None => self.dial().await?,
         };
         let sent = Sent { node: self.node, connected: link.since, asked: Instant::now() };
-        let answer = exchange(&link.connection, asks, terms).await;
+        let answer = async {
+            let mut answer = exchange(&link.connection, asks, terms).await?;
+            let wait = terms.wait.max(witness::WAIT_MIN);
+            let terms = Terms { wait, bytes_min: 1, bytes_max: self.answer_bytes(), read_committed: false };
+            examine(&link.connection, asks, &mut answer, terms).await.map(|()| answer)
+        };
+        let answer = answer.await;
         // After such a failure, the connection is not used again.
         if !matches!(
             answer,
@@ -193,7 +219,7 @@ impl Lane {
 
     async fn dial(&self) -> Result<Link, Fault> {
         let mut config = self.shared.cluster.config().client.clone();
-        config.answer_max = config.answer_max.saturating_add(self.shared.config.wait_max);
+        config.answer_max = config.answer_max.saturating_add(self.wait_max);
         let connection = self.shared.cluster.dial(self.node, config).await?;
         Ok(Link { connection, since: Instant::now() })
     }

@@ -15,6 +15,7 @@ use verbatim_wire::messages::{FetchRequest, FetchResponse, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
 use super::frames::{Unusable, Whole, whole};
+use super::witness::{Examined, Witness};
 use super::{Leader, Place};
 use crate::cluster::{Partition, is_passing};
 
@@ -39,6 +40,7 @@ pub(super) struct Ask {
     pub(super) place: Place,
     pub(super) leader_epoch: i32,
     pub(super) bytes_max: usize,
+    pub(super) witness: Witness,
 }
 
 /// The parameters of a request.
@@ -60,7 +62,28 @@ pub(super) struct Answer {
     pub(super) is_fenced: bool,
     /// True if the request contained the last fetched epochs.
     pub(super) notices_truncation: bool,
+    /// True if the request contained the topic ids.
+    pub(super) is_by_id: bool,
     pub(super) found: Vec<Found>,
+    /// The origins of the partitions that needed an examination, by their index in `found`.
+    pub(super) examined: HashMap<usize, Examined>,
+    /// The size of the records that were read for the examination, in bytes.
+    pub(super) other_bytes: usize,
+}
+
+impl Answer {
+    /// Returns true if the broker has sent no data because of a quota.
+    pub(super) fn is_withheld(&self) -> bool {
+        self.bytes == 0 && !self.throttle.is_zero()
+    }
+
+    /// Replaces the result for a partition with an error.
+    pub(super) fn replace(&mut self, index: usize, error: Found) {
+        self.examined.remove(&index);
+        if let Some(found) = self.found.get_mut(index) {
+            *found = error;
+        }
+    }
 }
 
 /// The result for one partition.
@@ -153,7 +176,13 @@ fn read(answer: FetchResponse, version: i16, asks: &[Ask]) -> Answer {
     }
     let mut find = |ask: &Ask| {
         if answer.error_code != 0 {
-            return by_code(answer.error_code, ask);
+            // Java's consumer retries every error of a whole answer.
+            return match by_code(answer.error_code, ask) {
+                Found::Refused(code) if code != ErrorCode::TopicAuthorizationFailed.number() => {
+                    Found::Passing(code)
+                }
+                found => found,
+            };
         }
         let (id, name) = if by_id {
             (ask.topic_id, StrBytes::default())
@@ -164,7 +193,17 @@ fn read(answer: FetchResponse, version: i16, asks: &[Ask]) -> Answer {
     };
     let found = asks.iter().map(&mut find).collect();
     let (is_fenced, notices_truncation) = (version >= FENCED_FROM, version >= TRUNCATION_FROM);
-    Answer { throttle, bytes, is_fenced, notices_truncation, found }
+    let examined = HashMap::new();
+    Answer {
+        throttle,
+        bytes,
+        is_fenced,
+        notices_truncation,
+        is_by_id: by_id,
+        found,
+        examined,
+        other_bytes: 0,
+    }
 }
 
 fn found(data: PartitionData, ask: &Ask) -> Found {
@@ -210,6 +249,8 @@ fn by_code(code: i16, ask: &Ask) -> Found {
             | ErrorCode::FencedLeaderEpoch
             | ErrorCode::UnknownLeaderEpoch,
         ) => Found::Moved(code),
+        // Brokers answer a failed read of remote storage with this error.
+        Some(ErrorCode::UnknownServerError) => Found::Passing(code),
         _ if is_passing(code) => Found::Passing(code),
         _ => Found::Refused(code),
     }

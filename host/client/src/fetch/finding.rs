@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::Stop;
 use super::board::{Node, Phase};
 use super::broker;
+use super::holder::Holder;
 use super::shared::Shared;
 use crate::cluster::{ClusterError, Partition, PartitionInfo, id_text};
 
@@ -93,12 +94,16 @@ impl Shared {
     fn found(self: &Arc<Self>, id: u64, generation: u64, partition: &Partition, info: PartitionInfo) -> Look {
         let mut board = self.board();
         let Some(line) = board.line(id, generation) else { return Look::Done };
-        if !line.topic_id.is_nil() && info.topic_id != line.topic_id {
+        if !line.topic_id.is_nil() && !info.topic_id.is_nil() && info.topic_id != line.topic_id {
             let why = recreated_text(partition, line.topic_id, info.topic_id);
             line.stop(Stop::Gone(why));
             return Look::Done;
         }
-        line.topic_id = info.topic_id;
+        if line.topic_id.is_nil() && !info.topic_id.is_nil() {
+            // An upgrade gives topics their first ids. Only a comparison shows that it is still the same topic.
+            line.topic_id = info.topic_id;
+            line.holder.iter_mut().for_each(Holder::doubt);
+        }
         if info.leader_epoch > line.leader_epoch {
             line.stop(Stop::NewEpoch { epoch: info.leader_epoch });
             return Look::Done;

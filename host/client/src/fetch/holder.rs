@@ -26,20 +26,26 @@ pub(super) struct Sent {
 pub(super) struct Holder {
     /// The first broker that answers, because an epoch has only one leader.
     node: Option<i32>,
-    at: Instant,
+    /// `None` if the data must be compared again in any case.
+    at: Option<Instant>,
 }
 
 impl Holder {
     /// Represents the process that answers requests sent from this time on.
     pub(super) fn at(at: Instant) -> Self {
-        Self { node: None, at }
+        Self { node: None, at: Some(at) }
+    }
+
+    /// Requires another comparison, because the process may have another topic of the same name.
+    pub(super) fn doubt(&mut self) {
+        self.at = None;
     }
 
     /// Returns true if this process answered the request, which was sent after the previous answer.
     pub(super) fn answers(&mut self, sent: Sent) -> bool {
-        let is_known = sent.connected <= self.at && self.node.is_none_or(|node| node == sent.node);
+        let is_known = Some(sent.connected) <= self.at && self.node.is_none_or(|node| node == sent.node);
         if is_known {
-            *self = Self { node: Some(sent.node), at: sent.asked };
+            *self = Self { node: Some(sent.node), at: Some(sent.asked) };
         }
         is_known
     }

@@ -3,12 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+use verbatim_wire::error::describe;
 
 use super::exchange::{Ask, Found, Terms, exchange};
 use super::frames::{Unusable, first_false};
+use super::witness::Witness;
 use super::{Leader, Place, Stop};
 use crate::BoxFuture;
-use crate::cluster::{Cluster, ClusterError, Fault, Partition};
+use crate::cluster::{Allowance, Cluster, ClusterError, Fault, Partition};
 
 /// The parameters of a single fetch.
 #[derive(Debug, Clone, Copy)]
@@ -30,7 +33,8 @@ pub struct Fetched {
     pub next: Place,
     /// The state of the leader's log.
     pub leader: Leader,
-    /// The same as in a [`Piece`](super::Piece).
+    /// The same as in a [`Piece`](super::Piece), but data in remote storage is only excluded by
+    /// [`Cluster::fetch_patiently`].
     pub proves_end: bool,
     /// The aborted transactions to which these batches belong, as producer ids and first offsets in the
     /// leader's order.
@@ -52,12 +56,17 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<Fetched, Stop>> {
         Box::pin(async move {
             let mut tries = self.tries(format!("Fetch of {partition}"));
-            let mut damaged = None;
+            let (mut damaged, begun) = (None, Instant::now());
             loop {
                 let found = self.fetch(partition, place, leader_epoch, how, !tries.is_first()).await;
                 let fault = match found {
                     Ok(Once::Fetched(fetched)) => return Ok(fetched),
                     Ok(Once::Stop(stop)) => return Err(stop),
+                    Ok(Once::Withheld(throttle)) if begun.elapsed() < Allowance::STARVED_AFTER => {
+                        sleep(throttle).await;
+                        continue;
+                    }
+                    Ok(Once::Withheld(_)) => return Err(starved(partition)),
                     Ok(Once::CutOff(bytes)) if bytes > how.bytes_max => {
                         how.bytes_max = bytes;
                         continue;
@@ -76,6 +85,41 @@ impl Cluster {
                     Ok(()) => {}
                     Err(ClusterError::Unknown(what)) => return Err(Stop::Gone(what)),
                     Err(error) => return Err(Stop::Failed(error)),
+                }
+            }
+        })
+    }
+
+    /// Does the same as [`Cluster::fetch_once`], but gives the leader more and more time if it returns no data below its
+    /// end, which may be in remote storage. A result without batches means that there are none up to that end.
+    ///
+    /// # Errors
+    /// As [`Cluster::fetch_once`], or there is neither data nor evidence of a gap after half a minute.
+    pub fn fetch_patiently<'a>(
+        &'a self,
+        partition: &'a Partition,
+        place: Place,
+        leader_epoch: i32,
+        mut how: FetchOnce,
+    ) -> BoxFuture<'a, Result<Fetched, Stop>> {
+        Box::pin(async move {
+            let mut tries = self.tries(format!("Fetch of {partition}"));
+            loop {
+                let fetched = self.fetch_once(partition, place, leader_epoch, how).await?;
+                let Leader { high_watermark, last_stable_offset, .. } = fetched.leader;
+                let end = if how.read_committed { last_stable_offset } else { high_watermark };
+                if !fetched.batches.is_empty() || place.offset >= end {
+                    return Ok(fetched);
+                }
+                match self.doubt_gap(partition, place.offset..end, how.wait).await.map_err(Stop::Failed)? {
+                    Some(doubt) => how.wait = doubt.next_wait(partition, how.wait).map_err(Stop::Failed)?,
+                    // A cluster without leader epochs cannot prove more.
+                    None if fetched.proves_end || leader_epoch < 0 => return Ok(fetched),
+                    None => {
+                        let fault =
+                            Fault::Passing(format!("there is no data from offset {} on", place.offset));
+                        tries.failed(fault).await.map_err(Stop::Failed)?;
+                    }
                 }
             }
         })
@@ -101,14 +145,19 @@ impl Cluster {
             place,
             leader_epoch,
             bytes_max: how.bytes_max,
+            witness: Witness::default(),
         };
         let terms = Terms {
             wait: how.wait,
             bytes_min: i32::from(!how.wait.is_zero()),
-            bytes_max: how.bytes_max,
+            bytes_max: how.bytes_max.min(self.allowance().bytes()),
             read_committed: how.read_committed,
         };
         let answer = exchange(&connection, std::slice::from_ref(&ask), terms).await?;
+        self.allowance().answered(terms.bytes_max, answer.bytes, answer.throttle);
+        if answer.is_withheld() && matches!(answer.found.first(), Some(Found::Missing)) {
+            return Ok(Once::Withheld(answer.throttle));
+        }
         // If no data was read before, none can have been truncated.
         let is_sure = answer.notices_truncation || (answer.is_fenced && place.last_epoch < 0);
         let proves = is_sure && answer.throttle.is_zero() && leader_epoch >= 0;
@@ -124,6 +173,8 @@ enum Once {
     /// The number of bytes that are needed for the whole batch.
     CutOff(usize),
     Damaged(i64),
+    /// A quota requires this pause.
+    Withheld(Duration),
 }
 
 fn once(found: Found, ask: &Ask, proves: bool) -> Result<Once, Fault> {
@@ -153,11 +204,23 @@ fn once(found: Found, ask: &Ask, proves: bool) -> Result<Once, Fault> {
         Found::Unusable(Unusable::Format { offset, magic }) => Once::Stop(old_format(ask, offset, magic)),
         Found::Diverging(end) => Once::Stop(Stop::Diverging { epoch: end.epoch, end: end.end }),
         Found::OutOfRange => Once::Stop(Stop::OutOfRange),
-        Found::Moved(code) | Found::Passing(code) | Found::Refused(code) => {
-            return Err(Fault::of_code(&what(), code));
-        }
+        Found::Moved(code) | Found::Refused(code) => return Err(Fault::of_code(&what(), code)),
+        Found::Passing(code) => return Err(Fault::Passing(describe(code))),
         Found::Missing => return Err(Fault::Passing("the answer does not contain it".to_owned())),
     })
+}
+
+/// Creates the stop for a quota that lets no data through.
+pub(super) fn starved(partition: &Partition) -> Stop {
+    let (what, last) = (format!("Fetch of {partition}"), Allowance::STARVED.to_owned());
+    Stop::Failed(ClusterError::Unavailable { what, attempts: 1, last })
+}
+
+impl Stop {
+    /// Returns true if the partition has stopped at a message of the formats 0 and 1.
+    pub fn is_old_format(&self) -> bool {
+        matches!(self, Self::Failed(ClusterError::Refused { code: OLD_FORMAT, .. }))
+    }
 }
 
 /// UNSUPPORTED_FOR_MESSAGE_FORMAT.

@@ -6,30 +6,31 @@ use std::time::Duration;
 use tokio::time::Instant;
 use verbatim_wire::error::describe;
 
-use super::board::{Board, Line, Phase, Raw};
-use super::exchange::{Answer, Ask, Found};
+use super::board::{Board, Phase, Raw};
+use super::exchange::{Answer, Ask, Found, Terms};
 use super::frames::Unusable;
 use super::holder::Sent;
-use super::once::old_format;
-use super::room::{Reserved, Room};
+use super::once::{old_format, starved};
+use super::room::Reserved;
 use super::shared::Shared;
 use super::{Leader, Place, Stop};
-use crate::cluster::{ClusterError, Fault};
+use crate::cluster::{Allowance, ClusterError, Fault};
 
 /// The pause before the next fetch of a partition that the answer omitted, or whose leader answered
 /// OFFSET_NOT_AVAILABLE.
-const LATER: Duration = Duration::from_millis(100);
-/// The interval at which an end is proved again while its reader has not reached it.
-const PROVED_AGAIN: Duration = Duration::from_secs(1);
+pub(super) const LATER: Duration = Duration::from_millis(100);
 
 /// Properties of the whole answer.
 #[derive(Debug, Clone, Copy)]
-struct Circumstances {
-    /// The request was for a single partition, and the absence of data is a proof unless the log was
-    /// truncated.
-    proves: bool,
+pub(super) struct Circumstances {
+    /// The request was for a single partition, and the leader gave no reason for sending no data.
+    is_bare: bool,
+    /// The answer can be part of a proof that there is no data.
+    pub(super) proves: bool,
     /// The leader would have reported a truncation.
-    notices_truncation: bool,
+    pub(super) notices_truncation: bool,
+    /// The time for which the leader could wait.
+    pub(super) waited: Duration,
     /// The answer may have had no space for other partitions than the first one.
     is_full: bool,
     is_throttled: bool,
@@ -44,18 +45,16 @@ impl Shared {
         asks: Vec<Ask>,
         answer: Answer,
         room: Reserved,
-        bytes_max: usize,
+        Terms { bytes_max, wait, .. }: Terms,
         is_alone: bool,
     ) {
+        self.cluster.allowance().answered(bytes_max, answer.bytes, answer.throttle);
         let is_throttled = !answer.throttle.is_zero();
         let full_from = bytes_max.saturating_sub(self.config.partition_bytes_max.min(bytes_max / 2));
         let circumstances = Circumstances {
-            proves: is_alone
-                && asks.len() == 1
-                && answer.is_fenced
-                && !is_throttled
-                && answer.bytes == 0
-                && !self.read_committed,
+            is_bare: is_alone && asks.len() == 1 && !is_throttled && answer.bytes == 0,
+            proves: answer.is_fenced && !self.read_committed,
+            waited: wait,
             notices_truncation: answer.notices_truncation,
             is_full: answer.bytes >= full_from,
             is_throttled,
@@ -66,16 +65,19 @@ impl Shared {
             _ => None,
         };
         let mut pieces = room.deal(answer.found.iter().filter_map(batches).collect()).into_iter();
-        let mut starved = Vec::new();
+        let mut omitted = Vec::new();
         let mut board = self.board();
         board.throttle(sent.node, answer.throttle);
         for (index, (ask, found)) in asks.into_iter().zip(answer.found).enumerate() {
             let piece = if matches!(found, Found::Data { .. }) { pieces.next() } else { None };
             let Some(line) = board.line(ask.line, ask.generation) else { continue };
             let tells_of_log = matches!(found, Found::Data { .. } | Found::Nothing { .. });
-            if tells_of_log && !line.is_answered_by_holder(sent) {
-                line.stop(Stop::Interrupted);
-                continue;
+            if tells_of_log {
+                line.withheld_since = None;
+                if let Some(stop) = line.refusal(sent, answer.examined.get(&index).copied()) {
+                    line.stop(stop);
+                    continue;
+                }
             }
             let starves = circumstances.is_full && index > 0;
             match found {
@@ -86,17 +88,23 @@ impl Shared {
                     data(&mut board, &ask, whole.next, raw);
                 }
                 Found::Nothing { leader, .. } if starves && ask.place.offset < self.readable_end(leader) => {
-                    starved.push(ask);
+                    omitted.push(ask);
                 }
                 Found::Nothing { leader, is_plain, .. } => {
-                    let proves = circumstances.proves && is_plain && ask.leader_epoch >= 0;
-                    self.nothing(&mut board, &ask, leader, Circumstances { proves, ..circumstances });
+                    let is_bare = circumstances.is_bare && is_plain;
+                    let proves = circumstances.proves && ask.leader_epoch >= 0;
+                    self.nothing(
+                        &mut board,
+                        &ask,
+                        leader,
+                        Circumstances { is_bare, proves, ..circumstances },
+                    );
                 }
                 other => self.odd(&mut board, &ask, other, is_throttled),
             }
         }
         // Reverse order, so that the first omitted partition becomes the first of the queue.
-        for ask in starved.into_iter().rev() {
+        for ask in omitted.into_iter().rev() {
             self.queue(&mut board, ask.line, Phase::Hot, true);
         }
     }
@@ -125,19 +133,15 @@ impl Shared {
         line.failures = 0;
         let now = Instant::now();
         let readable_end = self.readable_end(leader);
-        let is_proved =
-            line.proved.is_some_and(|(end, at)| end == readable_end && at.elapsed() < PROVED_AGAIN);
-        if ask.place.offset < readable_end && !is_proved {
-            if about.proves && (about.notices_truncation || ask.place.last_epoch < 0) {
-                return line.prove(ask.place, leader);
-            }
-            if about.proves {
+        let is_explained = line.explained.is_some_and(|(end, until)| end == readable_end && now < until);
+        if ask.place.offset < readable_end && !is_explained {
+            if about.is_bare {
                 line.phase = Phase::Finding;
-                return self.confirm(ask.clone(), leader);
+                return self.explain(ask.clone(), leader, about);
             }
             if !about.is_alone || about.is_throttled {
-                self.queue(board, ask.line, Phase::Alone, false);
-                return;
+                let phase = line.patient_or(Phase::Alone);
+                return self.queue(board, ask.line, phase, false);
             }
         }
         // Slightly less than the wait time. Otherwise every other answer would arrive too early.
@@ -145,31 +149,9 @@ impl Shared {
         let is_news =
             line.reported.is_none_or(|(reported, at)| reported != leader || now - at >= reported_for);
         if is_news {
-            line.give(nothing(ask.place, leader, false));
+            line.give(Raw::empty(ask.place, leader, false));
         }
         self.queue(board, ask.line, Phase::Cold, false);
-    }
-
-    /// Checks with a separate request under the same leader epoch whether the log was truncated below the
-    /// position. Needed if there was no data and the version of Fetch does not report truncation.
-    fn confirm(self: &Arc<Self>, ask: Ask, leader: Leader) {
-        let shared = Arc::clone(self);
-        self.spawn(async move {
-            let Place { offset, last_epoch } = ask.place;
-            let end = shared.cluster.epoch_end_under(&ask.partition, ask.leader_epoch, last_epoch).await;
-            let mut board = shared.board();
-            let Some(line) = board.line(ask.line, ask.generation) else { return };
-            match end {
-                Ok(Some(end)) if end.epoch < 0 => line.stop(Stop::OutOfRange),
-                Ok(Some(end)) if end.epoch < last_epoch || end.end < offset => {
-                    line.stop(Stop::Diverging { epoch: end.epoch, end: end.end });
-                }
-                Ok(Some(_)) => line.prove(ask.place, leader),
-                // The leader has another epoch now.
-                Ok(None) => shared.find(ask.line, ask.generation, LATER, true),
-                Err(error) => line.stop(Stop::Failed(error)),
-            }
-        });
     }
 
     /// Handles all results other than data and its absence.
@@ -189,11 +171,20 @@ impl Shared {
                 return self.damaged(board, id, offset);
             }
             Found::Unusable(Unusable::CutOff(length)) => return self.cut_off(board, ask, length),
-            Found::Missing if is_throttled => return self.queue(board, id, Phase::Hot, true),
+            Found::Missing if is_throttled => {
+                if line.withheld_since.get_or_insert_with(Instant::now).elapsed() < Allowance::STARVED_AFTER {
+                    let phase = line.patient_or(Phase::Hot);
+                    return self.queue(board, id, phase, true);
+                }
+                starved(&ask.partition)
+            }
             Found::Missing => {
                 return self.later(board, ask, "the answer does not contain it".to_owned(), true);
             }
-            Found::Moved(code) => return self.later(board, ask, describe(code), true),
+            Found::Moved(code) => {
+                line.witness.doubt();
+                return self.later(board, ask, describe(code), true);
+            }
             Found::Passing(code) => {
                 let counts = code != verbatim_wire::ErrorCode::OffsetNotAvailable.number();
                 return self.later(board, ask, describe(code), counts);
@@ -232,22 +223,6 @@ impl Shared {
             }
         });
     }
-}
-
-impl Line {
-    /// Records that there is no data between the position and the high watermark. Only readers at
-    /// read_uncommitted are notified.
-    fn prove(&mut self, place: Place, leader: Leader) {
-        self.proved = Some((leader.high_watermark, Instant::now()));
-        self.phase = Phase::Full;
-        self.give(nothing(place, leader, true));
-    }
-}
-
-/// Creates a piece without batches.
-fn nothing(from: Place, leader: Leader, proves_end: bool) -> Raw {
-    let (batches, aborted, room) = (bytes::Bytes::new(), Vec::new(), Room::default());
-    Raw { batches, from, leader, proves_end, aborted, room }
 }
 
 fn data(board: &mut Board, ask: &Ask, next: Place, piece: Raw) {

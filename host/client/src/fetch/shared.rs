@@ -14,6 +14,7 @@ use super::frames::first_false;
 use super::holder::Holder;
 use super::pace::Pace;
 use super::room::Rooms;
+use super::witness::Witness;
 use super::{FetchConfig, Leader, Piece, Place, Stop};
 use crate::cluster::{Cluster, Partition};
 
@@ -95,7 +96,10 @@ impl Shared {
             failures: 0,
             bytes_wanted: 0,
             damaged: None,
-            proved: None,
+            explained: None,
+            patience: None,
+            withheld_since: None,
+            witness: Witness::default(),
             holder,
             news: Arc::clone(&news),
         });
@@ -114,8 +118,8 @@ impl Shared {
         line.put(place);
         line.leader_epoch = leader_epoch;
         line.holder = holder.or(line.holder);
-        (line.stop, line.reported, line.proved, line.damaged) = (None, None, None, None);
-        (line.failures, line.bytes_wanted) = (0, 0);
+        (line.stop, line.reported, line.explained, line.damaged) = (None, None, None, None);
+        (line.failures, line.bytes_wanted, line.withheld_since) = (0, 0, None);
         let generation = line.generation;
         drop(board);
         self.find(id, generation, Duration::ZERO, false);
@@ -136,7 +140,7 @@ impl Shared {
             };
             let generation = line.generation;
             if line.phase == Phase::Full {
-                let next = if raw.proves_end { Phase::Cold } else { Phase::Hot };
+                let next = if raw.batches.is_empty() { Phase::Cold } else { line.patient_or(Phase::Hot) };
                 self.queue(&mut board, id, next, false);
             }
             drop(board);

@@ -65,6 +65,11 @@ pub(crate) struct State {
     /// Outdated leaders and epochs that Metadata reports instead of the current ones.
     pub(crate) stale: BTreeMap<i32, (i32, i32)>,
     pub(crate) fetch_version_max: i16,
+    pub(crate) metadata_version_max: i16,
+    /// Number of answers to Metadata without any broker or topic.
+    pub(crate) blank: usize,
+    /// Error codes for the next answers to ListOffsets and OffsetForLeaderEpoch.
+    pub(crate) codes: Vec<i16>,
     pub(crate) bend: Bend,
     pub(crate) bend_end: BendEnd,
     /// Number of other requests whose connection is closed before they are answered.
@@ -93,6 +98,9 @@ impl Brokers {
             topic_code: 0,
             stale: BTreeMap::new(),
             fetch_version_max: ApiKey::Fetch.api().max,
+            metadata_version_max: ApiKey::Metadata.api().max,
+            blank: 0,
+            codes: Vec::new(),
             bend: Box::new(|_, answer| Some(answer)),
             bend_end: Box::new(|_, end| end),
             cut: 0,
@@ -171,13 +179,21 @@ impl Service for Broker {
         let answer: Response = match request {
             Request::ApiVersions(_) => {
                 let mut answer = response::api_versions(|key| state.serves(key));
-                for row in answer.api_keys.iter_mut().filter(|row| row.api_key == 1) {
-                    row.max_version = state.fetch_version_max;
+                for row in &mut answer.api_keys {
+                    row.max_version = match row.api_key {
+                        1 => state.fetch_version_max,
+                        3 => state.metadata_version_max,
+                        _ => row.max_version,
+                    };
                 }
                 answer.into()
             }
+            Request::Metadata(_) if state.blank > 0 => {
+                state.blank -= 1;
+                MetadataResponse::default().into()
+            }
             Request::Metadata(body) => state.metadata(&body).into(),
-            Request::ListOffsets(body) => self.list_offsets(&state, &body).into(),
+            Request::ListOffsets(body) => self.list_offsets(&mut state, &body).into(),
             Request::OffsetForLeaderEpoch(body) => self.epoch_ends(&mut state, &body).into(),
             Request::Fetch(body) => {
                 let seen = Seen {
@@ -368,16 +384,21 @@ async fn fetch(state: Arc<Mutex<State>>, changed: Arc<Notify>, seen: Seen, reque
 }
 
 impl Broker {
-    fn list_offsets(&self, state: &State, request: &ListOffsetsRequest) -> ListOffsetsResponse {
+    fn list_offsets(&self, state: &mut State, request: &ListOffsetsRequest) -> ListOffsetsResponse {
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|asked| {
                 let answer =
                     ListOffsetsPartitionResponse::default().with_partition_index(asked.partition_index);
-                match state.led(self.node, asked.partition_index, asked.current_leader_epoch) {
+                let code = state.codes.pop();
+                match code.map_or_else(
+                    || state.led(self.node, asked.partition_index, asked.current_leader_epoch),
+                    Err,
+                ) {
                     Err(code) => answer.with_error_code(code),
                     Ok(log) => match asked.timestamp {
                         -1 => answer.with_offset(log.end).with_leader_epoch(log.epoch),
                         -2 => answer.with_offset(log.start).with_leader_epoch(log.epoch),
+                        -4 => answer.with_offset(log.start.max(log.local_start)),
                         // Every record has the timestamp 1,000.
                         ..=1_000 => match log.batches.iter().find(|batch| base(batch) >= log.start) {
                             Some(batch) => answer.with_offset(base(batch)).with_timestamp(1_000),
@@ -403,7 +424,10 @@ impl Broker {
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|asked| {
                 let answer = Ended::default().with_partition(asked.partition);
-                match state.led(self.node, asked.partition, asked.current_leader_epoch) {
+                let code = state.codes.pop();
+                match code
+                    .map_or_else(|| state.led(self.node, asked.partition, asked.current_leader_epoch), Err)
+                {
                     Err(code) => answer.with_error_code(code),
                     Ok(log) => {
                         let end = log.epoch_end(asked.leader_epoch);

@@ -11,6 +11,8 @@ pub(crate) struct Log {
     pub(crate) leader: i32,
     pub(crate) epoch: i32,
     pub(crate) start: i64,
+    /// The offset below which data is in remote storage.
+    pub(crate) local_start: i64,
     pub(crate) end: i64,
     pub(crate) batches: Vec<Bytes>,
     /// The leader epochs with their start offsets.
@@ -20,7 +22,16 @@ pub(crate) struct Log {
 impl Log {
     pub(crate) fn new(leader: i32) -> Self {
         let (start, end, batches) = (0, 0, Vec::new());
-        Self { topic_id: Uuid::from_u128(7), leader, epoch: 0, start, end, batches, entries: vec![(0, 0)] }
+        Self {
+            topic_id: Uuid::from_u128(7),
+            leader,
+            epoch: 0,
+            start,
+            local_start: 0,
+            end,
+            batches,
+            entries: vec![(0, 0)],
+        }
     }
 
     /// Appends a batch with one record of this size under the current epoch.

@@ -8,6 +8,7 @@ mod fetching;
 mod log;
 mod moves;
 mod odd;
+mod old;
 mod property;
 mod questions;
 #[path = "../../../wire/tests/exact_producer/random.rs"]

@@ -223,7 +223,7 @@ async fn an_epoch_that_ends_below_the_place_is_a_divergence() {
 
 #[tokio::test]
 async fn codes_that_pass_are_waited_out_and_others_stop() {
-    for (code, times) in [(78, 30), (7, 5), (56, 5), (6, 5), (3, 5), (100, 5), (103, 5), (9, 5)] {
+    for (code, times) in [(78, 30), (7, 5), (56, 5), (6, 5), (3, 5), (100, 5), (103, 5), (9, 5), (-1, 5)] {
         let brokers = ten().await;
         let left = Arc::new(AtomicUsize::new(times));
         brokers.bend(move |_, mut answer| {
@@ -235,7 +235,7 @@ async fn codes_that_pass_are_waited_out_and_others_stop() {
         let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
         read_to(&mut followed, 10).await;
     }
-    for code in [29, 76, -1] {
+    for code in [29, 76] {
         let brokers = ten().await;
         brokers.bend(move |_, mut answer| {
             only(&mut answer).error_code = code;
