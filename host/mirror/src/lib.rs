@@ -12,6 +12,7 @@ mod groups;
 mod identity;
 pub mod inventory;
 pub mod mirror;
+mod old_formats;
 mod outages;
 pub mod rename;
 pub mod selection;

@@ -48,6 +48,8 @@ mod copying;
 mod discover;
 mod error;
 mod groups;
+mod left_out;
+mod lineage;
 mod links;
 mod monitor;
 mod partition;

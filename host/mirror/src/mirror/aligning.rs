@@ -12,7 +12,9 @@ use super::config::{OnDataLost, OnDivergence};
 use super::peek::batch_at;
 use super::state::Skipped;
 use super::task::Task;
+use super::tombstones::Tombstones;
 use super::trouble::{Halt, Side, Trouble};
+use super::{left_out, lineage};
 use crate::cluster::{At, Cluster, ClusterError, Partition};
 
 /// The position at which a copy continues.
@@ -31,8 +33,10 @@ pub(super) struct Aligned {
     /// The offset at which reading continues: the end of the copy, or the source's log start offset if it is
     /// larger.
     pub(super) read_from: i64,
-    /// The state of the source.
+    /// The state of the source. Its start is after the messages that are left out.
     pub(super) source: SourcePosition,
+    /// True if the source has messages below that start.
+    pub(super) leaves_out: bool,
     /// The source was verified to contain the copy's data, with requests sent at or after this time.
     pub(super) compared: Instant,
 }
@@ -42,11 +46,17 @@ pub(super) struct Aligned {
 struct Logs {
     copy: CopyState,
     source: SourcePosition,
+    /// The source's own log start offset, including messages that are left out.
+    log_start: i64,
 }
 
 /// Compares both sides until they agree or an operator must decide. Returns `None` if the source has no data
 /// and no leader epoch.
-pub(super) async fn align(task: &Task, again: bool) -> Result<Option<Aligned>, Trouble> {
+pub(super) async fn align(
+    task: &Task,
+    again: bool,
+    tombstones: &mut Tombstones,
+) -> Result<Option<Aligned>, Trouble> {
     // The semaphore is closed only when the whole mirror is dropped.
     let _turn = task.links.aligning.acquire().await;
     let compared = Instant::now();
@@ -66,8 +76,11 @@ pub(super) async fn align(task: &Task, again: bool) -> Result<Option<Aligned>, T
     if source.epoch < 0 {
         return if source.end == 0 { Ok(None) } else { Err(Trouble::Halt(Halt::no_epochs())) };
     }
-    let logs = Logs { copy: copy_state(task, found).await?, source };
-    check_start(logs)?;
+    let (copy, log_start) = (copy_state(task, found).await?, source.start);
+    tombstones.compared(lineage::check(task).await?);
+    source.start = left_out::start(task, copy, source).await?;
+    let logs = Logs { copy, source, log_start };
+    check_start(logs, task.topic.id.is_nil())?;
     let mut both = Both(task);
     match agree(&mut both, logs.copy).await? {
         Common::Continue { .. } => resume(task, writer, logs, compared).await.map(Some),
@@ -77,16 +90,31 @@ pub(super) async fn align(task: &Task, again: bool) -> Result<Option<Aligned>, T
 }
 
 /// Checks that the source has no records below a copy without batches and epochs, as after an unclean election that has lowered its
-/// log start. Nothing shows whether they are the records that it had deleted.
-fn check_start(Logs { copy, source }: Logs) -> Result<(), Trouble> {
-    if copy.last_epoch >= 0 || copy.start < copy.end || source.start >= copy.start {
+/// log start. Nothing shows whether they are the records that it had deleted. Without a topic id, epochs do not show it either.
+fn check_start(Logs { copy, source, .. }: Logs, has_no_id: bool) -> Result<(), Trouble> {
+    if (copy.last_epoch >= 0 && !has_no_id) || copy.start < copy.end || source.start >= copy.start {
         return Ok(());
     }
     let reason = format!(
         "the log start of the source has fallen to {}, below the empty copy at {}, so it may have records that the copy cannot store",
         source.start, copy.start
     );
+    if has_no_id && copy.last_epoch >= 0 {
+        return Err(Trouble::Halt(Halt::replaced(&reason)));
+    }
     Err(Trouble::Halt(Halt { reason, ..Halt::apart(Apart::NothingInCommon, copy.end, copy.last_epoch) }))
+}
+
+/// Requires a new alignment if a source without topic ids has records below an empty copy.
+pub(super) async fn check_empty(task: &Task, copy: CopyState) -> Result<(), Trouble> {
+    if !task.topic.id.is_nil() || copy.start < copy.end {
+        return Ok(());
+    }
+    let source = source_state(task, false).await?;
+    match source.start < copy.start && left_out::start(task, copy, source).await? < copy.start {
+        true => Err(Trouble::Realign("the log start of the source has fallen".to_owned())),
+        false => Ok(()),
+    }
 }
 
 async fn resume(
@@ -95,10 +123,10 @@ async fn resume(
     logs: Logs,
     compared: Instant,
 ) -> Result<Aligned, Trouble> {
-    let Logs { copy, source } = logs;
+    let Logs { copy, source, log_start } = logs;
     let never_written = copy.end == 0 && copy.last_epoch < 0;
-    if source.start > copy.end && !never_written {
-        data_lost(task, copy.end, source.start)?;
+    if log_start > copy.end && !never_written {
+        data_lost(task, copy.end, log_start)?;
     }
     let epoch_before = epoch_of(same(task, copy, source.start).await?);
     if epoch_before < copy.last_epoch && begins_later(task, logs).await? {
@@ -113,6 +141,7 @@ async fn resume(
         empty: copy.start == copy.end,
         read_from: copy.end.max(source.start),
         source,
+        leaves_out: source.start > log_start,
         compared,
     })
 }
@@ -145,7 +174,7 @@ fn data_lost(task: &Task, end: i64, source_start: i64) -> Result<(), Trouble> {
 
 /// Returns true if the copy's last leader epoch, which has no data, begins at a larger offset at the source.
 /// The data before that offset could not be written.
-async fn begins_later(task: &Task, Logs { copy, source }: Logs) -> Result<bool, Trouble> {
+async fn begins_later(task: &Task, Logs { copy, source, .. }: Logs) -> Result<bool, Trouble> {
     let (cluster, epoch) = (&task.links.source, copy.last_epoch);
     let below = question(Side::Source, cluster.epoch_end(&task.partition, epoch.saturating_sub(1))).await?;
     if below.end <= copy.end.max(source.start) {
@@ -207,9 +236,14 @@ async fn cut(
     logs: Logs,
     (to, boundary): (i64, i64),
 ) -> Result<Trouble, Trouble> {
-    let Logs { copy, source } = logs;
+    let Logs { copy, source, .. } = logs;
     // The truncated data must be older than the leader epoch of the truncation, so request the current epoch.
     let leader = question(Side::Source, task.links.source.partition(&task.partition, true)).await?;
+    // OffsetForLeaderEpoch names the topic, so its answer may have come from a new one.
+    if task.topic.is_other(leader.topic_id) {
+        return Err(Trouble::Halt(Halt::recreated(task.topic.id, leader.topic_id)));
+    }
+    lineage::check(task).await?;
     let source = SourcePosition { epoch: leader.leader_epoch.max(source.epoch), ..source };
     let before = epoch_of(entry_before(task, copy).await?);
     let left = epoch_of(history_before(task, boundary).await?);
@@ -238,10 +272,12 @@ async fn source_state(task: &Task, again: bool) -> Result<SourcePosition, Troubl
     let source = &task.links.source;
     let info = match source.partition(&task.partition, again).await {
         Ok(info) => info,
-        Err(error @ ClusterError::Unknown(_)) => return Err(task.gone(error.to_string().into()).await),
+        Err(error @ ClusterError::Unknown(_)) => {
+            return Err(task.gone(error.to_string().into(), false).await);
+        }
         Err(error) => return Err(Trouble::of_cluster(Side::Source, &error)),
     };
-    if info.topic_id != task.topic.id {
+    if task.topic.is_other(info.topic_id) {
         return Err(Trouble::Halt(Halt::recreated(task.topic.id, info.topic_id)));
     }
     let start = offset(Side::Source, source, &task.partition, At::Earliest).await?;
@@ -281,14 +317,22 @@ async fn history_before(task: &Task, offset: i64) -> Result<Option<EpochEntry>, 
     Ok(entries.into_iter().rev().find(|entry| entry.start < offset))
 }
 
-async fn offset(side: Side, cluster: &Cluster, partition: &Partition, at: At) -> Result<i64, Trouble> {
+pub(super) async fn offset(
+    side: Side,
+    cluster: &Cluster,
+    partition: &Partition,
+    at: At,
+) -> Result<i64, Trouble> {
     let listed = question(side, cluster.list_offset(partition, at, false)).await?;
     listed
         .map(|listed| listed.offset)
         .ok_or_else(|| Trouble::Pass(format!("{partition}: no offset {at:?}").into()))
 }
 
-async fn question<T>(side: Side, asked: impl Future<Output = Result<T, ClusterError>>) -> Result<T, Trouble> {
+pub(super) async fn question<T>(
+    side: Side,
+    asked: impl Future<Output = Result<T, ClusterError>>,
+) -> Result<T, Trouble> {
     asked.await.map_err(|error| Trouble::of_cluster(side, &error))
 }
 

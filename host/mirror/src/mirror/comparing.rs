@@ -18,13 +18,14 @@
 //! This takes one request per range and side, or fewer if ranges overlap, and one or two requests to
 //! determine the ranges. For a complete comparison, use `verbatim verify`.
 
+use bytes::Bytes;
 use verbatim_batch::frames;
 use verbatim_wire::tag::EpochEntry;
 
 use super::peek::batches_from;
 use super::task::Task;
 use super::trouble::{Halt, Side, Trouble};
-use crate::verify::certain_difference;
+use crate::verify::{Difference, certain_difference};
 
 /// Number of offsets below the end that are compared at once. They may be several small batches, or one with
 /// many records.
@@ -77,16 +78,24 @@ pub(super) async fn compare_from(task: &Task, place: i64) -> Result<i64, Trouble
     let links = &task.links;
     let ours = batches_from(Side::Target, &links.target, &task.copy, place, WINDOW_BYTES).await?;
     let theirs = batches_from(Side::Source, &links.source, &task.partition, place, WINDOW_BYTES).await?;
-    if let Some(difference) = certain_difference(&theirs, &ours, false) {
-        let is_rewritten = links.keeper().may_rewrite(&task.topic).await?;
-        if !is_rewritten {
-            return Err(Trouble::Halt(Halt::differs(&difference)));
-        }
-        if let Some(difference) = certain_difference(&theirs, &ours, true) {
-            return Err(Trouble::Halt(Halt::differs(&difference)));
-        }
+    match difference(task, &theirs, &ours).await? {
+        Some(difference) => Err(Trouble::Halt(Halt::differs(&difference))),
+        None => Ok(end_of(&ours).min(end_of(&theirs))),
     }
-    Ok(end_of(&ours).min(end_of(&theirs)))
+}
+
+/// Returns a difference between batches of source and copy that neither compaction nor a permitted module can explain.
+pub(super) async fn difference(
+    task: &Task,
+    theirs: &Bytes,
+    ours: &Bytes,
+) -> Result<Option<Difference>, Trouble> {
+    match certain_difference(theirs, ours, false) {
+        Some(_) if task.links.keeper().may_rewrite(&task.topic).await? => {
+            Ok(certain_difference(theirs, ours, true))
+        }
+        difference => Ok(difference),
+    }
 }
 
 fn end_of(batches: &[u8]) -> i64 {

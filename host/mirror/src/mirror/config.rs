@@ -84,12 +84,16 @@ impl MirrorConfig {
 
     /// Returns the circumstances of the copies, given the defaults of the destination's cluster.
     pub(super) fn destination<'a>(&'a self, cluster: Option<&'a TopicSettings>) -> Destination<'a> {
-        Destination { cluster, chosen: &self.target_config.0, chosen_replicas: self.replication_factor }
+        Destination {
+            cluster,
+            chosen: &self.target_config.properties,
+            chosen_replicas: self.replication_factor,
+        }
     }
 
     /// Refuses properties with which the destination could not store anything. `cluster` is that of its [`Destination`].
     pub(super) fn check_destination(&self, cluster: Option<&TopicSettings>) -> Result<(), Trouble> {
-        match self.target_config.0.get(MIN_INSYNC).and_then(|wanted| wanted.trim().parse().ok()) {
+        match self.target_config.properties.get(MIN_INSYNC).and_then(|wanted| wanted.trim().parse().ok()) {
             Some(wanted @ 2..) if cluster.is_none() => Err(Trouble::Halt(Halt::too_few_replicas(wanted))),
             _ => Ok(()),
         }
@@ -145,7 +149,10 @@ impl MirrorConfig {
 /// # Ok::<(), verbatim_mirror::mirror::TargetConfigError>(())
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TargetConfig(BTreeMap<String, String>);
+pub struct TargetConfig {
+    properties: BTreeMap<String, String>,
+    skips_old_formats: bool,
+}
 
 /// The reason why a property cannot be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -173,15 +180,26 @@ impl TargetConfig {
         if let Some(owned) = [EXACT, SOURCE_TOPIC_ID, REPORT].into_iter().find(|owned| *owned == key) {
             return Err(TargetConfigError::Owned(owned));
         }
-        match self.0.insert(key.to_owned(), value.to_owned()) {
+        match self.properties.insert(key.to_owned(), value.to_owned()) {
             Some(_) => Err(TargetConfigError::Twice),
             None => Ok(()),
         }
     }
 
+    /// Decides whether a copy begins after the messages in the formats 0 and 1 with which its source begins. They cannot be
+    /// copied, so such a partition stops by default. Otherwise, it is `different` in the inventory.
+    pub fn skip_old_formats(&mut self, skip: bool) {
+        self.skips_old_formats = skip;
+    }
+
+    /// Returns the value that [`TargetConfig::skip_old_formats`] has set.
+    pub fn skips_old_formats(&self) -> bool {
+        self.skips_old_formats
+    }
+
     /// Returns the properties in the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+        self.properties.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use verbatim_batch::frames;
+use verbatim_wire::client::ClientError;
 use verbatim_wire::exact_producer::{ExactError, ExactPartition, Found, Receipt, SourcePosition, Write};
 
 use super::aligning::{self, Aligned};
@@ -16,7 +17,8 @@ use super::state::State;
 use super::task::Task;
 use super::tombstones::Tombstones;
 use super::trouble::{Halt, Side, Trouble};
-use crate::cluster::At;
+use super::{left_out, lineage};
+use crate::cluster::{At, ClusterError};
 use crate::fetch::{Followed, Piece, Place, Stop};
 use flight::{Flight, Flights};
 use history::History;
@@ -58,6 +60,8 @@ pub(super) struct Copying<'a> {
     read_from: i64,
     /// The source's log start offset at the time of the alignment.
     source_start: i64,
+    /// The offset after the messages that are left out; 0 if there are none.
+    floor: i64,
     /// True if there is no stored or queued data, so that the first batch may begin below `end`.
     empty: bool,
     history: History,
@@ -80,6 +84,7 @@ impl<'a> Copying<'a> {
         tries: &'a mut Tries,
         aligned: Aligned,
     ) -> Result<Self, Trouble> {
+        let floor = if aligned.leaves_out { aligned.source.start } else { 0 };
         let mut history = History::new(aligned.last_epoch, aligned.epoch_before);
         learn(task, &mut history, aligned.end).await?;
         let last_epoch = if aligned.read_from > aligned.end { -1 } else { history.before() };
@@ -99,6 +104,7 @@ impl<'a> Copying<'a> {
             end: aligned.end,
             read_from: aligned.read_from,
             source_start: aligned.source.start,
+            floor,
             empty: aligned.empty,
             history,
             goal: aligned.source.end,
@@ -163,7 +169,7 @@ impl<'a> Copying<'a> {
         }
         self.tries.damaged = 0;
         // Older versions of Fetch do not return the log start offset, so use the one from the alignment.
-        let start = if leader.log_start < 0 { self.source_start } else { leader.log_start };
+        let start = if leader.log_start < 0 { self.source_start } else { leader.log_start.max(self.floor) };
         let source = SourcePosition { start, end: leader.high_watermark.max(start), epoch: leader.epoch };
         self.heard(source);
         self.check_history()?;
@@ -227,7 +233,6 @@ impl<'a> Copying<'a> {
 
     /// Moves the end of the copy to the end of the source, because there is no data in between.
     async fn hole(&mut self, source: SourcePosition) -> Result<(), Trouble> {
-        self.check_local().await?;
         // The epochs of a source that is a copy itself may also change under the same leader epoch.
         if self.task.topic.is_copy() && !self.refresh_history().await? {
             return Ok(());
@@ -297,6 +302,9 @@ impl<'a> Copying<'a> {
         settled?;
         self.tries.progress |= flight.end > self.acknowledged;
         self.acknowledged = flight.end;
+        if flight.amount.batches > 0 {
+            self.task.topic.witnesses.add(self.task.partition.index);
+        }
         self.task.cell.acknowledged(flight.end, flight.amount);
         Ok(())
     }
@@ -322,7 +330,11 @@ impl<'a> Copying<'a> {
                 Trouble::Realign(text)
             }
             Stop::OutOfRange => Trouble::Realign(format!("the source has no offset {}", self.end)),
-            Stop::Gone(said) => task.gone(said.into()).await,
+            Stop::Gone(said) => task.gone(said.into(), true).await,
+            _ if stop.is_old_format() => {
+                let (from, end) = (self.place().offset, self.source.map_or(0, |source| source.end));
+                left_out::met(task, from..end.max(from.saturating_add(1)), self.empty).await
+            }
             Stop::Corrupt(offset) => {
                 self.tries.damaged = self.tries.damaged.saturating_add(1);
                 if self.tries.damaged >= DAMAGED_MAX {
@@ -332,7 +344,7 @@ impl<'a> Copying<'a> {
                 Trouble::Pass(text.into())
             }
             Stop::Failed(error) => match Trouble::of_cluster(Side::Source, &error) {
-                Trouble::Pass(pass) => task.gone(pass).await,
+                Trouble::Pass(pass) => task.gone(pass, false).await,
                 trouble => trouble,
             },
         })
@@ -349,21 +361,6 @@ impl<'a> Copying<'a> {
         }
         self.check_history()?;
         Ok(true)
-    }
-
-    /// Checks that the leader itself would store the missing data. The absence of data below its local log
-    /// start offset proves nothing.
-    async fn check_local(&self) -> Result<(), Trouble> {
-        let at = self.end.max(self.read_from);
-        let local = self.task.links.source.local_start(&self.task.partition).await;
-        let local = local.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
-        if local > at {
-            let text = format!(
-                "source: there is no data from offset {at} on, although remote storage extends to {local}"
-            );
-            return Err(Trouble::Pass(text.into()));
-        }
-        Ok(())
     }
 
     fn check_history(&self) -> Result<(), Trouble> {
@@ -388,9 +385,11 @@ impl<'a> Copying<'a> {
         // The semaphore is closed only when the whole mirror is dropped.
         let _turn = task.links.aligning.acquire().await;
         let compared = Instant::now();
+        self.tries.tombstones.compared(lineage::check(task).await?);
         learn(task, &mut self.history, self.end).await?;
         let (end, epoch) = (self.end, self.history.known());
         let copy = aligning::copy_state(task, Found { end, shown_epoch: epoch, last_epoch: epoch }).await?;
+        aligning::check_empty(task, copy).await?;
         aligning::same(task, copy, self.source_start).await.map_err(|trouble| match trouble {
             Trouble::Halt(halt) => Trouble::Realign(halt.reason),
             trouble => trouble,
@@ -421,7 +420,10 @@ async fn learn(task: &Task, history: &mut History, end: i64) -> Result<(), Troub
         false => None,
     };
     let learnt = task.links.source.epochs(&task.partition, history.known()).await;
-    let (leader_epoch, entries) = learnt.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+    let (leader_epoch, entries) = learnt.map_err(|error| match error {
+        ClusterError::Unsupported(ClientError::NoVersion { .. }) => Trouble::Halt(Halt::no_epoch_ends()),
+        error => Trouble::of_cluster(Side::Source, &error),
+    })?;
     if leader_epoch < 0 {
         return Err(Trouble::Halt(Halt::no_epochs()));
     }

@@ -140,7 +140,7 @@ impl Task {
     async fn aligned(&self, tries: &mut Tries) -> Result<Option<Aligned>, Trouble> {
         let mut pauses = Backoff::default();
         loop {
-            let aligned = aligning::align(self, tries.again).await?;
+            let aligned = aligning::align(self, tries.again, &mut tries.tombstones).await?;
             if aligned.is_some() {
                 return Ok(aligned);
             }

@@ -7,7 +7,7 @@ use verbatim_batch::{Header, frames};
 
 use super::trouble::{Side, Trouble};
 use crate::cluster::{Cluster, Partition};
-use crate::fetch::{FetchOnce, Place, Stop};
+use crate::fetch::{FetchOnce, Place};
 
 /// The first batch is always returned whole (KIP-74), and is sufficient.
 const BYTES: usize = 1;
@@ -37,10 +37,6 @@ pub(super) async fn batches_from(
     let how = FetchOnce { wait: Duration::ZERO, bytes_max, read_committed: false };
     let info = cluster.partition(partition, false).await;
     let epoch = info.map_err(|error| Trouble::of_cluster(side, &error))?.leader_epoch;
-    let fetched = cluster.fetch_once(partition, place, epoch, how).await.map_err(|stop| match stop {
-        Stop::Failed(error) => Trouble::of_cluster(side, &error),
-        // The log has changed since it was last checked.
-        stop => Trouble::Realign(format!("{partition}: no batch at offset {offset}: {stop:?}")),
-    })?;
-    Ok(fetched.batches)
+    let fetched = cluster.fetch_patiently(partition, place, epoch, how).await;
+    Ok(fetched.map_err(|stop| Trouble::of_stop(side, partition, stop))?.batches)
 }

@@ -12,6 +12,7 @@ use super::config::{MirrorConfig, OnDataLost};
 use super::discover::{Discovered, check_clusters, discover};
 use super::error::MirrorError;
 use super::groups::{self, Reach};
+use super::left_out;
 use super::promoted::{end_at_promotion, is_stranded};
 use super::security;
 use super::status::Board;
@@ -190,6 +191,8 @@ impl Planner<'_> {
         let source = source.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
         self.config.check_destination(self.cluster.as_ref())?;
         partitions::check_readable(self.source, planned).await?;
+        partitions::check_epochs(self.source, planned, settings::is_copy(&source)).await?;
+        let starts = partitions::starts(self.source, planned).await?;
         let source =
             settings::Topic { settings: &source, replicas: self.source.replication_factor(&info.name) };
         let (copy, replicas) = match copy {
@@ -206,7 +209,7 @@ impl Planner<'_> {
         let mut ours = settings::Topic::copy(&copy, self.cluster.as_ref());
         ours.replicas = replicas.or(ours.replicas);
         self.settings(planned, source, ours);
-        self.records(planned, &copy);
+        self.records(planned, &copy, starts);
         Ok(())
     }
 
@@ -279,8 +282,8 @@ impl Planner<'_> {
         self.items.extend(items.into_iter().map(|item| item.of(&planned.topic)));
     }
 
-    /// Adds the items of a topic that can be copied, and those of its partitions.
-    fn records(&mut self, planned: &mut PlannedTopic, copy: &TopicSettings) {
+    /// Adds the items of a topic that can be copied, and those of its partitions, whose old messages end at `starts`.
+    fn records(&mut self, planned: &mut PlannedTopic, copy: &TopicSettings, starts: Vec<i64>) {
         let reported = self.board.snapshot().notes.into_iter().filter(|note| note.topic == planned.topic);
         planned.notes.extend(reported.map(|note| note.text));
         let earlier = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
@@ -288,7 +291,7 @@ impl Planner<'_> {
         planned.notes.extend(earlier.map(|item| format!("the last mirror has reported: {item}")));
         let is_whole = planned.copy.is_some_and(|copy| copy.partitions >= planned.partitions.len());
         self.items.push(Item::topic(&planned.topic, if is_whole { State::Copied } else { State::Planned }));
-        for one in &planned.partitions {
+        for (one, start) in planned.partitions.iter().zip(starts) {
             let partition = place(&planned.topic, one);
             self.reach.add(&partition, &planned.target_topic, Reach::To(one.source_end));
             let item = |state| Item::new(Kind::Partition, partition.to_string(), state).of(&planned.topic);
@@ -304,6 +307,21 @@ impl Planner<'_> {
                 );
                 planned.notes.push(format!("partition {}: {reason}", one.partition));
                 item(state).because(reason)
+            } else if start > one.source_start {
+                let old = one.source_start..start;
+                let item = if one.end >= start || self.config.target_config.skips_old_formats() {
+                    item(State::Different).because(left_out::describe(old))
+                } else {
+                    let halt = Halt::old_format(old, true);
+                    item(State::Failed)
+                        .because(format!("{}; the partition would stop", halt.reason))
+                        .remedy(halt.remedy)
+                };
+                let remedy =
+                    item.remedy.as_ref().map(|remedy| format!("; remedy: {remedy}")).unwrap_or_default();
+                let reason = item.reason.as_deref().unwrap_or_default();
+                planned.notes.push(format!("partition {}: {reason}{remedy}", one.partition));
+                item
             } else if one.end == one.source_end {
                 item(State::Copied)
             } else {

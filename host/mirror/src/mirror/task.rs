@@ -1,7 +1,9 @@
 //! The resources of the task that copies one partition.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::links::Links;
@@ -9,10 +11,15 @@ use super::status::Cell;
 use super::target::Writers;
 use super::topic::Topic;
 use super::trouble::{Halt, Pass, Side, Trouble};
-use crate::cluster::{Partition, Topics};
+use crate::cluster::{Cluster, ClusterError, Partition, Topics};
+
+/// A topic is deleted if this number of answers lack it, with this pause between them. A broker that has just started
+/// may not know all topics.
+const LOOKS: u32 = 5;
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The task of one partition.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Task {
     pub(super) links: Arc<Links>,
     pub(super) topic: Arc<Topic>,
@@ -26,20 +33,59 @@ pub(super) struct Task {
 }
 
 impl Task {
-    /// Determines why the source does not know a partition: its topic was deleted or re-created, or the error
-    /// is temporary.
-    pub(super) async fn gone(&self, said: Pass) -> Trouble {
-        let named = [self.topic.name.clone()];
-        let found = match self.links.source.topics(Topics::Named(&named)).await {
-            Ok(found) => found,
-            Err(error) => return Trouble::of_cluster(Side::Source, &error),
-        };
-        match found.iter().find(|found| found.name == self.topic.name) {
-            None => Trouble::Halt(Halt::deleted(self.topic.id)),
-            Some(found) if found.id != self.topic.id => {
-                Trouble::Halt(Halt::recreated(self.topic.id, found.id))
-            }
-            Some(_) => Trouble::Pass(said),
-        }
+    /// Returns the resources for requests about another partition of the topic.
+    pub(super) fn sibling(&self, index: i32) -> Self {
+        let mut sibling = self.clone();
+        (sibling.partition.index, sibling.copy.index) = (index, index);
+        sibling
     }
+
+    /// Determines why the source does not know a partition: its topic was deleted or re-created, or the error
+    /// is temporary. `is_confirmed` is true if the fetcher has already looked for the topic several times.
+    pub(super) async fn gone(&self, said: Pass, is_confirmed: bool) -> Trouble {
+        self.explain_gone(said, is_confirmed)
+            .await
+            .unwrap_or_else(|error| Trouble::of_cluster(Side::Source, &error))
+    }
+
+    async fn explain_gone(&self, said: Pass, is_confirmed: bool) -> Result<Trouble, ClusterError> {
+        let (source, topic) = (&self.links.source, &self.topic);
+        let named = vec![topic.name.clone()];
+        if is_confirmed {
+            topic.mark_gone();
+        }
+        match source.topics(Topics::Named(&named)).await?.first() {
+            Some(found) if topic.is_other(found.id) => {
+                return Ok(Trouble::Halt(Halt::recreated(topic.id, found.id)));
+            }
+            // Without topic ids, the batches decide.
+            Some(_) if is_confirmed && topic.id.is_nil() => return Ok(Trouble::Realign(said.reason)),
+            Some(_) => return Ok(Trouble::Pass(said)),
+            None => {}
+        }
+        let mut deleted_at = topic.deleted_at.lock().await;
+        if !is_confirmed && deleted_at.is_none_or(|at| at.elapsed() > LOOK_PAUSE) {
+            if deleted(source, named).await?.is_empty() {
+                return Ok(Trouble::Pass(said));
+            }
+            *deleted_at = Some(Instant::now());
+        }
+        drop(deleted_at);
+        topic.mark_gone();
+        Ok(Trouble::Halt(Halt::deleted(topic.id)))
+    }
+}
+
+/// Returns those of these topics that the source lacks in several answers over some seconds.
+pub(super) async fn deleted(source: &Cluster, mut names: Vec<String>) -> Result<Vec<String>, ClusterError> {
+    for look in 0..LOOKS {
+        if names.is_empty() {
+            break;
+        } else if look > 0 {
+            sleep(LOOK_PAUSE).await;
+        }
+        let found = source.topics(Topics::Named(&names)).await?;
+        names.retain(|name| found.binary_search_by(|topic| topic.name.cmp(name)).is_err());
+    }
+    Ok(names)
 }

@@ -27,6 +27,8 @@ pub(super) struct Tombstones {
     /// The time of the last alignment, whose end of the source the copy is about to reach.
     aligned_at: Option<SystemTime>,
     undecided: u32,
+    /// True if the last comparison has found no batch that shows that the source has the copied topic.
+    is_unmatched: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -52,6 +54,15 @@ impl Tombstones {
         if is_empty {
             self.complete_at = self.aligned_at;
         }
+    }
+
+    /// Records whether a comparison has found none of the copied batches at a source without topic ids. A check becomes due
+    /// when this begins, because the copy may have the keys of an earlier topic.
+    pub(super) fn compared(&mut self, is_unmatched: bool) {
+        if is_unmatched && !self.is_unmatched && self.stage == Stage::Watching {
+            self.stage = Stage::FirstCheck;
+        }
+        self.is_unmatched = is_unmatched;
     }
 
     /// Returns true if the copy may pass a gap. Otherwise, a check becomes due.

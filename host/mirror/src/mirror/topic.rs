@@ -1,15 +1,18 @@
 //! A mirrored topic.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
 use uuid::Uuid;
 
+use super::lineage::Witnesses;
 use super::trouble::Halt;
-use crate::cluster::TopicSettings;
+use crate::cluster::{Partition, TopicSettings};
+use crate::inventory::{Item, Kind, State};
 use crate::settings;
 
 /// The reason why the partitions of a topic are no longer copied.
@@ -40,6 +43,12 @@ pub(super) struct Topic {
     is_doubted: AtomicBool,
     /// The partitions whose tasks have ended with a halt that may heal.
     halted: std::sync::Mutex<BTreeSet<i32>>,
+    /// The time at which the source's topic was last confirmed to be deleted. Locked by the partition that finds out.
+    pub(super) deleted_at: Mutex<Option<Instant>>,
+    was_gone: AtomicBool,
+    pub(super) witnesses: Witnesses,
+    /// The reasons why copies begin later than their source.
+    left_out: std::sync::Mutex<BTreeMap<Partition, String>>,
 }
 
 impl Topic {
@@ -55,7 +64,42 @@ impl Topic {
             is_in_cluster: AtomicBool::new(false),
             is_doubted: AtomicBool::new(false),
             halted: std::sync::Mutex::default(),
+            deleted_at: Mutex::default(),
+            was_gone: AtomicBool::new(false),
+            witnesses: Witnesses::default(),
+            left_out: std::sync::Mutex::default(),
         }
+    }
+
+    /// Returns true if this id belongs to another topic. An upgrade of the source gives a topic its first id.
+    pub(super) fn is_other(&self, id: Uuid) -> bool {
+        !self.id.is_nil() && !id.is_nil() && id != self.id
+    }
+
+    /// Records that the source's topic has seemed deleted or replaced.
+    pub(super) fn mark_gone(&self) {
+        self.was_gone.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn was_gone(&self) -> bool {
+        self.was_gone.load(Ordering::Relaxed)
+    }
+
+    /// Records the reason why a copy begins later than its source, if it does. Returns true if this is a change.
+    pub(super) fn leave_out(&self, partition: &Partition, reason: Option<String>) -> bool {
+        let mut all = self.left_out.lock().unwrap_or_else(PoisonError::into_inner);
+        match reason {
+            Some(reason) => all.insert(partition.clone(), reason.clone()) != Some(reason),
+            None => all.remove(partition).is_some(),
+        }
+    }
+
+    /// Returns the items of the partitions whose copies begin later than their source.
+    pub(super) fn left_out(&self) -> Vec<Item> {
+        let item = |(partition, reason): (&Partition, &String)| {
+            Item::new(Kind::Partition, partition.to_string(), State::Different).of(&self.name).because(reason)
+        };
+        self.left_out.lock().unwrap_or_else(PoisonError::into_inner).iter().map(item).collect()
     }
 
     /// Returns the copy's name if it differs from the source's.

@@ -8,6 +8,7 @@ use verbatim_wire::exact_producer::{Apart, EpochEnd, ExactError};
 
 use super::state::State;
 use crate::cluster::{ClusterError, Partition, id_text};
+use crate::fetch::Stop;
 use crate::inventory::{self, Item};
 use crate::verify::{BatchHeader, Difference};
 
@@ -113,6 +114,13 @@ impl Halt {
         Self::other_copy(&id_text(before), &id_text(now))
     }
 
+    /// Describes a topic without an id whose batches show that it is not the copied one.
+    pub(super) fn replaced(finding: &str) -> Self {
+        let reason =
+            format!("the source's topic was deleted and created again, or restored from a backup: {finding}");
+        Self::new(State::SourceRecreated, reason)
+    }
+
     pub(super) fn other_copy(copied: &str, now: &str) -> Self {
         let reason = format!(
             "the copy was made from topic id {copied}, but the source's topic with this name has topic id \
@@ -150,11 +158,13 @@ impl Halt {
     }
 
     pub(super) fn deleted(id: Uuid) -> Self {
-        let reason = format!("the source's topic, which had topic id {}, is deleted", id_text(id));
+        let which =
+            if id.is_nil() { String::new() } else { format!(", which had topic id {},", id_text(id)) };
+        let reason = format!("the source's topic{which} is deleted");
         let remedy = "Keep the copy, promote it or delete it. Then start the mirror again, so that it forgets \
             the topic.";
         // A broker that has just started may not know the topic.
-        Self { remedy, may_heal: !id.is_nil(), ..Self::new(State::SourceRecreated, reason) }
+        Self { remedy, may_heal: true, ..Self::new(State::SourceRecreated, reason) }
     }
 
     pub(super) fn truncated(to: i64, end: i64, last_epoch: i32, source: EpochEnd) -> Self {
@@ -303,6 +313,12 @@ impl Halt {
         }
     }
 
+    pub(super) fn no_epoch_ends() -> Self {
+        let reason =
+            "the source does not support OffsetForLeaderEpoch, so its leader epochs cannot be copied";
+        Self { reason: reason.to_owned(), ..Self::no_epochs() }
+    }
+
     pub(super) fn gave_up(failures: u32, last: &str) -> Self {
         Self::failed(format!("{failures} consecutive attempts failed: {last}"))
     }
@@ -388,6 +404,14 @@ pub(super) fn remedy_of(state: State) -> Option<String> {
 }
 
 impl Trouble {
+    /// Classifies a failed single fetch.
+    pub(super) fn of_stop(side: Side, partition: &Partition, stop: Stop) -> Self {
+        match stop {
+            Stop::Failed(error) => Self::of_cluster(side, &error),
+            stop => Self::Realign(format!("{partition} has changed while it was read: {stop:?}")),
+        }
+    }
+
     /// Classifies a failed request.
     pub(super) fn of_cluster(side: Side, error: &ClusterError) -> Self {
         let who = match side {

@@ -8,9 +8,9 @@ use super::report::Range;
 use crate::cluster::{At, Cluster, ClusterError, Partition};
 use crate::fetch::{FetchOnce, Fetched, Leader, Place, Stop};
 
-/// The time for which a leader may wait for data. Below the end, there usually is some.
+/// The time for which a leader may wait for data at first. Below the end, there usually is some.
 const WAIT: Duration = Duration::from_millis(100);
-/// Number of empty answers after which a range is considered empty without proof.
+/// Number of empty answers after which a log that ends within the range cannot be read.
 const EMPTY_MAX: u32 = 5;
 
 /// Fetches from the first offset of a range on. An empty result means that there is no data in the range.
@@ -29,29 +29,19 @@ pub(super) async fn fetch(
     let mut empty = 0_u32;
     let mut leader_epoch = cluster.partition(partition, false).await.map_err(failed)?.leader_epoch;
     loop {
-        match cluster.fetch_once(partition, place, leader_epoch, how).await {
-            Ok(fetched) if !fetched.batches.is_empty() => return Ok(fetched),
+        match cluster.fetch_patiently(partition, place, leader_epoch, how).await {
             Ok(fetched)
-                if fetched.proves_end
-                    && reaches(fetched.leader, range.to, read_committed)
-                    && cluster.local_start(partition).await.map_err(failed)? <= offset =>
+                if !fetched.batches.is_empty() || reaches(fetched.leader, range.to, read_committed) =>
             {
                 return Ok(fetched);
             }
-            Ok(fetched) => {
+            Ok(_) => {
                 empty = empty.saturating_add(1);
-                match empty >= EMPTY_MAX {
-                    // A cluster without leader epochs cannot prove it.
-                    true if leader_epoch < 0 && reaches(fetched.leader, range.to, read_committed) => {
-                        return Ok(fetched);
-                    }
-                    true => {
-                        let what =
-                            format!("{partition} returned no data at offset {offset} in {empty} attempts");
-                        return Err(ReadError::Failed(what));
-                    }
-                    false => tokio::time::sleep(WAIT).await,
+                if empty >= EMPTY_MAX {
+                    let what = format!("{partition} returned no data at offset {offset} in {empty} attempts");
+                    return Err(ReadError::Failed(what));
                 }
+                tokio::time::sleep(WAIT).await;
             }
             Err(Stop::NewEpoch { epoch }) => leader_epoch = epoch,
             Err(Stop::OutOfRange) => return Err(out_of_range(cluster, partition, offset).await),

@@ -10,6 +10,7 @@ use super::logs::Logs;
 use super::report::{Both, PartitionReport, Range, Side, Verdict};
 use super::shared::Shared;
 use crate::cluster::{At, Cluster, ClusterError, ListedOffset, Partition, PartitionInfo, Producer};
+use crate::old_formats;
 
 /// One partition at both clusters.
 #[derive(Debug, Clone)]
@@ -42,11 +43,23 @@ impl<'a> Pair<'a> {
         }
     }
 
-    /// Adds the reason to the report of a partition that could not be read, if a side reports it as offline.
+    /// Adds the reason to the report of a partition that could not be read, if a side reports it as offline, and to
+    /// that of a copy that begins later than its source.
     pub(super) async fn with_cause(&self, mut report: PartitionReport) -> PartitionReport {
         if report.verdict == Verdict::Undecided {
             for side in [Side::Source, Side::Target] {
                 report.reason = self.explained(side, report.reason).await;
+            }
+        } else if let (Verdict::Diverged, Both { source: Some(source), target: Some(target) }) =
+            (report.verdict, &report.bounds)
+        {
+            let from = self.shared.options.from_offset.map_or(source.start, |from| from.max(source.start));
+            let lacking = from..target.start.min(source.end);
+            let end = old_formats::end(self.clusters.source, &self.partition.source, lacking).await;
+            if let Some(end) = end.ok().filter(|end| *end > from) {
+                let (reason, old) = (&report.reason, old_formats::describe(from..end));
+                report.reason =
+                    format!("{reason}; {old} and cannot be copied; --from-offset {end} verifies the rest");
             }
         }
         report

@@ -5,7 +5,7 @@ use super::compaction::Rules;
 use super::compare::Comparison;
 use super::decide::{Findings, compacted_text, decide, unreadable};
 use super::facts::{self, Compared, Scope};
-use super::logs::{Logs, ReadError, Standing};
+use super::logs::{Feed as _, Logs, ReadError, Standing};
 use super::noted::Noted;
 use super::options::{Options, Sample};
 use super::plan::{Cleanup, Permits};
@@ -229,7 +229,20 @@ impl<'a, L: Logs> Work<'a, L> {
                 return false;
             }
         }
-        true
+        let has_ids = !self.job.stood.source.topic_id.is_nil() && !self.job.stood.target.topic_id.is_nil();
+        has_ids || self.has_same_batch(saved.at.saturating_sub(1)).await
+    }
+
+    /// Returns true if both sides have the same batch at this offset. Without topic ids, only this shows that neither topic
+    /// was created again.
+    async fn has_same_batch(&self, offset: i64) -> bool {
+        let batch = async |side| {
+            let mut feed = self.logs.open(side, Range { from: offset, to: offset.saturating_add(1) }, 0);
+            feed.load().await.ok()?;
+            feed.head().map(|head| head.batch.bytes.clone())
+        };
+        let source = batch(Side::Source).await;
+        source.is_some() && source == batch(Side::Target).await
     }
 
     /// Compares the whole range, beginning with the progress of an earlier run.

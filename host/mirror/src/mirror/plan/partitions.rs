@@ -8,7 +8,8 @@ use super::types::{OpenTransaction, PlannedPartition, PlannedTopic};
 use crate::cluster::{At, Cluster, ClusterError, Partition, TopicInfo};
 use crate::concurrently;
 use crate::fetch::{FetchOnce, Place, Stop};
-use crate::mirror::trouble::{Side, Trouble};
+use crate::mirror::trouble::{Halt, Side, Trouble};
+use crate::old_formats;
 
 /// Number of partitions that are queried at the same time.
 const ASKING_MAX: usize = 64;
@@ -46,6 +47,45 @@ pub(super) async fn check_readable(source: &Cluster, planned: &PlannedTopic) -> 
         Err(Stop::Failed(error)) if error.is_unauthorized() => Err(Trouble::of_cluster(Side::Source, &error)),
         _ => Ok(()),
     }
+}
+
+/// Returns an error if the source lacks a part of Kafka's protocol that a copy needs. A source that is a copy has no leader
+/// epoch until it has data.
+pub(super) async fn check_epochs(
+    source: &Cluster,
+    planned: &PlannedTopic,
+    is_copy: bool,
+) -> Result<(), Trouble> {
+    let Some(first) = planned.partitions.first() else { return Ok(()) };
+    let partition = Partition { topic: planned.topic.clone(), index: first.partition };
+    let of_source = |error| Trouble::of_cluster(Side::Source, &error);
+    let mut epoch = source.partition(&partition, false).await.map_err(of_source)?.leader_epoch;
+    if epoch < 0 {
+        epoch = source.partition(&partition, true).await.map_err(of_source)?.leader_epoch;
+    }
+    if epoch < 0 && !is_copy {
+        return Err(Trouble::Halt(Halt::no_epochs()));
+    }
+    match source.epoch_end(&partition, epoch.max(0)).await {
+        Err(ClusterError::Unsupported(_)) => Err(Trouble::Halt(Halt::no_epoch_ends())),
+        ended => ended.map(drop).map_err(of_source),
+    }
+}
+
+/// Returns for each partition the offset after the old messages with which it begins, or else its start.
+pub(super) async fn starts(source: &Cluster, planned: &PlannedTopic) -> Result<Vec<i64>, Trouble> {
+    let mut asking: Vec<BoxFuture<'_, _>> = Vec::new();
+    for one in &planned.partitions {
+        asking.push(Box::pin(async move {
+            let partition = Partition { topic: planned.topic.clone(), index: one.partition };
+            match old_formats::end(source, &partition, one.source_start..one.source_end).await {
+                // The source has deleted its first messages meanwhile.
+                Err(Stop::OutOfRange) => Ok(one.source_start),
+                end => end.map_err(|stop| Trouble::of_stop(Side::Source, &partition, stop)),
+            }
+        }));
+    }
+    concurrently(ASKING_MAX, asking).await.into_iter().collect()
 }
 
 async fn look(

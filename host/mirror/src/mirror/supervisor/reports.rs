@@ -57,6 +57,8 @@ impl Report {
         let uncopied: BTreeMap<String, _> =
             uncopied.range(place(0)..=place(i32::MAX)).map(|(of, one)| (of.to_string(), one)).collect();
         self.inherited.retain(|item| uncopied.get(&item.name).is_some_and(|one| reported(one).is_none()));
+        let left_out = topic.left_out();
+        self.inherited.retain(|item| left_out.iter().all(|known| known.name != item.name));
         let failed = uncopied.values().filter_map(|one| reported(one));
         let growth = self.grows.then(|| {
             let item = Item::topic(&topic.name, inventory::State::Pending);
@@ -64,7 +66,13 @@ impl Report {
                 .remedy("Stop them, and mirror again.")
         });
         let report = Inventory::report(
-            items.into_iter().chain(failed).chain(growth).chain(self.inherited.clone()).collect(),
+            items
+                .into_iter()
+                .chain(failed)
+                .chain(left_out)
+                .chain(growth)
+                .chain(self.inherited.clone())
+                .collect(),
         );
         (self.has_failed || report != *stored).then_some(report)
     }

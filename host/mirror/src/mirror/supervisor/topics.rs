@@ -12,22 +12,21 @@ use tokio_util::sync::CancellationToken;
 use verbatim_client::BoxFuture;
 
 use super::reports::Report;
-use crate::cluster::{self, Partition, TopicInfo};
+use crate::cluster::{Partition, TopicInfo};
 use crate::concurrently;
 use crate::inventory::{self, ALL, Item};
 use crate::mirror::links::Links;
 use crate::mirror::state::State;
 use crate::mirror::status::Cell;
 use crate::mirror::target::count;
-use crate::mirror::task::Task;
+use crate::mirror::task::{Task, deleted};
 use crate::mirror::tombstones::Tombstones;
 use crate::mirror::topic::{End, Topic};
 use crate::mirror::trouble::{Halt, Pass};
 
 pub(super) use follow::Facts;
 
-/// Number of consecutive checks in which a topic must be missing to count as deleted. A broker that has just
-/// started may not know all topics.
+/// Number of consecutive checks in which a topic must be missing before the mirror finds out whether it is deleted.
 const ABSENT_MAX: u32 = 2;
 /// Number of topics that are checked or changed at the same time.
 const AT_ONCE_MAX: usize = 16;
@@ -152,9 +151,7 @@ impl Topics {
     /// Stops a topic's partitions, including those without a task, until the topic passes all checks again.
     fn halt(&mut self, name: &str, partitions: i32, halt: Halt) {
         let Some(known) = self.known.get_mut(name) else { return };
-        // Without topic ids, another topic of the same name would pass them.
-        let halt =
-            Halt { may_heal: halt.state != State::SourceRecreated || !known.topic.id.is_nil(), ..halt };
+        let halt = Halt { may_heal: true, ..halt };
         known.topic.end(End::Halt(halt.clone()));
         known.stage = Stage::Stopped(halt.clone());
         let running = known.running;
@@ -191,14 +188,15 @@ impl Topics {
         {
             known.absent = known.absent.saturating_add(1);
             known.stage = Stage::Waits("the source does not list the topic".to_owned().into(), known.running);
-            gone.extend((known.absent >= ABSENT_MAX).then(|| (name.clone(), known.topic.id)));
+            gone.extend((known.absent >= ABSENT_MAX).then(|| name.clone()));
         }
-        for (name, id) in gone {
-            // The list also omits topics that this user may not describe.
-            let found = self.links.source.topics(cluster::Topics::Named(std::slice::from_ref(&name))).await;
-            if found.is_ok_and(|found| found.is_empty()) {
-                self.halt(&name, 1, Halt::deleted(id));
-            }
+        // The list also omits topics that this user may not describe, for which a request by name fails.
+        let Ok(unreadable) = self.links.source.unreadable_topics(&gone).await else { return };
+        gone.retain(|name| !unreadable.contains_key(name));
+        for name in deleted(&self.links.source, gone).await.unwrap_or_default() {
+            let Some(topic) = self.known.get(&name).map(|known| Arc::clone(&known.topic)) else { continue };
+            topic.mark_gone();
+            self.halt(&name, 1, Halt::deleted(topic.id));
         }
     }
 

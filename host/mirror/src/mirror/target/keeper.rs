@@ -194,7 +194,7 @@ impl Keeper<'_> {
         }
     }
 
-    pub(super) async fn find(&self, topic: &Topic) -> Result<Option<TopicInfo>, Trouble> {
+    pub(in crate::mirror) async fn find(&self, topic: &Topic) -> Result<Option<TopicInfo>, Trouble> {
         let named = [topic.copy.clone()];
         let found = self.target.topics(Topics::Named(&named)).await;
         let found = found.map_err(|error| Trouble::of_cluster(Side::Target, &error))?;

@@ -70,7 +70,7 @@ impl Topics {
             }
             _ if topic.is_promoted() => self.promote(info),
             Some(reason) => self.halt(&info.name, count(info), Halt::not_renamed(reason)),
-            None if topic.id != info.id => {
+            None if topic.is_other(info.id) => {
                 self.halt(&info.name, count(info), Halt::recreated(topic.id, info.id))
             }
             None => return Some(Check { topic, facts, running, is_created: false }),

@@ -1,0 +1,66 @@
+//! Lets a copy begin after the messages of the old formats 0 and 1, if the operator accepts this.
+
+use std::ops::Range;
+
+use verbatim_wire::exact_producer::{CopyState, SourcePosition};
+
+use super::state::Skipped;
+use super::task::Task;
+use super::trouble::{Halt, Side, Trouble};
+use crate::old_formats;
+
+/// Returns the offset from which on the source can be copied, and records the offsets that are left out.
+pub(super) async fn start(task: &Task, copy: CopyState, source: SourcePosition) -> Result<i64, Trouble> {
+    let may_skip = copy.start == copy.end && task.links.config.target_config.skips_old_formats();
+    // Without the option, only a copy that has already skipped them continues after them.
+    let last = if may_skip { source.end } else { copy.start.min(source.end) };
+    let start = end(task, source.start..last).await?;
+    let reason = (start > source.start).then(|| describe(source.start..start));
+    if task.topic.leave_out(&task.partition, reason.clone())
+        && let Some(reason) = reason
+    {
+        let beginning = format!("partition {}: the source has messages", task.partition.index);
+        task.links.board.forget_notes(&task.topic.name, &beginning);
+        task.links.board.note(&task.topic.name, format!("partition {}: {reason}", task.partition.index));
+        task.cell.skipped(Skipped { from: source.start, to: start, reason });
+    }
+    Ok(start)
+}
+
+/// Decides about old messages at the beginning of a range that is to be copied.
+pub(super) async fn met(task: &Task, range: Range<i64>, is_copy_empty: bool) -> Trouble {
+    if is_copy_empty && task.links.config.target_config.skips_old_formats() {
+        return Trouble::Realign("the source has further messages in an old format".to_owned());
+    }
+    match end(task, range.clone()).await {
+        Ok(end) => Trouble::Halt(Halt::old_format(range.start..end, is_copy_empty)),
+        Err(trouble) => trouble,
+    }
+}
+
+/// Describes old messages that the copy lacks.
+pub(super) fn describe(range: Range<i64>) -> String {
+    format!("{}; they are left out of the copy", old_formats::describe(range))
+}
+
+async fn end(task: &Task, range: Range<i64>) -> Result<i64, Trouble> {
+    let end = old_formats::end(&task.links.source, &task.partition, range).await;
+    end.map_err(|stop| Trouble::of_stop(Side::Source, &task.partition, stop))
+}
+
+impl Halt {
+    /// Describes old messages that stop a partition.
+    pub(super) fn old_format(range: Range<i64>, is_at_start: bool) -> Self {
+        let remedy = match is_at_start {
+            true => {
+                "Use --on-old-format skip to begin the copy after them, or wait until the source has deleted them. If the topic \
+                 still has a message.format.version below 0.11, raise it first."
+            }
+            false => {
+                "They follow newer records. Raise the topic's message.format.version. Once the source has deleted them, delete \
+                 the copy and start the mirror again."
+            }
+        };
+        Self { remedy, ..Self::failed(old_formats::describe(range)) }
+    }
+}

@@ -1,0 +1,159 @@
+//! Recognizes a re-created topic at a source without topic ids (Kafka before 2.8).
+//!
+//! Its leader epochs begin at 0 again, so they may agree with those of the copy. But one leader epoch never has two
+//! different batches at the same offset, and never loses its own batches. A partition without a batch to compare asks
+//! another one of its topic. Between two such checks, the fetcher watches (`fetch/witness.rs` in `host/client`).
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use verbatim_batch::{Header, frames};
+
+use super::aligning::{offset, question};
+use super::comparing::difference;
+use super::peek::{batch_at, batches_from};
+use super::task::Task;
+use super::topic::End;
+use super::trouble::{Halt, Side, Trouble};
+use crate::cluster::{At, Cluster, Partition};
+
+/// The relation between the batches of a copy and its source, unless they contradict each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Evidence {
+    /// Both have the same batch.
+    Same,
+    /// The copy has no batches.
+    Empty,
+    /// The source has deleted all offsets of the copy, which will do the same.
+    Deleted,
+    /// The source has offsets of the copy, but none of its batches.
+    Unmatched,
+}
+
+/// Checks that the source's topic is the one that was copied. Returns true if only a comparison of all keys can tell,
+/// because compaction may have removed every copied batch from the source.
+///
+/// # Errors
+/// A halt, which also ends the other partitions of the topic.
+pub(super) async fn check(task: &Task) -> Result<bool, Trouble> {
+    if !task.topic.id.is_nil() {
+        return Ok(false);
+    }
+    let own = evidence(task).await?;
+    if own == Evidence::Same {
+        return Ok(false);
+    }
+    if let Some(index) = task.topic.witnesses.other_than(task).await?
+        && evidence(&task.sibling(index)).await? == Evidence::Same
+    {
+        return Ok(false);
+    }
+    if own != Evidence::Empty && task.topic.was_gone() {
+        return Err(replaced(task, "it was missing, and now has none of the copied batches"));
+    }
+    Ok(own == Evidence::Unmatched)
+}
+
+/// The partitions of a topic whose copies may have batches.
+#[derive(Debug, Default)]
+pub(super) struct Witnesses {
+    indexes: Mutex<BTreeSet<i32>>,
+    /// True once the partitions that the copy had before this mirror are included. Locked during a search.
+    has_earlier: tokio::sync::Mutex<bool>,
+}
+
+impl Witnesses {
+    pub(super) fn add(&self, index: i32) {
+        self.indexes().insert(index);
+    }
+
+    /// Returns another partition whose copy has batches, if there is one, and forgets empty ones.
+    async fn other_than(&self, task: &Task) -> Result<Option<i32>, Trouble> {
+        let mut has_earlier = self.has_earlier.lock().await;
+        if !*has_earlier {
+            let copy = task.links.keeper().find(&task.topic).await?;
+            self.indexes().extend(copy.iter().flat_map(|copy| &copy.partitions).map(|info| info.index));
+            *has_earlier = true;
+        }
+        // It is removed before the request, so that a write in the meantime adds it again.
+        while let Some(index) = self.take_other(task.partition.index) {
+            let found =
+                bounds(Side::Target, &task.links.target, &Partition { index, ..task.copy.clone() }).await;
+            if !found.as_ref().is_ok_and(Range::is_empty) {
+                self.add(index);
+                return found.map(|_| Some(index));
+            }
+        }
+        drop(has_earlier);
+        Ok(None)
+    }
+
+    fn take_other(&self, own: i32) -> Option<i32> {
+        self.indexes().extract_if(.., |index| *index != own).next()
+    }
+
+    fn indexes(&self) -> MutexGuard<'_, BTreeSet<i32>> {
+        self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+async fn evidence(task: &Task) -> Result<Evidence, Trouble> {
+    let (source, target) = (&task.links.source, &task.links.target);
+    let ours = bounds(Side::Target, target, &task.copy).await?;
+    if ours.is_empty() {
+        return Ok(Evidence::Empty);
+    }
+    let theirs = bounds(Side::Source, source, &task.partition).await?;
+    let common = ours.start.max(theirs.start)..ours.end.min(theirs.end);
+    for place in [common.end.saturating_sub(1), common.start] {
+        if common.contains(&place) && has_same_batch(task, place..common.end).await? {
+            return Ok(Evidence::Same);
+        }
+    }
+    let batch = match batch_at(Side::Target, target, &task.copy, ours.end.saturating_sub(1)).await? {
+        Some(last) => Some(last),
+        None => batch_at(Side::Target, target, &task.copy, ours.start).await?,
+    };
+    let Some(Header { leader_epoch: copied, .. }) = batch else { return Ok(Evidence::Empty) };
+    let epoch = question(Side::Source, source.partition(&task.partition, false)).await?.leader_epoch;
+    if epoch < copied || (epoch == copied && theirs.end < ours.end) {
+        let (index, end) = (task.partition.index, theirs.end);
+        let finding = format!(
+            "partition {index} ends at {end} under leader epoch {epoch}, its copy at {} under leader epoch {copied}",
+            ours.end
+        );
+        return Err(replaced(task, &finding));
+    }
+    Ok(if theirs.start >= ours.end { Evidence::Deleted } else { Evidence::Unmatched })
+}
+
+/// Returns true if the copy has the source's first batch in this range.
+async fn has_same_batch(task: &Task, range: Range<i64>) -> Result<bool, Trouble> {
+    let first = |batches: &[u8]| frames(batches).next().and_then(|frame| frame.header());
+    let theirs = batches_from(Side::Source, &task.links.source, &task.partition, range.start, 1).await?;
+    let Some(their) = first(&theirs).filter(|batch| batch.base_offset < range.end) else { return Ok(false) };
+    let place = range.start.max(their.base_offset);
+    let ours = batches_from(Side::Target, &task.links.target, &task.copy, place, 1).await?;
+    let Some(our) = first(&ours).filter(|batch| Some(batch.base_offset) <= their.last_offset()) else {
+        return Ok(false);
+    };
+    match difference(task, &theirs, &ours).await? {
+        Some(difference) if our.leader_epoch == their.leader_epoch => {
+            Err(replaced(task, &format!("in partition {}, {}", task.partition.index, difference.what)))
+        }
+        difference => Ok(difference.is_none()),
+    }
+}
+
+async fn bounds(side: Side, cluster: &Cluster, partition: &Partition) -> Result<Range<i64>, Trouble> {
+    Ok(offset(side, cluster, partition, At::Earliest).await?
+        ..offset(side, cluster, partition, At::Latest).await?)
+}
+
+/// Ends all partitions of a topic that is not the copied one.
+fn replaced(task: &Task, finding: &str) -> Trouble {
+    let halt = Halt::replaced(finding);
+    task.topic.end(End::Halt(halt.clone()));
+    Trouble::Halt(halt)
+}
