@@ -96,6 +96,10 @@ pub(in super::super) struct MirrorOptions {
     /// well [default: stop]
     #[arg(long, env = "VERBATIM_MIRROR_ON_DIVERGENCE", value_name = "stop|follow")]
     on_divergence: Option<String>,
+    /// Action if a partition begins with messages in the formats 0 or 1: stop it, or begin the copy after them
+    /// [default: stop]
+    #[arg(long, env = "VERBATIM_MIRROR_ON_OLD_FORMAT", value_name = "stop|skip")]
+    on_old_format: Option<String>,
     /// Interval between checks for new topics, partitions and settings [default: 30000]
     #[arg(long, env = "VERBATIM_MIRROR_REFRESH_MS", value_name = "MS")]
     refresh_ms: Option<u64>,
@@ -167,6 +171,7 @@ impl MirrorOptions {
             once: self.once || file.once,
             on_data_lost: self.on_data_lost.or(file.on_data_lost),
             on_divergence: self.on_divergence.or(file.on_divergence),
+            on_old_format: self.on_old_format.or(file.on_old_format),
             refresh_ms: self.refresh_ms.or(file.refresh_ms),
             buffered_bytes_max: self.buffered_bytes_max.or(file.buffered_bytes_max),
             bytes_per_second: self.bytes_per_second.or(file.bytes_per_second),
@@ -278,6 +283,11 @@ impl MirrorOptions {
             Some("follow") => OnDivergence::Follow,
             Some(other) => return Err(wrong(place, "on-divergence", other, "stop or follow")),
         };
+        config.target_config.skip_old_formats(match self.on_old_format.as_deref() {
+            None | Some("stop") => false,
+            Some("skip") => true,
+            Some(other) => return Err(wrong(place, "on-old-format", other, "stop or skip")),
+        });
         if let Some(ms) = self.refresh_ms {
             config.refresh = at_least_1(place, "refresh-ms", ms)?;
         }
