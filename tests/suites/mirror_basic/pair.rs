@@ -20,33 +20,33 @@ use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::tag::{EpochEntry, Marked, RequestTag};
 
 /// The time limit for each step of a mirror.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The property that makes a topic exact.
-pub(super) const EXACT: &[(&str, &str)] = &[("produce.at.offset", "true")];
+pub(crate) const EXACT: &[(&str, &str)] = &[("produce.at.offset", "true")];
 
 /// A source and a target.
-pub(super) struct Pair {
-    pub(super) from: (Home, Host),
-    pub(super) to: (Home, Host),
-    pub(super) source: Client,
-    pub(super) copy: Client,
+pub(crate) struct Pair {
+    pub(crate) from: (Home, Host),
+    pub(crate) to: (Home, Host),
+    pub(crate) source: Client,
+    pub(crate) copy: Client,
 }
 
 impl Pair {
-    pub(super) fn new() -> anyhow::Result<Self> {
+    pub(crate) fn new() -> anyhow::Result<Self> {
         Self::of(Home::new()?, Home::new()?)
     }
 
     /// Starts hosts in these data folders.
-    pub(super) fn of(from: Home, to: Home) -> anyhow::Result<Self> {
+    pub(crate) fn of(from: Home, to: Home) -> anyhow::Result<Self> {
         let (source, copy) = (from.start()?, to.start()?);
         let clients = (Client::connect(source.address())?, Client::connect(copy.address())?);
         Ok(Self { from: (from, source), to: (to, copy), source: clients.0, copy: clients.1 })
     }
 
     /// Returns the configuration of a mirror for these topics that checks for changes frequently.
-    pub(super) fn config(&self, topics: &[&str]) -> anyhow::Result<MirrorConfig> {
+    pub(crate) fn config(&self, topics: &[&str]) -> anyhow::Result<MirrorConfig> {
         let source = ClusterConfig::new([self.from.1.bootstrap()]);
         let target = ClusterConfig::new([self.to.1.bootstrap()]);
         let topics = topics.iter().map(|topic| Regex::new(topic)).collect::<Result<_, _>>()?;
@@ -55,18 +55,18 @@ impl Pair {
     }
 
     /// Mirrors these topics until all partitions have caught up or stopped.
-    pub(super) fn once(&self, topics: &[&str]) -> anyhow::Result<Snapshot> {
+    pub(crate) fn once(&self, topics: &[&str]) -> anyhow::Result<Snapshot> {
         once(self.config(topics)?)
     }
 
     /// Checks that both sides have equal data from the first batch of the copy on, and give equal answers about
     /// offsets and epochs.
-    pub(super) fn check_same(&self, topic: &str, partition: u32) -> anyhow::Result<()> {
+    pub(crate) fn check_same(&self, topic: &str, partition: u32) -> anyhow::Result<()> {
         self.check_copy((topic, partition), topic)
     }
 
     /// Checks a copy with a different name in the same way.
-    pub(super) fn check_copy(&self, (topic, partition): (&str, u32), name: &str) -> anyhow::Result<()> {
+    pub(crate) fn check_copy(&self, (topic, partition): (&str, u32), name: &str) -> anyhow::Result<()> {
         let source = segments::log_bytes(&self.from.0.data(), topic, partition)?;
         let copy = segments::log_bytes(&self.to.0.data(), name, partition)?;
         ensure!(source.ends_with(&copy), "{topic}-{partition}: {} and {} bytes", source.len(), copy.len());
@@ -83,14 +83,14 @@ impl Pair {
     }
 
     /// Checks that the copy has all bytes of the source.
-    pub(super) fn check_whole(&self, topic: &str, partition: u32) -> anyhow::Result<()> {
+    pub(crate) fn check_whole(&self, topic: &str, partition: u32) -> anyhow::Result<()> {
         self.check_same(topic, partition)?;
         let source = segments::log_bytes(&self.from.0.data(), topic, partition)?;
         ensure!(source == segments::log_bytes(&self.to.0.data(), topic, partition)?, "a part of {topic}");
         Ok(())
     }
 
-    pub(super) fn stop(self) -> anyhow::Result<()> {
+    pub(crate) fn stop(self) -> anyhow::Result<()> {
         drop((self.source, self.copy));
         self.from.1.stop()?;
         self.to.1.stop()
@@ -98,7 +98,7 @@ impl Pair {
 }
 
 /// Runs a mirror until it ends.
-pub(super) fn once(config: MirrorConfig) -> anyhow::Result<Snapshot> {
+pub(crate) fn once(config: MirrorConfig) -> anyhow::Result<Snapshot> {
     let runtime = Runtime::new()?;
     runtime.block_on(async {
         let mut mirror = Mirror::start(MirrorConfig { once: true, ..config });
@@ -109,20 +109,20 @@ pub(super) fn once(config: MirrorConfig) -> anyhow::Result<Snapshot> {
 }
 
 /// A running mirror.
-pub(super) struct Running {
+pub(crate) struct Running {
     runtime: Runtime,
     mirror: Mirror,
 }
 
 impl Running {
-    pub(super) fn start(config: MirrorConfig) -> anyhow::Result<Self> {
+    pub(crate) fn start(config: MirrorConfig) -> anyhow::Result<Self> {
         let runtime = Runtime::new()?;
         let mirror = runtime.block_on(async { Mirror::start(config) });
         Ok(Self { runtime, mirror })
     }
 
     /// Waits until the snapshot of the mirror meets a condition.
-    pub(super) fn until(&self, what: &str, wanted: impl Fn(&Snapshot) -> bool) -> anyhow::Result<Snapshot> {
+    pub(crate) fn until(&self, what: &str, wanted: impl Fn(&Snapshot) -> bool) -> anyhow::Result<Snapshot> {
         let found = verbatim_tests::wait_for(what, PATIENCE, || {
             let snapshot = self.mirror.snapshot();
             Ok(wanted(&snapshot).then_some(snapshot))
@@ -131,7 +131,7 @@ impl Running {
     }
 
     /// Waits until a partition is in this state.
-    pub(super) fn until_state(&self, id: (&str, i32), state: State) -> anyhow::Result<PartitionStatus> {
+    pub(crate) fn until_state(&self, id: (&str, i32), state: State) -> anyhow::Result<PartitionStatus> {
         let is_so = |found: &PartitionStatus| found.state == state;
         let what = format!("{state:?} of {id:?}");
         let snapshot = self.until(&what, |snapshot| status(snapshot, id).is_some_and(is_so))?;
@@ -139,19 +139,19 @@ impl Running {
     }
 
     /// Waits until the copy of a partition ends at this offset.
-    pub(super) fn until_end(&self, id: (&str, i32), end: i64) -> anyhow::Result<()> {
+    pub(crate) fn until_end(&self, id: (&str, i32), end: i64) -> anyhow::Result<()> {
         let is_so = |found: &PartitionStatus| found.end == end && found.state == State::CaughtUp;
         let what = format!("end {end} of {id:?}");
         self.until(&what, |snapshot| status(snapshot, id).is_some_and(is_so)).map(drop)
     }
 
-    pub(super) fn stop(self) -> Snapshot {
+    pub(crate) fn stop(self) -> Snapshot {
         self.runtime.block_on(self.mirror.stop())
     }
 }
 
 /// Returns the status of a partition in a snapshot.
-pub(super) fn status<'a>(
+pub(crate) fn status<'a>(
     snapshot: &'a Snapshot,
     (topic, partition): (&str, i32),
 ) -> Option<&'a PartitionStatus> {
@@ -159,18 +159,18 @@ pub(super) fn status<'a>(
 }
 
 /// Returns the states of all partitions, by topic and index.
-pub(super) fn states(snapshot: &Snapshot) -> Vec<(&str, i32, State)> {
+pub(crate) fn states(snapshot: &Snapshot) -> Vec<(&str, i32, State)> {
     snapshot.partitions.iter().map(|found| (found.topic.as_str(), found.partition, found.state)).collect()
 }
 
 /// Returns the status of the only partition in a snapshot.
-pub(super) fn only(snapshot: &Snapshot) -> anyhow::Result<&PartitionStatus> {
+pub(crate) fn only(snapshot: &Snapshot) -> anyhow::Result<&PartitionStatus> {
     ensure!(snapshot.partitions.len() == 1, "{snapshot:#?}");
     snapshot.partitions.first().context("none")
 }
 
 /// Writes this number of ordinary batches.
-pub(super) fn produce(client: &Client, id: (&str, i32), batches: i32) -> anyhow::Result<()> {
+pub(crate) fn produce(client: &Client, id: (&str, i32), batches: i32) -> anyhow::Result<()> {
     for number in 0..batches {
         let value = format!("value {number}");
         let answer = client.produce(id, None, &batch(0, 0, &[&value, "b", &value])?)?;
@@ -181,19 +181,19 @@ pub(super) fn produce(client: &Client, id: (&str, i32), batches: i32) -> anyhow:
 
 /// The changes of one exact request: batches with base offset, epoch and records, epoch entries, and the end.
 #[derive(Default)]
-pub(super) struct Step<'a> {
-    pub(super) at: (i64, i32),
-    pub(super) batches: &'a [(i64, i32, &'a [&'a str])],
-    pub(super) entries: &'a [(i32, i64)],
-    pub(super) end_to: Option<i64>,
-    pub(super) truncate_to: Option<i64>,
-    pub(super) epoch: i32,
-    pub(super) start: i64,
-    pub(super) end: i64,
+pub(crate) struct Step<'a> {
+    pub(crate) at: (i64, i32),
+    pub(crate) batches: &'a [(i64, i32, &'a [&'a str])],
+    pub(crate) entries: &'a [(i32, i64)],
+    pub(crate) end_to: Option<i64>,
+    pub(crate) truncate_to: Option<i64>,
+    pub(crate) epoch: i32,
+    pub(crate) start: i64,
+    pub(crate) end: i64,
 }
 
 /// Applies these changes to an exact source topic.
-pub(super) fn write(client: &Client, id: (&str, i32), step: &Step<'_>) -> anyhow::Result<()> {
+pub(crate) fn write(client: &Client, id: (&str, i32), step: &Step<'_>) -> anyhow::Result<()> {
     let batches: Vec<Vec<u8>> = step
         .batches
         .iter()
@@ -210,7 +210,7 @@ pub(super) fn write(client: &Client, id: (&str, i32), step: &Step<'_>) -> anyhow
     Ok(())
 }
 
-pub(in super::super) fn delete_records(
+pub(crate) fn delete_records(
     client: &Client,
     topic: &str,
     partition: i32,
@@ -226,7 +226,7 @@ pub(in super::super) fn delete_records(
     Ok(())
 }
 
-pub(super) fn delete_topic(client: &Client, topic: &str) -> anyhow::Result<()> {
+pub(crate) fn delete_topic(client: &Client, topic: &str) -> anyhow::Result<()> {
     let request = DeleteTopicsRequest::default()
         .with_timeout_ms(30_000)
         .with_topic_names(vec![name(topic)])
@@ -241,7 +241,7 @@ pub(super) fn delete_topic(client: &Client, topic: &str) -> anyhow::Result<()> {
 }
 
 /// Sets a property, or removes it if there is no value, either as an ordinary client or with the tag of a mirror.
-pub(super) fn alter(
+pub(crate) fn alter(
     client: &Client,
     topic: &str,
     change: (&str, Option<&str>),
@@ -265,10 +265,10 @@ pub(super) fn alter(
     Ok(())
 }
 
-pub(super) fn name(text: &str) -> TopicName {
+pub(crate) fn name(text: &str) -> TopicName {
     TopicName(self::text(text))
 }
 
-pub(super) fn text(text: &str) -> StrBytes {
+pub(crate) fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
