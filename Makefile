@@ -49,12 +49,14 @@ check: setup ## check formatting, run clippy and the fast tests; for use during 
 tools: ## install the test tools (Apache Kafka, clients, their test suites, Prometheus); tests without their tool are skipped
 	@for tool in kcat kerberos kafka python node go prometheus; do sh tests/tools/$$tool.sh || true; done
 	@sh tests/tools/kafka-version.sh 3.7.2 || true
+	@sh tests/tools/zookeeper.sh 2.8.2 || true
 	@for suite in franz-go kafka-python; do sh tests/compat/$$suite.sh || true; done
 
 soak: setup tools ## compare the Rust API with the last release, and run all tests at their full length
 	@sh tests/tools/semver.sh
 	@sh tests/tools/chromium.sh || true
 	@sh tests/tools/kafka-version.sh 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 || true
+	@sh tests/tools/zookeeper.sh 3.6.2 2.4.1 2.1.1 || true
 	@VERBATIM_SOAK=1 sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast -- --nocapture --include-ignored --skip manual_
 
 bench: build ## run the benchmarks, or one of them, as in `make bench BENCH=mirrormaker`

@@ -7,6 +7,7 @@ pub mod premise;
 pub mod secured;
 mod shared;
 pub mod sources;
+pub mod zookeeper;
 
 use crate::client::Client;
 use crate::host::free_address;

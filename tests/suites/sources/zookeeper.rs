@@ -1,0 +1,129 @@
+//! Real brokers with ZooKeeper.
+
+use super::{config, expect};
+use crate::mirror_basic::pair::{PATIENCE, Running};
+use anyhow::Context;
+use verbatim_mirror::mirror::state::State;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::batch;
+use verbatim_tests::host::{Home, Host};
+use verbatim_tests::kafka::zookeeper::{OldKafka, produce, recreate};
+use verbatim_tests::{not_run, segments, soak, wait_for};
+
+/// The setting for record batches at a broker whose default is an old format.
+const BATCHES: &[(&str, &str)] = &[("message.format.version", "2.1")];
+
+#[test]
+fn kafka_2_8_is_mirrored_through_an_upgrade() -> anyhow::Result<()> {
+    through_an_upgrade("2.8.2", "2.7")
+}
+
+#[test]
+fn other_versions_are_mirrored_through_an_upgrade() -> anyhow::Result<()> {
+    if !soak() {
+        not_run("Kafka 2.1, 2.4 and 3.6, which `make soak` covers");
+        return Ok(());
+    }
+    [("2.1.1", "2.1"), ("2.4.1", "2.4"), ("3.6.2", "2.7")]
+        .into_iter()
+        .try_for_each(|(version, protocol)| through_an_upgrade(version, protocol).context(version))
+}
+
+/// Writes this number of batches with two records each.
+fn fill(client: &Client, topic: &str, batches: usize, value: &str) -> anyhow::Result<()> {
+    (0..batches).try_for_each(|number| produce(client, topic, &batch(0, 0, &[value, &number.to_string()])?))
+}
+
+/// Starts a broker with an earlier protocol, which has no topic ids, and with the old message format 1 as its default.
+/// Restarts it without these settings while a mirror runs.
+fn through_an_upgrade(version: &str, protocol: &str) -> anyhow::Result<()> {
+    let Some(mut kafka) = OldKafka::new(version)? else { return Ok(()) };
+    let protocol = format!("inter.broker.protocol.version={protocol}");
+    let client = kafka.start(&[&protocol, "log.message.format.version=0.10.2"])?;
+    let (source, home) = (kafka.bootstrap(), Home::new()?);
+    let host = home.start()?;
+    let format_0 = [("message.format.version", "0.9.0")];
+    for (topic, settings) in
+        [("stays", BATCHES), ("early", BATCHES), ("late", BATCHES), ("mixed", &[]), ("old", &format_0)]
+    {
+        client.create_topic(topic, 1, settings)?;
+        fill(&client, topic, 5, "first")?;
+    }
+    let mirror = Running::start(config(&source, &host, "stays|early|late")?)?;
+    let replace = |client: &Client, topic| {
+        mirror.until_end((topic, 0), 10)?;
+        recreate(client, topic, BATCHES)?;
+        fill(client, topic, 9, "other")?;
+        mirror.until_state((topic, 0), State::SourceRecreated).map(drop)
+    };
+    replace(&client, "early")?;
+    mirror.until_end(("stays", 0), 10)?;
+    kafka.stop()?;
+    let client = kafka.start(&[])?;
+    fill(&client, "stays", 5, "second")?;
+    mirror.until_end(("stays", 0), 20)?;
+    replace(&client, "late")?;
+    mirror.stop();
+    let copy = Client::connect(host.address())?;
+    assert_eq!((copy.latest(("early", 0))?.0, copy.latest(("late", 0))?.0), (10, 10));
+    assert_eq!(copy.fetch_all(("stays", 0), 0)?, segments::log_bytes(&kafka.data(), "stays", 0)?);
+    expect((&source, &host), "mirror --topics stays --once", 0, &[])?;
+    expect((&source, &host), "verify --topics stays", 0, &["identical"])?;
+    fill(&client, "mixed", 3, "second")?;
+    old_formats((&source, &host))?;
+    assert_eq!((copy.earliest(("mixed", 0))?.0, copy.latest(("mixed", 0))?.0), (10, 16));
+    host.stop()
+}
+
+/// Checks the commands for the topic `mixed`, whose first ten offsets have format 1, and `old`, which has only format 0.
+fn old_formats(sides: (&str, &Host)) -> anyhow::Result<()> {
+    let old = "old formats 0 or 1 from offset 0, which end before offset 10";
+    for topic in ["mixed", "old"] {
+        let mirror = |options: &str| format!("mirror --topics {topic} {options}");
+        expect(sides, &mirror("--dry-run"), 1, &[old, "--on-old-format skip"])?;
+        expect(sides, &mirror("--dry-run --on-old-format skip"), 0, &[old, "left out"])?;
+        expect(sides, &mirror("--once"), 1, &[old, "--on-old-format skip"])?;
+        expect(sides, &mirror("--once --on-old-format skip"), 0, &[old, "left out"])?;
+        expect(sides, &mirror("--once"), 0, &[old, "left out"])?;
+        expect(sides, &format!("verify --topics {topic}"), 1, &[old, "--from-offset 10"])?;
+    }
+    expect(sides, "verify --topics mixed --from-offset 10", 0, &["identical"])?;
+    expect(sides, "promote mixed", 0, &[old, "left out"])
+}
+
+#[test]
+fn tiered_storage_of_kafka_3_6_is_mirrored_and_verified() -> anyhow::Result<()> {
+    if !soak() {
+        not_run("Kafka 3.6, which `make soak` covers");
+        return Ok(());
+    }
+    let Some(mut kafka) = OldKafka::new("3.6.2")? else { return Ok(()) };
+    let remote = tempfile::tempdir()?;
+    let client = kafka.start(&[
+        "remote.log.storage.system.enable=true",
+        "remote.log.storage.manager.class.name=SlowFolder",
+        &format!("rsm.config.folder={}", remote.path().display()),
+        "remote.log.metadata.manager.listener.name=PLAINTEXT",
+        "rlmm.config.remote.log.metadata.topic.replication.factor=1",
+        "rlmm.config.remote.log.metadata.topic.num.partitions=1",
+        "remote.log.manager.task.interval.ms=500",
+        "log.retention.check.interval.ms=500",
+    ])?;
+    let settings =
+        [("remote.storage.enable", "true"), ("local.retention.ms", "1000"), ("segment.bytes", "1048576")];
+    client.create_topic("tiered", 1, &settings)?;
+    fill(&client, "tiered", 40, &"x".repeat(100_000))?;
+    let first = segments::folder(&kafka.data(), "tiered", 0)?.join(format!("{:020}.log", 0));
+    wait_for("end of local retention", PATIENCE * 3, || Ok((!first.exists()).then_some(())))
+        .with_context(|| kafka.log())?;
+    let (source, home) = (kafka.bootstrap(), Home::new()?);
+    let host = home.start()?;
+    for command in
+        ["mirror --topics tiered --dry-run", "mirror --topics tiered --once", "verify --topics tiered"]
+    {
+        expect((&source, &host), command, 0, &[])?;
+    }
+    let copied = Client::connect(host.address())?.fetch_all(("tiered", 0), 0)?;
+    assert_eq!(segments::headers(&copied)?.len(), 40);
+    host.stop()
+}
