@@ -46,6 +46,7 @@ mod runbooks;
 mod secured;
 mod secured_host;
 mod serve;
+mod sources;
 mod status_page;
 mod tidy;
 mod verify;
