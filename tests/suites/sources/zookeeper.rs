@@ -63,6 +63,14 @@ fn through_an_upgrade(version: &str, protocol: &str) -> anyhow::Result<()> {
     fill(&client, "stays", 5, "second")?;
     mirror.until_end(("stays", 0), 20)?;
     replace(&client, "late")?;
+    let epochs = || segments::leader_epochs(&segments::folder(&kafka.data(), "stays", 0)?);
+    let before = epochs()?;
+    kafka.reassign("stays")?;
+    wait_for("new leader epoch", PATIENCE, || {
+        fill(&client, "stays", 1, "third")?;
+        Ok((epochs()? != before).then_some(()))
+    })?;
+    mirror.until_end(("stays", 0), client.latest(("stays", 0))?.0)?;
     mirror.stop();
     let copy = Client::connect(host.address())?;
     assert_eq!((copy.latest(("early", 0))?.0, copy.latest(("late", 0))?.0), (10, 10));

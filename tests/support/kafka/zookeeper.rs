@@ -84,6 +84,19 @@ impl OldKafka {
         run::wait(broker, PATIENCE).map(drop)
     }
 
+    /// Begins to add a replica to the first partition of a topic. This never ends, because its broker does not exist.
+    ///
+    /// # Errors
+    /// Fails if ZooKeeper refuses it.
+    pub fn reassign(&self, topic: &str) -> anyhow::Result<()> {
+        let plan =
+            format!(r#"{{"version":1,"partitions":[{{"topic":"{topic}","partition":0,"replicas":[1,2]}}]}}"#);
+        let (class, server) = ("org.apache.zookeeper.ZooKeeperMain", self.zookeeper_address.to_string());
+        self.java
+            .succeed(&[class, "-server", &server, "create", "/admin/reassign_partitions", &plan])
+            .map(drop)
+    }
+
     /// Returns the address of the broker for command lines.
     pub fn bootstrap(&self) -> String {
         self.address.to_string()

@@ -1,22 +1,31 @@
 //! The size of answers that the consumer quota of a cluster lets through.
 //!
 //! Before Kafka 2.6, a broker discards each answer that is larger than the quota allows in its window, and does not
-//! send a smaller one instead (KAFKA-9677). So requests shrink after each discarded answer, and grow again with data.
+//! send a smaller one instead (KAFKA-9677). So requests shrink if answers are discarded for some seconds, and grow again
+//! with data. Shorter pauses are normal for a client at its quota.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// The minimum size of a request in bytes. The first batch is returned whole in any case.
 const BYTES_MIN: usize = 16 * 1024;
+/// The time without data after which requests shrink.
+const SHRINK_AFTER: Duration = Duration::from_secs(3);
+/// Kafka's default window for quotas, in seconds. An answer of twice the allowed size is throttled for this time.
+const WINDOW_SECONDS: u64 = 10;
 
 /// The maximum size of an answer to Fetch.
-#[derive(Debug)]
-pub(crate) struct Allowance(AtomicUsize);
+#[derive(Debug, Default)]
+pub(crate) struct Allowance(Mutex<State>);
 
-impl Default for Allowance {
-    fn default() -> Self {
-        Self(AtomicUsize::new(usize::MAX))
-    }
+#[derive(Debug, Default)]
+struct State {
+    /// `None` until a quota has required a limit.
+    bytes: Option<usize>,
+    /// The time since which answers of the present size are discarded.
+    discarded_since: Option<Instant>,
 }
 
 impl Allowance {
@@ -27,15 +36,25 @@ impl Allowance {
         consumer_byte_rate of this client, so that it allows the largest batch within ten seconds";
 
     pub(crate) fn bytes(&self) -> usize {
-        self.0.load(Ordering::Relaxed)
+        self.state().bytes.unwrap_or(usize::MAX)
     }
 
     /// Records an answer with this number of bytes to a request for at most `asked` bytes.
     pub(crate) fn answered(&self, asked: usize, bytes: usize, throttle: Duration) {
-        match (bytes, throttle.is_zero()) {
-            (0, false) => _ = self.0.fetch_min((asked / 2).max(BYTES_MIN), Ordering::Relaxed),
-            (1.., true) => self.0.store(self.bytes().saturating_add(self.bytes() / 4), Ordering::Relaxed),
-            _ => {}
+        let mut state = self.state();
+        if bytes > 0 {
+            *state =
+                State { bytes: state.bytes.map(|max| max.saturating_add(bytes / 4)), discarded_since: None };
+        } else if !throttle.is_zero()
+            && state.discarded_since.get_or_insert_with(Instant::now).elapsed() + throttle >= SHRINK_AFTER
+        {
+            let divisor = usize::try_from(2 + throttle.as_secs() / WINDOW_SECONDS).unwrap_or(usize::MAX);
+            let smaller = asked.min(state.bytes.unwrap_or(asked)) / divisor;
+            *state = State { bytes: Some(smaller.max(BYTES_MIN)), discarded_since: None };
         }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -17,6 +17,8 @@ use crate::BoxFuture;
 
 /// The first version that does not create the requested topics.
 const VERSION_MIN: i16 = 4;
+/// The number of epochs that are tried above one that may be outdated. A reassignment begins only a few.
+const STALE_EPOCHS_MAX: i32 = 64;
 
 /// Metadata requests. Callers that arrive during a request share the next one.
 #[derive(Debug, Default)]
@@ -96,7 +98,7 @@ impl Cluster {
         let mut info = self.known().partition(partition).unwrap_or_else(|| Err(unanswered()))?;
         if info.leader_epoch >= 0
             && self.inner.has_stale_epochs.load(Ordering::Relaxed)
-            && let Some(epoch) = self.own_epoch(partition, info.leader).await
+            && let Some(epoch) = self.accepted_epoch(partition, info).await
             && epoch > info.leader_epoch
         {
             info.leader_epoch = epoch;
@@ -105,11 +107,17 @@ impl Cluster {
         Ok(info)
     }
 
-    /// Returns the epoch that a leader itself reports with the end of its log.
-    async fn own_epoch(&self, partition: &Partition, leader: i32) -> Option<i32> {
-        let link = self.known().node(leader).ok()?;
-        let answer = self.ask(&link, 1, &ask::list_offsets(partition, -1, At::Latest, false)).await.ok()?;
-        Some(ask::listed(answer, partition).ok()??.leader_epoch)
+    /// Returns the first epoch from the reported one on that the leader does not refuse as outdated, if it accepts it.
+    async fn accepted_epoch(&self, partition: &Partition, info: PartitionInfo) -> Option<i32> {
+        let link = self.known().node(info.leader).ok()?;
+        for epoch in info.leader_epoch..=info.leader_epoch.saturating_add(STALE_EPOCHS_MAX) {
+            let request = ask::list_offsets(partition, epoch, At::Latest, false);
+            match ask::listed(self.ask(&link, 1, &request).await.ok()?, partition) {
+                Err(code) if code == ErrorCode::FencedLeaderEpoch.number() => {}
+                listed => return listed.ok().map(|_| epoch),
+            }
+        }
+        None
     }
 
     /// Returns a partition that has a leader, and the leader's link.

@@ -82,7 +82,7 @@ async fn metadata_without_brokers_does_not_show_that_topics_are_missing() {
 }
 
 #[tokio::test]
-async fn the_leader_tells_its_epoch_while_metadata_is_outdated_by_a_reassignment() {
+async fn the_leader_epoch_is_found_while_metadata_is_outdated_by_a_reassignment() {
     let brokers = old(7, vec![Log::new(1).filled(3, 100)]).await;
     let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
     read_to(&mut followed, 3).await;
@@ -99,16 +99,16 @@ async fn the_leader_tells_its_epoch_while_metadata_is_outdated_by_a_reassignment
 async fn requests_shrink_until_a_quota_lets_their_answers_through() {
     let brokers = old(7, vec![Log::new(1).filled(300, 1_000)]).await;
     brokers.bend(|_, mut answer| {
-        if only(&mut answer).records.as_ref().map_or(0, Bytes::len) > 40_000 {
+        if only(&mut answer).records.as_ref().map_or(0, Bytes::len) > 70_000 {
             answer.responses.clear();
-            answer.throttle_time_ms = 2;
+            answer.throttle_time_ms = 1_000;
         }
         Some(answer)
     });
-    let config = FetchConfig { answer_bytes_max: 1 << 20, partition_bytes_max: 1 << 20, ..fetch_config() };
+    let config = FetchConfig { answer_bytes_max: 1 << 17, partition_bytes_max: 1 << 17, ..fetch_config() };
     let mut followed = Fetcher::start(cluster(&brokers), config).follow(partition(0), place(0), 0);
     assert!(read_to(&mut followed, 300).await == brokers.log(0).bytes_from(0));
-    let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1 << 20, read_committed: false };
+    let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1 << 17, read_committed: false };
     assert!(cluster(&brokers).fetch_once(&partition(0), place(0), 0, how).await.unwrap().next.offset > 0);
 }
 

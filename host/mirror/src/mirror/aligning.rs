@@ -9,13 +9,13 @@ use verbatim_wire::tag::EpochEntry;
 
 use super::comparing::{Copied, compare};
 use super::config::{OnDataLost, OnDivergence};
-use super::peek::batch_at;
+use super::peek::{batch_at, offset, question};
 use super::state::Skipped;
 use super::task::Task;
 use super::tombstones::Tombstones;
 use super::trouble::{Halt, Side, Trouble};
 use super::{left_out, lineage};
-use crate::cluster::{At, Cluster, ClusterError, Partition};
+use crate::cluster::{At, ClusterError};
 
 /// The position at which a copy continues.
 #[derive(Debug)]
@@ -315,25 +315,6 @@ async fn history_before(task: &Task, offset: i64) -> Result<Option<EpochEntry>, 
     question(Side::Target, target.partition(&task.copy, true)).await?;
     let (_, entries) = question(Side::Target, target.epochs(&task.copy, -1)).await?;
     Ok(entries.into_iter().rev().find(|entry| entry.start < offset))
-}
-
-pub(super) async fn offset(
-    side: Side,
-    cluster: &Cluster,
-    partition: &Partition,
-    at: At,
-) -> Result<i64, Trouble> {
-    let listed = question(side, cluster.list_offset(partition, at, false)).await?;
-    listed
-        .map(|listed| listed.offset)
-        .ok_or_else(|| Trouble::Pass(format!("{partition}: no offset {at:?}").into()))
-}
-
-pub(super) async fn question<T>(
-    side: Side,
-    asked: impl Future<Output = Result<T, ClusterError>>,
-) -> Result<T, Trouble> {
-    asked.await.map_err(|error| Trouble::of_cluster(side, &error))
 }
 
 /// Sends OffsetForLeaderEpoch to both sides.

@@ -4,15 +4,12 @@
 //! different batches at the same offset, and never loses its own batches. A partition without a batch to compare asks
 //! another one of its topic. Between two such checks, the fetcher watches (`fetch/witness.rs` in `host/client`).
 
-use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use verbatim_batch::{Header, frames};
 
-use super::aligning::{offset, question};
 use super::comparing::difference;
-use super::peek::{batch_at, batches_from};
+use super::peek::{batch_at, batches_from, offset, question};
 use super::task::Task;
 use super::topic::End;
 use super::trouble::{Halt, Side, Trouble};
@@ -44,7 +41,7 @@ pub(super) async fn check(task: &Task) -> Result<bool, Trouble> {
     if own == Evidence::Same {
         return Ok(false);
     }
-    if let Some(index) = task.topic.witnesses.other_than(task).await?
+    if let Some(index) = witness(task).await?
         && evidence(&task.sibling(index)).await? == Evidence::Same
     {
         return Ok(false);
@@ -55,47 +52,25 @@ pub(super) async fn check(task: &Task) -> Result<bool, Trouble> {
     Ok(own == Evidence::Unmatched)
 }
 
-/// The partitions of a topic whose copies may have batches.
-#[derive(Debug, Default)]
-pub(super) struct Witnesses {
-    indexes: Mutex<BTreeSet<i32>>,
-    /// True once the partitions that the copy had before this mirror are included. Locked during a search.
-    has_earlier: tokio::sync::Mutex<bool>,
-}
-
-impl Witnesses {
-    pub(super) fn add(&self, index: i32) {
-        self.indexes().insert(index);
+/// Returns another partition of the topic whose copy has batches, if there is one, and forgets empty ones.
+async fn witness(task: &Task) -> Result<Option<i32>, Trouble> {
+    let witnesses = &task.topic.witnesses;
+    let mut has_earlier = witnesses.has_earlier.lock().await;
+    if !*has_earlier {
+        let copy = task.links.keeper().find(&task.topic).await?;
+        copy.iter().flat_map(|copy| &copy.partitions).for_each(|info| witnesses.add(info.index));
+        *has_earlier = true;
     }
-
-    /// Returns another partition whose copy has batches, if there is one, and forgets empty ones.
-    async fn other_than(&self, task: &Task) -> Result<Option<i32>, Trouble> {
-        let mut has_earlier = self.has_earlier.lock().await;
-        if !*has_earlier {
-            let copy = task.links.keeper().find(&task.topic).await?;
-            self.indexes().extend(copy.iter().flat_map(|copy| &copy.partitions).map(|info| info.index));
-            *has_earlier = true;
+    // It is removed before the request, so that a write in the meantime adds it again.
+    while let Some(index) = witnesses.take_other(task.partition.index) {
+        let found = bounds(Side::Target, &task.links.target, &Partition { index, ..task.copy.clone() }).await;
+        if !found.as_ref().is_ok_and(Range::is_empty) {
+            witnesses.add(index);
+            return found.map(|_| Some(index));
         }
-        // It is removed before the request, so that a write in the meantime adds it again.
-        while let Some(index) = self.take_other(task.partition.index) {
-            let found =
-                bounds(Side::Target, &task.links.target, &Partition { index, ..task.copy.clone() }).await;
-            if !found.as_ref().is_ok_and(Range::is_empty) {
-                self.add(index);
-                return found.map(|_| Some(index));
-            }
-        }
-        drop(has_earlier);
-        Ok(None)
     }
-
-    fn take_other(&self, own: i32) -> Option<i32> {
-        self.indexes().extract_if(.., |index| *index != own).next()
-    }
-
-    fn indexes(&self) -> MutexGuard<'_, BTreeSet<i32>> {
-        self.indexes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+    drop(has_earlier);
+    Ok(None)
 }
 
 async fn evidence(task: &Task) -> Result<Evidence, Trouble> {

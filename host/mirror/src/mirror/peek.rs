@@ -1,4 +1,4 @@
-//! Reads a few batches of one partition for comparisons.
+//! Reads a few batches and offsets of one partition for comparisons.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use verbatim_batch::{Header, frames};
 
 use super::trouble::{Side, Trouble};
-use crate::cluster::{Cluster, Partition};
+use crate::cluster::{At, Cluster, ClusterError, Partition};
 use crate::fetch::{FetchOnce, Place};
 
 /// The first batch is always returned whole (KIP-74), and is sufficient.
@@ -39,4 +39,25 @@ pub(super) async fn batches_from(
     let epoch = info.map_err(|error| Trouble::of_cluster(side, &error))?.leader_epoch;
     let fetched = cluster.fetch_patiently(partition, place, epoch, how).await;
     Ok(fetched.map_err(|stop| Trouble::of_stop(side, partition, stop))?.batches)
+}
+
+/// Returns an offset that every log has.
+pub(super) async fn offset(
+    side: Side,
+    cluster: &Cluster,
+    partition: &Partition,
+    at: At,
+) -> Result<i64, Trouble> {
+    let listed = question(side, cluster.list_offset(partition, at, false)).await?;
+    listed
+        .map(|listed| listed.offset)
+        .ok_or_else(|| Trouble::Pass(format!("{partition}: no offset {at:?}").into()))
+}
+
+/// Waits for the answer of a side, and classifies its failure.
+pub(super) async fn question<T>(
+    side: Side,
+    asked: impl Future<Output = Result<T, ClusterError>>,
+) -> Result<T, Trouble> {
+    asked.await.map_err(|error| Trouble::of_cluster(side, &error))
 }

@@ -9,7 +9,6 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::lineage::Witnesses;
 use super::trouble::Halt;
 use crate::cluster::{Partition, TopicSettings};
 use crate::inventory::{Item, Kind, State};
@@ -49,6 +48,29 @@ pub(super) struct Topic {
     pub(super) witnesses: Witnesses,
     /// The reasons why copies begin later than their source.
     left_out: std::sync::Mutex<BTreeMap<Partition, String>>,
+}
+
+/// The partitions of a topic whose copies may have batches, by which a topic without an id is recognized.
+#[derive(Debug, Default)]
+pub(super) struct Witnesses {
+    indexes: std::sync::Mutex<BTreeSet<i32>>,
+    /// True once the partitions that the copy had before this mirror are included. Locked during a search.
+    pub(super) has_earlier: Mutex<bool>,
+}
+
+impl Witnesses {
+    pub(super) fn add(&self, index: i32) {
+        self.indexes.lock().unwrap_or_else(PoisonError::into_inner).insert(index);
+    }
+
+    /// Removes and returns a partition other than this one.
+    pub(super) fn take_other(&self, own: i32) -> Option<i32> {
+        self.indexes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .extract_if(.., |index| *index != own)
+            .next()
+    }
 }
 
 impl Topic {
