@@ -43,26 +43,32 @@ fn through_an_upgrade(version: &str, protocol: &str) -> anyhow::Result<()> {
     let (source, home) = (kafka.bootstrap(), Home::new()?);
     let host = home.start()?;
     let format_0 = [("message.format.version", "0.9.0")];
-    for (topic, settings) in
-        [("stays", BATCHES), ("early", BATCHES), ("late", BATCHES), ("mixed", &[]), ("old", &format_0)]
-    {
+    for (topic, settings) in [
+        ("stays", BATCHES),
+        ("early", BATCHES),
+        ("downgraded", BATCHES),
+        ("late", BATCHES),
+        ("mixed", &[]),
+        ("old", &format_0),
+    ] {
         client.create_topic(topic, 1, settings)?;
         fill(&client, topic, 5, "first")?;
     }
-    let mirror = Running::start(config(&source, &host, "stays|early|late")?)?;
-    let replace = |client: &Client, topic| {
+    let mirror = Running::start(config(&source, &host, "stays|early|downgraded|late")?)?;
+    let replace = |client: &Client, topic, settings| {
         mirror.until_end((topic, 0), 10)?;
-        recreate(client, topic, BATCHES)?;
+        recreate(client, topic, settings)?;
         fill(client, topic, 9, "other")?;
         mirror.until_state((topic, 0), State::SourceRecreated).map(drop)
     };
-    replace(&client, "early")?;
+    replace(&client, "early", BATCHES)?;
+    replace(&client, "downgraded", &[])?;
     mirror.until_end(("stays", 0), 10)?;
     kafka.stop()?;
     let client = kafka.start(&[])?;
     fill(&client, "stays", 5, "second")?;
     mirror.until_end(("stays", 0), 20)?;
-    replace(&client, "late")?;
+    replace(&client, "late", BATCHES)?;
     let epochs = || segments::leader_epochs(&segments::folder(&kafka.data(), "stays", 0)?);
     let before = epochs()?;
     kafka.reassign("stays")?;

@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use verbatim_wire::exact_producer::{CopyState, SourcePosition};
 
+use super::lineage;
 use super::state::Skipped;
 use super::task::Task;
 use super::trouble::{Halt, Side, Trouble};
@@ -29,7 +30,9 @@ pub(super) async fn start(task: &Task, copy: CopyState, source: SourcePosition) 
 
 /// Decides about old messages at the beginning of a range that is to be copied.
 pub(super) async fn met(task: &Task, range: Range<i64>, is_copy_empty: bool) -> Trouble {
-    if is_copy_empty && task.links.config.target_config.skips_old_formats() {
+    if let Err(trouble) = lineage::check(task).await {
+        return trouble;
+    } else if is_copy_empty && task.links.config.target_config.skips_old_formats() {
         return Trouble::Realign("the source has further messages in an old format".to_owned());
     }
     match end(task, range.clone()).await {

@@ -9,7 +9,7 @@ use std::ops::Range;
 use verbatim_batch::{Header, frames};
 
 use super::comparing::difference;
-use super::peek::{batch_at, batches_from, offset, question};
+use super::peek::{batch_at, batches_from, offset, question, read};
 use super::task::Task;
 use super::topic::End;
 use super::trouble::{Halt, Side, Trouble};
@@ -106,7 +106,19 @@ async fn evidence(task: &Task) -> Result<Evidence, Trouble> {
 /// Returns true if the copy has the source's first batch in this range.
 async fn has_same_batch(task: &Task, range: Range<i64>) -> Result<bool, Trouble> {
     let first = |batches: &[u8]| frames(batches).next().and_then(|frame| frame.header());
-    let theirs = batches_from(Side::Source, &task.links.source, &task.partition, range.start, 1).await?;
+    let theirs =
+        read(&task.links.source, &task.partition, range.start, 1).await.map_err(|stop| {
+            match stop.is_old_format() {
+                true => replaced(
+                    task,
+                    &format!(
+                        "partition {} has an old message format at a copied offset",
+                        task.partition.index
+                    ),
+                ),
+                false => Trouble::of_stop(Side::Source, &task.partition, stop),
+            }
+        })?;
     let Some(their) = first(&theirs).filter(|batch| batch.base_offset < range.end) else { return Ok(false) };
     let place = range.start.max(their.base_offset);
     let ours = batches_from(Side::Target, &task.links.target, &task.copy, place, 1).await?;

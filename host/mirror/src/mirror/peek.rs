@@ -7,7 +7,7 @@ use verbatim_batch::{Header, frames};
 
 use super::trouble::{Side, Trouble};
 use crate::cluster::{At, Cluster, ClusterError, Partition};
-use crate::fetch::{FetchOnce, Place};
+use crate::fetch::{FetchOnce, Place, Stop};
 
 /// The first batch is always returned whole (KIP-74), and is sufficient.
 const BYTES: usize = 1;
@@ -33,12 +33,20 @@ pub(super) async fn batches_from(
     offset: i64,
     bytes_max: usize,
 ) -> Result<Bytes, Trouble> {
-    let place = Place { offset, last_epoch: -1 };
+    let read = read(cluster, partition, offset, bytes_max).await;
+    read.map_err(|stop| Trouble::of_stop(side, partition, stop))
+}
+
+/// Does the same as [`batches_from`], without classifying a failure.
+pub(super) async fn read(
+    cluster: &Cluster,
+    partition: &Partition,
+    offset: i64,
+    bytes_max: usize,
+) -> Result<Bytes, Stop> {
     let how = FetchOnce { wait: Duration::ZERO, bytes_max, read_committed: false };
-    let info = cluster.partition(partition, false).await;
-    let epoch = info.map_err(|error| Trouble::of_cluster(side, &error))?.leader_epoch;
-    let fetched = cluster.fetch_patiently(partition, place, epoch, how).await;
-    Ok(fetched.map_err(|stop| Trouble::of_stop(side, partition, stop))?.batches)
+    let epoch = cluster.partition(partition, false).await.map_err(Stop::Failed)?.leader_epoch;
+    Ok(cluster.fetch_patiently(partition, Place { offset, last_epoch: -1 }, epoch, how).await?.batches)
 }
 
 /// Returns an offset that every log has.
