@@ -69,7 +69,7 @@ fn a_secured_cluster_is_copied_and_compared_with_every_method() -> anyhow::Resul
 }
 
 /// Returns the `security.protocol` and the other properties for each method, with the names of Java clients and of
-/// librdkafka, and with PKCS12 and PEM stores.
+/// librdkafka, and with PKCS12, JKS and PEM stores.
 fn ways(source: &Secured) -> anyhow::Result<Vec<(&'static str, String)>> {
     let file = |name: &str| source.file(name).display().to_string();
     let (ca, trust, client, pem) =
@@ -97,6 +97,13 @@ fn ways(source: &Secured) -> anyhow::Result<Vec<(&'static str, String)>> {
         ("SSL", format!("ssl.ca.location={ca}\nssl.certificate.location={pem}\nssl.key.location={pem}")),
         ("SASL_PLAINTEXT", format!("sasl.mechanism=SCRAM-SHA-256\n{jaas}")),
         ("SASL_SSL", format!("{}\n{trust}", aws("mirror"))),
+        (
+            "SSL",
+            format!(
+                "{trust}\nssl.keystore.location={}\nssl.keystore.password={STORE_PASSWORD}",
+                file("client.jks")
+            ),
+        ),
     ])
 }
 

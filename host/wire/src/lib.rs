@@ -7,6 +7,7 @@
 //! - [`tag`] defines the exact-produce tag, [`error`] the error codes, and [`names`] the valid topic names.
 //! - [`topic_properties`], [`promotion`] and [`in_cluster`] contain the names and fields that hosts and their clients share.
 //! - `properties` contains the settings for encryption and authentication, with the names of Kafka.
+//! - `tls` verifies certificates by the rules of Java, for both sides.
 //! - [`server`] and [`client`] implement the two sides of a connection, and [`exact_producer`] writes exact
 //!   batches with a client.
 //!
@@ -28,6 +29,7 @@ pub mod response;
 pub mod server;
 pub mod shape;
 pub mod tag;
+mod tls;
 pub mod topic_properties;
 mod transport;
 

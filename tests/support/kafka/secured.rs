@@ -16,7 +16,7 @@ use tempfile::TempDir;
 pub const USER: &str = "alice";
 /// The password of [`USER`].
 pub const PASSWORD: &str = "alice's secret; \"quoted\"";
-/// The password of the PKCS12 stores.
+/// The password of the PKCS12 and JKS stores.
 pub const STORE_PASSWORD: &str = "store-secret";
 /// The session lifetime for PLAIN over SASL_PLAINTEXT. Kafka accepts a reauthentication only after a second. All
 /// other sessions last three seconds.
@@ -69,8 +69,8 @@ impl Secured {
         }
     }
 
-    /// Returns the path of a file next to the certificates: `ca.pem`, `trust.p12`, `client.p12`, `client.pem`, the
-    /// AWS credentials `aws`, or a new file.
+    /// Returns the path of a file next to the certificates: `ca.pem`, `trust.p12`, `client.p12`, `client.jks`,
+    /// `client.pem`, the AWS credentials `aws`, or a new file.
     pub fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
@@ -189,7 +189,8 @@ fn make_certificates(folder: &Path) -> anyhow::Result<()> {
     let keytool = |arguments: &[&str]| {
         // Without the optimizing compiler, the program needs half of the time.
         let quick = ["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"];
-        let stores = ["-storetype", "PKCS12", "-storepass", STORE_PASSWORD];
+        let kind = if arguments.contains(&"client.jks") { "JKS" } else { "PKCS12" };
+        let stores = ["-storetype", kind, "-storepass", STORE_PASSWORD];
         run(Command::new("keytool").current_dir(folder).args(quick).args(arguments).args(stores), b"")?
             .success()
             .context("keytool")
@@ -207,6 +208,8 @@ fn make_certificates(folder: &Path) -> anyhow::Result<()> {
         "-keystore",
         "client.p12",
     ])?;
+    let source = ["-srckeystore", "client.p12", "-srcstorepass", STORE_PASSWORD];
+    keytool(&[&["-importkeystore", "-keystore", "client.jks"][..], &source].concat())?;
     let own = keytool(&["-exportcert", "-rfc", "-alias", "client", "-keystore", "client.p12"])?;
     Ok(fs::write(folder.join("trusted.pem"), format!("{}{own}", fs::read_to_string(folder.join("ca.pem"))?))?)
 }

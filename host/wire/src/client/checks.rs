@@ -3,16 +3,12 @@
 use std::sync::Arc;
 
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::client::WantsClientCert;
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use tokio_rustls::rustls::client::{WantsClientCert, WebPkiServerVerifier};
-use tokio_rustls::rustls::crypto::{self, CryptoProvider};
-use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
-    SignatureScheme,
-};
+use tokio_rustls::rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, SignatureScheme};
 
 use crate::properties::{MAY_BE_EMPTY, Properties, PropertyError};
-use crate::transport;
+use crate::tls::{self, Protocols, Trust};
 
 /// The properties of a server's certificate that are verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,9 +24,9 @@ pub(super) enum Checks {
 impl Checks {
     pub(super) fn new(properties: &Properties) -> Result<Self, PropertyError> {
         let verification = "enable.ssl.certificate.verification";
-        match properties.text(&[verification]) {
-            None | Some("true") => {}
-            Some("false") => {
+        match properties.text(&[verification]).map(str::to_ascii_lowercase).as_deref() {
+            None | Some("true" | "t" | "1") => {}
+            Some("false" | "f" | "0") => {
                 tracing::warn!("{verification}=false: anybody can pose as the broker");
                 return Ok(Self::Nothing);
             }
@@ -46,74 +42,37 @@ impl Checks {
     /// Returns the first part of a TLS configuration with these checks.
     pub(super) fn builder(
         self,
-        roots: RootCertStore,
+        trust: Trust,
+        protocols: &Protocols,
     ) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, PropertyError> {
-        let provider = Arc::new(transport::provider());
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
+        let builder = ClientConfig::builder_with_provider(protocols.provider())
+            .with_protocol_versions(&protocols.versions())
             .map_err(|error| PropertyError::hidden("security.protocol", error))?;
-        if self == Self::All {
-            return Ok(builder.with_root_certificates(roots));
-        }
-        let verifier = if self == Self::AllButName {
-            let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-            Some(verifier.map_err(|error| PropertyError::hidden("ssl.truststore.location", error))?)
-        } else {
-            None
-        };
-        let lenient = Arc::new(Lenient { verifier, provider: transport::provider() });
-        Ok(builder.dangerous().with_custom_certificate_verifier(lenient))
+        Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(Verifier { checks: self, trust })))
     }
 }
 
-/// Verifies everything except the name. Without a verifier, only checks that the server has the key of its
-/// certificate.
+/// Applies the checks. In any case, the server must have the key of its certificate.
 #[derive(Debug)]
-struct Lenient {
-    verifier: Option<Arc<WebPkiServerVerifier>>,
-    provider: CryptoProvider,
+struct Verifier {
+    checks: Checks,
+    trust: Trust,
 }
 
-impl ServerCertVerifier for Lenient {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
-        ocsp: &[u8],
+        others: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(verifier) = &self.verifier else { return Ok(ServerCertVerified::assertion()) };
-        match verifier.verify_server_cert(certificate, intermediates, name, ocsp, now) {
-            // The name is checked last, so everything else is valid.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) => Ok(ServerCertVerified::assertion()),
-            verified => verified,
+        if self.checks != Checks::Nothing {
+            self.trust.verify(certificate, others, (self.checks == Checks::All).then_some(host), now)?;
         }
+        Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        crypto::verify_tls12_signature(message, certificate, signed, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &self.provider.signature_verification_algorithms;
-        crypto::verify_tls13_signature(message, certificate, signed, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
-    }
+    tls::verify_handshakes!();
 }

@@ -10,17 +10,16 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::{AlertDescription, CertificateError, Error, RootCertStore};
+use tokio_rustls::rustls::{AlertDescription, Error};
 
 use super::checks::Checks;
 use super::error::ClientError;
 use super::quoted::short;
 use super::{Security, transport};
+use crate::tls::{Protocols, Refusal, Role, Trust};
 
 /// The timeout for each additional connection.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// Maximum number of a certificate's names in a message.
-const NAMES_MAX: usize = 10;
 /// An ApiVersions request: length, API key, version 0, correlation id 1 and no client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
 /// A request that every HTTP server answers.
@@ -35,57 +34,13 @@ pub(super) fn of_handshake(address: &str, has_identity: bool, error: &io::Error)
     let Some(tls) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else {
         return ClientError::Closed { reason: format!("during the TLS handshake: {error}") };
     };
-    match tls {
-        Error::InvalidCertificate(invalid) => of_certificate(address, invalid),
-        Error::AlertReceived(alert) => of_alert(address, has_identity, *alert),
-        other => ClientError::Closed { reason: format!("during the TLS handshake: {other}") },
+    match (Refusal::within(tls), tls) {
+        (Some(Refusal { problem, remedy }), _) => {
+            denied(format!("the certificate of {address} {problem}"), remedy)
+        }
+        (_, Error::AlertReceived(alert)) => of_alert(address, has_identity, *alert),
+        (_, other) => ClientError::Closed { reason: format!("during the TLS handshake: {other}") },
     }
-}
-
-fn of_certificate(address: &str, invalid: &CertificateError) -> ClientError {
-    let trust = "check the address, and set ssl.truststore.location to the authority's certificate";
-    match invalid {
-        CertificateError::UnknownIssuer => {
-            denied(format!("the certificate of {address} is not trusted"), trust)
-        }
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => denied(
-            format!("the certificate of {address} has expired"),
-            "renew it on the broker, or set this machine's clock",
-        ),
-        CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
-            denied(format!("the certificate of {address} is not valid yet"), "set this machine's clock")
-        }
-        CertificateError::NotValidForName => of_name(address, ""),
-        CertificateError::NotValidForNameContext { presented, .. } => {
-            // For example, `IpAddress(127.0.0.1)` and `DnsName("kafka")`.
-            let name = |name: &String| {
-                let inner = name.split_once('(').map_or(name.as_str(), |(_, inner)| inner);
-                inner.trim_matches([')', '"']).to_owned()
-            };
-            let names: Vec<String> = presented.iter().take(NAMES_MAX).map(name).collect();
-            of_name(address, &format!(", only for {}", names.join(", ")))
-        }
-        other => of_other_certificate(address, &other.to_string()),
-    }
-}
-
-/// Describes an error for which rustls has no type.
-fn of_other_certificate(address: &str, problem: &str) -> ClientError {
-    let remedy = if problem.contains("UnsupportedCertVersion") {
-        "issue one of X.509 version 3, for example by openssl x509 -req with -extfile"
-    } else if problem.contains("CaUsedAsEndEntity") {
-        "it is the certificate of an authority: use it to issue one for the broker"
-    } else {
-        "issue another one for the broker"
-    };
-    denied(format!("the certificate of {address} cannot be used ({problem})"), remedy)
-}
-
-fn of_name(address: &str, names: &str) -> ClientError {
-    let host = transport::host(address);
-    let remedy = "use a name that it is issued for, also as the broker's advertised address; an empty \
-                  ssl.endpoint.identification.algorithm turns this check off";
-    denied(format!("the certificate of {address} is not issued for `{host}`{names}"), remedy)
 }
 
 /// Describes an alert from the server, which may also be sent after the handshake.
@@ -95,14 +50,23 @@ fn of_alert(address: &str, has_identity: bool, alert: AlertDescription) -> Clien
         AlertDescription::CertificateRequired | AlertDescription::BadCertificate if !has_identity => {
             denied(format!("{address} requires a client's certificate"), identity)
         }
+        AlertDescription::CertificateExpired => {
+            denied(format!("{address} refuses the client's certificate, because it has expired"), "renew it")
+        }
         AlertDescription::CertificateRequired
         | AlertDescription::BadCertificate
         | AlertDescription::UnknownCA
+        | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateUnknown
-        | AlertDescription::CertificateExpired
         | AlertDescription::CertificateRevoked => {
-            denied(format!("{address} refuses the client's certificate ({alert:?})"), identity)
+            denied(format!("{address} refuses the client's certificate (its log has the reason)"), identity)
         }
+        AlertDescription::HandshakeFailure => ClientError::Closed {
+            reason:
+                "the server ended the TLS handshake; it requires a client's certificate, allows none of the \
+                     client's ssl.cipher.suites, or has a key of a type that is not supported"
+                    .to_owned(),
+        },
         other => ClientError::Closed { reason: format!("the server sent the TLS alert {other:?}") },
     }
 }
@@ -159,7 +123,9 @@ pub(super) async fn of_first_exchange(
 
 /// Returns true if a server continues a TLS handshake.
 async fn speaks_tls(address: &str) -> bool {
-    let Ok(builder) = Checks::Nothing.builder(RootCertStore::empty()) else { return false };
+    let builder =
+        Trust::new(Role::Server, &[]).and_then(|trust| Checks::Nothing.builder(trust, &Protocols::default()));
+    let Ok(builder) = builder else { return false };
     let connector = TlsConnector::from(std::sync::Arc::new(builder.with_no_client_auth()));
     let attempt = async {
         let stream = TcpStream::connect(address).await.ok()?;

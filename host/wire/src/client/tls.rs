@@ -3,17 +3,22 @@
 //! rustls uses ring, which compiles much faster than aws-lc. The advantage of aws-lc is its post-quantum
 //! algorithms, which Kafka's brokers do not offer.
 
+mod probe;
+
+use std::sync::Arc;
+
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::ClientConfig;
 
 use super::checks::Checks;
 use super::error::ClientError;
 use super::{diagnosis, transport};
 use crate::properties::stores::{self, Reloaded, Store};
 use crate::properties::{Properties, PropertyError};
+use crate::tls::{Identities, Protocols, Role, Trust};
 
 /// Encrypts connections, and sends the client's certificate to servers that request it. Files that were
 /// replaced are reloaded for the next connection.
@@ -32,7 +37,10 @@ struct Stores {
     trusts_system: bool,
     /// The client's certificate and key.
     identity: Vec<Store>,
+    /// The lists of revoked certificates.
+    revoked: Vec<Store>,
     checks: Checks,
+    protocols: Protocols,
 }
 
 impl Tls {
@@ -42,20 +50,21 @@ impl Tls {
         let trusted = stores::trusted(properties);
         let trusts_system = trusted.is_empty();
         let (identity, checks) = (stores::identity(properties), Checks::new(properties)?);
-        Self::new(Stores { trusted, trusts_system, identity, checks })
+        let (revoked, protocols) = (stores::revoked(properties), Protocols::new(properties, Role::Client)?);
+        Self::new(Stores { trusted, trusts_system, identity, revoked, checks, protocols })
     }
 
     /// Creates the settings for servers that issue tokens. They may have a certificate of a public authority
     /// even if brokers use a private one.
     pub(crate) fn of_issuers(properties: &Properties) -> Result<Self, PropertyError> {
         let trusted = stores::trusted(properties);
-        Self::new(Stores { trusted, trusts_system: true, identity: Vec::new(), checks: Checks::All })
+        Self::new(Stores { trusted, trusts_system: true, ..Stores::only(Checks::All) })
     }
 
     /// Creates settings that accept any server, with the client certificate of other settings.
     pub(super) fn unverified(other: Option<&Self>) -> Result<Self, PropertyError> {
         let identity = other.map(|other| other.stores.identity.clone()).unwrap_or_default();
-        Self::new(Stores { trusted: Vec::new(), trusts_system: false, identity, checks: Checks::Nothing })
+        Self::new(Stores { identity, ..Stores::only(Checks::Nothing) })
     }
 
     fn new(stores: Stores) -> Result<Self, PropertyError> {
@@ -77,7 +86,12 @@ impl Tls {
         let connected = TlsConnector::from(self.config.get(self.stores.all(), || self.stores.load()))
             .connect(name, stream)
             .await;
-        connected.map_err(|error| diagnosis::of_handshake(address, self.has_identity(), &error))
+        let error = match connected {
+            Ok(stream) => return Ok(stream),
+            Err(error) => error,
+        };
+        let incompatible = probe::incompatibility(address, &self.stores.protocols, &error).await;
+        Err(incompatible.unwrap_or_else(|| diagnosis::of_handshake(address, self.has_identity(), &error)))
     }
 
     /// Returns true if there is a client certificate.
@@ -87,32 +101,34 @@ impl Tls {
 }
 
 impl Stores {
+    /// Returns settings without any store.
+    fn only(checks: Checks) -> Self {
+        let (trusted, identity, revoked, protocols) = Default::default();
+        Self { trusted, trusts_system: false, identity, revoked, checks, protocols }
+    }
+
     fn all(&self) -> impl Iterator<Item = &Store> {
-        self.trusted.iter().chain(&self.identity)
+        self.trusted.iter().chain(&self.identity).chain(&self.revoked)
     }
 
     fn load(&self) -> Result<ClientConfig, PropertyError> {
-        let builder = self.checks.builder(self.roots()?)?;
+        let builder = self.checks.builder(self.trust()?, &self.protocols)?;
         if self.identity.is_empty() {
             return Ok(builder.with_no_client_auth());
         }
-        let (certificates, key) = stores::read_identity(&self.identity)?;
-        builder.with_client_auth_cert(certificates, key).map_err(|error| {
-            let expected = format!("a certificate and the key that belongs to it ({error})");
-            PropertyError::hidden("ssl.keystore", expected)
-        })
+        Ok(builder.with_client_cert_resolver(Arc::new(Identities::read(&self.identity)?)))
     }
 
-    fn roots(&self) -> Result<RootCertStore, PropertyError> {
-        let mut roots = RootCertStore::empty();
+    fn trust(&self) -> Result<Trust, PropertyError> {
+        let mut trust = Trust::new(Role::Server, &self.trusted)?;
+        trust.add_revocations(&self.revoked)?;
         if self.trusts_system {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+            trust.add_system();
         }
-        stores::add_trusted(&mut roots, &self.trusted)?;
-        if roots.is_empty() && self.checks != Checks::Nothing {
+        if trust.is_empty() && self.trusted.is_empty() && self.checks != Checks::Nothing {
             let why = "the system has no certificates of authorities, so no broker can be trusted";
             return Err(PropertyError::missing("ssl.truststore.location", why));
         }
-        Ok(roots)
+        Ok(trust)
     }
 }

@@ -1,23 +1,28 @@
-//! Certificates and keys in PEM and PKCS12 format.
-//!
-//! p12-keystore reads the latter, because it knows the encryption of the stores that Java writes.
+//! The files and texts that hold certificates and keys. Their format is detected from their contents, because Java also reads a
+//! store whose `ssl.truststore.type` is wrong.
 
+mod encryption;
+mod held;
+mod jks;
+mod pem;
+mod pkcs12;
+
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
-use pkcs8::EncryptedPrivateKeyInfoRef;
-use pkcs8::der::Encode as _;
-use pkcs8::der::asn1::OctetStringRef;
-use rustls_pki_types::pem::{PemObject as _, SectionKind};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
-use tokio_rustls::rustls::RootCertStore;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 
+pub(crate) use self::held::{Held, Key};
+use self::held::{Passwords, Unreadable};
 use super::{Properties, PropertyError, Secret};
 
-/// The first bytes of a store in Java's own format.
-const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+/// The maximum size of a file. Lists of revoked certificates are the largest ones.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+/// The property with a file or folder of trusted certificates in librdkafka.
+const CA_LOCATION: &str = "ssl.ca.location";
 
 /// The times and sizes of files, which change when a file is replaced.
 type Stamps = Vec<Option<(SystemTime, u64)>>;
@@ -57,233 +62,197 @@ impl<C> Reloaded<C> {
 
 /// The location of certificates or keys.
 #[derive(Debug, Clone)]
-pub(crate) enum Source {
-    /// A file in PEM or PKCS12 format.
+enum Source {
+    /// A file, or a folder of certificates.
     File(PathBuf),
-    /// A text in PEM format, which may contain a key.
+    /// A text, which may contain a key.
     Text(Secret),
 }
 
-/// A source with the name of its property and its password.
+/// A source with the name of its property and its passwords.
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
     pub(crate) property: &'static str,
     /// The value of the property as given, for messages.
-    pub(crate) shown: String,
-    pub(crate) source: Source,
-    pub(crate) password: Option<Secret>,
-}
-
-/// The contents of a store.
-#[derive(Default)]
-pub(crate) struct Held {
-    pub(crate) certificates: Vec<CertificateDer<'static>>,
-    pub(crate) key: Option<PrivateKeyDer<'static>>,
-    /// The certificates that belong to the key, beginning with the client's own, if the store defines them.
-    pub(crate) chain: Vec<CertificateDer<'static>>,
+    shown: String,
+    source: Source,
+    passwords: Passwords,
 }
 
 impl Store {
-    /// Returns a value that changes when the file is replaced, or `None` for a text.
-    pub(crate) fn stamp(&self) -> Option<(SystemTime, u64)> {
-        let Source::File(file) = &self.source else { return None };
-        let metadata = std::fs::metadata(file).ok()?;
-        Some((metadata.modified().ok()?, metadata.len()))
+    /// Returns true if the property is one of Java's trust store, and not one of librdkafka.
+    pub(crate) fn is_java_trust_store(&self) -> bool {
+        self.property.starts_with("ssl.truststore.")
+    }
+
+    /// Returns a value that changes when a file is replaced, or `None` for a text.
+    fn stamp(&self) -> Option<(SystemTime, u64)> {
+        let Source::File(path) = &self.source else { return None };
+        let stamp = |path: &PathBuf| {
+            let metadata = std::fs::metadata(path).ok()?;
+            Some((metadata.modified().ok()?, metadata.len()))
+        };
+        let files = hashed_files(path).unwrap_or_default();
+        let stamps = files.iter().chain([path]).filter_map(stamp);
+        stamps.reduce(|all, one| (all.0.max(one.0), all.1.wrapping_add(one.1)))
     }
 
     pub(crate) fn read(&self) -> Result<Held, PropertyError> {
-        let bytes = match &self.source {
-            Source::Text(text) => in_lines(&text.0.replace("\\n", "\n")).into_bytes(),
+        let held = match &self.source {
+            Source::Text(text) => contents(text.0.as_bytes(), &self.passwords),
             Source::File(file) if file.to_string_lossy().contains("-----BEGIN ") => {
                 return Err(PropertyError::hidden(self.property, "the path of a file, not its content"));
             }
-            Source::File(file) => std::fs::read(file).map_err(|error| {
-                PropertyError::file("the certificate or key store", Path::new(&self.shown), error)
-            })?,
+            Source::File(folder) if folder.is_dir() => self.folder(folder),
+            Source::File(file) => self.file(file),
         };
-        if bytes.starts_with(&JKS) {
-            return Err(self.wrong(
-                "in PKCS12 or PEM; convert it by keytool -importkeystore -deststoretype PKCS12 -srckeystore .. -destkeystore ..",
+        held.map_err(|unreadable| self.error(&unreadable))
+    }
+
+    fn file(&self, file: &Path) -> Result<Held, Unreadable> {
+        let mut bytes = Vec::new();
+        let mut limited = std::fs::File::open(file).map_err(Unreadable::because)?.take(FILE_BYTES_MAX);
+        limited.read_to_end(&mut bytes).map_err(Unreadable::because)?;
+        if limited.limit() == 0 {
+            return Err(Unreadable::because("it is too large for certificates or keys"));
+        }
+        contents(&bytes, &self.passwords)
+    }
+
+    fn folder(&self, folder: &Path) -> Result<Held, Unreadable> {
+        if ![CA_LOCATION, "ssl.truststore.location"].contains(&self.property) {
+            return Err(Unreadable::because("it is a folder; name a file in it"));
+        }
+        let mut held = Held::default();
+        for file in hashed_files(folder).map_err(Unreadable::because)? {
+            let name = file.file_name().unwrap_or_default().display();
+            let named = |problem| Unreadable::because(format!("{name}: {problem}"));
+            held.certificates.extend(self.file(&file).map_err(named)?.certificates);
+        }
+        if held.certificates.is_empty() {
+            return Err(Unreadable::because(
+                "the folder has no certificates with hashed names; run `openssl rehash` on it, or name a file",
             ));
         }
-        let held = if is_pem(&bytes) { self.pem(&bytes)? } else { self.pkcs12(&bytes)? };
-        if held.certificates.is_empty() && held.key.is_none() {
-            return Err(self.wrong("a store that holds a certificate or a key"));
-        }
         Ok(held)
     }
 
-    fn pem(&self, bytes: &[u8]) -> Result<Held, PropertyError> {
-        let mut held = Held::default();
-        for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(bytes) {
-            let (kind, der) = section.map_err(|_| self.wrong("valid PEM"))?;
-            match kind {
-                SectionKind::Certificate => held.certificates.push(der.into()),
-                _ => held.key = held.key.or(PrivateKeyDer::from_pem(kind, der)),
-            }
-        }
-        if held.key.is_none() && contains(bytes, b"BEGIN ENCRYPTED PRIVATE KEY") {
-            held.key = Some(self.encrypted_key(bytes)?);
-        }
-        Ok(held)
-    }
-
-    fn encrypted_key(&self, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PropertyError> {
-        let password = self.password.as_ref().ok_or_else(|| {
-            PropertyError::missing("ssl.key.password", format!("the key of {} is encrypted", self.property))
-        })?;
-        let wrong = || {
-            PropertyError::hidden("ssl.key.password", format!("the password of the key of {}", self.property))
+    /// Returns the error for the store or one of its keys.
+    pub(crate) fn error(&self, unreadable: &Unreadable) -> PropertyError {
+        let Passwords { store, key } = &self.passwords;
+        let is_trusted = self.is_java_trust_store() || self.property.starts_with("ssl.ca.");
+        let own = if is_trusted { "ssl.truststore.password" } else { "ssl.keystore.password" };
+        let of = match &self.source {
+            Source::File(_) => format!("{} (`{}`)", self.property, self.shown),
+            Source::Text(_) => self.property.to_owned(),
         };
-        let text = String::from_utf8_lossy(bytes);
-        let begin = text.find("-----BEGIN ENCRYPTED PRIVATE KEY").and_then(|at| text.get(at..));
-        let (_, der) = pkcs8::SecretDocument::from_pem(begin.unwrap_or_default()).map_err(|_| wrong())?;
-        let encrypted = EncryptedPrivateKeyInfoRef::try_from(der.as_bytes()).map_err(|_| wrong())?;
-        let plain = encrypted.decrypt(password.0.as_bytes()).map_err(|_| wrong())?;
-        Ok(PrivatePkcs8KeyDer::from(plain.as_bytes().to_vec()).into())
-    }
-
-    fn pkcs12(&self, bytes: &[u8]) -> Result<Held, PropertyError> {
-        let password = self.password.as_ref().map_or("", |password| &password.0);
-        let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Relaxed).map_err(|error| {
-            let property = self.property.replace(".location", ".password");
-            self.wrong(format!("a PKCS12 or PEM file that {property} opens ({error})"))
-        })?;
-        let mut held = Held::default();
-        for (_, entry) in store.entries() {
-            match entry {
-                KeyStoreEntry::Certificate(one) => held.certificates.push(one.as_der().to_vec().into()),
-                KeyStoreEntry::PrivateKeyChain(chain) => {
-                    if held.key.is_some() {
-                        return Err(self.wrong("a store with one key"));
-                    }
-                    held.chain = chain.certs().iter().map(|one| one.as_der().to_vec().into()).collect();
-                    let key = with_public_key(chain.key().as_der(), held.chain.first());
-                    held.key = Some(PrivatePkcs8KeyDer::from(key).into());
-                }
-                KeyStoreEntry::Secret(_) => {}
+        match unreadable {
+            Unreadable::StorePassword if store.is_none() => {
+                PropertyError::missing(own, format!("{of} is a PKCS12 store with a password"))
             }
+            Unreadable::StorePassword => PropertyError::hidden(
+                own,
+                format!("the password of {of}; it is wrong, or the file is damaged"),
+            ),
+            Unreadable::KeyPassword if key.is_none() => {
+                PropertyError::missing("ssl.key.password", format!("the key in {of} has its own password"))
+            }
+            Unreadable::KeyPassword => {
+                PropertyError::hidden("ssl.key.password", format!("the password of the key in {of}"))
+            }
+            Unreadable::Because(problem) => self.unusable(problem),
         }
-        Ok(held)
     }
 
-    fn wrong(&self, expected: impl ToString) -> PropertyError {
+    /// Returns the error for contents that cannot be used.
+    pub(crate) fn unusable(&self, problem: &str) -> PropertyError {
         match &self.source {
-            Source::File(_) => PropertyError::wrong(self.property, &self.shown, &expected.to_string()),
-            Source::Text(_) => PropertyError::hidden(self.property, expected),
+            Source::File(_) => PropertyError::file(self.property, Path::new(&self.shown), problem),
+            Source::Text(_) => PropertyError::hidden(self.property, format!("corrected: {problem}")),
         }
     }
 }
 
-/// Reads a certificate with its chain and its key.
-pub(crate) fn read_identity(
-    stores: &[Store],
-) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), PropertyError> {
-    let (mut certificates, mut chain, mut key) = (Vec::new(), Vec::new(), None);
-    for store in stores {
-        let held = store.read()?;
-        certificates.extend(held.certificates);
-        chain.extend(held.chain);
-        key = key.or(held.key);
-    }
-    if !chain.is_empty() {
-        // The other certificates are those of authorities.
-        certificates = chain;
-    }
-    let key = key.ok_or_else(|| PropertyError::missing("ssl.keystore.key", "a certificate needs its key"))?;
-    Ok((certificates, key))
+/// Returns the files that OpenSSL trusts in a folder: those with names such as `1a2b3c4d.0`, without broken links.
+fn hashed_files(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let is_hashed = |file: &PathBuf| {
+        let name = file.file_name().and_then(|name| name.to_str()?.split_once('.'));
+        name.is_some_and(|(hash, number)| {
+            hash.len() == 8 && u32::from_str_radix(hash, 16).is_ok() && number.parse::<u32>().is_ok()
+        })
+    };
+    let files = std::fs::read_dir(folder)?.filter_map(|entry| Some(entry.ok()?.path()));
+    Ok(files.filter(|file| is_hashed(file) && file.is_file()).collect())
 }
 
-/// Adds the certificates in these stores to the trusted ones.
-pub(crate) fn add_trusted(roots: &mut RootCertStore, stores: &[Store]) -> Result<(), PropertyError> {
-    for store in stores {
-        let held = store.read()?;
-        for certificate in held.certificates.into_iter().chain(held.chain) {
-            roots.add(certificate).map_err(|error| {
-                PropertyError::hidden(store.property, format!("a store of valid certificates ({error})"))
-            })?;
-        }
+/// Reads contents in any format, also in Base64, as in a secret of Kubernetes.
+fn contents(bytes: &[u8], passwords: &Passwords) -> Result<Held, Unreadable> {
+    if let Some(held) = detected(bytes, passwords) {
+        return held;
     }
-    Ok(())
+    let text: String = pem::ascii(bytes).split_whitespace().collect();
+    if text.is_empty() && bytes.len() < 64 {
+        return Err(Unreadable::because("it is empty"));
+    }
+    let decoded = BASE64_STANDARD.decode(text).ok().and_then(|bytes| detected(&bytes, passwords));
+    decoded.unwrap_or_else(|| {
+        Err(Unreadable::because(
+            "it is neither PEM, DER, PKCS12, JKS nor JCEKS, or it is damaged; `keytool -importkeystore` converts \
+             other stores, and `openssl pkcs7 -print_certs` a .p7b file",
+        ))
+    })
+}
+
+/// Reads contents, or returns `None` if their format is unknown.
+fn detected(bytes: &[u8], passwords: &Passwords) -> Option<Result<Held, Unreadable>> {
+    jks::read(bytes, passwords)
+        .or_else(|| pkcs12::read(bytes, passwords))
+        .or_else(|| pem::read_der(bytes, passwords).map(Ok))
+        .or_else(|| pem::read(bytes, passwords))
 }
 
 /// Returns the stores of trusted certificates.
 pub(crate) fn trusted(properties: &Properties) -> Vec<Store> {
-    // The type is detected from the contents of a store.
     properties.text(&["ssl.truststore.type"]);
-    let password = properties.secret(&["ssl.truststore.password"]);
-    let files = ["ssl.truststore.location", "ssl.ca.location"];
-    let texts = ["ssl.truststore.certificates", "ssl.ca.pem"];
-    stores(properties, &files, &texts, password.as_ref())
+    let passwords = Passwords { store: properties.secret(&["ssl.truststore.password"]), key: None };
+    let files = ["ssl.truststore.location", CA_LOCATION];
+    let mut stores = stores(properties, &files, &["ssl.truststore.certificates", "ssl.ca.pem"], &passwords);
+    // With this word, librdkafka searches for the system's certificates.
+    stores.retain(|store| store.property != CA_LOCATION || store.shown != "probe");
+    stores
+}
+
+/// Returns the stores of revoked certificates.
+pub(crate) fn revoked(properties: &Properties) -> Vec<Store> {
+    stores(properties, &["ssl.crl.location"], &[], &Passwords::default())
 }
 
 /// Returns the stores of the own certificate and its key.
 pub(crate) fn identity(properties: &Properties) -> Vec<Store> {
     properties.text(&["ssl.keystore.type"]);
-    let key_password = properties.secret(&["ssl.key.password"]);
-    let password = properties.secret(&["ssl.keystore.password"]).or_else(|| key_password.clone());
-    let certificates = stores(
-        properties,
-        &["ssl.keystore.location", "ssl.certificate.location"],
-        &["ssl.keystore.certificate.chain", "ssl.certificate.pem"],
-        password.as_ref(),
-    );
-    let keys = stores(
-        properties,
-        &["ssl.key.location"],
-        &["ssl.keystore.key", "ssl.key.pem"],
-        key_password.as_ref(),
-    );
-    certificates.into_iter().chain(keys).collect()
+    let passwords = Passwords {
+        store: properties.secret(&["ssl.keystore.password"]),
+        key: properties.secret(&["ssl.key.password"]),
+    };
+    let files = ["ssl.keystore.location", "ssl.certificate.location", "ssl.key.location"];
+    let texts = ["ssl.keystore.certificate.chain", "ssl.certificate.pem", "ssl.keystore.key", "ssl.key.pem"];
+    stores(properties, &files, &texts, &passwords)
 }
 
-/// Returns the stores in these properties: paths of files, and PEM texts.
+/// Returns the stores in these properties: paths of files, and texts.
 fn stores(
     properties: &Properties,
     files: &[&'static str],
     texts: &[&'static str],
-    password: Option<&Secret>,
+    passwords: &Passwords,
 ) -> Vec<Store> {
-    let files = files.iter().filter_map(|property| {
-        let source = Source::File(properties.path(&[property])?);
-        Some(Store { property, shown: properties.shown(property), source, password: password.cloned() })
-    });
-    let texts = texts.iter().filter_map(|property| {
-        let source = Source::Text(properties.secret(&[property])?);
-        Some(Store { property, shown: properties.shown(property), source, password: password.cloned() })
-    });
-    files.chain(texts).collect()
-}
-
-/// Adds the public key from the certificate to an elliptic-curve key. Java omits it, but ring requires it.
-fn with_public_key(key: &[u8], certificate: Option<&CertificateDer<'_>>) -> Vec<u8> {
-    let completed = || {
-        let info = pkcs8::PrivateKeyInfoRef::try_from(key).ok()?;
-        let mut own = sec1::EcPrivateKey::try_from(info.private_key.as_bytes()).ok()?;
-        let (_, certificate) = x509_parser::parse_x509_certificate(certificate?).ok()?;
-        let public = certificate.public_key().subject_public_key.data.to_vec();
-        own.public_key = Some(&public);
-        let own = own.to_der().ok()?;
-        let completed = pkcs8::PrivateKeyInfoRef::new(info.algorithm, OctetStringRef::new(&own).ok()?);
-        completed.to_der().ok()
+    let store = |property: &'static str, source| Store {
+        property,
+        shown: properties.shown(property),
+        source,
+        passwords: passwords.clone(),
     };
-    completed().unwrap_or_else(|| key.to_vec())
-}
-
-/// Restores the line breaks of a PEM text that was written in one line with spaces, which Java accepts.
-fn in_lines(text: &str) -> String {
-    let parts = text.split("-----").map(str::trim).filter(|part| !part.is_empty());
-    let lines = parts.map(|part| match part.starts_with("BEGIN ") || part.starts_with("END ") {
-        true => format!("-----{part}-----\n"),
-        false => part.split_whitespace().map(|line| format!("{line}\n")).collect(),
-    });
-    lines.collect()
-}
-
-fn is_pem(bytes: &[u8]) -> bool {
-    contains(bytes, b"-----BEGIN ")
-}
-
-fn contains(bytes: &[u8], part: &[u8]) -> bool {
-    bytes.windows(part.len()).any(|window| window == part)
+    let files = files.iter().filter_map(|name| Some(store(name, Source::File(properties.path(&[name])?))));
+    let texts = texts.iter().filter_map(|name| Some(store(name, Source::Text(properties.secret(&[name])?))));
+    files.chain(texts).collect()
 }

@@ -1,67 +1,10 @@
 //! The names of clients with certificates.
 
-use std::fmt::Write as _;
-
 use regex::Regex;
-use x509_parser::der_parser::asn1_rs::ToDer as _;
-use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 use crate::properties::{Properties, PropertyError};
 
 const RULES: &str = "ssl.principal.mapping.rules";
-
-/// The attributes that Java names in RFC 2253 format. It writes all others as numbers.
-const ATTRIBUTES: [(&str, &str); 9] = [
-    ("2.5.4.3", "CN"),
-    ("2.5.4.6", "C"),
-    ("2.5.4.7", "L"),
-    ("2.5.4.8", "ST"),
-    ("2.5.4.9", "STREET"),
-    ("2.5.4.10", "O"),
-    ("2.5.4.11", "OU"),
-    ("0.9.2342.19200300.100.1.25", "DC"),
-    ("0.9.2342.19200300.100.1.1", "UID"),
-];
-
-/// Returns a certificate's name like Java, because ACLs contain it: in RFC 2253 format, beginning with its last part.
-pub(super) fn distinguished_name(name: &X509Name<'_>) -> String {
-    let parts = name.iter_rdn().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"));
-    let mut parts: Vec<String> = parts.collect();
-    parts.reverse();
-    parts.join(",")
-}
-
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
-    let kind = attribute.attr_type().to_id_string();
-    let known = ATTRIBUTES.iter().find(|(number, _)| *number == kind).map(|(_, name)| *name);
-    match (known, attribute.as_str()) {
-        (Some(name), Ok(value)) => format!("{name}={}", escaped(value)),
-        (known, _) => {
-            let mut text = format!("{}=#", known.unwrap_or(&kind));
-            for byte in attribute.attr_value().to_der_vec().unwrap_or_default() {
-                // Writing to a text cannot fail.
-                let _ = write!(text, "{byte:02x}");
-            }
-            text
-        }
-    }
-}
-
-fn escaped(value: &str) -> String {
-    let inner = value.trim_matches(' ');
-    let before = value.len().saturating_sub(value.trim_start_matches(' ').len());
-    let after =
-        if inner.is_empty() { 0 } else { value.len().saturating_sub(value.trim_end_matches(' ').len()) };
-    let mut text = "\\ ".repeat(before);
-    for letter in inner.chars() {
-        match letter {
-            '\0' => text.push_str("\\00"),
-            ',' | '=' | '+' | '<' | '>' | '#' | ';' | '"' | '\\' => text.extend(['\\', letter]),
-            other => text.push(other),
-        }
-    }
-    text + &"\\ ".repeat(after)
-}
 
 /// The rules that convert the name in a certificate to that of a user (`ssl.principal.mapping.rules`). The first rule that
 /// applies is used.
@@ -170,15 +113,6 @@ mod tests {
         assert_eq!(Rules::parse("DEFAULT").unwrap().apply("CN=a").as_deref(), Some("CN=a"));
         for wrong in ["", "default", "RULE:a/b", "RULE:(/b/", "DEFAULT DEFAULT", "RULE:a/b/X"] {
             assert!(Rules::parse(wrong).is_none(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn names_are_written_like_java() {
-        for (value, expected) in
-            [("a b", "a b"), (" a, b=c ", "\\ a\\, b\\=c\\ "), ("#1+\"", "\\#1\\+\\\""), ("  ", "\\ \\ ")]
-        {
-            assert_eq!(escaped(value), expected, "{value}");
         }
     }
 }

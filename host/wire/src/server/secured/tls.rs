@@ -3,18 +3,20 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls_pki_types::CertificateDer;
+use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{RootCertStore, ServerConfig};
+use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
+use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use tokio_rustls::rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use tokio_rustls::server::TlsStream;
 
 use super::super::Principal;
-use super::names::{Rules, distinguished_name};
+use super::Protocol;
+use super::names::Rules;
 use crate::properties::stores::{self, Reloaded, Store};
 use crate::properties::{Properties, PropertyError};
-use crate::transport;
+use crate::tls::{self, Identities, Protocols, Refusal, Role, Trust};
 
 const CLIENTS: &str = "ssl.client.auth";
 
@@ -32,6 +34,7 @@ struct Stores {
     /// The authorities of clients' certificates.
     trusted: Vec<Store>,
     clients: ClientCertificate,
+    protocols: Protocols,
 }
 
 /// Whether clients need a certificate.
@@ -42,20 +45,44 @@ enum ClientCertificate {
     Required,
 }
 
+impl ClientCertificate {
+    fn new(properties: &Properties) -> Result<Self, PropertyError> {
+        match properties.text(&[CLIENTS]).map(str::to_ascii_lowercase).as_deref() {
+            None | Some("none") => Ok(Self::Ignored),
+            Some("requested") => Ok(Self::Optional),
+            Some("required") => Ok(Self::Required),
+            Some(_) => Err(properties.wrong(CLIENTS, "none, requested or required")),
+        }
+    }
+}
+
 impl Tls {
-    pub(super) fn new(properties: &Properties) -> Result<Self, PropertyError> {
-        let clients = match properties.text(&[CLIENTS]).unwrap_or("none") {
-            "none" => ClientCertificate::Ignored,
-            "requested" => ClientCertificate::Optional,
-            "required" => ClientCertificate::Required,
-            _ => return Err(properties.wrong(CLIENTS, "none, requested or required")),
-        };
+    /// Creates the settings of a listener from its `properties`. `all` are those of the whole file.
+    pub(super) fn new(
+        properties: &Properties,
+        all: &Properties,
+        listener: &str,
+        protocol: Protocol,
+    ) -> Result<Self, PropertyError> {
+        let mut clients = ClientCertificate::new(properties)?;
+        let own = format!("listener.name.{}.{CLIENTS}", listener.to_lowercase());
+        if protocol == Protocol::SaslSsl
+            && clients != ClientCertificate::Ignored
+            && all.text(&[&own]).is_none()
+        {
+            tracing::warn!(
+                "the listener {listener} asks for no client certificate: as in Kafka, {CLIENTS} does not apply to \
+                 SASL_SSL; set {own} to required, requested or none"
+            );
+            clients = ClientCertificate::Ignored;
+        }
         let identity = stores::identity(properties);
         if identity.is_empty() {
-            let why = "a listener with TLS needs a certificate with its key, in PKCS12 or PEM format";
+            let why = "a listener with TLS needs a certificate with its key, in PEM, PKCS12 or JKS format";
             return Err(PropertyError::missing("ssl.keystore.location", why));
         }
-        let stores = Stores { identity, trusted: stores::trusted(properties), clients };
+        let protocols = Protocols::new(properties, Role::Server)?;
+        let stores = Stores { identity, trusted: stores::trusted(properties), clients, protocols };
         let config = Reloaded::new(stores.all(), || stores.load())?;
         Ok(Self { config, stores, names: Rules::new(properties)? })
     }
@@ -63,7 +90,7 @@ impl Tls {
     /// Encrypts a connection, and returns it with the client's identity according to its certificate.
     pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Principal)> {
         let config = self.config.get(self.stores.all(), || self.stores.load());
-        let stream = TlsAcceptor::from(config).accept(stream).await?;
+        let stream = TlsAcceptor::from(config).accept(stream).await.map_err(explained)?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let principal = certificate.map_or_else(|| Ok(Principal::anonymous()), |one| self.principal(one))?;
         Ok((stream, principal))
@@ -71,9 +98,9 @@ impl Tls {
 
     fn principal(&self, certificate: &CertificateDer<'_>) -> io::Result<Principal> {
         let denied = |problem: String| io::Error::new(io::ErrorKind::PermissionDenied, problem);
-        let (_, certificate) = x509_parser::parse_x509_certificate(certificate)
-            .map_err(|error| denied(format!("the client's certificate is malformed: {error}")))?;
-        let name = distinguished_name(certificate.subject());
+        let certificate = tls::parse(certificate)
+            .map_err(|refusal| denied(format!("the client's certificate {refusal}")))?;
+        let name = tls::distinguished_name(certificate.subject());
         let user = self.names.apply(&name).ok_or_else(|| {
             denied(format!(
                 "no rule of ssl.principal.mapping.rules applies to the client's certificate of {name}"
@@ -89,30 +116,69 @@ impl Stores {
     }
 
     fn load(&self) -> Result<ServerConfig, PropertyError> {
-        let provider = Arc::new(transport::provider());
-        let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
+        let builder = ServerConfig::builder_with_provider(self.protocols.provider())
+            .with_protocol_versions(&self.protocols.versions())
             .map_err(|error| PropertyError::hidden("security.protocol", error))?;
         let builder = if self.clients == ClientCertificate::Ignored {
             builder.with_no_client_auth()
         } else {
-            let mut roots = RootCertStore::empty();
-            stores::add_trusted(&mut roots, &self.trusted)?;
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-            let verifier = match self.clients {
-                ClientCertificate::Required => verifier,
-                _ => verifier.allow_unauthenticated(),
-            };
-            let why = |error| format!("{CLIENTS} needs the authorities of clients' certificates ({error})");
-            let verifier = verifier.build();
-            builder.with_client_cert_verifier(
-                verifier.map_err(|error| PropertyError::missing("ssl.truststore.location", why(error)))?,
-            )
+            let trust = Trust::new(Role::Client, &self.trusted)?;
+            if trust.is_empty() {
+                let why = format!("{CLIENTS} needs the authorities of clients' certificates");
+                return Err(PropertyError::missing("ssl.truststore.location", why));
+            }
+            builder.with_client_cert_verifier(Arc::new(Verifier {
+                subjects: trust.subjects(),
+                trust,
+                clients: self.clients,
+            }))
         };
-        let (certificates, key) = stores::read_identity(&self.identity)?;
-        builder.with_single_cert(certificates, key).map_err(|error| {
-            let expected = format!("a certificate and the key that belongs to it ({error})");
-            PropertyError::hidden("ssl.keystore", expected)
-        })
+        Ok(builder.with_cert_resolver(Arc::new(Identities::read(&self.identity)?)))
     }
+}
+
+/// Replaces the error of a handshake by its cause and remedy, as far as they are known.
+fn explained(error: io::Error) -> io::Error {
+    let Some(cause) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else { return error };
+    let text = match (Refusal::within(cause), cause) {
+        (Some(refusal), _) => format!("the client's certificate {refusal}"),
+        (_, Error::NoCertificatesPresented) => {
+            "the client sent no certificate: it has none, or none of an authority in ssl.truststore.location".to_owned()
+        }
+        (_, Error::PeerIncompatible(_)) => "the client offers no version, cipher suite or signature that the listener \
+                                            allows: compare ssl.enabled.protocols and ssl.cipher.suites of both sides"
+            .to_owned(),
+        _ => return error,
+    };
+    io::Error::new(error.kind(), text)
+}
+
+/// Verifies the certificates of clients.
+#[derive(Debug)]
+struct Verifier {
+    trust: Trust,
+    subjects: Vec<DistinguishedName>,
+    clients: ClientCertificate,
+}
+
+impl ClientCertVerifier for Verifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.clients == ClientCertificate::Required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.subjects
+    }
+
+    fn verify_client_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.trust.verify(certificate, others, None, now)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    tls::verify_handshakes!();
 }
