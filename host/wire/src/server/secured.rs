@@ -134,7 +134,10 @@ impl ListenerProperties {
     /// A property is missing or invalid, or a file cannot be read.
     pub fn protection(&self, listener: &str, protocol: Protocol) -> Result<Protection, PropertyError> {
         let properties = self.0.of_listener(listener)?;
-        let tls = protocol.is_encrypted().then(|| Tls::new(&properties)).transpose()?;
+        let tls = protocol
+            .is_encrypted()
+            .then(|| Tls::new(&properties, &self.0, listener, protocol))
+            .transpose()?;
         let sasl = protocol.is_authenticated().then(|| Sasl::new(&properties)).transpose()?;
         Ok(Protection { tls: tls.map(Arc::new), sasl: sasl.map(Arc::new) })
     }
