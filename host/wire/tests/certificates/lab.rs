@@ -69,6 +69,8 @@ impl Lab {
         let folder = tempfile::tempdir().unwrap();
         let mut java = Command::new("java");
         java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xlog:disable", "-Dfile.encoding=UTF-8"]);
+        // Kafka encrypts the key of each PEM store in memory, by default with 10,000 rounds.
+        java.arg("-Dkeystore.pkcs12.keyPbeIterationCount=10");
         java.args(["--add-opens=java.base/sun.security.tools.keytool=ALL-UNNAMED", "-cp"])
             .arg(jars.join("*"));
         java.arg(package.join("tests/certificates/Peer.java")).current_dir(&folder);

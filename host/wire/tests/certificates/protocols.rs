@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use verbatim_wire::server::Protocol;
 
 use crate::lab::Expected::{Accepted, Named, Refused};
-use crate::lab::{Lab, SAN};
+use crate::lab::{CA, Lab, SAN};
 
 const GCM: &str = "ssl.cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
 const LARGE_GCM: &str = "ssl.cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
@@ -70,7 +70,7 @@ fn old_servers(lab: &mut Lab) {
         ("-cert dsa.pem -tls1_2", "has a DSA key"),
     ] {
         let mut server = Command::new("openssl");
-        server.args(["s_server", "-accept", "127.0.0.1:0", "-www", "-cipher", "ALL:@SECLEVEL=0"]);
+        server.args(["s_server", "-accept", "127.0.0.1:0", "-www", "-cipher", "ALL:!aNULL:@SECLEVEL=0"]);
         server
             .args(options.split(' '))
             .current_dir(lab.path(""))
@@ -88,6 +88,8 @@ fn old_servers(lab: &mut Lab) {
 fn client_certificates(lab: &mut Lab) {
     let requested = "key=good.pem trust=ca.crt ssl.client.auth=Requested";
     lab.listeners(requested, "trust=ca.crt", Accepted);
+    lab.issue("stranger", "/CN=stranger", "stranger", CA);
+    lab.listeners(requested, "trust=stranger.crt", Refused("the client refuses the host's certificate"));
     lab.listeners(requested, "trust=ca.crt key=good.pem", Accepted);
     for (property, client, expected) in [
         ("ssl.client.auth", "", Ok("ANONYMOUS")),
@@ -108,7 +110,7 @@ fn client_certificates(lab: &mut Lab) {
 
 fn revocations(lab: &mut Lab) {
     lab.issue("revoked", "/CN=localhost", "ca", "");
-    lab.issue("other", "/CN=other", "other", crate::lab::CA);
+    lab.issue("other", "/CN=other", "other", CA);
     lab.issue("of-other", "/CN=of-other", "other", SAN);
     lab.join("both.crt", "ca.crt other.crt revoked.crt");
     lab.write("index", "");

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::AlertDescription::{
+    BadCertificate, CertificateExpired, CertificateUnknown, UnknownCA,
+};
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use tokio_rustls::rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
@@ -148,6 +151,9 @@ fn explained(error: io::Error) -> io::Error {
         (_, Error::PeerIncompatible(_)) => "the client offers no version, cipher suite or signature that the listener \
                                             allows: compare ssl.enabled.protocols and ssl.cipher.suites of both sides"
             .to_owned(),
+        (_, Error::AlertReceived(BadCertificate | CertificateExpired | CertificateUnknown | UnknownCA)) => {
+            "the client refuses the host's certificate: its own error has the reason".to_owned()
+        }
         _ => return error,
     };
     io::Error::new(error.kind(), text)
