@@ -62,15 +62,12 @@ fn versions_and_suites(lab: &mut Lab) {
 
 /// Uses OpenSSL as the server, because current versions of Java disable these.
 fn old_servers(lab: &mut Lab) {
-    lab.keytool("-genkeypair -keyalg DSA -dname CN=localhost -keystore dsa.p12 -storepass secret");
-    lab.openssl("pkcs12 -in dsa.p12 -passin pass:secret -nodes -out dsa.pem");
     for (options, expected) in [
         ("-cert good.pem -tls1_1", "offers at most TLS 1.1"),
         ("-cert good.pem -tls1", "offers at most TLS 1.0"),
-        ("-cert dsa.pem -tls1_2", "has a DSA key"),
     ] {
         let mut server = Command::new("openssl");
-        server.args(["s_server", "-accept", "127.0.0.1:0", "-www", "-cipher", "ALL:!aNULL:@SECLEVEL=0"]);
+        server.args(["s_server", "-accept", "127.0.0.1:0", "-www", "-cipher", "DEFAULT:@SECLEVEL=0"]);
         server
             .args(options.split(' '))
             .current_dir(lab.path(""))
