@@ -99,7 +99,7 @@ fn invalid_arguments_have_exit_code_2_and_a_reason() {
     for (arguments, part) in [
         (vec!["serve"], "--data"),
         (vec!["serve", "--data", data, "--listen", "0.0.0.0:0"], "PLAINTEXT://0.0.0.0:0"),
-        (vec!["serve", "--data", data, "--listen", "localhost:0"], "--listen must be IP:PORT, such as"),
+        (vec!["serve", "--data", data, "--listen", "localhost"], "--listen must be HOST:PORT, such as"),
         (vec!["serve", "--data", file], "--data must be a folder, data=`"),
         (vec!["serve", "--data", data, "--advertise", "nowhere"], "HOST:PORT"),
         (

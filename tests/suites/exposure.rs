@@ -27,7 +27,7 @@ fn other_machines_need_an_explicit_protocol() -> anyhow::Result<()> {
         ("serve --listen 192.0.2.1:1 --listener-config map", "or PLAINTEXT://192.0.2.1:1"),
         ("serve --listen B://192.0.2.1:1 --listener-config map", "or B:PLAINTEXT"),
         ("serve --listen SASL_SLL://192.0.2.1:1", "must have a protocol"),
-        ("serve --listener-config map", "has no effect"),
+        ("serve --listen 127.0.0.1:0 --listener-config map", "has no effect"),
         ("serve --metrics-listen 192.0.2.1:1", "unless --metrics-config"),
         ("serve --metrics-config tls", "metrics-listen is required"),
         ("serve --metrics-listen 192.0.2.1:1 --metrics-config map", "ssl.keystore.location"),

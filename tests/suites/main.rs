@@ -20,6 +20,7 @@ mod fetch_sessions;
 mod groups;
 mod history;
 mod hostile;
+mod inputs;
 mod inventory;
 mod kept;
 mod kerberos;

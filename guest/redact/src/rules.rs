@@ -92,6 +92,14 @@ pub(crate) fn check(keys: &[(String, String)]) -> Result<(), Refusal> {
     if let Some((unknown, value)) = keys.iter().find(|(name, _)| !KEYS.contains(&name.as_str())) {
         return Err(misconfigured(unknown, value, format!("set by one of the keys {}", KEYS.join(", "))));
     }
+    // These come from a file, and would silently become a part of a name.
+    for (name, value) in keys.iter().filter(|(name, _)| name.ends_with(".keys") || name.ends_with(".headers"))
+    {
+        if let Some(item) = verbatim_kit::items(value).find(|item| item.contains(['\r', '\n', '\u{feff}'])) {
+            let expected = "names with commas between them, without line breaks or byte order marks";
+            return Err(misconfigured(name, item.escape_debug(), expected));
+        }
+    }
     let value = |key: &str| keys.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone());
     Rules::read(value).map(|_| ())
 }

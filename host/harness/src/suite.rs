@@ -166,7 +166,7 @@ pub fn load(path: &Path) -> Result<Suite, LoadError> {
 }
 
 fn load_file(path: &Path) -> Result<Vec<Scenario>, Problem> {
-    parse(path, &fs::read_to_string(path).map_err(Problem::Read)?)
+    parse(path, &verbatim_wire::files::read_text(path).map_err(Problem::Read)?)
 }
 
 fn parse(path: &Path, text: &str) -> Result<Vec<Scenario>, Problem> {

@@ -139,7 +139,10 @@ impl Selection {
 
     /// Describes the patterns of the topics.
     pub(crate) fn patterns(&self) -> String {
-        self.topics.to_string()
+        match self.exclude.is_empty() {
+            true => self.topics.to_string(),
+            false => format!("{} without matching --exclude {}", self.topics, self.exclude),
+        }
     }
 }
 

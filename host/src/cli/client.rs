@@ -1,22 +1,157 @@
 //! Client properties, which configure the encryption and authentication of a command's connections.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
 use serde::Deserialize;
-use verbatim::wire::client::Security;
+use verbatim::mirror::mirror::MirrorError;
+use verbatim::wire::client::{self as library, Security};
+use verbatim::wire::server::Protocol;
 
 use super::Usage;
+use super::values::{address, path};
+
+/// The broker to connect to if none is specified.
+const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
+
+/// One of the clusters of a command, with the options that configure its connections.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Side {
+    name: &'static str,
+    address: &'static str,
+    properties: &'static str,
+}
+
+impl Side {
+    pub(super) const CLUSTER: Self = Self::new("cluster", "bootstrap-server", "command-config");
+    pub(super) const SOURCE: Self = Self::new("source", "source", "source-command-config");
+    pub(super) const TARGET: Self = Self::new("target", "target", "command-config");
+    pub(super) const HOST: Self = Self::new("host", "listen", "command-config");
+    pub(super) const JOINED: Self = Self::new("cluster to join", "join", "join-config");
+    pub(super) const CONTROLLERS: Self = Self::new("controllers", "controllers", "controllers-config");
+
+    const fn new(name: &'static str, address: &'static str, properties: &'static str) -> Self {
+        Self { name, address, properties }
+    }
+
+    /// Adds the side and its options to the description of a failed connection.
+    pub(super) fn explain(self, failure: impl fmt::Display) -> String {
+        let Self { name, address, properties } = self;
+        format!("{failure} (the connection to the {name} uses --{address} and --{properties})")
+    }
+
+    /// Describes the error of a mirror, with the options of the side that caused it.
+    pub(super) fn explain_mirror(error: &MirrorError) -> String {
+        match error {
+            MirrorError::Source(_) => Self::SOURCE.explain(error),
+            MirrorError::Target(_) => Self::TARGET.explain(error),
+            _ => error.to_string(),
+        }
+    }
+}
 
 /// The addresses of a cluster and the security settings for connecting to it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Bootstrap {
     /// HOST:PORT, or several separated by commas.
     pub(super) address: String,
     pub(super) security: Security,
+    pub(super) side: Side,
+}
+
+impl Bootstrap {
+    pub(super) fn addresses(&self) -> Vec<String> {
+        self.address.split(',').map(ToOwned::to_owned).collect()
+    }
+}
+
+/// The contents of client properties. By default, connections are neither encrypted nor authenticated.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Client {
+    pub(super) security: Security,
+    /// The value of `bootstrap.servers`.
+    servers: Option<String>,
+}
+
+impl Client {
+    pub(super) fn secured(security: Security) -> Self {
+        Self { security, servers: None }
+    }
+
+    /// Reads the properties of the option `name`.
+    pub(super) fn read(properties: Option<&ClientProperties>, name: &str) -> Result<Self, Usage> {
+        // Warnings must show which of several files they concern.
+        let _option = tracing::warn_span!("read", option = name).entered();
+        let read = match properties {
+            None => return Ok(Self::default()),
+            Some(ClientProperties::File(file)) => library::ClientProperties::read(file),
+            Some(ClientProperties::Table(table)) => library::ClientProperties::new(table.clone()),
+        };
+        let client = read.and_then(|read| {
+            Ok(Self { security: read.security()?, servers: read.bootstrap_servers().map(ToOwned::to_owned) })
+        });
+        client.map_err(|error| Usage(format!("{name}: {error}")))
+    }
+
+    /// Returns the addresses that are given as an option, or else those in the properties.
+    pub(super) fn bootstrap(
+        &self,
+        place: &str,
+        side: Side,
+        given: Option<&str>,
+    ) -> Result<Option<Bootstrap>, Usage> {
+        let option = side.properties;
+        let own = self
+            .servers
+            .as_deref()
+            .map(|text| address::bootstrap_servers(&format!("{place}: {option}"), text));
+        let addresses = match (given, own) {
+            (None, None) => return Ok(None),
+            (None, Some(own)) => own?,
+            (Some(given), own) => {
+                let given = address::brokers(place, side.address, given)?;
+                let is_given = |one: &address::Address<'_>| {
+                    given.iter().any(|other| other.to_string() == one.to_string())
+                };
+                if own.is_some_and(|own| !own.is_ok_and(|own| own.iter().all(is_given))) {
+                    tracing::warn!(
+                        option,
+                        "bootstrap.servers has no effect, because --{} replaces it",
+                        side.address
+                    );
+                }
+                given
+            }
+        };
+        let protocol = self.security.protocol();
+        let mut named = addresses.iter().filter_map(|address| Protocol::named(address.name?));
+        if let Some(other) = named.find(|named| named.name() != protocol).map(Protocol::name) {
+            tracing::warn!(
+                "{other}:// before an address has no effect, and the connection to the {} uses {protocol}: set \
+                 security.protocol={other} in --{option}",
+                side.name
+            );
+        }
+        let address = addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        if given.is_none() {
+            tracing::info!(option, address, "using bootstrap.servers of the client properties");
+        }
+        Ok(Some(Bootstrap { address, security: self.security.clone(), side }))
+    }
+
+    /// Does the same as [`Self::bootstrap`], but has a host on this machine as the default.
+    pub(super) fn bootstrap_or_local(
+        &self,
+        place: &str,
+        side: Side,
+        given: Option<&str>,
+    ) -> Result<Bootstrap, Usage> {
+        let local =
+            || Bootstrap { address: DEFAULT_BOOTSTRAP.to_owned(), security: self.security.clone(), side };
+        Ok(self.bootstrap(place, side, given)?.unwrap_or_else(local))
+    }
 }
 
 /// A file of client properties, or the properties themselves as a table of the configuration file.
@@ -28,18 +163,18 @@ pub(super) enum ClientProperties {
 }
 
 impl TryFrom<toml::Value> for ClientProperties {
-    type Error = &'static str;
+    type Error = String;
 
     /// Accepts property names with dots both quoted and unquoted; TOML parses the latter as nested tables.
     fn try_from(value: toml::Value) -> Result<Self, Self::Error> {
         match value {
-            toml::Value::String(file) => Ok(Self::File(PathBuf::from(file))),
+            toml::Value::String(file) => file.parse(),
             toml::Value::Table(_) => {
                 let mut properties = BTreeMap::new();
                 flatten("", value, &mut properties);
                 Ok(Self::Table(properties))
             }
-            _ => Err("expected the name of a file of client properties, or a table of them"),
+            _ => Err("expected the name of a file of client properties, or a table of them".to_owned()),
         }
     }
 }
@@ -54,29 +189,20 @@ fn flatten(name: &str, value: toml::Value, properties: &mut BTreeMap<String, Str
             return;
         }
         toml::Value::String(text) => text,
+        toml::Value::Array(items) => {
+            let text = |item: &toml::Value| item.as_str().map_or_else(|| item.to_string(), ToOwned::to_owned);
+            items.iter().map(text).collect::<Vec<_>>().join(",")
+        }
         other => other.to_string(),
     };
     properties.insert(name.to_owned(), text);
 }
 
-impl ClientProperties {
-    /// Returns the security settings in `properties`, which belong to the option `name`. Without properties,
-    /// connections are neither encrypted nor authenticated.
-    pub(super) fn security(properties: Option<&Self>, name: &str) -> Result<Security, Usage> {
-        let read = match properties {
-            None => return Ok(Security::default()),
-            Some(Self::File(file)) => Security::read(file),
-            Some(Self::Table(table)) => Security::from_properties(table.clone()),
-        };
-        read.map_err(|error| Usage(format!("{name}: {error}")))
-    }
-}
-
 impl FromStr for ClientProperties {
-    type Err = Infallible;
+    type Err = String;
 
-    fn from_str(file: &str) -> Result<Self, Infallible> {
-        Ok(Self::File(PathBuf::from(file)))
+    fn from_str(file: &str) -> Result<Self, String> {
+        path::expand(file).map(Self::File)
     }
 }
 

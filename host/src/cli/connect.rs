@@ -13,11 +13,9 @@ use verbatim::wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim::wire::messages::metadata_response::MetadataResponseBroker;
 use verbatim::wire::protocol::StrBytes;
 
-use super::client::Bootstrap;
+use super::client::{Bootstrap, Side};
 use super::patience::Temporary;
 
-/// The broker to connect to if none is specified.
-pub(super) const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 /// The time limit for establishing a connection, and for each response.
 pub(super) const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// The resource type of brokers in DescribeConfigs.
@@ -35,13 +33,18 @@ pub(super) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyh
 
 /// Connects to the first broker that accepts the client.
 pub(super) async fn connect(bootstrap: &Bootstrap) -> anyhow::Result<Connection> {
-    let addresses = bootstrap.address.split(',').map(|address| address.trim().to_owned());
-    connect_any(addresses, &bootstrap.security).await
+    let connected = connect_any(bootstrap.addresses().into_iter(), &bootstrap.security).await;
+    connected.map_err(|failure| anyhow::anyhow!(bootstrap.side.explain(failure)))
 }
 
 /// Checks that a broker of the cluster responds, so that the operator does not have to wait for a dead or frozen one.
-pub(super) async fn reach(cluster: &ClusterConfig) -> anyhow::Result<Connection> {
-    connect_any(cluster.bootstrap.iter().cloned(), &cluster.client.security).await
+pub(super) async fn reach(cluster: &ClusterConfig, side: Side) -> anyhow::Result<Connection> {
+    connect(&Bootstrap {
+        address: cluster.bootstrap.join(","),
+        security: cluster.client.security.clone(),
+        side,
+    })
+    .await
 }
 
 /// Tries the addresses in order. If one does not respond in time, the next one is tried in parallel.
@@ -104,13 +107,6 @@ fn explain(address: &str, error: &ClientError) -> String {
         ),
         other => format!("{address}: {other}"),
     }
-}
-
-/// Parses HOST:PORT. The brackets around an IPv6 address are removed.
-pub(super) fn host_port(text: &str) -> Option<(String, u16)> {
-    let (host, port) = text.rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    if host.is_empty() { None } else { Some((host.to_owned(), port.parse().ok()?)) }
 }
 
 /// Returns the error code and message of a response as an error, unless the code is 0.

@@ -22,6 +22,14 @@ pub(super) fn warn_of_allow_plaintext() {
     );
 }
 
+/// Logs the security properties in the file of an option that have no effect.
+pub(super) fn warn_of_unused(option: &str, properties: &ListenerProperties) {
+    let unused = properties.unused();
+    if !unused.is_empty() {
+        tracing::warn!(option, properties = unused.join(", "), "security properties without effect");
+    }
+}
+
 /// Returns the encryption of the metrics address, which is required if other machines can reach it, unless
 /// plaintext is allowed.
 pub(super) fn metrics_protection(
@@ -32,7 +40,10 @@ pub(super) fn metrics_protection(
 ) -> Result<Protection, Usage> {
     match (listen, config) {
         (Some(_), Some(file)) => ListenerProperties::read(file)
-            .and_then(|properties| properties.protection("metrics", Protocol::Ssl))
+            .and_then(|properties| {
+                let protection = properties.protection("metrics", Protocol::Ssl);
+                protection.inspect(|_| warn_of_unused("metrics-config", &properties))
+            })
             .map_err(|error| Usage(format!("{place}: metrics-config: {error}"))),
         (None, Some(_)) => {
             Err(missing(place, "metrics-listen", "the address that metrics-config applies to"))

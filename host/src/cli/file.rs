@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use serde::Deserialize;
+use verbatim::wire::files::read_text;
 
 use super::Usage;
 use super::client::ClientProperties;
@@ -10,6 +11,7 @@ use super::logging::LogFormat;
 use super::mirror::MirrorOptions;
 use super::output::Output;
 use super::serve::ServeOptions;
+use super::values::joined;
 use super::verify;
 
 /// The contents of the configuration file.
@@ -18,6 +20,7 @@ use super::verify;
 pub(super) struct Settings {
     pub(super) log_format: Option<LogFormat>,
     pub(super) output: Option<Output>,
+    #[serde(default, deserialize_with = "joined")]
     pub(super) bootstrap_server: Option<String>,
     pub(super) command_config: Option<ClientProperties>,
     #[serde(default)]
@@ -33,7 +36,7 @@ impl Settings {
     pub(super) fn read(path: Option<&Path>) -> anyhow::Result<Self> {
         let Some(path) = path else { return Ok(Self::default()) };
         let shown = path.display();
-        let text = std::fs::read_to_string(path)
+        let text = read_text(path)
             .map_err(|error| Usage(format!("cannot read the configuration file, file=`{shown}`: {error}")))?;
         let read = toml::from_str(&text);
         read.map_err(|error: toml::de::Error| {

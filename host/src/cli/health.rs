@@ -12,11 +12,11 @@ use tokio::time::timeout;
 use verbatim::wire::client::Security;
 
 use super::Usage;
-use super::client::Bootstrap;
+use super::client::{Bootstrap, Side};
 use super::connect::{self, CONNECT_MAX};
 use super::output::Output;
 use super::serve::{ServeOptions, parse_listeners};
-use super::values::ip_port;
+use super::values::address::listening;
 
 /// The maximum size of a response. A host describes at most 100 partitions.
 const RESPONSE_BYTES_MAX: u64 = 256 * 1024;
@@ -24,14 +24,14 @@ const RESPONSE_BYTES_MAX: u64 = 256 * 1024;
 #[derive(Debug, Args)]
 pub(super) struct Health {
     /// Address at which the host serves its health checks, as for `serve` [default: none]
-    #[arg(long, env = "VERBATIM_METRICS_LISTEN", value_parser = ip_port, value_name = "IP:PORT")]
-    metrics_listen: Option<SocketAddr>,
+    #[arg(long, env = "VERBATIM_METRICS_LISTEN", value_name = "HOST:PORT")]
+    metrics_listen: Option<String>,
     /// As for `serve`: if it is set, the check uses TLS, without verifying the host's certificate [default: none]
     #[arg(long, env = "VERBATIM_METRICS_CONFIG", value_name = "FILE")]
     metrics_config: Option<PathBuf>,
     /// Address at which the host accepts Kafka clients, as for `serve`; the first one is used, unless there is
     /// --metrics-listen [default: 127.0.0.1:9092]
-    #[arg(long, env = "VERBATIM_LISTEN", value_delimiter = ',', value_name = "[NAME://]IP:PORT")]
+    #[arg(long, env = "VERBATIM_LISTEN", value_name = "[NAME://]HOST:PORT")]
     listen: Vec<String>,
     /// Also require that all partitions are online; needs --metrics-listen
     #[arg(long)]
@@ -53,7 +53,8 @@ impl Health {
         security: &Security,
         output: Output,
     ) -> anyhow::Result<ExitCode> {
-        let metrics = self.metrics_listen.or(file.metrics_listen).map(reachable);
+        let metrics = self.metrics_listen.as_deref().or(file.metrics_listen.as_deref());
+        let metrics = listening("health", "metrics-listen", metrics)?.map(reachable);
         let listen = if self.listen.is_empty() { &file.listen } else { &self.listen };
         let kafka = parse_listeners(listen, &[])?.first().map(|first| reachable(first.address));
         if self.ready && metrics.is_none() {
@@ -118,7 +119,7 @@ async fn asked(address: SocketAddr, path: &str, security: &Security) -> anyhow::
 
 /// Connects to a host like a Kafka client.
 async fn connected(address: SocketAddr, security: &Security) -> anyhow::Result<(bool, String)> {
-    let bootstrap = Bootstrap { address: address.to_string(), security: security.clone() };
+    let bootstrap = Bootstrap { address: address.to_string(), security: security.clone(), side: Side::HOST };
     connect::connect(&bootstrap).await?;
     Ok((true, "accepts Kafka clients".to_owned()))
 }

@@ -15,7 +15,7 @@ use verbatim::mirror::mirror::MirrorError;
 use verbatim::mirror::mirror::state::{Event, Snapshot};
 use verbatim::wire::server::Protection;
 
-use super::client::Bootstrap;
+use super::client::{Bootstrap, Client, Side};
 use super::output::Output;
 use super::signals::Signals;
 use super::terminal;
@@ -37,7 +37,7 @@ pub(super) use lines::counts;
 pub(super) use metrics::{Figures, Place};
 pub(super) use result::describe;
 use settings::Settings;
-pub(super) use settings::{EmbeddedMirror, MirrorOptions, cluster};
+pub(super) use settings::{EmbeddedMirror, MirrorOptions, cluster, cluster_at};
 
 /// The interval between updates of the metrics.
 pub(super) const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
@@ -60,11 +60,10 @@ impl Mirror {
     pub(super) fn run(
         self,
         file: MirrorOptions,
-        bootstrap: &Bootstrap,
+        target: (&Client, Option<&str>),
         output: Output,
     ) -> anyhow::Result<()> {
-        let mut settings = self.options.or(file).settings(&bootstrap.address)?;
-        settings.config.target.client.security = bootstrap.security.clone();
+        let settings = self.options.or(file).settings(target)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.context("cannot start the runtime")?;
         let ended = runtime.block_on(async {
@@ -109,6 +108,7 @@ async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
     let target = Bootstrap {
         address: settings.config.target.bootstrap.join(","),
         security: settings.config.target.client.security.clone(),
+        side: Side::TARGET,
     };
     let mut mirror = library::Mirror::start(settings.config);
     let measured = endpoint.is_some().then_some(&*figures);
@@ -121,7 +121,7 @@ async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
     {
         view.end(&snapshot, &inventory)?;
     }
-    ended?;
+    ended.map_err(|error| anyhow::anyhow!(Side::explain_mirror(&error)))?;
     result::judge(&snapshot, &inventory, once)?;
     if !once {
         return Ok(());

@@ -33,9 +33,9 @@ mod verify;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use client::{Bootstrap, ClientProperties};
+use client::{Client, ClientProperties, Side};
 use file::Settings;
 use logging::LogFormat;
 use output::Output;
@@ -56,9 +56,9 @@ struct Cli {
     /// Format of the results on stdout [default: text]
     #[arg(long, global = true, env = "VERBATIM_OUTPUT", value_enum, help_heading = GENERAL)]
     output: Option<Output>,
-    /// Broker that `topic`, `cluster`, `promote` and `produce` connect to, and the default target of `mirror` [default:
-    /// 127.0.0.1:9092]
-    #[arg(long, global = true, env = "VERBATIM_BOOTSTRAP_SERVER", value_name = "HOST:PORT,..", help_heading = GENERAL)]
+    /// Broker that `topic`, `cluster`, `promote` and `produce` connect to, and the default target of `mirror` and `verify`
+    /// [default: bootstrap.servers in --command-config, or 127.0.0.1:9092]
+    #[arg(long, alias = "bootstrap-servers", global = true, env = "VERBATIM_BOOTSTRAP_SERVER", value_name = "HOST:PORT,..", help_heading = GENERAL)]
     bootstrap_server: Option<String>,
     /// File with Kafka client properties for that broker and for the target of `mirror` and `verify`
     #[arg(long, global = true, env = "VERBATIM_COMMAND_CONFIG", value_name = "FILE", help_heading = GENERAL)]
@@ -116,7 +116,8 @@ struct Usage(String);
 
 /// Runs the command and returns its exit code.
 pub(crate) fn run() -> ExitCode {
-    let cli = Cli::parse();
+    let matches = values::path::expand_arguments(Cli::command()).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match execute(cli) {
         Ok(code) => code,
         Err(error) => {
@@ -132,25 +133,26 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
     let log_format = cli.log_format.or(settings.log_format).unwrap_or_default();
     // The logs of the demo's hosts are of no interest to its user.
     logging::start(log_format, if matches!(cli.command, Command::Demo(_)) { "error" } else { "info" })?;
-    let bootstrap = cli.bootstrap_server.or(settings.bootstrap_server);
+    let address = cli.bootstrap_server.or(settings.bootstrap_server);
     let files = cluster::file_options(cli.config_file.as_deref(), cli.command_config.as_ref());
     let properties = cli.command_config.or(settings.command_config);
-    let bootstrap = Bootstrap {
-        address: bootstrap.unwrap_or_else(|| connect::DEFAULT_BOOTSTRAP.to_owned()),
-        security: ClientProperties::security(properties.as_ref(), "command-config")?,
-    };
+    let client = Client::read(properties.as_ref(), "command-config")?;
+    let bootstrap = |place| client.bootstrap_or_local(place, Side::CLUSTER, address.as_deref());
+    let target = (&client, address.as_deref());
     let done = match cli.command {
         Command::Demo(demo) => demo.run(),
-        Command::Verify(verify) => return verify.run(settings.verify, &bootstrap.security, output),
-        Command::Health(health) => return health.run(&settings.serve, &bootstrap.security, output),
-        Command::Cluster(cluster) => return cluster.run(&settings.serve, (&bootstrap, &files), output),
+        Command::Verify(verify) => return verify.run(settings.verify, target, output),
+        Command::Health(health) => return health.run(&settings.serve, &client.security, output),
+        Command::Cluster(cluster) => {
+            return cluster.run(&settings.serve, (&bootstrap("cluster")?, &files), output);
+        }
         Command::Completions(completions) => completions.run(Cli::command()),
         Command::Man(man) => man.run(Cli::command()),
-        Command::Serve(serve) => serve.run(settings.serve, &bootstrap.security, output),
-        Command::Mirror(mirror) => mirror.run(settings.mirror, &bootstrap, output),
-        Command::Topic(topic) => connect::block_on(topic.run(&bootstrap, output)),
-        Command::Promote(promote) => connect::block_on(promote.run(&bootstrap, output)),
-        Command::Produce(produce) => connect::block_on(produce.run(&bootstrap, output)),
+        Command::Serve(serve) => serve.run(settings.serve, &client.security, output),
+        Command::Mirror(mirror) => mirror.run(settings.mirror, target, output),
+        Command::Topic(topic) => connect::block_on(topic.run(&bootstrap("topic")?, output)),
+        Command::Promote(promote) => connect::block_on(promote.run(&bootstrap("promote")?, output)),
+        Command::Produce(produce) => connect::block_on(produce.run(&bootstrap("produce")?, output)),
         Command::Log(log) => log.run(output),
         Command::Module(module) => module.run(&settings.serve, output),
     };
@@ -221,6 +223,45 @@ mod tests {
             }
         }
         assert!(checked > 70, "only {checked} options were checked");
+    }
+
+    /// A new option cannot lack the forms that the others of its kind have.
+    #[test]
+    fn all_options_of_a_kind_accept_the_same_forms() {
+        let command = values::path::expand_arguments(Cli::command());
+        let home = std::env::home_dir().unwrap().join("x");
+        let mut checked = 0;
+        for table in ["serve", "mirror", "verify"] {
+            for argument in command.find_subcommand(table).unwrap().get_arguments() {
+                let (key, kind) =
+                    (argument.get_long().unwrap(), argument.get_value_names().unwrap_or_default());
+                let (text, shown) = match kind.first().map_or("", |kind| kind.as_str()) {
+                    "BYTES" => ("1.5MB", "1500000"),
+                    "MS" => ("1h", "3600000"),
+                    "FILE" | "DIR" => ("~/x", home.to_str().unwrap()),
+                    _ if key == "module" => continue,
+                    kind if kind.ends_with(",..")
+                        || matches!(argument.get_action(), clap::ArgAction::Append) =>
+                    {
+                        ("a=b", "a=b")
+                    }
+                    _ => continue,
+                };
+                let matches =
+                    command.clone().try_get_matches_from(["verbatim", table, &format!("--{key}={text}")]);
+                let mut found = vec![format!("{:?}", Cli::from_arg_matches(&matches.unwrap()).unwrap())];
+                let lists = (text == shown).then(|| format!("['{text}']"));
+                for value in lists.into_iter().chain([format!("'{text}'")]) {
+                    found.push(format!(
+                        "{:?}",
+                        toml::from_str::<Settings>(&format!("{table}.{key} = {value}")).unwrap()
+                    ));
+                }
+                assert!(found.iter().all(|found| found.contains(shown)), "{table} --{key}: {found:?}");
+                checked += 1;
+            }
+        }
+        assert!(checked > 50, "only {checked} options were checked");
     }
 
     /// Collects the flags of all commands, each with the path of its command.

@@ -37,7 +37,7 @@ const VERSIONS: (i16, i16) = (tag::PRODUCE_VERSION_MIN, 12);
 #[derive(Debug, Args)]
 pub(super) struct Produce {
     /// Topic to write to, which must have produce.at.offset=true
-    #[arg(long)]
+    #[arg(long, alias = "topics")]
     topic: String,
     /// Partition to write to
     #[arg(long, default_value_t = 0, allow_negative_numbers = true)]

@@ -9,7 +9,6 @@ mod select;
 mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
@@ -21,7 +20,7 @@ use super::client::Bootstrap;
 use super::mirror::describe;
 use super::output::Output;
 use super::terminal::print_message;
-use super::values::{missing, patterns};
+use super::values::{Millis, missing, patterns};
 use hosts::Hosts;
 use progress::{Progress, Rules};
 use request::{ALLOW_MISSING, Accepted, Outcome, Refusal};
@@ -46,7 +45,7 @@ pub(super) struct Promote {
     #[arg(required_unless_present = "topics", value_name = "PATTERN,..")]
     patterns: Vec<String>,
     /// The same, as in `mirror --topics`
-    #[arg(long, value_name = "PATTERN,..")]
+    #[arg(long, alias = "topic", value_name = "PATTERN,..")]
     topics: Vec<String>,
     /// Topics to exclude, in the same format [default: none]
     #[arg(long, value_name = "PATTERN,..")]
@@ -58,8 +57,8 @@ pub(super) struct Promote {
     #[arg(long, value_enum, default_value_t)]
     open_transactions: OpenTransactions,
     /// Time for which the source must not have grown
-    #[arg(long, value_name = "MS", default_value_t = 5_000)]
-    quiet_ms: u64,
+    #[arg(long, value_name = "MS", default_value = "5000")]
+    quiet_ms: Millis,
     /// Also promote copies that may lack something, or whose source still grows; missing records are then lost
     #[arg(long)]
     allow_missing_records: bool,
@@ -88,7 +87,7 @@ impl Promote {
         let has_source = source.is_some();
         let grown = match source {
             Some(config) => {
-                source::compare(config, &selection, &mut topics, Duration::from_millis(self.quiet_ms)).await?
+                source::compare(config, &selection, &mut topics, self.quiet_ms.duration()).await?
             }
             None => BTreeSet::new(),
         };
@@ -96,7 +95,7 @@ impl Promote {
             accepted: self.accepted(),
             dry_run: self.dry_run,
             waits: self.open_transactions == OpenTransactions::Wait && !self.dry_run,
-            quiet: Duration::from_millis(self.quiet_ms),
+            quiet: self.quiet_ms.duration(),
         };
         let mut progress = Progress::new(rules, &topics, self.refusals(&topics, &grown));
         let ended = progress.run(&mut hosts).await;

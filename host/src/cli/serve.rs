@@ -23,7 +23,9 @@ use super::mirror::EmbeddedMirror;
 use super::module::compiler;
 use super::output::Output;
 use super::signals::Signals;
+use super::values::{key_value, path};
 
+mod access;
 mod control;
 mod dry_run;
 mod join;
@@ -48,8 +50,8 @@ pub(super) struct Serve {
     #[command(flatten)]
     options: ServeOptions,
     /// Additional module for topics that select it by produce.module, from a file or bundled:redact; can be repeated
-    #[arg(long, env = "VERBATIM_MODULE", value_parser = named_file, value_delimiter = ',', value_name = "NAME=FILE")]
-    module: Vec<(String, PathBuf)>,
+    #[arg(long, env = "VERBATIM_MODULE", value_parser = named_files, value_name = "NAME=FILE")]
+    module: Vec<NamedFiles>,
     /// Only check the options, the modules, the data folder with every batch, and the cluster to join
     ///
     /// Nothing is changed, so another host may be running in the folder. The exit code is 0 if no problem was found.
@@ -61,7 +63,7 @@ impl Serve {
     pub(super) fn run(self, file: ServeOptions, security: &Security, output: Output) -> anyhow::Result<()> {
         let mut options = self.options.or(file);
         let mut named: Vec<(String, PathBuf)> = std::mem::take(&mut options.module).into_iter().collect();
-        named.extend(self.module);
+        named.extend(self.module.into_iter().flatten());
         let allows_plaintext = options.allow_plaintext;
         let tables = std::mem::take(&mut options.mirror);
         let remote = options.remote()?;
@@ -229,10 +231,16 @@ impl Started {
     }
 }
 
+type NamedFiles = Vec<(String, PathBuf)>;
+
+fn named_files(text: &str) -> Result<NamedFiles, String> {
+    text.trim().trim_end_matches(',').split(',').map(str::trim).map(named_file).collect()
+}
+
 fn named_file(text: &str) -> Result<(String, PathBuf), String> {
-    match text.split_once('=') {
-        Some((name, path)) if !name.is_empty() && !path.is_empty() => {
-            Ok((name.to_owned(), PathBuf::from(path)))
+    match key_value(text) {
+        Some((name, file)) if !name.is_empty() && !file.is_empty() => {
+            Ok((name.to_owned(), path::expand(file)?))
         }
         _ => Err("expected NAME=FILE".to_owned()),
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use serde::Serialize;
 use verbatim::broker::format_topic_id;
 use verbatim::wire::client::Connection;
@@ -22,6 +22,7 @@ use super::client::Bootstrap;
 use super::connect::{check, is_host};
 use super::output::{Output, table};
 use super::patience::patiently;
+use super::values;
 
 /// The time limit for the broker, as sent in requests.
 const TIMEOUT_MS: i32 = 30_000;
@@ -40,8 +41,8 @@ const DELETE_BY_STATE_FROM: i16 = 6;
 pub(super) enum Topic {
     /// Create a topic; with --config produce.at.offset=true, its writer chooses offsets and leader epochs
     Create {
-        /// Name of the topic
-        name: String,
+        #[command(flatten)]
+        name: Name,
         /// Number of partitions
         #[arg(long, default_value_t = 1, value_name = "N")]
         partitions: i32,
@@ -58,16 +59,33 @@ pub(super) enum Topic {
     },
     /// Show the id, partitions and properties of a topic
     Describe {
-        /// Name of the topic
-        name: String,
+        #[command(flatten)]
+        name: Name,
     },
     /// List all topics
     List,
     /// Delete a topic with its data
     Delete {
-        /// Name of the topic
-        name: String,
+        #[command(flatten)]
+        name: Name,
     },
+}
+
+/// The name of a topic, as an argument or as the option of Kafka's tools.
+#[derive(Debug, Args)]
+#[group(id = "any_name", required = true, multiple = false)]
+pub(super) struct Name {
+    /// Name of the topic
+    name: Option<String>,
+    /// The same, as in kafka-topics
+    #[arg(long, alias = "topics", value_name = "NAME")]
+    topic: Option<String>,
+}
+
+impl Name {
+    fn get(&self) -> &str {
+        self.name.as_deref().or(self.topic.as_deref()).unwrap_or_default().trim()
+    }
 }
 
 impl Topic {
@@ -94,11 +112,11 @@ impl Topic {
         match self {
             Self::Create { name, partitions, replication_factor, config, dry_run } => {
                 let replicas = replication_factor.unwrap_or(DEFAULT_REPLICAS);
-                create(broker, name, (*partitions, replicas), config, *dry_run, output).await
+                create(broker, name.get(), (*partitions, replicas), config, *dry_run, output).await
             }
-            Self::Describe { name } => describe(broker, name, output).await,
+            Self::Describe { name } => describe(broker, name.get(), output).await,
             Self::List => list(broker, output).await,
-            Self::Delete { name } => delete(broker, name, output).await,
+            Self::Delete { name } => delete(broker, name.get(), output).await,
         }
     }
 }
@@ -299,7 +317,7 @@ pub(super) fn topic_name(name: &str) -> TopicName {
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
+    match values::key_value(text) {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err("expected KEY=VALUE".to_owned()),
     }

@@ -1,16 +1,17 @@
 //! The values of options from flags, the environment and the configuration file, and the errors for invalid ones.
 
-use std::net::SocketAddr;
-use std::num::NonZeroU64;
-use std::str::FromStr;
+pub(super) mod address;
+pub(super) mod path;
+mod units;
+
 use std::time::Duration;
 
 use regex::Regex;
 use serde::{Deserialize, Deserializer};
 use verbatim::mirror::rename::Renames;
 
+pub(super) use self::units::{Fraction, Millis, Rate, Size};
 use super::Usage;
-use super::connect::host_port;
 
 /// Returns the error for an invalid value. The place is a command or a table of the configuration file.
 pub(super) fn wrong(place: &str, field: &str, value: &str, expected: &str) -> Usage {
@@ -30,80 +31,33 @@ pub(super) fn at_least_1(place: &str, field: &str, ms: u64) -> Result<Duration, 
     }
 }
 
-/// Parses an address to listen on.
-pub(super) fn ip_port(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| "expected IP:PORT, such as 127.0.0.1:9092".to_owned())
-}
-
-/// Reads texts from the configuration file: a list, or a single one with commas, as in environment variables.
+/// Reads an option that can be repeated from the configuration file: a list, or a text with one value in each line.
 pub(super) fn texts<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged, expecting = "expected a text or a list of texts")]
     enum Texts {
-        Joined(String),
+        Lines(String),
         List(Vec<String>),
     }
     Ok(match Texts::deserialize(deserializer)? {
-        Texts::Joined(texts) => texts.split(',').map(ToOwned::to_owned).collect(),
+        Texts::Lines(text) if text.contains('\n') => {
+            text.lines().map(str::trim).filter(|line| !line.is_empty()).map(ToOwned::to_owned).collect()
+        }
+        Texts::Lines(text) => vec![text],
         Texts::List(texts) => texts,
     })
 }
 
-/// Parses HOST:PORT, or several separated by commas.
-pub(super) fn addresses(place: &str, field: &str, text: &str) -> Result<Vec<String>, Usage> {
-    let one = |address: &str| match host_port(address) {
-        Some(_) => Ok(address.to_owned()),
-        None => Err(wrong(place, field, text, "HOST:PORT, or several separated by commas")),
-    };
-    text.split(',').map(str::trim).map(one).collect()
+/// Reads an option with commas from the configuration file, where it can also be a list.
+pub(super) fn joined<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Ok(Some(texts(deserializer)?.join(",")))
 }
 
-/// A nonzero number of bytes, such as `500000`, `500kB`, `20MB` or `16MiB`. In the configuration file, it can be a
-/// number or a string.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "Given")]
-pub(super) struct Bytes(pub(super) NonZeroU64);
-
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Given {
-    Number(u64),
-    Text(String),
-}
-
-impl TryFrom<Given> for Bytes {
-    type Error = String;
-
-    fn try_from(given: Given) -> Result<Self, String> {
-        match given {
-            Given::Number(bytes) => bytes.to_string().parse(),
-            Given::Text(text) => text.parse(),
-        }
-    }
-}
-
-impl FromStr for Bytes {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let digits = text.find(|char: char| !char.is_ascii_digit()).unwrap_or(text.len());
-        let (number, unit) = text.split_at(digits);
-        let unit = match unit.trim().to_ascii_lowercase().as_str() {
-            "" | "b" => Some(1),
-            "k" | "kb" => Some(1_000),
-            "m" | "mb" => Some(1_000_000),
-            "g" | "gb" => Some(1_000_000_000),
-            "kib" => Some(1 << 10),
-            "mib" => Some(1 << 20),
-            "gib" => Some(1 << 30),
-            _ => None,
-        };
-        let bytes = number.parse::<u64>().ok().zip(unit).and_then(|(number, unit)| number.checked_mul(unit));
-        let bytes = bytes.and_then(NonZeroU64::new).map(Self);
-        bytes.ok_or_else(|| {
-            format!("expected a number of bytes such as 500000, 500kB, 20MB or 16MiB, not `{text}`")
-        })
-    }
+/// Parses KEY=VALUE. Everything after the first equals sign is the value.
+pub(super) fn key_value(text: &str) -> Option<(&str, &str)> {
+    // Files on Windows begin with a byte order mark, and their lines end with a carriage return.
+    let (key, value) = text.trim_start_matches('\u{feff}').trim_end_matches('\r').split_once('=')?;
+    Some((key.trim(), if key.ends_with(' ') { value.trim_start() } else { value }))
 }
 
 /// Parses rules for renaming copies.
@@ -170,24 +124,6 @@ pub(super) mod tests {
         }
         let error = toml::from_str::<T>("sauce = 's:1'").err().unwrap();
         assert!(error.to_string().contains("sauce"), "{error}");
-    }
-
-    #[test]
-    fn amounts_have_units() {
-        let bytes = |text: &str| text.parse::<Bytes>().map(|bytes| bytes.0.get());
-        for (text, expected) in [("7", 7), ("500 kB", 500_000), ("20M", 20_000_000), ("1gib", 1 << 30)] {
-            assert_eq!(bytes(text), Ok(expected));
-        }
-        for text in ["", "0", "-1", "MB", "1.5MB", "5 parsecs", "99999999999999GB"] {
-            assert!(bytes(text).unwrap_err().contains("such as 500000, 500kB"), "{text}");
-        }
-        #[derive(Deserialize)]
-        struct Table {
-            of: Vec<Bytes>,
-        }
-        let table: Table = parsed("of = [1000, '1kB']");
-        assert_eq!(table.of, ["1000".parse().unwrap(); 2]);
-        assert!(toml::from_str::<Table>("of = [0]").is_err());
     }
 
     #[test]

@@ -7,9 +7,9 @@ use anyhow::Context as _;
 use clap::Args;
 use regex::Regex;
 use verbatim::mirror::verify::{Options, Verification, Verifier};
-use verbatim::wire::client::Security;
 use verbatim::wire::messages::MetadataRequest;
 
+use super::client::{Client, Side};
 use super::connect::reach;
 use super::output::{Output, print_error};
 use super::terminal::{self, Drawing};
@@ -39,14 +39,14 @@ impl Verify {
     pub(super) fn run(
         self,
         file: VerifyOptions,
-        of_target: &Security,
+        of_target: (&Client, Option<&str>),
         output: Output,
     ) -> anyhow::Result<ExitCode> {
         let options = self.options.or(file);
-        let (exclude, options) = (options.exclude()?, options.options(of_target)?);
+        let (exclude, (options, first)) = (options.exclude()?, options.options(of_target)?);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.context("cannot start the runtime")?;
-        let found = runtime.block_on(verify(options, &exclude));
+        let found = runtime.block_on(verify(options, first, &exclude));
         // Fetches that are still in progress are abandoned.
         runtime.shutdown_background();
         match found {
@@ -62,12 +62,13 @@ impl Verify {
     }
 }
 
-async fn verify(mut options: Options, exclude: &[Regex]) -> anyhow::Result<Verification> {
+async fn verify(mut options: Options, first: Side, exclude: &[Regex]) -> anyhow::Result<Verification> {
     // Invalid options are reported before any connection.
     Verifier::new(options.clone())?;
-    for cluster in [Some(&mut options.source), options.target.as_mut()].into_iter().flatten() {
+    let clusters = [Some(&mut options.source), options.target.as_mut()].into_iter().flatten();
+    for (cluster, side) in clusters.zip([first, Side::TARGET]) {
         let listed =
-            reach(cluster).await?.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await;
+            reach(cluster, side).await?.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await;
         if listed.is_ok_and(|listed| listed.brokers.len() > 1) {
             cluster.attempts_max = cluster.attempts_max.max(FAILOVER_ATTEMPTS);
         }

@@ -49,7 +49,7 @@ use crate::response;
 
 pub use crate::properties::PropertyError;
 pub use address::Address;
-pub use config::{ClientConfig, Peer};
+pub use config::{ClientConfig, ClientProperties, Peer};
 pub use error::ClientError;
 pub use security::Security;
 pub(crate) use tls::Tls;

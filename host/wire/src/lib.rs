@@ -6,8 +6,9 @@
 //! - [`request`] and [`response`] convert frames to messages and back.
 //! - [`tag`] defines the exact-produce tag, [`error`] the error codes, and [`names`] the valid topic names.
 //! - [`topic_properties`], [`promotion`] and [`in_cluster`] contain the names and fields that hosts and their clients share.
-//! - `properties` contains the settings for encryption and authentication, with the names of Kafka.
 //! - `tls` verifies certificates by the rules of Java, for both sides.
+//! - `properties` contains the settings for encryption and authentication, with the names of Kafka, and [`files`] reads text
+//!   files as people save them.
 //! - [`server`] and [`client`] implement the two sides of a connection, and [`exact_producer`] writes exact
 //!   batches with a client.
 //!
@@ -18,6 +19,7 @@ pub mod api;
 pub mod client;
 pub mod error;
 pub mod exact_producer;
+pub mod files;
 mod former;
 pub mod frame;
 pub mod in_cluster;

@@ -1,22 +1,24 @@
 //! Properties for encryption and authentication, with the names of Kafka's Java clients and brokers, and of librdkafka.
 
 mod jaas;
+mod names;
+mod providers;
 pub(crate) mod stores;
+mod syntax;
 
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
 
-/// The prefixes of security properties. This module ignores all others.
-const OWN: [&str; 4] = ["security.", "ssl.", "sasl.", "enable.ssl."];
+use self::jaas::Module;
+use self::names::LISTENERS;
+pub(crate) use self::names::{JAAS, MAY_BE_EMPTY};
+use self::providers::Providers;
+use crate::files::expand_home;
 
-/// The property with the login module and its options.
-pub(crate) const JAAS: &str = "sasl.jaas.config";
-/// The beginning of the properties of single listeners.
-const LISTENERS: &str = "listener.name.";
-/// The only property for which an empty value is meaningful.
-pub(crate) const MAY_BE_EMPTY: &str = "ssl.endpoint.identification.algorithm";
+/// The options of login modules without which no client can log in.
+const CREDENTIALS: [&str; 4] = ["username", "password", "clientId", "clientSecret"];
 
 /// The reason why a client property cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -84,34 +86,76 @@ impl fmt::Debug for Secret {
 pub(crate) struct Properties {
     values: BTreeMap<String, Secret>,
     /// The original properties, to resolve their references again.
-    given: Vec<(String, Secret)>,
-    used: RefCell<BTreeSet<String>>,
+    given: BTreeMap<String, Given>,
+    providers: Providers,
+    /// The full names of the properties that were used, also by listeners and mechanisms.
+    used: Arc<Mutex<BTreeSet<String>>>,
+}
+
+#[derive(Debug, Clone)]
+struct Given {
+    /// The name with the prefixes of its listener and its mechanism.
+    full_name: String,
+    value: Secret,
 }
 
 impl Properties {
     pub(crate) fn read(file: &Path) -> Result<Self, PropertyError> {
-        Self::new(lines(file)?)
+        Self::new(syntax::read(file)?)
     }
 
     pub(crate) fn new(given: impl IntoIterator<Item = (String, String)>) -> Result<Self, PropertyError> {
-        let given = given.into_iter().map(|(name, value)| (name, Secret(value))).collect();
-        Self { values: BTreeMap::new(), given, used: RefCell::default() }.renewed()
+        let given = given
+            .into_iter()
+            .map(|(name, value)| (name.clone(), Given { full_name: name, value: Secret(value) }));
+        let given: BTreeMap<String, Given> = given.collect();
+        let providers = Providers::new(|name| Some(&given.get(name)?.value.0));
+        for (name, Given { value, .. }) in &given {
+            if let Some(usual) = names::usual_spelling(name) {
+                return Err(PropertyError::hidden(name, format!("written like in Kafka: {usual}")));
+            }
+            if names::is_protection(name) {
+                providers.warn_of_unknown(name, &value.0);
+            }
+        }
+        let properties =
+            Self { values: BTreeMap::new(), given, providers, used: Arc::default() }.renewed()?;
+        for name in properties.values.keys().filter(|name| name.ends_with(JAAS)) {
+            if let Ok(Module { mistake: Some(mistake), .. }) = properties.module(name) {
+                tracing::warn!(property = name, mistake, "a JAAS configuration is not valid");
+            }
+        }
+        Ok(properties)
     }
 
     /// Returns the properties with references resolved again, because a file may contain another secret by
     /// now.
     pub(crate) fn renewed(&self) -> Result<Self, PropertyError> {
         let mut values = BTreeMap::new();
-        for (name, value) in &self.given {
-            check_name(name)?;
+        for (name, Given { full_name, value }) in &self.given {
             // Its options are resolved separately, because a secret may contain quotes.
-            let value = if name.ends_with(JAAS) { value.0.clone() } else { resolve(name, &value.0)? };
-            if value.trim().is_empty() && is_own(name) && name != MAY_BE_EMPTY {
-                return Err(PropertyError::hidden(name, "removed or set, because it is empty"));
+            let resolved = if name.ends_with(JAAS) {
+                Ok(value.0.clone())
+            } else {
+                self.providers.resolve(full_name, &value.0)
+            };
+            let value = match resolved {
+                Ok(resolved) => resolved,
+                Err(error) if names::is_protection(name) && !name.starts_with(LISTENERS) => {
+                    return Err(error);
+                }
+                // The secrets of other programs and listeners need not exist here.
+                Err(_) => value.0.clone(),
+            };
+            if value.trim().is_empty() && names::is_security(name) && name != MAY_BE_EMPTY {
+                if names::is_optional(name) {
+                    continue;
+                }
+                return Err(PropertyError::hidden(full_name, "removed or set, because it is empty"));
             }
             values.insert(name.clone(), Secret(value));
         }
-        Ok(Self { values, given: self.given.clone(), used: self.used.clone() })
+        Ok(Self { values, ..self.clone() })
     }
 
     /// Returns the properties for a broker's listener. Those that begin with its name replace the general ones.
@@ -122,103 +166,106 @@ impl Properties {
     /// Returns the properties for a listener or a SASL mechanism. Those that begin with `scope` and a dot replace the general ones.
     pub(crate) fn within(&self, scope: &str) -> Result<Self, PropertyError> {
         let prefix = format!("{}.", scope.to_lowercase());
-        let general = self.given.iter().filter(|(name, _)| !name.starts_with(LISTENERS)).cloned();
-        let own = self
-            .given
-            .iter()
-            .filter_map(|(name, value)| Some((name.strip_prefix(&prefix)?.to_owned(), value.clone())));
-        let given = general.chain(own).collect();
-        Self { values: BTreeMap::new(), given, used: RefCell::default() }.renewed()
+        let all = || self.given.iter().map(|(name, given)| (name.as_str(), given));
+        let general = all().filter(|(name, _)| !name.starts_with(LISTENERS));
+        let own = all().filter_map(|(name, given)| Some((name.strip_prefix(&prefix)?, given)));
+        let given = general.chain(own).map(|(name, given)| (name.to_owned(), given.clone())).collect();
+        Self { given, ..self.clone() }.renewed()
     }
 
-    /// Returns the first of these properties that is set, without surrounding white space. Marks all of them
-    /// as used.
+    /// Returns the first of these properties that is set, without surrounding white space. Marks it as used, as well as the others
+    /// that have the same value.
     pub(crate) fn text(&self, names: &[&str]) -> Option<&str> {
-        self.used.borrow_mut().extend(names.iter().map(|name| (*name).to_owned()));
-        names.iter().find_map(|name| self.values.get(*name)).map(|value| value.0.trim())
+        self.first(names).map(|(_, value)| value.0.trim())
     }
 
-    /// Does the same as [`Self::text`], but keeps surrounding white space.
+    /// Does the same as [`Self::text`], but only removes what Java removes, and nothing from the properties of librdkafka.
     pub(crate) fn secret(&self, names: &[&str]) -> Option<Secret> {
-        self.text(names)?;
-        names.iter().find_map(|name| self.values.get(*name)).cloned()
+        let (name, value) = self.first(names)?;
+        let is_removed = |char: char| char <= ' ' && !names::is_of_librdkafka(name);
+        Some(Secret(value.0.trim_matches(is_removed).to_owned()))
     }
 
-    /// Returns an option of the login module.
+    fn first<'a>(&self, names: &[&'a str]) -> Option<(&'a str, &Secret)> {
+        let (name, value) = names.iter().find_map(|name| Some((*name, self.values.get(*name)?)))?;
+        let same = names.iter().filter(|name| self.values.get(**name) == Some(value));
+        let same = same.filter_map(|name| Some(self.given.get(*name)?.full_name.clone()));
+        self.used.lock().unwrap_or_else(PoisonError::into_inner).extend(same);
+        Some((name, value))
+    }
+
+    /// Returns true if a property is set. It is not marked as used.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.values.contains_key(name)
+    }
+
+    /// Returns true if a property for TLS or SASL is set.
+    pub(crate) fn has_security(&self) -> bool {
+        self.values.keys().any(|name| names::is_security_of_any(name))
+    }
+
+    /// Returns an option of the login module. If it is repeated, the last value applies.
     pub(crate) fn login(&self, option: &str) -> Result<Option<Secret>, PropertyError> {
-        let jaas = self.secret(&[JAAS]).unwrap_or_default();
-        let value = jaas::option(&jaas.0, option).map(|value| resolve(JAAS, &value));
-        Ok(value.transpose()?.map(Secret))
+        let Some((name, _)) = self.first(&[JAAS]) else { return Ok(None) };
+        let Module { options, mistake } = self.module(name)?;
+        match (options.into_iter().rev().find(|(name, _)| name == option), mistake) {
+            (None, Some(mistake)) if CREDENTIALS.contains(&option) => {
+                let expected = format!("a login module with the option {option}, but {mistake}");
+                Err(PropertyError::hidden(name, expected))
+            }
+            (found, _) => Ok(found.map(|(_, value)| value)),
+        }
     }
 
     /// Returns all options of the login module in the first of these properties that is set.
     pub(crate) fn login_secrets(&self, names: &[&str]) -> Result<Vec<(String, Secret)>, PropertyError> {
-        let jaas = self.secret(names).unwrap_or_default();
-        let resolved = |(name, value): (String, String)| Ok((name, Secret(resolve(JAAS, &value)?)));
-        jaas::options(&jaas.0).into_iter().map(resolved).collect()
+        self.first(names).map_or(Ok(Vec::new()), |(name, _)| Ok(self.module(name)?.options))
     }
 
     /// Returns the names of the login module's options.
     pub(crate) fn login_options(&self) -> Vec<String> {
-        let jaas = self.secret(&[JAAS]).unwrap_or_default();
-        jaas::options(&jaas.0).into_iter().map(|(name, _)| name).collect()
+        self.login_secrets(&[JAAS]).unwrap_or_default().into_iter().map(|(name, _)| name).collect()
     }
 
+    fn module(&self, name: &str) -> Result<Module, PropertyError> {
+        let Some(Given { full_name, value }) = self.given.get(name) else { return Ok(Module::default()) };
+        Module::parse(&value.0, |text| self.providers.resolve(full_name, text))
+    }
+
+    /// Does the same as [`Self::text`] for a path, which may begin with `~`.
     pub(crate) fn path(&self, names: &[&str]) -> Option<PathBuf> {
-        self.text(names).map(PathBuf::from)
+        self.text(names).map(|path| expand_home(Path::new(path)))
     }
 
     /// Returns a value as given, with its references.
     pub(crate) fn shown(&self, name: &str) -> String {
-        let given = self.given.iter().rev().find(|(given, _)| given == name);
-        given.map(|(_, value)| value.0.trim().to_owned()).unwrap_or_default()
+        self.given.get(name).map(|given| given.value.0.trim().to_owned()).unwrap_or_default()
     }
 
     /// Returns the error for an invalid value. The value is omitted if it may contain a secret.
     pub(crate) fn wrong(&self, name: &str, expected: &str) -> PropertyError {
-        let given = self.given.iter().rev().find(|(given, _)| given == name);
-        match given.filter(|(_, value)| !may_contain_secret(&value.0)) {
-            Some((_, value)) => PropertyError::wrong(name, &value.0, expected),
-            None => PropertyError::hidden(name, expected),
+        match self.given.get(name) {
+            Some(Given { full_name, value }) if !may_contain_secret(&value.0) => {
+                PropertyError::wrong(full_name, &value.0, expected)
+            }
+            given => PropertyError::hidden(given.map_or(name, |given| &given.full_name), expected),
         }
     }
 
-    /// Logs the security properties that have no effect.
+    /// Returns the names of the security properties that were not used so far.
+    pub(crate) fn unused(&self) -> Vec<&str> {
+        let used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let names = self.values.keys().filter(|name| names::is_protection(name));
+        names.filter(|name| !used.contains(*name)).map(String::as_str).collect()
+    }
+
+    /// Logs the security properties of a client that have no effect.
     pub(crate) fn warn_of_unused(&self) {
-        let used = self.used.borrow();
-        let names = self.values.keys().filter(|name| is_own(name));
-        let unused: Vec<&str> = names.filter(|name| !used.contains(*name)).map(String::as_str).collect();
+        let unused = self.unused();
         if !unused.is_empty() {
             tracing::warn!(properties = unused.join(", "), "client properties without effect");
         }
     }
-}
-
-fn is_own(name: &str) -> bool {
-    OWN.iter().any(|own| name.starts_with(own))
-}
-
-/// Refuses names with a different spelling than Kafka's, which would otherwise be ignored without notice.
-fn check_name(name: &str) -> Result<(), PropertyError> {
-    let usual = name.to_ascii_lowercase().replace(['_', '-'], ".");
-    if is_own(name) || !is_own(&usual) {
-        return Ok(());
-    }
-    Err(PropertyError::hidden(name, format!("written like in Kafka: {usual}")))
-}
-
-/// Reads the properties in a file, encoded in UTF-8 or else in Latin-1, which Java expects.
-fn lines(file: &Path) -> Result<Vec<(String, String)>, PropertyError> {
-    let wrong = |problem: String| PropertyError::file("the file of client properties", file, problem);
-    let bytes = std::fs::read(file).map_err(|error| wrong(error.to_string()))?;
-    let text = String::from_utf8(bytes)
-        .unwrap_or_else(|error| error.as_bytes().iter().map(|byte| char::from(*byte)).collect());
-    let mut values = Vec::new();
-    let mut lines = java_properties::PropertiesIter::new_with_encoding(text.as_bytes(), encoding_rs::UTF_8);
-    let read = lines.read_into(|name, value| values.push((name, value)));
-    // The library's message may contain the line and therefore a secret.
-    read.map_err(|_| wrong("it is not a valid properties file".to_owned()))?;
-    Ok(values)
 }
 
 /// Returns true for references, and for values that may contain another property by mistake.
@@ -226,103 +273,6 @@ fn may_contain_secret(value: &str) -> bool {
     value.contains("${") || value.contains('=')
 }
 
-/// Replaces `${env:NAME}` by an environment variable, and `${file:PATH}` by the contents of a file.
-/// `${file:PATH:KEY}` refers to a property in a file, like Kafka's `FileConfigProvider`. All other text
-/// remains unchanged.
-fn resolve(name: &str, value: &str) -> Result<String, PropertyError> {
-    let (mut resolved, mut rest) = (String::new(), value);
-    while let Some(at) = ["${env:", "${file:"].into_iter().filter_map(|kind| rest.find(kind)).min() {
-        let (before, reference) = rest.split_at(at);
-        let (reference, after) = reference.split_once('}').ok_or_else(|| {
-            PropertyError::hidden(name, "closed by a brace after the reference to a secret")
-        })?;
-        resolved.push_str(before);
-        resolved.push_str(&referred(name, reference.trim_start_matches("${"))?);
-        rest = after;
-    }
-    resolved.push_str(rest);
-    Ok(resolved)
-}
-
-fn referred(name: &str, reference: &str) -> Result<String, PropertyError> {
-    if let Some(variable) = reference.strip_prefix("env:") {
-        if !variable.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_') {
-            let expected = "without default values or other extensions in references such as ${env:NAME}";
-            return Err(PropertyError::hidden(name, expected));
-        }
-        return std::env::var(variable).map_err(|_| {
-            PropertyError::missing(
-                &format!("environment variable {variable}"),
-                format!("{name} refers to it"),
-            )
-        });
-    }
-    let path = reference.trim_start_matches("file:");
-    if let Some((file, key)) = path.rsplit_once(':').filter(|(_, key)| !key.contains('/')) {
-        // References in this file are not resolved.
-        let found = lines(Path::new(file))?.into_iter().rev().find(|(name, _)| name == key);
-        return found.map(|(_, value)| value).ok_or_else(|| {
-            PropertyError::missing(&format!("property {key} in {file}"), format!("{name} refers to it"))
-        });
-    }
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| PropertyError::file("the secret", Path::new(path), error))?;
-    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
-}
-
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-
-    fn properties(of: &[(&str, &str)]) -> Result<Properties, PropertyError> {
-        Properties::new(of.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())))
-    }
-
-    #[test]
-    fn references_to_secrets_are_resolved_and_never_shown() {
-        let folder = tempfile::tempdir().unwrap();
-        let (file, table) = (folder.path().join("secret"), folder.path().join("table"));
-        std::fs::write(&file, "of a file\n").unwrap();
-        std::fs::write(&table, "# comment\npassword = of a table\n").unwrap();
-        let value = format!("<${{file:{}}}, ${{file:{}:password}}>", file.display(), table.display());
-        let found = properties(&[("sasl.password", &value)]).unwrap();
-        assert_eq!(found.text(&["sasl.password"]), Some("<of a file, of a table>"));
-        assert!(!format!("{found:?}").contains("of a"), "{found:?}");
-        for wrong in ["${env:VERBATIM_NO_SUCH}", "${file:/no/such}", "${env:open"] {
-            let error = properties(&[("sasl.password", &format!("geheim{wrong}"))]).unwrap_err().to_string();
-            assert!(error.contains("sasl.password") || error.contains("/no/such"), "{error}");
-            assert!(!error.contains("geheim"), "{error}");
-        }
-        let found = properties(&[("sasl.password", "a${b}$c")]).unwrap();
-        assert_eq!(found.text(&["sasl.password"]), Some("a${b}$c"), "no reference");
-        // A file may contain quotes, which have a meaning in the configuration of a login module, and
-        // references that must not be resolved.
-        std::fs::write(&file, "a\"b;c").unwrap();
-        std::fs::write(&table, format!("password=${{file:{}:password}}", table.display())).unwrap();
-        let jaas = format!(
-            "x required username=\"${{file:{0}}}\" password=\"${{file:{1}:password}}\";",
-            file.display(),
-            table.display()
-        );
-        let found = properties(&[("sasl.jaas.config", &jaas)]).unwrap();
-        assert_eq!(found.login("username").unwrap().unwrap().0, "a\"b;c");
-        assert!(found.login("password").unwrap().unwrap().0.starts_with("${file:"));
-        std::fs::write(&file, "renewed").unwrap();
-        assert_eq!(found.renewed().unwrap().login("username").unwrap().unwrap().0, "renewed");
-    }
-
-    #[test]
-    fn properties_that_would_silently_weaken_a_connection_are_refused() {
-        for (name, value) in [
-            ("security.protocol", " "),
-            ("ssl.truststore.location", ""),
-            ("Security.Protocol", "SSL"),
-            ("security_protocol", "SSL"),
-        ] {
-            let error = properties(&[(name, value)]).unwrap_err().to_string();
-            assert!(error.starts_with(name), "{error}");
-        }
-        properties(&[("ssl.endpoint.identification.algorithm", ""), ("group.id", "")]).unwrap();
-    }
-}
+mod tests;

@@ -77,7 +77,10 @@ pub enum JoinError {
         found: String,
     },
     /// The controller cannot be reached.
-    #[error("cannot use controller {address}: {error}; this host must be able to connect to all controllers")]
+    #[error(
+        "cannot use controller {address}: {error}; this host must be able to connect to all controllers of the cluster to join (this \
+         connection uses --controllers-config, or else --join-config)"
+    )]
     Controller {
         /// The controller's address.
         address: String,

@@ -31,7 +31,7 @@ const CONFIRMATION_PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Args)]
 pub(in super::super) struct Elect {
     /// Copies to elect leaders for, as regular expressions that match the whole name, separated by commas [default: all]
-    #[arg(long, value_name = "PATTERN,..")]
+    #[arg(long, alias = "topic", value_name = "PATTERN,..")]
     topics: Vec<String>,
     /// Only show which replicas would lead
     #[arg(long)]
@@ -175,7 +175,7 @@ fn order(copy: &CopyStatus, status: &Status) -> Option<Vec<i32>> {
 async fn connect_host(bootstrap: &Bootstrap, status: &Status) -> anyhow::Result<Connection> {
     let hosts = status.brokers.iter().filter(|broker| broker.kind == Kind::Verbatim);
     for address in hosts.filter_map(|host| host.address.clone()) {
-        if let Ok(host) = connect(&Bootstrap { address, security: bootstrap.security.clone() }).await {
+        if let Ok(host) = connect(&Bootstrap { address, ..bootstrap.clone() }).await {
             return Ok(host);
         }
     }

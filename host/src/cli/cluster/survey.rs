@@ -195,7 +195,7 @@ fn copies(metadata: &MetadataResponse, recorded: &Records) -> Vec<CopyStatus> {
 
 /// Reads the records of hosts about their copies, by topic id.
 async fn read_records(bootstrap: &Bootstrap) -> anyhow::Result<Records> {
-    let mut config = ClusterConfig::new(bootstrap.address.split(',').map(str::trim));
+    let mut config = ClusterConfig::new(bootstrap.addresses());
     config.client.security = bootstrap.security.clone();
     let cluster = Cluster::new(config);
     let partition = Partition { topic: RECORDS.to_owned(), index: 0 };

@@ -7,9 +7,11 @@ use std::path::PathBuf;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use serde_json::Value;
+use verbatim::wire::files::read_text;
 
 use super::super::output::Output;
 use super::super::serve::ServeOptions;
+use super::super::values::address::Address;
 use super::super::{Usage, terminal};
 use super::{Operation, RESPONSE_LEN_MAX, Request, Response, SOCKET, socket};
 
@@ -73,10 +75,13 @@ impl HostAddress {
             let path = self
                 .control_token_file
                 .ok_or_else(|| Usage("--control-token-file is required with --control".to_owned()))?;
-            let token = std::fs::read_to_string(&path).map_err(|error| {
+            let token = read_text(&path).map_err(|error| {
                 Usage(format!("cannot read the token file, file=`{}`: {error}", path.display()))
             })?;
-            let stream = TcpStream::connect(&control)
+            let address = Address::remote(&control, None).map_err(|mistake| {
+                Usage(format!("--control must be HOST:PORT, control=`{control}`: {mistake}"))
+            })?;
+            let stream = TcpStream::connect(address.to_string())
                 .with_context(|| format!("cannot connect to a host, control=`{control}`"))?;
             return Ok((Box::new(stream), Some(token.trim().to_owned())));
         }

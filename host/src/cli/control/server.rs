@@ -23,6 +23,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use verbatim::engine::{Digest, MAX_MODULE_LEN};
 use verbatim::modules::Requester;
+use verbatim::wire::files::read_text;
 
 use super::super::Usage;
 use super::{Operation, REQUEST_LEN_MAX, Request, Response, SOCKET, socket};
@@ -52,7 +53,7 @@ pub(in super::super) struct Remote {
 /// Reads the token file and returns the digest of the token.
 pub(in super::super) fn token(file: &Path) -> Result<Digest, Usage> {
     let shown = file.display();
-    let text = std::fs::read_to_string(file).map_err(|error| {
+    let text = read_text(file).map_err(|error| {
         Usage(format!("cannot read the token file, control-token-file=`{shown}`: {error}"))
     })?;
     if text.trim().len() < TOKEN_LEN_MIN {

@@ -6,6 +6,7 @@ use verbatim::mirror::inventory::{Inventory, Kind, State};
 use verbatim::mirror::mirror::state::GroupStatus;
 use verbatim::mirror::mirror::{MirrorConfig, Plan, PlannedTopic, SecurityChange, Step, dry_run};
 
+use super::super::client::Side;
 use super::super::connect::reach;
 use super::super::output::{Output, table};
 use super::lines::{counts, groups, print};
@@ -16,8 +17,8 @@ const TRANSACTIONS_MAX: usize = 10;
 
 /// Shows the plan. Returns an error if the mirror would not copy everything.
 pub(super) async fn show(config: &MirrorConfig, output: Output) -> anyhow::Result<()> {
-    reach(&config.source).await?;
-    reach(&config.target).await?;
+    reach(&config.source, Side::SOURCE).await?;
+    reach(&config.target, Side::TARGET).await?;
     let (planned, inventory) = dry_run(config).await?;
     match output {
         Output::Text => show_text(&planned, &inventory)?,

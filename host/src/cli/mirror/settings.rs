@@ -12,10 +12,13 @@ use verbatim::wire::server::Protection;
 use verbatim::wire::topic_properties::COMPACTION;
 
 use super::super::Usage;
-use super::super::client::ClientProperties;
+use super::super::client::{Bootstrap, Client, ClientProperties, Side};
 use super::super::connect::CONNECT_MAX;
 use super::super::exposure::{metrics_protection, warn_of_allow_plaintext};
-use super::super::values::{Bytes, addresses, at_least_1, ip_port, missing, patterns, renames, wrong};
+use super::super::values::address::listening;
+use super::super::values::{
+    Millis, Rate, Size, at_least_1, joined, key_value, missing, path, patterns, renames, texts, wrong,
+};
 
 /// The default, as documented in the help.
 const REPORT_INTERVAL_MS: u64 = 10_000;
@@ -35,24 +38,29 @@ pub(in super::super) struct MirrorOptions {
     /// The name of the mirror; only for `[[serve.mirror]]`.
     #[arg(skip)]
     name: Option<String>,
-    /// Bootstrap servers of the source cluster, separated by commas [required]
+    /// Bootstrap servers of the source cluster, separated by commas [default: bootstrap.servers in its client properties]
     #[arg(long, env = "VERBATIM_MIRROR_SOURCE", value_name = "HOST:PORT,..")]
+    #[serde(deserialize_with = "joined")]
     source: Option<String>,
     /// File with Kafka client properties for the source [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_SOURCE_COMMAND_CONFIG", value_name = "FILE")]
     source_command_config: Option<ClientProperties>,
     /// Bootstrap servers of the target host, separated by commas [default: the value of --bootstrap-server]
     #[arg(long, env = "VERBATIM_MIRROR_TARGET", value_name = "HOST:PORT,..")]
+    #[serde(deserialize_with = "joined")]
     target: Option<String>,
     /// Topics to copy, as regular expressions that match the whole name, separated by commas; can be repeated
     /// [required]
-    #[arg(long, env = "VERBATIM_MIRROR_TOPICS", value_name = "PATTERN,..")]
+    #[arg(long, alias = "topic", env = "VERBATIM_MIRROR_TOPICS", value_name = "PATTERN,..")]
+    #[serde(deserialize_with = "texts")]
     topics: Vec<String>,
     /// Topics to exclude from --topics, in the same format [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_EXCLUDE", value_name = "PATTERN,..")]
+    #[serde(deserialize_with = "texts")]
     exclude: Vec<String>,
     /// Topics to list without copying them for now, in the same format [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_PAUSED", value_name = "PATTERN,..")]
+    #[serde(deserialize_with = "texts")]
     paused: Vec<String>,
     /// Rename copies: the regular expression must match the whole name of the topic, and $1 refers to its first group
     /// [default: keep the names]
@@ -60,9 +68,11 @@ pub(in super::super) struct MirrorOptions {
     /// Can be repeated; the first matching rule applies. In the environment variable, each rule is on a separate
     /// line.
     #[arg(long, env = "VERBATIM_MIRROR_RENAME", value_delimiter = '\n', value_name = "REGEX=REPLACEMENT")]
+    #[serde(deserialize_with = "texts")]
     rename: Vec<String>,
     /// Consumer groups whose committed offsets are copied, in the same format as --topics [default: none]
-    #[arg(long, env = "VERBATIM_MIRROR_GROUPS", value_name = "PATTERN,..")]
+    #[arg(long, alias = "group", env = "VERBATIM_MIRROR_GROUPS", value_name = "PATTERN,..")]
+    #[serde(deserialize_with = "texts")]
     groups: Vec<String>,
     /// Copy the ACLs that cover the copied topics and groups, and those of their users for transactional ids
     #[arg(long, env = "VERBATIM_MIRROR_ACLS")]
@@ -77,6 +87,7 @@ pub(in super::super) struct MirrorOptions {
     ///
     /// Can be repeated. In the environment variable, each property is on a separate line.
     #[arg(long, env = "VERBATIM_MIRROR_TARGET_CONFIG", value_delimiter = '\n', value_name = "KEY=VALUE")]
+    #[serde(deserialize_with = "texts")]
     target_config: Vec<String>,
     /// Number of replicas of new copies on stock brokers if the target has joined a cluster [default: that of
     /// the source, at least the cluster's default.replication.factor]
@@ -102,25 +113,26 @@ pub(in super::super) struct MirrorOptions {
     on_old_format: Option<String>,
     /// Interval between checks for new topics, partitions and settings [default: 30000]
     #[arg(long, env = "VERBATIM_MIRROR_REFRESH_MS", value_name = "MS")]
-    refresh_ms: Option<u64>,
+    refresh_ms: Option<Millis>,
     /// Maximum size of records in flight [default: 67108864]
     #[arg(long, env = "VERBATIM_MIRROR_BUFFERED_BYTES_MAX", value_name = "BYTES")]
-    buffered_bytes_max: Option<usize>,
+    buffered_bytes_max: Option<Size>,
     /// Maximum number of bytes to read from the source per second, such as 50MB [default: no limit]
     #[arg(long, env = "VERBATIM_MIRROR_BYTES_PER_SECOND", value_name = "BYTES")]
-    bytes_per_second: Option<Bytes>,
+    bytes_per_second: Option<Rate>,
     /// Number of connections for writing, among which the partitions are distributed [default: 2]
     #[arg(long, env = "VERBATIM_MIRROR_CONNECTIONS", value_name = "N")]
     connections: Option<usize>,
     /// Interval between summaries if no progress bars are shown [default: 10000]
     #[arg(long, env = "VERBATIM_MIRROR_REPORT_INTERVAL_MS", value_name = "MS")]
-    report_interval_ms: Option<u64>,
+    report_interval_ms: Option<Millis>,
     /// Address to serve a status page and /metrics on; port 0 selects a free port [default: none]
-    #[arg(long, env = "VERBATIM_MIRROR_METRICS_LISTEN", value_parser = ip_port, value_name = "IP:PORT")]
-    metrics_listen: Option<SocketAddr>,
+    #[arg(long, env = "VERBATIM_MIRROR_METRICS_LISTEN", value_name = "HOST:PORT")]
+    metrics_listen: Option<String>,
     /// File with a certificate for TLS at that address, in the format of Kafka's server.properties; required unless it is
     /// a loopback address [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_METRICS_CONFIG", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
     metrics_config: Option<PathBuf>,
     /// Deprecated: serve metrics to other machines without encryption
     #[arg(long, env = "VERBATIM_MIRROR_ALLOW_PLAINTEXT", hide = true)]
@@ -185,7 +197,7 @@ impl MirrorOptions {
     }
 
     /// Returns the settings of `verbatim mirror`. The default target is the general bootstrap server.
-    pub(super) fn settings(self, bootstrap: &str) -> Result<Settings, Usage> {
+    pub(super) fn settings(self, (client, bootstrap): (&Client, Option<&str>)) -> Result<Settings, Usage> {
         let place = "mirror";
         if self.allow_plaintext {
             warn_of_allow_plaintext();
@@ -193,14 +205,13 @@ impl MirrorOptions {
         if let Some(name) = self.name {
             return Err(wrong(place, "name", &name, "omitted: only tables [[serve.mirror]] have names"));
         }
-        let target = self.target.clone().unwrap_or_else(|| bootstrap.to_owned());
-        let interval_ms = self.report_interval_ms.unwrap_or(REPORT_INTERVAL_MS);
+        let interval_ms = self.report_interval_ms.map_or(REPORT_INTERVAL_MS, Millis::get);
         let report_interval = at_least_1(place, "report-interval-ms", interval_ms)?;
-        let target = addresses(place, "target", &target)?;
-        let metrics_listen = self.metrics_listen;
+        let target = client.bootstrap_or_local(place, Side::TARGET, self.target.as_deref().or(bootstrap))?;
+        let metrics_listen = listening(place, "metrics-listen", self.metrics_listen.as_deref())?;
         let metrics_protection =
             metrics_protection(place, metrics_listen, self.metrics_config.as_deref(), self.allow_plaintext)?;
-        let config = self.config(place, target)?;
+        let config = self.config(place, cluster_at(&target))?;
         Ok(Settings { config, report_interval, metrics_listen, metrics_protection, dry_run: self.dry_run })
     }
 
@@ -226,26 +237,31 @@ impl MirrorOptions {
             ("once", self.once.then(|| "true".to_owned())),
             ("allow-plaintext", self.allow_plaintext.then(|| "true".to_owned())),
             ("dry-run", self.dry_run.then(|| "true".to_owned())),
-            ("report-interval-ms", self.report_interval_ms.map(|ms| ms.to_string())),
+            ("report-interval-ms", self.report_interval_ms.map(|ms| ms.get().to_string())),
             ("metrics-config", self.metrics_config.as_ref().map(|file| file.display().to_string())),
-            ("metrics-listen", self.metrics_listen.map(|address| address.to_string())),
+            ("metrics-listen", self.metrics_listen.clone()),
         ];
         for (field, value) in outside {
             if let Some(value) = value {
                 return Err(wrong(&place, field, &value, "omitted: it applies only to `verbatim mirror`"));
             }
         }
-        let config = self.config(&place, Vec::new())?;
+        let config = self.config(&place, cluster(Vec::new()))?;
         Ok(EmbeddedMirror { name, config })
     }
 
-    fn config(&self, place: &str, target: Vec<String>) -> Result<MirrorConfig, Usage> {
-        let source = self.source.as_deref().unwrap_or_default();
-        if source.is_empty() {
-            return Err(missing(place, "source", "HOST:PORT of the cluster to copy from"));
-        }
-        let source = addresses(place, "source", source)?;
-        if let Some(same) = source.iter().find(|address| target.contains(address)) {
+    fn config(&self, place: &str, target: ClusterConfig) -> Result<MirrorConfig, Usage> {
+        let client =
+            Client::read(self.source_command_config.as_ref(), &format!("{place}: source-command-config"))?;
+        let source = client.bootstrap(
+            place,
+            Side::SOURCE,
+            self.source.as_deref().filter(|source| !source.is_empty()),
+        )?;
+        let source = cluster_at(
+            &source.ok_or_else(|| missing(place, "source", "HOST:PORT of the cluster to copy from"))?,
+        );
+        if let Some(same) = source.bootstrap.iter().find(|address| target.bootstrap.contains(address)) {
             return Err(wrong(place, "source", same, "a different cluster than the target"));
         }
         let topics = patterns(place, "topics", &self.topics)?;
@@ -256,10 +272,7 @@ impl MirrorOptions {
                 "patterns of the topics to copy, such as `orders,invoices-.*`",
             ));
         }
-        let mut config = MirrorConfig::new(cluster(source), cluster(target));
-        let properties = self.source_command_config.as_ref();
-        config.source.client.security =
-            ClientProperties::security(properties, &format!("{place}: source-command-config"))?;
+        let mut config = MirrorConfig::new(source, target);
         config.topics = topics;
         config.exclude = patterns(place, "exclude", &self.exclude)?;
         config.paused = patterns(place, "paused", &self.paused)?;
@@ -289,9 +302,9 @@ impl MirrorOptions {
             Some(other) => return Err(wrong(place, "on-old-format", other, "stop or skip")),
         });
         if let Some(ms) = self.refresh_ms {
-            config.refresh = at_least_1(place, "refresh-ms", ms)?;
+            config.refresh = at_least_1(place, "refresh-ms", ms.get())?;
         }
-        config.buffered_bytes_max = self.buffered_bytes_max.unwrap_or(config.buffered_bytes_max);
+        config.buffered_bytes_max = self.buffered_bytes_max.map_or(config.buffered_bytes_max, Size::get);
         if config.buffered_bytes_max < BUFFERED_BYTES_MIN {
             let value = config.buffered_bytes_max.to_string();
             return Err(wrong(place, "buffered-bytes-max", &value, "1048576 or more"));
@@ -310,7 +323,7 @@ fn target_config(place: &str, texts: &[String], compact: bool) -> Result<TargetC
     let mut config = TargetConfig::default();
     for text in compact.then(|| format!("{COMPACTION}=true")).iter().chain(texts) {
         let invalid = |expected: &str| wrong(place, "target-config", text, expected);
-        let (key, value) = text.split_once('=').ok_or_else(|| invalid("KEY=VALUE"))?;
+        let (key, value) = key_value(text).ok_or_else(|| invalid("KEY=VALUE"))?;
         config.set(key, value).map_err(|expected| invalid(&expected.to_string()))?;
     }
     Ok(config)
@@ -324,6 +337,13 @@ pub(in super::super) fn cluster(addresses: Vec<String>) -> ClusterConfig {
     cluster
 }
 
+/// Returns the same with the security settings.
+pub(in super::super) fn cluster_at(bootstrap: &Bootstrap) -> ClusterConfig {
+    let mut cluster = cluster(bootstrap.addresses());
+    cluster.client.security = bootstrap.security.clone();
+    cluster
+}
+
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {
@@ -333,7 +353,7 @@ mod tests {
     #[test]
     fn missing_options_have_their_defaults() {
         let settings = parsed::<MirrorOptions>("source = 's:1, t:2'\ntopics = ['a,b.*']")
-            .settings("127.0.0.1:9092")
+            .settings((&Client::default(), None))
             .unwrap();
         let config = settings.config;
         assert_eq!(config.source.bootstrap, ["s:1", "t:2"]);
@@ -354,7 +374,7 @@ mod tests {
             "source = 'file:1'\ntarget = 'file:2'\ntopics = ['file']\nexclude = ['x']\nonce = true\n\
                    replication-factor = 3\ntarget-config = ['d=', 'a=b=c']",
         );
-        let config = flags.or(file).settings("other:1").unwrap().config;
+        let config = flags.or(file).settings((&Client::default(), Some("other:1"))).unwrap().config;
         assert_eq!(config.target_config.iter().collect::<Vec<_>>(), [("a", "b=c"), ("d", "")]);
         assert_eq!(config.source.bootstrap, ["flag:1"]);
         assert_eq!(config.target.bootstrap, ["file:2"]);
@@ -378,7 +398,7 @@ mod tests {
                     "source = 's'\ntopics = ['a']",
                     "source must be HOST:PORT, or several separated by commas, source=`s`",
                 ),
-                ("source = 's:1,'\ntopics = ['a']", "source=`s:1,`"),
+                ("source = ['s:1', 't']\ntopics = ['a']", "source=`s:1,t`: the port is missing"),
                 (
                     "source = 't:1'\ntopics = ['a']",
                     "source must be a different cluster than the target, source=`t:1`",
@@ -432,7 +452,7 @@ mod tests {
                     "must be given only once per property, target-config=`a=2`",
                 ),
             ],
-            |options: MirrorOptions| options.settings("t:1"),
+            |options: MirrorOptions| options.settings((&Client::default(), Some("t:1"))),
         );
     }
 

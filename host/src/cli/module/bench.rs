@@ -9,6 +9,7 @@ use verbatim::engine::Inspection;
 use verbatim::harness::{self, Measured, Subject, Timing};
 
 use super::super::output::{Output, table};
+use super::super::values::Millis;
 
 /// Measure the cost of judging with a module, compared with the built-in rules
 #[derive(Debug, Args)]
@@ -18,9 +19,9 @@ pub(in super::super) struct Bench {
     /// Number of rounds to measure, after one warm-up round
     #[arg(long, value_name = "N", default_value_t = 11, value_parser = value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Total time to spend judging, in seconds; preparing the calls takes about the same time again
-    #[arg(long, value_name = "N", default_value_t = 4, value_parser = value_parser!(u32).range(1..=3600))]
-    seconds: u32,
+    /// Total time to spend judging, in seconds or with a unit; preparing the calls takes about the same time again
+    #[arg(long, value_name = "N", default_value = "4", value_parser = seconds)]
+    seconds: Duration,
 }
 
 /// The measurements and their conditions, for programs.
@@ -35,12 +36,17 @@ struct Benched<'a> {
     cases: Vec<Measured>,
 }
 
+fn seconds(text: &str) -> Result<Duration, &'static str> {
+    let time = text.parse().map(Duration::from_secs).or_else(|_| text.parse().map(Millis::duration));
+    let allowed = Duration::from_secs(1)..=Duration::from_secs(3_600);
+    time.ok().filter(|time| allowed.contains(time)).ok_or("expected 1 to 3600 seconds, such as 30, 30s or 5m")
+}
+
 impl Bench {
     pub(super) fn run(self, output: Output) -> anyhow::Result<()> {
         let module = super::load(&self.file, &super::read(&self.file)?)?;
         let (mut judge, mut native) = (Subject::module(&module).judge()?, Subject::built_in().judge()?);
-        let time = Duration::from_secs(u64::from(self.seconds));
-        let cases = harness::bench(judge.as_mut(), native.as_mut(), self.rounds, time);
+        let cases = harness::bench(judge.as_mut(), native.as_mut(), self.rounds, self.seconds);
         let inspection = module.inspect();
         let benched = Benched {
             name: &inspection.description.name,

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::Args;
 use serde::Serialize;
+use verbatim::wire::files::expand_home;
 
 use super::super::output::Output;
 use super::super::values;
@@ -92,7 +93,10 @@ impl New {
         if place.contains("://") {
             return Ok(format!("git = {}", quoted(place)));
         }
-        let path = Path::new(place).canonicalize().ok().filter(|path| path.join("Cargo.toml").is_file());
+        let path = expand_home(Path::new(place))
+            .canonicalize()
+            .ok()
+            .filter(|path| path.join("Cargo.toml").is_file());
         let path = path.as_deref().and_then(Path::to_str);
         let expected = "the folder guest/kit of this project, or the URL of a git repository that contains it (--kit DIR|URL)";
         let path = path.ok_or_else(|| values::wrong("module new", "kit", place, expected))?;

@@ -11,7 +11,7 @@ use super::super::control::client::{HostAddress, print_progress};
 use super::super::control::{Bound, Operation};
 use super::super::output::{Output, table};
 use super::super::serve::ServeOptions;
-use super::super::values;
+use super::super::values::{self, Millis};
 
 /// Replace a module of a running host without interruption
 #[derive(Debug, Args)]
@@ -122,16 +122,10 @@ fn bound(text: &str) -> anyhow::Result<Bound> {
             "a time (500ms, 30s, 5m) of at most 60m, or a number of requests, 1 or more",
         )
     };
-    let digits = text.trim_end_matches(|char: char| !char.is_ascii_digit());
-    let number: u64 = digits.parse().ok().filter(|number| *number > 0).ok_or_else(wrong)?;
-    let most = u64::try_from(SHADOW_TIME_MAX.as_millis()).unwrap_or(u64::MAX);
-    let ms = |factor| number.checked_mul(factor).filter(|ms| *ms <= most).map(Bound::Ms);
-    let bound = match text.get(digits.len()..) {
-        Some("") => Some(Bound::Requests(number)),
-        Some("ms") => ms(1),
-        Some("s") => ms(1_000),
-        Some("m") => ms(60_000),
-        _ => None,
+    let is_allowed = |time: &Millis| time.get() > 0 && time.duration() <= SHADOW_TIME_MAX;
+    let bound = match text.trim().replace('_', "").parse() {
+        Ok(requests) => (requests > 0).then_some(Bound::Requests(requests)),
+        Err(_) => text.parse().ok().filter(is_allowed).map(|time| Bound::Ms(time.get())),
     };
     bound.ok_or_else(|| wrong().into())
 }
@@ -315,7 +309,8 @@ mod tests {
             ("30s", Bound::Ms(30_000)),
             ("5m", Bound::Ms(300_000)),
             ("250ms", Bound::Ms(250)),
-            ("60m", Bound::Ms(3_600_000)),
+            ("1h", Bound::Ms(3_600_000)),
+            ("1.5s", Bound::Ms(1_500)),
             ("1000", Bound::Requests(1_000)),
         ] {
             assert_eq!(bound(text).unwrap(), expected);
@@ -326,8 +321,7 @@ mod tests {
             "0",
             "0s",
             "-1",
-            "1h",
-            "1.5s",
+            "2h",
             "61m",
             "3600001ms",
             "99999999999999999999",

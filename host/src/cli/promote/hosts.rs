@@ -59,7 +59,7 @@ impl<'a> Hosts<'a> {
             return Ok(answer);
         }
         let address = [std::slice::from_ref(&self.bootstrap.address), &self.listed].concat().join(",");
-        let any = connect_again(&Bootstrap { address, security: self.bootstrap.security.clone() }).await?;
+        let any = connect_again(&Bootstrap { address, ..self.bootstrap.clone() }).await?;
         let answer = any.call(&request).await?;
         if self.is_in_cluster {
             self.listed = answer.brokers.iter().map(address_of).collect();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use regex::Regex;
 use verbatim::client::cluster::{Cluster, Topics};
 use verbatim::mirror::inventory::{Item, Kind, State};
@@ -11,41 +11,47 @@ use verbatim::mirror::mirror::{MirrorConfig, Plan, dry_run};
 use verbatim::mirror::selection::Selection;
 
 use super::super::Usage;
-use super::super::client::{Bootstrap, ClientProperties};
+use super::super::client::{Bootstrap, Client, ClientProperties, Side};
 use super::super::connect::reach;
-use super::super::mirror::cluster;
-use super::super::values::{addresses, patterns, renames};
+use super::super::mirror::cluster_at;
+use super::super::values::{missing, patterns, renames};
 use super::select::Selected;
 
 const PLACE: &str = "promote";
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("any_source").args(["source", "source_command_config"]).multiple(true))]
 pub(super) struct SourceOptions {
     /// Bootstrap servers of the source, to check that the copies lack nothing now [default: rely on the mirror's reports]
     #[arg(long, value_name = "HOST:PORT,..")]
     source: Option<String>,
     /// File with Kafka client properties for the source [default: none]
-    #[arg(long, value_name = "FILE", requires = "source")]
+    #[arg(long, value_name = "FILE")]
     source_command_config: Option<ClientProperties>,
     /// Consumer groups whose committed offsets must be copied, as in `mirror --groups` [default: none]
-    #[arg(long, value_name = "PATTERN,..", requires = "source")]
+    #[arg(long, alias = "group", value_name = "PATTERN,..", requires = "any_source")]
     groups: Vec<String>,
     /// Rule by which copies were renamed, as in `mirror --rename`; can be repeated [default: none]
-    #[arg(long, value_name = "REGEX=REPLACEMENT", requires = "source")]
+    #[arg(long, value_name = "REGEX=REPLACEMENT", requires = "any_source")]
     rename: Vec<String>,
 }
 
 impl SourceOptions {
     /// Returns the configuration of a mirror without topics, if a source is given.
     pub(super) fn config(&self, bootstrap: &Bootstrap) -> Result<Option<MirrorConfig>, Usage> {
-        let Some(source) = &self.source else { return Ok(None) };
-        let target = addresses(PLACE, "bootstrap-server", &bootstrap.address)?;
-        let mut config = MirrorConfig::new(cluster(addresses(PLACE, "source", source)?), cluster(target));
-        config.source.client.security = ClientProperties::security(
-            self.source_command_config.as_ref(),
-            "promote: source-command-config",
-        )?;
-        config.target.client.security = bootstrap.security.clone();
+        let client = Client::read(self.source_command_config.as_ref(), "promote: source-command-config")?;
+        let source = match client.bootstrap(PLACE, Side::SOURCE, self.source.as_deref())? {
+            Some(source) => source,
+            None if self.source_command_config.is_none() => return Ok(None),
+            None => {
+                return Err(missing(
+                    PLACE,
+                    "source",
+                    "HOST:PORT of the cluster that source-command-config applies to",
+                ));
+            }
+        };
+        let mut config = MirrorConfig::new(cluster_at(&source), cluster_at(bootstrap));
         (config.groups, config.rename) =
             (patterns(PLACE, "groups", &self.groups)?, renames(PLACE, &self.rename)?);
         Ok(Some(config))
@@ -59,7 +65,7 @@ pub(super) async fn compare(
     topics: &mut BTreeMap<String, Selected>,
     quiet: Duration,
 ) -> anyhow::Result<BTreeSet<String>> {
-    reach(&config.source).await?;
+    reach(&config.source, Side::SOURCE).await?;
     let listed = Cluster::new(config.source.clone()).topics(Topics::All).await?;
     let copies: Vec<_> = listed.iter().map(|topic| config.rename.target_name(&topic.name)).collect();
     let selected =

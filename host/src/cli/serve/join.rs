@@ -3,13 +3,12 @@
 use verbatim::broker::Join;
 
 use super::super::Usage;
-use super::super::client::ClientProperties;
-use super::super::connect::host_port;
+use super::super::client::{Client, ClientProperties, Side};
 
 /// Returns the cluster to join, if one is configured.
 pub(super) fn joined(
-    brokers: Vec<String>,
-    controllers: Vec<String>,
+    brokers: &[String],
+    controllers: &[String],
     config: Option<&ClientProperties>,
     controllers_config: Option<&ClientProperties>,
 ) -> Result<Option<Join>, Usage> {
@@ -24,18 +23,23 @@ pub(super) fn joined(
             Some((name, _)) => Err(Usage(format!("--{name} requires --join"))),
         };
     }
-    let named = |name: &'static str| move |address| (name, address);
-    for (name, address) in
-        brokers.iter().map(named("join")).chain(controllers.iter().map(named("controllers")))
-    {
-        if host_port(address).is_none() {
-            return Err(Usage(format!("--{name} must be HOST:PORT[,...], {name}=`{address}`")));
-        }
-    }
-    let security = ClientProperties::security(config, "join-config")?;
-    let controller_security = match controllers_config {
-        None => security.clone(),
-        given => ClientProperties::security(given, "controllers-config")?,
+    let addresses = |client: &Client, side, given: &[String]| -> Result<Vec<String>, Usage> {
+        let found = client.bootstrap("serve", side, Some(&given.join(",")))?;
+        Ok(found.map(|found| found.addresses()).unwrap_or_default())
     };
-    Ok(Some(Join { brokers, controllers, security, controller_security }))
+    let client = Client::read(config, "join-config")?;
+    let of_controllers = match controllers_config {
+        None => Client::secured(client.security.clone()),
+        given => Client::read(given, "controllers-config")?,
+    };
+    Ok(Some(Join {
+        brokers: addresses(&client, Side::JOINED, brokers)?,
+        controllers: if controllers.is_empty() {
+            Vec::new()
+        } else {
+            addresses(&of_controllers, Side::CONTROLLERS, controllers)?
+        },
+        security: client.security,
+        controller_security: of_controllers.security,
+    }))
 }

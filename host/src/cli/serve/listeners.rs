@@ -6,8 +6,8 @@ use verbatim::broker::Listener;
 use verbatim::wire::server::{ListenerProperties, Protocol};
 
 use super::super::Usage;
-use super::super::connect::host_port;
 use super::super::exposure::is_exposed;
+use super::super::values::address::{Address, split};
 
 /// The default address for clients.
 pub(super) const DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
@@ -17,12 +17,22 @@ pub(in super::super) fn parse_listeners(
     listen: &[String],
     advertise: &[String],
 ) -> Result<Vec<Listener>, Usage> {
-    let mut listeners = listen.iter().map(|text| listener(text)).collect::<Result<Vec<_>, _>>()?;
+    let parsed = listen.iter().flat_map(|text| split(text)).map(listener);
+    let (mut listeners, hosts): (Vec<_>, Vec<_>) = parsed.collect::<Result<_, _>>()?;
     if listeners.is_empty() {
         listeners.push(Listener::new(DEFAULT));
     }
     Listener::check(&listeners).map_err(|error| Usage(format!("--{error}")))?;
-    advertise.iter().try_for_each(|text| set_advertised(&mut listeners, text))?;
+    advertise
+        .iter()
+        .flat_map(|text| split(text))
+        .try_for_each(|text| set_advertised(&mut listeners, text))?;
+    for (listener, host) in listeners.iter_mut().zip(hosts) {
+        // Like Kafka, the host advertises its name, which is also that in its certificate.
+        let named =
+            host.map(|host| (host.to_owned(), listener.address.port())).filter(|(_, port)| *port != 0);
+        listener.advertise = listener.advertise.take().or(named);
+    }
     Ok(listeners)
 }
 
@@ -58,8 +68,14 @@ pub(super) fn protect(
         };
         listener.protection = properties.protection(&name, protocol).map_err(wrong)?;
     }
-    if properties.is_some() && !has_effect {
-        let text = "--listener-config has no effect, because no listener is secured: use --listen SASL_SSL://IP:PORT, or define \
+    // The operator probably expects a protection, unless the file is an unsecured broker's, or each protocol was chosen.
+    let expects_more = |properties: &ListenerProperties| {
+        let has_other_use = properties.is_of_broker() || properties.has_authorizer() != Ok(false);
+        !has_other_use
+            || properties.has_security() && listeners.iter().any(|listener| listener.name.is_none())
+    };
+    if !has_effect && properties.is_some_and(expects_more) {
+        let text = "--listener-config has no effect, because no listener is secured: use --listen SASL_SSL://HOST:PORT, or define \
                     the protocol of its name in listener.security.protocol.map";
         return Err(Usage(text.to_owned()));
     }
@@ -92,41 +108,40 @@ pub(super) fn warn_of_plaintext(listeners: &[Listener]) {
     }
 }
 
-fn listener(text: &str) -> Result<Listener, Usage> {
-    let (name, address) = named(text);
-    match address.parse() {
-        Ok(address) if name != Some("") => {
-            Ok(Listener { name: name.map(ToOwned::to_owned), ..Listener::new(address) })
-        }
-        _ => Err(Usage(format!(
-            "--listen must be IP:PORT, such as 127.0.0.1:9092, or NAME://IP:PORT, listen=`{text}`"
-        ))),
-    }
+/// Parses a listener. Returns its host name too, unless it was given by an IP address.
+fn listener(text: &str) -> Result<(Listener, Option<&str>), Usage> {
+    let wrong = |mistake: &str| {
+        Usage(format!(
+            "--listen must be HOST:PORT, such as localhost:9092, or NAME://HOST:PORT, listen=`{text}`: {mistake}"
+        ))
+    };
+    let given = Address::parse(text, None).map_err(wrong)?;
+    let address = given.local().map_err(|mistake| wrong(&mistake))?;
+    let is_name = !given.host.is_empty() && given.to_string().parse::<SocketAddr>().is_err();
+    Ok((
+        Listener { name: given.name.map(ToOwned::to_owned), ..Listener::new(address) },
+        is_name.then_some(given.host),
+    ))
 }
 
 /// Sets the advertised address of the listener with the same name. Without a name, it belongs to the only listener or to
 /// the one without a name.
 fn set_advertised(listeners: &mut [Listener], text: &str) -> Result<(), Usage> {
     let wrong = |expected: &str| Err(Usage(format!("--advertise must be {expected}, advertise=`{text}`")));
-    let (name, address) = named(text);
-    let Some(address) = host_port(address) else { return wrong("HOST:PORT or NAME://HOST:PORT") };
+    let Ok(Address { name, host, port }) = Address::remote(text, None) else {
+        return wrong("HOST:PORT or NAME://HOST:PORT");
+    };
     let names = listeners.iter().map(Listener::name).collect::<Vec<_>>().join(", ");
     let listener = match (name.map(str::to_uppercase), listeners) {
         (None, [only]) => Some(only),
         (None, all) => all.iter_mut().find(|listener| listener.name.is_none()),
         (Some(name), all) => all.iter_mut().find(|listener| listener.name() == name),
     };
-    match listener.map(|listener| listener.advertise.replace(address)) {
+    match listener.map(|listener| listener.advertise.replace((host.to_owned(), port))) {
         Some(None) => Ok(()),
         Some(Some(_)) => wrong("given only once for each listener"),
         None => wrong(&format!("NAME://HOST:PORT with the name of a listener ({names})")),
     }
-}
-
-/// Splits the name from an address.
-fn named(text: &str) -> (Option<&str>, &str) {
-    let text = text.trim();
-    text.split_once("://").map_or((None, text), |(name, address)| (Some(name), address))
 }
 
 #[cfg(test)]
@@ -147,6 +162,12 @@ mod tests {
         assert_eq!(all, [("PLAINTEXT".to_owned(), host("out")), ("INTERNAL".to_owned(), host("in"))]);
         let only = parsed(&["A://127.0.0.1:0"], &["[::1]:1"]).unwrap().remove(0);
         assert_eq!(only.advertise, host("::1"));
+        let named = parsed(&["A://localhost:1, B://localhost:2,"], &["B://out:1,"]).unwrap();
+        let named: Vec<_> = named.into_iter().map(|one| (one.to_string(), one.advertise)).collect();
+        assert_eq!(
+            named,
+            [("A://127.0.0.1:1".to_owned(), host("localhost")), ("B://127.0.0.1:2".to_owned(), host("out"))]
+        );
         // This address is documented in the help.
         assert_eq!(parsed(&[], &[]).unwrap().remove(0).to_string(), "127.0.0.1:9092");
     }
@@ -155,12 +176,9 @@ mod tests {
     fn invalid_listeners_are_named_with_a_remedy() {
         let (one, other) = ("A://127.0.0.1:1", "B://127.0.0.1:2");
         for (listen, advertise, expected) in [
-            (
-                &["localhost:1"][..],
-                &[][..],
-                "--listen must be IP:PORT, such as 127.0.0.1:9092, or NAME://IP:PORT",
-            ),
-            (&["://127.0.0.1:1"], &[], "NAME://IP:PORT, listen=`://127.0.0.1:1`"),
+            (&["localhost"][..], &[][..], "or NAME://HOST:PORT, listen=`localhost`: the port is missing"),
+            (&["://127.0.0.1:1"], &[], "NAME://HOST:PORT, listen=`://127.0.0.1:1`"),
+            (&[","], &[], "--listen must be HOST:PORT"),
             (&[one, "a://127.0.0.1:2"], &[], "a name that no other listener has, listen=`a://127.0.0.1:2`"),
             (&["127.0.0.1:1", "127.0.0.1:2"], &[], "a name that no other listener has, listen=`127.0.0.1:2`"),
             (&[one, "B://127.0.0.1:1"], &[], "--listen must be an address that no other listener has"),

@@ -10,10 +10,11 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use verbatim::broker::Broker;
 use verbatim::mirror::mirror::state::{Event, PartitionStatus, Problem};
-use verbatim::mirror::mirror::{Mirror, MirrorConfig};
+use verbatim::mirror::mirror::{Mirror, MirrorConfig, MirrorError};
 use verbatim::wire::client::Security;
 
 use super::super::Usage;
+use super::super::client::Side;
 use super::super::mirror::{
     EmbeddedMirror, Figures, MEASURE_INTERVAL, MirrorOptions, Place, StateFilter, cluster, every,
 };
@@ -211,7 +212,13 @@ impl Keeper {
             }
         }
         let ended = mirror.ended().await.err();
-        let reason = ended.map_or_else(|| "the mirror ended".to_owned(), |error| error.to_string());
+        let reason = ended.map_or_else(
+            || "the mirror ended".to_owned(),
+            |error| match error {
+                MirrorError::Target(_) => Side::HOST.explain(error),
+                _ => Side::explain_mirror(&error),
+            },
+        );
         if let Some(figures) = &self.figures {
             figures.set_failure(&self.name, Some(reason.clone()));
         }

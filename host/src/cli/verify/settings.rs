@@ -8,12 +8,11 @@ use regex::Regex;
 use serde::Deserialize;
 use verbatim::client::cluster::ClusterConfig;
 use verbatim::mirror::verify::{Options, Sample, whole_name};
-use verbatim::wire::client::Security;
 
 use super::super::Usage;
-use super::super::client::ClientProperties;
+use super::super::client::{Bootstrap, Client, ClientProperties, Side};
 use super::super::connect::CONNECT_MAX;
-use super::super::values::{Bytes, addresses, missing, patterns, renames, wrong};
+use super::super::values::{Fraction, Rate, Size, joined, missing, path, patterns, renames, texts, wrong};
 
 /// The client id, which the quotas and logs of both clusters refer to.
 const CLIENT_ID: &str = "verbatim-verify";
@@ -24,29 +23,36 @@ const PLACE: &str = "verify";
 #[derive(Args, Clone, Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
 pub(in super::super) struct VerifyOptions {
-    /// Bootstrap servers of the source cluster, separated by commas [required]
+    /// Bootstrap servers of the source cluster, separated by commas [default: bootstrap.servers in its client properties]
     #[arg(long, env = "VERBATIM_VERIFY_SOURCE", value_name = "HOST:PORT,..")]
+    #[serde(deserialize_with = "joined")]
     source: Option<String>,
     /// File with Kafka client properties for the source [default: none]
     #[arg(long, env = "VERBATIM_VERIFY_SOURCE_COMMAND_CONFIG", value_name = "FILE")]
     source_command_config: Option<ClientProperties>,
-    /// Bootstrap servers of the cluster with the copies, separated by commas [required]
+    /// Bootstrap servers of the cluster with the copies, separated by commas [default: --bootstrap-server if it is given, or
+    /// bootstrap.servers in --command-config]
     #[arg(long, env = "VERBATIM_VERIFY_TARGET", value_name = "HOST:PORT,..")]
+    #[serde(deserialize_with = "joined")]
     target: Option<String>,
     /// Topics to compare, as regular expressions that match the whole name, separated by commas; can be repeated
     /// [required]
-    #[arg(long, env = "VERBATIM_VERIFY_TOPICS", value_name = "PATTERN,..")]
+    #[arg(long, alias = "topic", env = "VERBATIM_VERIFY_TOPICS", value_name = "PATTERN,..")]
+    #[serde(deserialize_with = "texts")]
     topics: Vec<String>,
     /// Topics to exclude from --topics, in the same format [default: none]
     #[arg(long, env = "VERBATIM_VERIFY_EXCLUDE", value_name = "PATTERN,..")]
+    #[serde(deserialize_with = "texts")]
     exclude: Vec<String>,
     /// Rule by which copies were renamed, as in `mirror --rename` [default: none]
     ///
     /// Can be repeated. In the environment variable, each rule is on a separate line.
     #[arg(long, env = "VERBATIM_VERIFY_RENAME", value_delimiter = '\n', value_name = "REGEX=REPLACEMENT")]
+    #[serde(deserialize_with = "texts")]
     rename: Vec<String>,
     /// Consumer groups whose committed offsets are compared, in the same format as --topics [default: none]
-    #[arg(long, env = "VERBATIM_VERIFY_GROUPS", value_name = "PATTERN,..")]
+    #[arg(long, alias = "group", env = "VERBATIM_VERIFY_GROUPS", value_name = "PATTERN,..")]
+    #[serde(deserialize_with = "texts")]
     groups: Vec<String>,
     /// Start at this offset in partitions that begin before it
     #[arg(long, env = "VERBATIM_VERIFY_FROM_OFFSET", value_name = "N")]
@@ -57,9 +63,9 @@ pub(in super::super) struct VerifyOptions {
     /// Accept records that a module redacted if the target's topic allows it; everything else must be equal
     #[arg(long, env = "VERBATIM_VERIFY_ALLOW_REDACTED")]
     allow_redacted: bool,
-    /// Compare only this fraction of the offsets, above 0 and up to 1, in randomly selected windows
+    /// Compare only this fraction of the offsets, such as 0.01 or 1%, in randomly selected windows
     #[arg(long, env = "VERBATIM_VERIFY_SAMPLE", value_name = "FRACTION")]
-    sample: Option<f64>,
+    sample: Option<Fraction>,
     /// Seed for selecting the windows of --sample [default: random; shown in the report]
     #[arg(long, env = "VERBATIM_VERIFY_SEED", value_name = "N")]
     seed: Option<u64>,
@@ -68,19 +74,20 @@ pub(in super::super) struct VerifyOptions {
     digest_only: bool,
     /// Store the progress in this file, and resume from it after an interruption
     #[arg(long, env = "VERBATIM_VERIFY_STATE", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
     state: Option<PathBuf>,
     /// Number of partitions to compare in parallel [default: 4]
     #[arg(long, env = "VERBATIM_VERIFY_CONCURRENCY", value_name = "N")]
     concurrency: Option<usize>,
     /// Maximum number of bytes to read from both clusters per second, such as 50MB [default: no limit]
     #[arg(long, env = "VERBATIM_VERIFY_BYTES_PER_SECOND", value_name = "BYTES")]
-    bytes_per_second: Option<Bytes>,
+    bytes_per_second: Option<Rate>,
     /// Maximum size of a fetch response; a larger batch is returned as a whole [default: 1048576]
     #[arg(long, env = "VERBATIM_VERIFY_FETCH_BYTES_MAX", value_name = "BYTES")]
-    fetch_bytes_max: Option<usize>,
+    fetch_bytes_max: Option<Size>,
     /// Maximum uncompressed size of a batch in a compacted topic [default: 67108864]
     #[arg(long, env = "VERBATIM_VERIFY_INFLATE_BYTES_MAX", value_name = "BYTES")]
-    inflate_bytes_max: Option<usize>,
+    inflate_bytes_max: Option<Size>,
     /// Maximum number of keys of a compacted partition whose last record is being searched for [default: 4000000]
     #[arg(long, env = "VERBATIM_VERIFY_KEYS_MAX", value_name = "N")]
     keys_max: Option<usize>,
@@ -117,10 +124,11 @@ impl VerifyOptions {
         patterns(PLACE, "exclude", &self.exclude)
     }
 
-    /// Returns the library's options, which check the ranges of numbers themselves. `of_target` contains the security
-    /// settings for the target.
-    pub(super) fn options(self, of_target: &Security) -> Result<Options, Usage> {
-        let (source, target) = self.clusters(of_target)?;
+    /// Returns the library's options, which check the ranges of numbers themselves, and the side that they call the source.
+    /// `of_target` contains the general client properties and the general bootstrap server.
+    pub(super) fn options(self, of_target: (&Client, Option<&str>)) -> Result<(Options, Side), Usage> {
+        let (first, target) = self.clusters(of_target)?;
+        let (source, target) = (cluster(&first), target.as_ref().map(cluster));
         let topics = whole_names("topics", &self.topics)?;
         if topics.is_empty() {
             let what = "patterns of the topics to compare, such as `orders,invoices-.*`";
@@ -129,7 +137,7 @@ impl VerifyOptions {
         if let (Some(seed), None) = (self.seed, self.sample) {
             return Err(wrong(PLACE, "seed", &seed.to_string(), "omitted unless sample is given"));
         }
-        let sample = |fraction| Sample { fraction, seed: self.seed.unwrap_or_else(new_seed) };
+        let sample = |Fraction(fraction)| Sample { fraction, seed: self.seed.unwrap_or_else(new_seed) };
         let mut options = Options::new(source.clone(), source, topics);
         options.target = target;
         options.rename = renames(PLACE, &self.rename)?;
@@ -139,23 +147,31 @@ impl VerifyOptions {
         options.allow_redacted = self.allow_redacted;
         options.sample = self.sample.map(sample);
         options.concurrency = self.concurrency.unwrap_or(options.concurrency);
-        options.fetch_bytes_max = self.fetch_bytes_max.unwrap_or(options.fetch_bytes_max);
-        options.inflate_bytes_max = self.inflate_bytes_max.unwrap_or(options.inflate_bytes_max);
+        options.fetch_bytes_max = self.fetch_bytes_max.map_or(options.fetch_bytes_max, Size::get);
+        options.inflate_bytes_max = self.inflate_bytes_max.map_or(options.inflate_bytes_max, Size::get);
         options.keys_max = self.keys_max.unwrap_or(options.keys_max);
         options.bytes_per_second = self.bytes_per_second.map(|bytes| bytes.0);
         options.state = self.state;
-        Ok(options)
+        Ok((options, first.side))
     }
 
     /// Returns the source and the target. With `digest_only`, returns only the given cluster.
-    fn clusters(&self, of_target: &Security) -> Result<(ClusterConfig, Option<ClusterConfig>), Usage> {
-        let properties = self.source_command_config.as_ref();
-        let of_source = ClientProperties::security(properties, &format!("{PLACE}: source-command-config"))?;
-        let given = |field, text: &Option<String>, security: &Security| {
-            text.as_deref().map(|text| cluster(field, text, security)).transpose()
+    fn clusters(
+        &self,
+        (of_target, bootstrap): (&Client, Option<&str>),
+    ) -> Result<(Bootstrap, Option<Bootstrap>), Usage> {
+        let of_source =
+            Client::read(self.source_command_config.as_ref(), &format!("{PLACE}: source-command-config"))?;
+        // With `digest_only`, defaults must not add a second cluster.
+        let source = match self.digest_only && self.source.is_none() && self.target.is_some() {
+            true => None,
+            false => of_source.bootstrap(PLACE, Side::SOURCE, self.source.as_deref())?,
         };
-        let source = given("source", &self.source, &of_source)?;
-        match (self.digest_only, source, given("target", &self.target, of_target)?) {
+        let target = match self.digest_only && self.target.is_none() && source.is_some() {
+            true => None,
+            false => of_target.bootstrap(PLACE, Side::TARGET, self.target.as_deref().or(bootstrap))?,
+        };
+        match (self.digest_only, source, target) {
             (false, Some(source), Some(target)) => Ok((source, Some(target))),
             (false, None, _) => Err(missing(PLACE, "source", "HOST:PORT of the source cluster")),
             (false, _, None) => Err(missing(
@@ -171,12 +187,12 @@ impl VerifyOptions {
     }
 }
 
-fn cluster(field: &str, text: &str, security: &Security) -> Result<ClusterConfig, Usage> {
-    let mut cluster = ClusterConfig::new(addresses(PLACE, field, text)?);
+fn cluster(bootstrap: &Bootstrap) -> ClusterConfig {
+    let mut cluster = ClusterConfig::new(bootstrap.addresses());
     CLIENT_ID.clone_into(&mut cluster.client.client_id);
     cluster.client.connect_max = CONNECT_MAX;
-    cluster.client.security = security.clone();
-    Ok(cluster)
+    cluster.client.security = bootstrap.security.clone();
+    cluster
 }
 
 fn whole_names(field: &str, texts: &[String]) -> Result<Vec<Regex>, Usage> {
@@ -205,7 +221,7 @@ mod tests {
     #[test]
     fn missing_options_have_their_defaults() {
         let text = "source = 's:1, t:2'\ntarget = 'u:3'\ntopics = ['a{1,2},b.*']\n";
-        let options = parsed::<VerifyOptions>(text).options(&Security::default()).unwrap();
+        let options = parsed::<VerifyOptions>(text).options((&Client::default(), None)).unwrap().0;
         assert_eq!(options.source.bootstrap, ["s:1", "t:2"]);
         assert_eq!(options.target.unwrap().bootstrap, ["u:3"]);
         let topics: Vec<&str> = options.topics.iter().map(Regex::as_str).collect();
@@ -224,7 +240,7 @@ mod tests {
             "source = 'file:1'\ntarget = 'file:2'\ntopics = ['file']\ngroups = ['x,y']\nseed = 7\n\
              keys-max = 2\nallow-redacted = true\nconcurrency = 3\nfetch-bytes-max = 4\nbytes-per-second = 5\nfrom-offset = 6",
         );
-        let options = flags.or(file).options(&Security::default()).unwrap();
+        let options = flags.or(file).options((&Client::default(), None)).unwrap().0;
         assert_eq!(options.source.bootstrap, ["flag:1"]);
         assert!(options.topics.iter().all(|topic| topic.is_match("flag")));
         assert_eq!(options.sample, Some(Sample { fraction: 0.5, seed: 7 }));
@@ -239,7 +255,7 @@ mod tests {
         for side in ["source", "target"] {
             let options: VerifyOptions =
                 parsed(&format!("{side} = 's:1'\ntopics = ['a']\ndigest-only = true"));
-            let options = options.options(&Security::default()).unwrap();
+            let options = options.options((&Client::default(), None)).unwrap().0;
             assert!(options.source.bootstrap == ["s:1"] && options.target.is_none(), "{side}");
         }
     }
@@ -264,7 +280,7 @@ mod tests {
                     "digest-only must be used with either source or target",
                 ),
             ],
-            |options: VerifyOptions| options.options(&Security::default()),
+            |options: VerifyOptions| options.options((&Client::default(), None)),
         );
     }
 }

@@ -1,9 +1,11 @@
 //! The settings of a client connection.
 
+use std::path::Path;
 use std::time::Duration;
 
 use super::security::Security;
 use crate::frame::FRAME_BYTES_MAX;
+use crate::properties::{Properties, PropertyError};
 use crate::shape::Limits;
 
 /// Settings of a client connection.
@@ -46,5 +48,41 @@ impl Default for ClientConfig {
             security: Security::default(),
             peer: Peer::Broker,
         }
+    }
+}
+
+/// The properties of a Java client or of librdkafka, for programs that need the addresses in them as well.
+#[derive(Clone, Debug)]
+pub struct ClientProperties(Properties);
+
+impl ClientProperties {
+    /// Reads a file of properties, as used by Kafka's tools with `--command-config`.
+    ///
+    /// # Errors
+    /// The file cannot be read, or a property is invalid. The error contains no secrets.
+    pub fn read(file: &Path) -> Result<Self, PropertyError> {
+        Properties::read(file).map(Self)
+    }
+
+    /// Creates them from properties by name.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub fn new(properties: impl IntoIterator<Item = (String, String)>) -> Result<Self, PropertyError> {
+        Properties::new(properties).map(Self)
+    }
+
+    /// Returns the value of `bootstrap.servers`, or of librdkafka's `metadata.broker.list`.
+    #[must_use]
+    pub fn bootstrap_servers(&self) -> Option<&str> {
+        self.0.text(&["bootstrap.servers", "metadata.broker.list"]).filter(|servers| !servers.is_empty())
+    }
+
+    /// Returns the settings for encryption and authentication.
+    ///
+    /// # Errors
+    /// A property is missing or invalid, or a file cannot be read.
+    pub fn security(&self) -> Result<Security, PropertyError> {
+        Security::new(&self.0)
     }
 }

@@ -122,11 +122,12 @@ fn without_url(properties: &Properties, has_own_class: bool) -> PropertyError {
 }
 
 fn read(file: &Path) -> Result<Secret, ClientError> {
-    let text = std::fs::read_to_string(file).map_err(|error| ClientError::Denied {
-        problem: format!("the token cannot be read from {}: {error}", file.display()),
-        remedy: format!("write it there, or change {URL}"),
-    })?;
-    Ok(Secret(text.trim_start_matches('\u{feff}').trim().to_owned()))
+    let text =
+        crate::files::read_text(&crate::files::expand_home(file)).map_err(|error| ClientError::Denied {
+            problem: format!("the token cannot be read from {}: {error}", file.display()),
+            remedy: format!("write it there, or change {URL}"),
+        })?;
+    Ok(Secret(text.trim().to_owned()))
 }
 
 /// Returns the settings for the server. Both reference clients can name other authorities for it than for the brokers.

@@ -51,7 +51,7 @@ impl Security {
         Self::new(&Properties::new(properties)?)
     }
 
-    fn new(properties: &Properties) -> Result<Self, PropertyError> {
+    pub(super) fn new(properties: &Properties) -> Result<Self, PropertyError> {
         let protocol = properties.text(&["security.protocol"]).map(str::to_ascii_uppercase);
         let protocol = protocol.unwrap_or_else(|| {
             tracing::warn!(

@@ -1,37 +1,106 @@
 //! Parses the options of a login module in `sasl.jaas.config` like Java.
+//!
+//! Unlike Java, it also finds the options in a value with a mistake, as earlier releases did.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
+use super::{PropertyError, Secret};
+
+const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+
 /// A token of a login module's configuration.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(PartialEq, Eq)]
 enum Token {
     Word(String),
+    Quoted(String),
     Equals,
     End,
 }
 
-/// Returns the value of an option such as `username`. If it is repeated, the last value applies.
-pub(crate) fn option(jaas: &str, wanted: &str) -> Option<String> {
-    let mut given = options(jaas).into_iter().rev();
-    given.find(|(name, _)| name == wanted).map(|(_, value)| value)
+/// The configuration of a login module.
+#[derive(Default)]
+pub(super) struct Module {
+    pub(super) options: Vec<(String, Secret)>,
+    /// The reason why Java would refuse or misread it. It contains nothing of the value.
+    pub(super) mistake: Option<&'static str>,
 }
 
-/// Returns all options with their values.
-pub(crate) fn options(jaas: &str) -> Vec<(String, String)> {
-    let (mut chars, mut before, mut found) = (jaas.chars().peekable(), None, Vec::new());
-    while let Some(token) = next(&mut chars) {
-        match token {
-            Token::Word(word) => before = Some(word),
-            Token::Equals => {
-                if let (Some(Token::Word(value)), Some(name)) = (next(&mut chars), &before) {
-                    found.push((name.clone(), value));
+impl Module {
+    /// Parses a configuration. A reference in the value of an option is resolved afterwards, so that a secret may contain quotes. Any
+    /// other reference stands for a part of the configuration.
+    pub(super) fn parse(
+        jaas: &str,
+        resolve: impl Fn(&str) -> Result<String, PropertyError>,
+    ) -> Result<Self, PropertyError> {
+        let mut all = Vec::new();
+        for token in tokens(jaas) {
+            match (token, all.last() == Some(&Token::Equals)) {
+                (Token::Word(value) | Token::Quoted(value), true) => {
+                    all.push(Token::Quoted(resolve(&value)?))
                 }
+                (Token::Word(part), false) => all.extend(tokens(&resolve(&part)?)),
+                (other, _) => all.push(other),
             }
-            Token::End => break,
+        }
+        let first = all.split(|token| *token == Token::End).next().unwrap_or_default();
+        let (mut options, mut rest) = (Vec::new(), first);
+        while let Some((_, next)) = rest.split_first() {
+            rest = match option(rest) {
+                Some((name, value, after)) => {
+                    options.push((name.to_owned(), Secret(value.to_owned())));
+                    after
+                }
+                None => next,
+            };
+        }
+        Ok(Self { mistake: mistake(&all, first.len(), &options), options })
+    }
+}
+
+/// Returns true if a semicolon ends the options.
+pub(super) fn is_terminated(jaas: &str) -> bool {
+    tokens(jaas).any(|token| token == Token::End)
+}
+
+/// Returns the name and the value of the option at the beginning, and the remaining tokens.
+fn option(tokens: &[Token]) -> Option<(&str, &str, &[Token])> {
+    let [name, Token::Equals, value, rest @ ..] = tokens else { return None };
+    Some((name.text()?, value.text()?, rest))
+}
+
+/// Checks the tokens in the order of Kafka's `JaasConfig`. `end` is the number of tokens before the first semicolon.
+fn mistake(tokens: &[Token], end: usize, options: &[(String, Secret)]) -> Option<&'static str> {
+    let word = |index| tokens.get(index).and_then(Token::text);
+    Some(if word(0).is_none() || option(tokens).is_some() {
+        "the login module is not specified"
+    } else if !word(1).is_some_and(|flag| FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag))) {
+        "the login module is not followed by a control flag such as `required`"
+    } else if end != options.len().saturating_mul(3).saturating_add(2) {
+        "a value is not specified for a key, or a value with spaces is not in quotes"
+    } else if end == tokens.len() {
+        "it is not terminated by a semicolon, or a quote is not closed"
+    } else if end.saturating_add(1) < tokens.len() {
+        "text follows the semicolon, but only one login module is allowed"
+    } else if options.iter().any(|(_, value)| value.0.starts_with(['\u{201c}', '\u{201e}', '\u{2018}'])) {
+        "a value begins with a typographic quote, which is a part of it"
+    } else {
+        return None;
+    })
+}
+
+impl Token {
+    fn text(&self) -> Option<&str> {
+        match self {
+            Self::Word(text) | Self::Quoted(text) => Some(text),
+            Self::Equals | Self::End => None,
         }
     }
-    found
+}
+
+fn tokens(jaas: &str) -> impl Iterator<Item = Token> {
+    let mut chars = jaas.chars().peekable();
+    std::iter::from_fn(move || next(&mut chars))
 }
 
 fn next(chars: &mut Peekable<Chars<'_>>) -> Option<Token> {
@@ -39,7 +108,7 @@ fn next(chars: &mut Peekable<Chars<'_>>) -> Option<Token> {
         match chars.next()? {
             '=' => return Some(Token::Equals),
             ';' => return Some(Token::End),
-            quote @ ('"' | '\'') => return Some(Token::Word(quoted(chars, quote))),
+            quote @ ('"' | '\'') => return Some(Token::Quoted(quoted(chars, quote))),
             '/' if chars.next_if_eq(&'*').is_some() => {
                 let mut last = ' ';
                 while let Some(char) = chars.next()
@@ -50,16 +119,20 @@ fn next(chars: &mut Peekable<Chars<'_>>) -> Option<Token> {
             }
             '/' if chars.next_if_eq(&'/').is_some() => while chars.next_if(|char| *char != '\n').is_some() {},
             char if char.is_whitespace() => {}
-            char => {
-                let mut word = String::from(char);
-                while let Some(char) = chars.next_if(|char| !char.is_whitespace() && !"=;\"'".contains(*char))
-                {
-                    word.push(char);
-                }
-                return Some(Token::Word(word));
-            }
+            first => return Some(Token::Word(word(chars, first))),
         }
     }
+}
+
+/// Parses a text without quotes. A reference in it may contain any character.
+fn word(chars: &mut Peekable<Chars<'_>>, first: char) -> String {
+    let (mut word, mut is_reference) = (String::from(first), false);
+    let ends = |char: char| char.is_whitespace() || "=;\"'".contains(char);
+    while let Some(char) = chars.next_if(|char| is_reference || !ends(*char)) {
+        word.push(char);
+        is_reference = is_reference && char != '}' || word.ends_with("${env:") || word.ends_with("${file:");
+    }
+    word
 }
 
 /// Parses a quoted text with the escape sequences of Java's tokenizer.
@@ -97,8 +170,13 @@ fn octal(chars: &mut Peekable<Chars<'_>>, first: char) -> char {
 }
 
 #[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use super::option;
+    use super::Module;
+
+    fn parsed(jaas: &str) -> Module {
+        Module::parse(jaas, |text| Ok(text.to_owned())).unwrap()
+    }
 
     #[test]
     fn options_are_read_as_java_reads_them() {
@@ -114,7 +192,27 @@ mod tests {
             ("password", None),
             ("password=", None),
         ] {
-            assert_eq!(option(&format!("{module} {options}"), "password").as_deref(), password, "{options}");
+            let found = parsed(&format!("{module} {options}")).options;
+            let found = found.iter().rev().find(|(name, _)| name == "password");
+            assert_eq!(found.map(|(_, value)| value.0.as_str()), password, "{options}");
+        }
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        assert_eq!(parsed("M Required useKeyTab=true keyTab=\"/a b\"; // c").mistake, None);
+        for (jaas, expected) in [
+            ("a=b;", "module is not specified"),
+            ("M a=b;", "control flag"),
+            ("KafkaClient { M required a=b; };", "control flag"),
+            ("M required a=;", "value is not specified"),
+            ("M required a=b c;", "value is not specified"),
+            ("M required a=b", "semicolon"),
+            ("M required a=\"b;", "quote is not closed"),
+            ("M required; N required;", "only one"),
+            ("M required a=\u{201c}b\u{201d};", "typographic"),
+        ] {
+            assert!(parsed(jaas).mistake.unwrap().contains(expected), "{jaas}");
         }
     }
 }

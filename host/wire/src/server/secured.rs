@@ -3,6 +3,7 @@
 //! The settings have the names of a Kafka broker's properties. A property that begins with `listener.name.NAME.` applies to one
 //! listener, and replaces the general one there.
 
+mod access;
 mod login;
 mod names;
 mod scram;
@@ -23,7 +24,7 @@ pub use self::scram::{ScramKeys, ScramMechanism};
 pub(super) use self::tls::Tls;
 use self::tokens::Tokens;
 use super::Principal;
-use crate::properties::{Properties, PropertyError, Secret};
+use crate::properties::{JAAS, Properties, PropertyError, Secret};
 use crate::transport::{Reader, Writer};
 
 /// The protocol of a listener, as in Kafka's `security.protocol`.
@@ -82,7 +83,7 @@ impl Protocol {
     }
 }
 
-/// The properties of a Kafka broker for the encryption and authentication of its listeners. All others are ignored.
+/// The properties of a Kafka broker for the encryption and authentication of its listeners, and for its authorizer.
 #[derive(Clone, Debug)]
 pub struct ListenerProperties(Properties);
 
@@ -139,7 +140,35 @@ impl ListenerProperties {
             .then(|| Tls::new(&properties, &self.0, listener, protocol))
             .transpose()?;
         let sasl = protocol.is_authenticated().then(|| Sasl::new(&properties)).transpose()?;
+        access::accept_default_principals(&properties);
         Ok(Protection { tls: tls.map(Arc::new), sasl: sasl.map(Arc::new) })
+    }
+
+    /// Returns true if these are the properties of a whole broker or controller, not only those of listeners.
+    #[must_use]
+    pub fn is_of_broker(&self) -> bool {
+        let usual = [
+            "listeners",
+            "log.dirs",
+            "log.dir",
+            "node.id",
+            "broker.id",
+            "process.roles",
+            "zookeeper.connect",
+        ];
+        usual.into_iter().any(|name| self.0.has(name))
+    }
+
+    /// Returns true if a property concerns TLS or SASL.
+    #[must_use]
+    pub fn has_security(&self) -> bool {
+        self.0.has_security()
+    }
+
+    /// Returns the names of the security properties that no method has used so far. A server should report them at its start.
+    #[must_use]
+    pub fn unused(&self) -> Vec<&str> {
+        self.0.unused()
     }
 }
 
@@ -215,8 +244,8 @@ pub(super) struct Sasl {
     /// The passwords for PLAIN.
     users: BTreeMap<String, Secret>,
     tokens: Option<Tokens>,
-    /// The time after which clients must authenticate again; the shortest one of all mechanisms.
-    session_max: Option<Duration>,
+    /// The time after which clients must authenticate again, for the mechanisms that have one.
+    sessions_max: BTreeMap<&'static str, Duration>,
 }
 
 impl Sasl {
@@ -230,9 +259,18 @@ impl Sasl {
             )
         })?;
         let mut mechanisms = Vec::new();
-        for asked in enabled.split(',').map(str::trim) {
+        for asked in enabled.split(',').map(str::trim).filter(|asked| !asked.is_empty()) {
+            if asked == "GSSAPI" {
+                tracing::warn!(
+                    "GSSAPI in {ENABLED} has no effect: clients cannot log in to a host with Kerberos"
+                );
+                continue;
+            }
             let known = Mechanism::ALL.into_iter().find(|one| one.name().eq_ignore_ascii_case(asked));
             mechanisms.push(known.ok_or_else(|| properties.wrong(ENABLED, expected))?);
+        }
+        if mechanisms.is_empty() {
+            return Err(properties.wrong(ENABLED, expected));
         }
         let users = match mechanisms.contains(&Mechanism::Plain) {
             true => plain_users(properties)?,
@@ -242,13 +280,17 @@ impl Sasl {
         let tokens = has_tokens
             .then(|| Tokens::new(&properties.within(Mechanism::OAuthBearer.name())?))
             .transpose()?;
-        let mut sessions = Vec::new();
+        let mut sessions_max = BTreeMap::new();
         for mechanism in &mechanisms {
             let own = properties.within(mechanism.name())?;
             check_handler(&own)?;
-            sessions.extend(session_max(&own)?);
+            if matches!(mechanism, Mechanism::Scram(_)) {
+                // Kafka requires a login module, which says nothing about clients.
+                properties.text(&[&format!("{}.{JAAS}", mechanism.name().to_lowercase())]);
+            }
+            sessions_max.extend(session_max(&own)?.map(|time| (mechanism.name(), time)));
         }
-        Ok(Self { mechanisms, users, tokens, session_max: sessions.into_iter().min() })
+        Ok(Self { mechanisms, users, tokens, sessions_max })
     }
 }
 
@@ -273,14 +315,14 @@ fn check_handler(properties: &Properties) -> Result<(), PropertyError> {
 }
 
 fn plain_users(properties: &Properties) -> Result<BTreeMap<String, Secret>, PropertyError> {
-    const JAAS: &str = "plain.sasl.jaas.config";
-    let options = properties.login_secrets(&[JAAS, "sasl.jaas.config"])?;
+    const USERS: &str = "plain.sasl.jaas.config";
+    let options = properties.login_secrets(&[USERS, JAAS])?;
     let user =
         |(option, password): (String, Secret)| Some((option.strip_prefix("user_")?.to_owned(), password));
     let users: BTreeMap<String, Secret> = options.into_iter().filter_map(user).collect();
     if users.is_empty() {
         let why = "PLAIN needs users, as in `org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";`";
-        return Err(PropertyError::missing(JAAS, why));
+        return Err(PropertyError::missing(USERS, why));
     }
     Ok(users)
 }

@@ -1,5 +1,7 @@
 //! Tests of the options of a host.
 
+use verbatim::broker::Authorizer;
+
 use super::super::super::values::tests::parsed;
 use super::*;
 
@@ -13,7 +15,7 @@ fn each_option_is_read_from_the_file_unless_a_flag_is_given() {
     );
     let flags = ServeOptions {
         groups_max: Some(30),
-        group_session_ms_max: Some(60),
+        group_session_ms_max: "60".parse().ok(),
         flush: Some(FlushPolicy::Interval),
         ..ServeOptions::default()
     };

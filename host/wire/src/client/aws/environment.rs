@@ -1,7 +1,6 @@
 //! The configuration of AWS tools: environment variables, and the profiles in two files.
 
 use std::collections::HashMap;
-use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -42,7 +41,7 @@ impl Environment {
         {
             let home = || self.get("HOME").map(|home| Path::new(home).join(".aws").join(file));
             let Some(path) = self.get(variable).map(PathBuf::from).or_else(home) else { continue };
-            let text = match fs::read_to_string(&path) {
+            let text = match crate::files::read_text(&path) {
                 Ok(text) => text,
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
                 Err(error) => return Err(format!("{} cannot be read: {error}", path.display())),

@@ -1,6 +1,5 @@
 //! Credentials from the environment in which a program runs: a container in ECS or EKS, or an EC2 instance.
 
-use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -35,7 +34,9 @@ pub(super) async fn of_container(
         );
     }
     let token = match environment.get("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE") {
-        Some(file) => Some(fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?),
+        Some(file) => {
+            Some(crate::files::read_text(file.as_ref()).map_err(|error| format!("{file}: {error}"))?)
+        }
         None => environment.get("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
     };
     let header = token.as_ref().map(|token| (AUTHORIZATION.as_str(), token.trim()));

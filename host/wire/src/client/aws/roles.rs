@@ -94,7 +94,7 @@ impl Roles {
 
     /// Returns the credentials of a role, authenticated with a token from another service.
     pub(super) async fn assume_with_token(&self, role: &Role, file: &str) -> Result<Credentials, Failure> {
-        let token = std::fs::read_to_string(file).map_err(|error| format!("{file}: {error}"))?;
+        let token = crate::files::read_text(file.as_ref()).map_err(|error| format!("{file}: {error}"))?;
         let mut parameters = role.parameters("AssumeRoleWithWebIdentity");
         parameters.push(("WebIdentityToken", token.trim().to_owned()));
         let request = Request::post(format!("{}/", self.url));

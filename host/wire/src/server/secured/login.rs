@@ -31,6 +31,8 @@ pub(crate) struct Login {
     /// The end of an authentication that is limited in time.
     ends: Option<Instant>,
     step: Option<Box<Step>>,
+    /// The longest session that the selected mechanism allows.
+    session_max: Option<Duration>,
 }
 
 /// The progress of an exchange.
@@ -56,7 +58,7 @@ pub(crate) struct Answered {
 
 impl Login {
     pub(crate) fn new(sasl: Option<Arc<Sasl>>, principal: Principal) -> Self {
-        Self { is_complete: sasl.is_none(), sasl, principal, ends: None, step: None }
+        Self { is_complete: sasl.is_none(), sasl, principal, ends: None, step: None, session_max: None }
     }
 
     /// Returns true if the client is authenticated, or need not be.
@@ -113,6 +115,7 @@ impl Login {
     fn select(&mut self, sasl: &Sasl, request: &SaslHandshakeRequest) -> Answered {
         let selected = sasl.mechanisms.iter().find(|one| one.name() == request.mechanism.as_str());
         self.step = selected.map(|mechanism| Box::new(Step::Selected(*mechanism)));
+        self.session_max = selected.and_then(|mechanism| sasl.sessions_max.get(mechanism.name())).copied();
         let code = if selected.is_some() { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };
         let names = sasl.mechanisms.iter().map(|one| StrBytes::from_static_str(one.name()));
         let response =
@@ -134,7 +137,7 @@ impl Login {
         let answer = SaslAuthenticateResponse::default();
         let (message, lifetime) = match outcome {
             Ok(Outcome::Continue(message)) => (message, None),
-            Ok(Outcome::Done { user, lifetime, message }) => match self.complete(sasl, &user, lifetime) {
+            Ok(Outcome::Done { user, lifetime, message }) => match self.complete(&user, lifetime) {
                 Ok(lifetime) => (message, lifetime),
                 Err(problem) => return refused(problem).await,
             },
@@ -175,17 +178,12 @@ impl Login {
     }
 
     /// Records the client's identity. Returns the time until it must authenticate again.
-    fn complete(
-        &mut self,
-        sasl: &Sasl,
-        user: &str,
-        lifetime: Option<Duration>,
-    ) -> Result<Option<Duration>, String> {
+    fn complete(&mut self, user: &str, lifetime: Option<Duration>) -> Result<Option<Duration>, String> {
         let principal = Principal::user(user);
         if self.is_complete && principal != self.principal {
             return Err(format!("{} cannot become {principal} on the same connection", self.principal));
         }
-        let lifetime = lifetime.into_iter().chain(sasl.session_max).min();
+        let lifetime = lifetime.into_iter().chain(self.session_max).min();
         self.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
         (self.principal, self.is_complete) = (principal, true);
         Ok(lifetime)

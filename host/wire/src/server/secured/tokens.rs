@@ -1,6 +1,6 @@
 //! Verifies the tokens of OAUTHBEARER clients.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -12,6 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use crate::client::{Tls, http};
+use crate::files::{expand_home, read_text};
 use crate::properties::{Properties, PropertyError};
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
@@ -55,8 +56,8 @@ impl Tokens {
         let why =
             "OAUTHBEARER needs the public keys that verify tokens: https://.. of the issuer, or file:///PATH";
         let url = properties.text(&[URL]).ok_or_else(|| PropertyError::missing(URL, why))?;
-        let source = match url.strip_prefix("file://") {
-            Some(path) => Source::File(PathBuf::from(path)),
+        let source = match url.strip_prefix("file://").or_else(|| url.strip_prefix("file:")) {
+            Some(path) => Source::File(expand_home(Path::new(path))),
             None => {
                 let expected = "an address that begins with https://, http:// or file:///";
                 let uri: Uri = url.parse().map_err(|_| properties.wrong(URL, expected))?;
@@ -152,9 +153,9 @@ impl Tokens {
 
     async fn read(&self) -> Result<JwkSet, String> {
         let text = match &self.source {
-            Source::File(file) => std::fs::read(file)
-                .map_err(|error| format!("{URL}=file://{}: {error}", file.display()))?
-                .into(),
+            Source::File(file) => {
+                read_text(file).map_err(|error| format!("{URL}=file://{}: {error}", file.display()))?.into()
+            }
             Source::Server(uri, tls) => {
                 let request =
                     Request::get(uri.clone()).body(String::new()).map_err(|error| error.to_string())?;
