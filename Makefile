@@ -13,9 +13,10 @@ TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
 FAST_TESTS = bindings codecs engine hostile properties records redact suite vectors
 
 BENCH ?= *
+FUZZ_SECONDS ?= 60
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quick demo demo-kafka test check tools soak bench plot lint book package portable binary wheel deb image clean
+.PHONY: help setup build quick demo demo-kafka test check tools soak fuzz bench plot lint book package portable binary wheel deb image clean
 
 help: ## list the commands
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
@@ -58,6 +59,9 @@ soak: setup tools ## compare the Rust API with the last release, and run all tes
 	@sh tests/tools/kafka-version.sh 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 || true
 	@sh tests/tools/zookeeper.sh 3.6.2 2.4.1 2.1.1 || true
 	@VERBATIM_SOAK=1 sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast -- --nocapture --include-ignored --skip manual_
+
+fuzz: ## fuzz each parser for FUZZ_SECONDS, or some of them, as in `make fuzz FUZZ="jaas log"`
+	@sh tests/tools/fuzz.sh $(FUZZ_SECONDS) $(FUZZ)
 
 bench: build ## run the benchmarks, or one of them, as in `make bench BENCH=mirrormaker`
 	@for tool in kafka mirrormaker; do sh tests/tools/$$tool.sh || exit; done

@@ -96,6 +96,9 @@ fn explain(address: &str, error: &ClientError) -> String {
     match error {
         // This error already contains both.
         ClientError::Denied { .. } => error.to_string(),
+        ClientError::Connect(cause) if error.is_temporary_login_failure() => {
+            format!("{address}: {cause}: {}", ClientError::LOGIN_REMEDY)
+        }
         ClientError::Connect(_) | ClientError::Timeout { what: "connection", .. } => {
             format!(
                 "cannot connect to {address} ({error}): check the address, and whether the broker is running"

@@ -215,6 +215,9 @@ impl ClusterError {
     /// Returns a remedy if the operator of the cluster can solve the problem.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
+            Self::Unavailable { last, .. } if last.contains(ClientError::LOGIN_FAILED) => {
+                Some(ClientError::LOGIN_REMEDY)
+            }
             Self::Unavailable { .. } => Some("start the cluster, or correct the address"),
             Self::Refused { code, .. } if *code == ErrorCode::GroupAuthorizationFailed.number() => {
                 Some(GROUP_PERMISSIONS)

@@ -65,6 +65,16 @@ struct Waiting {
     bytes: Bytes,
 }
 
+impl Image {
+    /// Returns the image after the batches of a metadata log. For fuzzing.
+    #[doc(hidden)]
+    pub fn replayed(log: &[u8]) -> Result<Self, String> {
+        let mut replica = Replica::default();
+        replica.receive(&Bytes::copy_from_slice(log), i64::MAX).map_err(|error| error.to_string())?;
+        Ok(replica.image().clone())
+    }
+}
+
 impl Replica {
     /// Returns the position after the last received batch.
     pub(super) fn position(&self) -> Position {

@@ -45,7 +45,10 @@ impl Failure {
     /// Returns the error of the connection. The remedy applies unless the failure is temporary.
     pub(super) fn into_error(self, remedy: impl ToString) -> ClientError {
         if self.is_temporary {
-            return ClientError::Connect(io::Error::new(TEMPORARY, self.text));
+            return ClientError::Connect(io::Error::new(
+                TEMPORARY,
+                format!("{}: {}", ClientError::LOGIN_FAILED, self.text),
+            ));
         }
         ClientError::Denied { problem: self.text, remedy: remedy.to_string() }
     }
@@ -70,6 +73,11 @@ impl From<Failure> for String {
 }
 
 impl ClientError {
+    /// The words in the text of each temporary failure of a login.
+    pub const LOGIN_FAILED: &str = "the login has failed for now";
+    /// The remedy if such a failure lasts.
+    pub const LOGIN_REMEDY: &str = "try again later, or check the server that the login needs";
+
     /// Returns true if the broker answers, but the login has failed for a reason that can pass, such as an outage of the
     /// server that issues tokens.
     #[must_use]

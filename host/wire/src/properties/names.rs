@@ -26,7 +26,9 @@ const PROTECTION: [&str; 11] = [
 ];
 
 /// The properties with free text that only librdkafka has.
-const OF_LIBRDKAFKA: [&str; 16] = [
+const OF_LIBRDKAFKA: [&str; 18] = [
+    "https.ca.location",
+    "https.ca.pem",
     "sasl.kerberos.keytab",
     "sasl.kerberos.principal",
     "sasl.mechanisms",

@@ -1,0 +1,114 @@
+//! The files of a partition: one of them is replaced, and the log is then listed, opened, read, changed and repaired.
+
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use verbatim_batch::{Codec, HEADER_LEN, crc32c, frames};
+use verbatim_log::dump::Dump;
+use verbatim_log::repair::Repair;
+use verbatim_log::{Commit, Config, Log, Placed, Retention};
+use verbatim_test_disk::SimDisk;
+
+const FOLDER: &str = "/t-0";
+
+/// The files of a log with transactions in several segments.
+static FILES: LazyLock<Vec<(PathBuf, Vec<u8>)>> = LazyLock::new(|| {
+    let disk = SimDisk::new(0);
+    let mut log = Log::create(Path::new(FOLDER), config(), disk.process()).unwrap();
+    for frame in frames(&crate::captured("transactions-0")).take(24) {
+        append(&mut log, frame.bytes()).unwrap();
+    }
+    log.flush().unwrap();
+    log.close().unwrap();
+    disk.files().into_iter().map(|path| (path.clone(), disk.bytes(&path))).collect()
+});
+
+fn config() -> Config {
+    Config {
+        exact: true,
+        keeps_received: true,
+        segment_bytes: 1_500,
+        index_interval_bytes: 200,
+        ..Config::default()
+    }
+}
+
+fn append(log: &mut Log, batch: &[u8]) -> Result<(), verbatim_log::ApplyError> {
+    let (head, payload) = batch.split_at(HEADER_LEN);
+    log.apply(&Commit { batches: &[Placed { head, payload, received: Some([1; 32]) }], ..Commit::default() })
+}
+
+/// Corrects the checksums of a segment, a snapshot or a file that begins with `#verbatim`.
+fn sealed(path: &Path, bytes: &[u8]) -> Vec<u8> {
+    let line = bytes.iter().position(|byte| *byte == b'\n').map(|end| (&bytes[..end], &bytes[end + 1..]));
+    match (path.extension().and_then(|extension| extension.to_str()), line) {
+        (Some("log"), _) => crate::batches::sealed(bytes),
+        (Some("snapshot"), _) if bytes.len() >= 6 => {
+            [&bytes[..2], &crc32c(&bytes[6..]).to_be_bytes(), &bytes[6..]].concat()
+        }
+        (_, Some((line, content))) if line.starts_with(b"#verbatim ") => {
+            let line = String::from_utf8_lossy(line);
+            let word = |number| line.split([' ', '=']).nth(number).unwrap_or_default();
+            let (kind, version, length) = (word(1), word(3), content.len());
+            let crc = crc32c(&[format!("{kind} {version}\n").as_bytes(), content].concat());
+            [
+                format!("#verbatim {kind} version={version} length={length} crc32c={crc:08x}\n").as_bytes(),
+                content,
+            ]
+            .concat()
+        }
+        _ => bytes.to_vec(),
+    }
+}
+
+/// Replaces the file that the first byte selects. The bits of the second byte switch the correction of checksums off, and omit
+/// the files that a clean stop leaves.
+pub(crate) fn run(input: &[u8]) -> bool {
+    let [place, mode, replacement @ ..] = input else { return false };
+    let (disk, folder) = (SimDisk::new(0), Path::new(FOLDER));
+    let io = disk.process();
+    io.create_folder(folder).unwrap();
+    for (number, (path, bytes)) in FILES.iter().enumerate() {
+        let bytes = match (number == usize::from(*place) % FILES.len(), mode & 1) {
+            (true, 0) => sealed(path, replacement),
+            (true, _) => replacement.to_vec(),
+            _ if mode & 2 != 0 && (path.ends_with("verbatim.flushed") || path.ends_with("verbatim.boot")) => {
+                continue;
+            }
+            _ => bytes.clone(),
+        };
+        io.open(path, true).unwrap();
+        disk.set_bytes(path, bytes);
+    }
+    Dump::open(folder, disk.process()).into_iter().flatten().for_each(drop);
+    let opened = Log::open(folder, config(), disk.process()).map(|(log, _)| exercise(log));
+    if Repair::examine(folder, disk.process()).and_then(Repair::apply).is_ok() {
+        Log::open(folder, config(), disk.process()).into_iter().for_each(|(log, _)| exercise(log));
+    }
+    opened.is_ok()
+}
+
+/// Uses everything that was read from the files. Errors are permitted.
+fn exercise(mut log: Log) {
+    let (reader, view) = (log.reader(), log.view());
+    let middle = view.start / 2 + view.end / 2;
+    let plain = |_: Codec, payload: &[u8]| Ok(Bytes::copy_from_slice(payload));
+    for offset in [view.start, middle, view.end] {
+        drop(reader.read(offset, 4_000, view.end, true));
+        drop((reader.aborted(offset, view.end), log.cut_preview(offset)));
+    }
+    drop((reader.offset_for_timestamp(1, view.end, &plain), reader.max_timestamp(view.end, &plain)));
+    drop(([0, 1, i32::MAX].map(|epoch| reader.epoch_end(epoch)), log.open_transactions()));
+    drop(log.apply(&Commit { cut: Some(middle), ..Commit::default() }));
+    log.expire_producers(i64::MAX / 2, 1);
+    drop(log.retain(i64::MAX / 2, &Retention { bytes: Some(1), ms: Some(1), segments_max: 2 }));
+    drop((log.promote(0), log.close()));
+}
+
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    (0..)
+        .zip(&*FILES)
+        .flat_map(|(place, (_, bytes))| [0, 2].map(|mode| [&[place, mode], &bytes[..]].concat()))
+        .collect()
+}
