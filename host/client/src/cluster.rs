@@ -46,7 +46,7 @@ use tries::Tries;
 
 pub use acls::{Acl, Outcome};
 pub(crate) use allowance::Allowance;
-pub(crate) use gap::REMOTE_WAIT_MAX;
+pub(crate) use gap::{NO_DATA, REMOTE_WAIT_MAX};
 pub use groups::GroupOffset;
 pub use identity::check_member;
 pub use known::LEFT_OUT;

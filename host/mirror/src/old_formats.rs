@@ -7,7 +7,8 @@ use crate::cluster::{Cluster, Partition};
 use crate::fetch::{FetchOnce, Place, Stop};
 
 /// Returns the offset after the old messages with which this range of a log begins, or its start if there are none. Reads
-/// one batch, and one more for each halving of the range if that one is old.
+/// one batch, and one more for each halving of the range if that one is old. So if the formats alternate, the result is the
+/// end of any run of old messages, and newer records may be below it.
 pub(crate) async fn end(cluster: &Cluster, partition: &Partition, log: Range<i64>) -> Result<i64, Stop> {
     if log.is_empty() || !is_old(cluster, partition, log.start).await? {
         return Ok(log.start);

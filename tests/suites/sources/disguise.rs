@@ -1,7 +1,7 @@
 //! A host that answers like an old version of Kafka or like another implementation.
 
 use anyhow::Context;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -44,6 +44,11 @@ pub(super) struct Manners {
     pub(super) failures: u32,
     /// True if Metadata has no topics.
     pub(super) knows_no_topics: bool,
+    /// The clients' connections that have asked for offsets, and those that have waited for remote data.
+    pub(super) listing: BTreeSet<SocketAddr>,
+    pub(super) waiting: BTreeSet<SocketAddr>,
+    /// Number of answered fetches.
+    pub(super) fetches: u32,
     is_holding: bool,
     /// Number of waiting fetches that were held back.
     held: u32,
@@ -103,6 +108,7 @@ struct Shared(Arc<Disguise>);
 impl Service for Shared {
     async fn admit(&self, context: RequestContext, request: Request) -> ReplyFuture {
         let disguise = Arc::clone(&self.0);
+        disguise.manners().note(context.peer, &request);
         Box::pin(async move {
             match disguise.answer(context.head.version, request).await {
                 Ok(answer) => Reply::Answer(answer),
@@ -164,6 +170,14 @@ impl Manners {
         answer.into()
     }
 
+    fn note(&mut self, peer: SocketAddr, request: &Request) {
+        match request {
+            Request::ListOffsets(_) => _ = self.listing.insert(peer),
+            Request::Fetch(body) if body.max_wait_ms >= self.remote.1 => _ = self.waiting.insert(peer),
+            _ => {}
+        }
+    }
+
     fn holds(&mut self, request: &FetchRequest) -> bool {
         self.held =
             if self.is_holding { self.held.saturating_add(u32::from(request.max_wait_ms > 0)) } else { 0 };
@@ -204,6 +218,7 @@ impl Manners {
     }
 
     fn fetched(&mut self, request: &FetchRequest, mut answer: FetchResponse) -> Response {
+        self.fetches = self.fetches.saturating_add(1);
         let asked = request.topics.iter().flat_map(|topic| &topic.partitions);
         for (asked, data) in asked.zip(answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions)) {
             if self.knows_no_topics {

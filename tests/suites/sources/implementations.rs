@@ -2,8 +2,9 @@
 
 use super::config;
 use super::disguise::{Scene, versions};
-use crate::mirror_basic::pair::{EXACT, Running, Step, produce, write};
+use crate::mirror_basic::pair::{EXACT, PATIENCE, Running, Step, only, produce, write};
 use verbatim_mirror::mirror::state::State;
+use verbatim_tests::wait_for;
 use verbatim_wire::ApiKey;
 
 const ID: (&str, i32) = ("t", 0);
@@ -54,6 +55,9 @@ fn slow_and_failing_remote_storage_is_copied_compared_and_verified() -> anyhow::
         scene.manners().failures = 2;
         scene.expect(command, 0, &[])?;
         assert_eq!(scene.manners().failures, 0, "{command}");
+        let listing = std::mem::take(&mut scene.manners().listing);
+        let waiting = std::mem::take(&mut scene.manners().waiting);
+        assert!(!waiting.is_empty() && waiting.is_disjoint(&listing), "{command}: {waiting:?}, {listing:?}");
         assert_eq!(scene.copy.fetch_all(ID, 0)?, scene.source.fetch_all(ID, 0)?);
     }
     Ok(())
@@ -75,6 +79,10 @@ fn offsets_without_data_are_a_gap_only_in_a_compacted_topic() -> anyhow::Result<
     let reason = mirror.until_state(ID, State::Waiting)?.reason.unwrap_or_default();
     assert!(reason.contains("no data from offset 0 on") && reason.contains("is not compacted"), "{reason}");
     assert_eq!(scene.copy.latest(ID)?.0, 0);
+    let before = scene.manners().fetches;
+    wait_for("next attempt", PATIENCE, || Ok((scene.manners().fetches > before + 2).then_some(())))?;
+    let shown = mirror.until("a snapshot", |_| true)?;
+    assert_eq!((only(&shown)?.state, &only(&shown)?.reason), (State::Waiting, &Some(reason)));
     scene.manners().remote = (0, 0);
     mirror.until_end(ID, 15)
 }

@@ -3,17 +3,22 @@
 use super::config;
 use super::disguise::{Scene, versions};
 use crate::mirror_basic::pair::{
-    EXACT, PATIENCE, Running, Step, delete_records, delete_topic, once, produce, write,
+    EXACT, PATIENCE, Running, Step, alter, delete_records, delete_topic, name, once, produce, text, write,
 };
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use std::time::Duration;
 use verbatim_mirror::mirror::MirrorConfig;
-use verbatim_mirror::mirror::state::State;
+use verbatim_mirror::mirror::state::{PartitionStatus, State};
 use verbatim_tests::exact::batch;
 use verbatim_tests::wait_for;
+use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_wire::messages::{CreatePartitionsRequest, DescribeConfigsRequest};
 
 const ID: (&str, i32) = ("t", 0);
 const KEPT: &[(&str, &str)] = &[("retention.ms", "-1")];
+/// A century, so that the records with the helpers' timestamps remain.
+const OTHER_RETENTION: &str = "3153600000000";
 /// The versions of Metadata without and with topic ids.
 const NO_IDS: i16 = 9;
 const IDS: i16 = 11;
@@ -29,10 +34,11 @@ fn mirrored(metadata: i16) -> anyhow::Result<(Scene, Running)> {
     Ok((scene, mirror))
 }
 
-/// Replaces the topic by one with this number of batches in each partition, which have the same size as the earlier ones.
+/// Replaces the topic by one with another retention, a third partition, and this number of batches in the first two. They
+/// have the same size as the earlier ones.
 fn recreate(scene: &Scene, batches: [usize; 2]) -> anyhow::Result<()> {
     delete_topic(&scene.source, "t")?;
-    scene.source.create_topic("t", 2, KEPT)?;
+    scene.source.create_topic("t", 3, &[("retention.ms", OTHER_RETENTION)])?;
     for (index, count) in (0..).zip(batches) {
         for _ in 0..count {
             let answer =
@@ -43,13 +49,36 @@ fn recreate(scene: &Scene, batches: [usize; 2]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Returns the value of `retention.ms` of the copy.
+fn retention(scene: &Scene) -> anyhow::Result<String> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name(text("t"))
+        .with_configuration_keys(Some(vec![text("retention.ms")]));
+    let answer = scene.copy.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?;
+    let found =
+        answer.results.iter().flat_map(|topic| &topic.configs).find_map(|config| config.value.as_ref());
+    Ok(found.context("no retention")?.to_string())
+}
+
 /// Checks that this mirror and a later one stop with this state, and that the copy has not grown.
 fn check_stops(scene: &Scene, mirror: Running, state: State) -> anyhow::Result<()> {
     mirror.until_state(ID, state)?;
     mirror.stop();
+    check_next_stops(scene, state)
+}
+
+fn check_next_stops(scene: &Scene, state: State) -> anyhow::Result<()> {
     let snapshot = once(config(&scene.address, &scene.target, "t")?)?;
     ensure!(snapshot.partitions.first().is_some_and(|first| first.state == state), "{snapshot:#?}");
     assert_eq!((scene.copy.latest(ID)?.0, scene.copy.latest(("t", 1))?.0), (9, 0));
+    Ok(())
+}
+
+/// Checks that the copy has the settings and partitions of the first topic.
+fn check_kept(scene: &Scene) -> anyhow::Result<()> {
+    assert_eq!(retention(scene)?, "-1");
+    ensure!(scene.copy.latest(("t", 2)).is_err(), "the copy has a third partition");
     Ok(())
 }
 
@@ -60,8 +89,91 @@ fn a_topic_that_is_replaced_between_two_fetches_stops_all_its_partitions() -> an
     {
         let (scene, mirror) = mirrored(metadata)?;
         scene.between_fetches(|| recreate(&scene, batches))?;
+        // Only a check of the whole topic finds the third partition.
+        if batches == [7, 2] {
+            mirror.until_state(("t", 2), State::SourceRecreated)?;
+        }
         check_stops(&scene, mirror, State::SourceRecreated)?;
+        check_kept(&scene)?;
     }
+    Ok(())
+}
+
+#[test]
+fn a_copy_without_an_id_is_protected_after_its_source_has_got_one() -> anyhow::Result<()> {
+    for is_emptied in [false, true] {
+        let (scene, mirror) = mirrored(NO_IDS)?;
+        if is_emptied {
+            delete_records(&scene.source, "t", 0, 9)?;
+            wait_for("empty copy", PATIENCE, || Ok((scene.copy.earliest(ID)?.0 == 9).then_some(())))?;
+        }
+        mirror.stop();
+        scene.manners().versions = versions(IDS);
+        recreate(&scene, [7, if is_emptied { 0 } else { 2 }])?;
+        check_next_stops(&scene, State::SourceRecreated)?;
+        if !is_emptied {
+            check_kept(&scene)?;
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_copy_without_an_id_follows_the_settings_and_partitions_of_its_own_topic() -> anyhow::Result<()> {
+    let scene = Scene::new(versions(NO_IDS))?;
+    scene.source.create_topic("t", 2, KEPT)?;
+    let mirror = || once(config(&scene.address, &scene.target, "t")?);
+    mirror()?;
+    // The copy is empty at first, and then has batches in its last partition.
+    for wanted in [OTHER_RETENTION, "-1"] {
+        alter(&scene.source, "t", ("retention.ms", Some(wanted)), false)?;
+        produce(&scene.source, ("t", 1), 1)?;
+        mirror()?;
+        assert_eq!(retention(&scene)?, wanted);
+    }
+    let third = CreatePartitionsTopic::default().with_name(name("t")).with_count(3).with_assignments(None);
+    scene.source.call(&CreatePartitionsRequest::default().with_topics(vec![third]))?;
+    produce(&scene.source, ("t", 2), 1)?;
+    mirror()?;
+    assert_eq!(scene.copy.latest(("t", 2))?.0, 3);
+    Ok(())
+}
+
+#[test]
+fn a_copy_without_an_id_is_not_promoted_before_a_mirror_has_reported_its_source() -> anyhow::Result<()> {
+    let scene = Scene::new(versions(NO_IDS))?;
+    let no_id = [("produce.at.offset.source.topic.id", "AAAAAAAAAAAAAAAAAAAAAA")];
+    scene.copy.create_topic("t", 1, &[EXACT, &no_id].concat())?;
+    scene.expect("promote t --output json", 1, &["source-unknown"])?;
+    scene.copy.create_topic("unmirrored", 1, EXACT)?;
+    scene.expect("promote unmirrored", 0, &[])?;
+    scene.source.create_topic("t", 1, KEPT)?;
+    once(config(&scene.address, &scene.target, "t")?)?;
+    scene.expect("promote t", 0, &[])
+}
+
+/// The new topic has a later leader epoch, so that its batches do not contradict those of the copy.
+#[test]
+fn an_empty_partition_of_a_topic_that_was_missing_needs_a_copied_batch() -> anyhow::Result<()> {
+    let (scene, mirror) = mirrored(NO_IDS)?;
+    mirror.stop();
+    let config =
+        MirrorConfig { refresh: Duration::from_millis(200), ..config(&scene.address, &scene.target, "t")? };
+    let mirror = Running::start(config)?;
+    mirror.until_end(ID, 9)?;
+    scene.manners().knows_no_topics = true;
+    mirror.until_state(ID, State::SourceRecreated)?;
+    delete_topic(&scene.source, "t")?;
+    scene.source.create_topic("t", 2, &[EXACT, KEPT].concat())?;
+    for index in 0..2 {
+        let step = Step { at: (0, -1), batches: &[(0, 4, &["x"])], epoch: 4, end: 1, ..Step::default() };
+        write(&scene.source, ("t", index), &step)?;
+    }
+    scene.manners().knows_no_topics = false;
+    let is_replaced =
+        |one: &PartitionStatus| one.reason.as_ref().is_some_and(|why| why.contains("it was missing"));
+    mirror.until("two stops", |all| all.partitions.iter().all(is_replaced))?;
+    assert_eq!(scene.copy.latest(("t", 1))?.0, 0);
     Ok(())
 }
 
@@ -111,7 +223,7 @@ fn keys_decide_if_compaction_has_removed_all_copied_batches() -> anyhow::Result<
         })?;
         match is_continued {
             true => mirror.until_end(ID, end)?,
-            false => check_stops(&scene, mirror, State::SourceDataLost)?,
+            false => check_stops(&scene, mirror, State::SourceDataLost).and_then(|()| check_kept(&scene))?,
         }
     }
     Ok(())

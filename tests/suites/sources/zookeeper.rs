@@ -84,13 +84,13 @@ fn through_an_upgrade(version: &str, protocol: &str) -> anyhow::Result<()> {
     expect((&source, &host), "mirror --topics stays --once", 0, &[])?;
     expect((&source, &host), "verify --topics stays", 0, &["identical"])?;
     fill(&client, "mixed", 3, "second")?;
-    old_formats((&source, &host))?;
-    assert_eq!((copy.earliest(("mixed", 0))?.0, copy.latest(("mixed", 0))?.0), (10, 16));
+    old_formats(&client, (&source, &host))?;
+    assert_eq!((copy.earliest(("mixed", 0))?.0, copy.latest(("mixed", 0))?.0), (10, 18));
     host.stop()
 }
 
 /// Checks the commands for the topic `mixed`, whose first ten offsets have format 1, and `old`, which has only format 0.
-fn old_formats(sides: (&str, &Host)) -> anyhow::Result<()> {
+fn old_formats(client: &Client, sides: (&str, &Host)) -> anyhow::Result<()> {
     let old = "old formats 0 or 1 from offset 0, which end before offset 10";
     for topic in ["mixed", "old"] {
         let mirror = |options: &str| format!("mirror --topics {topic} {options}");
@@ -102,7 +102,25 @@ fn old_formats(sides: (&str, &Host)) -> anyhow::Result<()> {
         expect(sides, &format!("verify --topics {topic}"), 1, &[old, "--from-offset 10"])?;
     }
     expect(sides, "verify --topics mixed --from-offset 10", 0, &["identical"])?;
-    expect(sides, "promote mixed", 0, &[old, "left out"])
+    let promote = format!("promote mixed --source {} --quiet-ms 1", sides.0);
+    fill(client, "mixed", 1, "third")?;
+    expect(sides, &promote, 1, &["the source ends at 18, the copy at 16"])?;
+    expect(sides, "mirror --topics mixed --once", 0, &[])?;
+    expect(sides, &promote, 0, &[old, "left out"])?;
+    skips_further_old_messages(client, sides)
+}
+
+/// Writes to the topic `old` while a mirror skips its messages.
+fn skips_further_old_messages(client: &Client, (source, host): (&str, &Host)) -> anyhow::Result<()> {
+    let mut config = config(source, host, "old")?;
+    config.target_config.skip_old_formats(true);
+    let mirror = Running::start(config)?;
+    mirror.until_end(("old", 0), 10)?;
+    for end in [12, 14] {
+        fill(client, "old", 1, "later")?;
+        mirror.until_end(("old", 0), end)?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -11,6 +11,9 @@ use super::{Cluster, ClusterError, Partition};
 const WAIT_MIN: Duration = Duration::from_millis(500);
 pub(crate) const REMOTE_WAIT_MAX: Duration = Duration::from_secs(16);
 
+/// The beginning of the reason why a fetch is given up.
+pub(crate) const NO_DATA: &str = "there is no data from offset";
+
 /// The topic settings that enable remote storage in Apache Kafka, Confluent Platform and Redpanda.
 const REMOTE: [&str; 3] = ["remote.storage.enable", "confluent.tier.enable", "redpanda.remote.read"];
 
@@ -45,10 +48,7 @@ impl Cluster {
         waited: Duration,
     ) -> Result<Option<Doubt>, ClusterError> {
         let doubt = |until, why: &str| {
-            Ok(Some(Doubt {
-                until,
-                reason: format!("there is no data from offset {start} on, although {why}"),
-            }))
+            Ok(Some(Doubt { until, reason: format!("{NO_DATA} {start} on, although {why}") }))
         };
         let local = self.local_start(partition).await?;
         if local > start {

@@ -1,5 +1,6 @@
 //! A single fetch of one partition, for callers that need only one answer.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use super::frames::{Unusable, first_false};
 use super::witness::Witness;
 use super::{Leader, Place, Stop};
 use crate::BoxFuture;
-use crate::cluster::{Allowance, Cluster, ClusterError, Fault, Partition};
+use crate::cluster::{Allowance, Cluster, ClusterError, Fault, NO_DATA, Partition};
 
 /// The parameters of a single fetch.
 #[derive(Debug, Clone, Copy)]
@@ -52,13 +53,24 @@ impl Cluster {
         partition: &'a Partition,
         place: Place,
         leader_epoch: i32,
+        how: FetchOnce,
+    ) -> BoxFuture<'a, Result<Fetched, Stop>> {
+        self.fetch_over(Via::Shared, partition, place, leader_epoch, how)
+    }
+
+    fn fetch_over<'a>(
+        &'a self,
+        via: Via,
+        partition: &'a Partition,
+        place: Place,
+        leader_epoch: i32,
         mut how: FetchOnce,
     ) -> BoxFuture<'a, Result<Fetched, Stop>> {
         Box::pin(async move {
             let mut tries = self.tries(format!("Fetch of {partition}"));
             let (mut damaged, begun) = (None, Instant::now());
             loop {
-                let found = self.fetch(partition, place, leader_epoch, how, !tries.is_first()).await;
+                let found = self.fetch(via, partition, place, leader_epoch, how, !tries.is_first()).await;
                 let fault = match found {
                     Ok(Once::Fetched(fetched)) => return Ok(fetched),
                     Ok(Once::Stop(stop)) => return Err(stop),
@@ -91,7 +103,8 @@ impl Cluster {
     }
 
     /// Does the same as [`Cluster::fetch_once`], but gives the leader more and more time if it returns no data below its
-    /// end, which may be in remote storage. A result without batches means that there are none up to that end.
+    /// end, which may be in remote storage. These requests use their own connections. A result without batches means that
+    /// there are none up to that end.
     ///
     /// # Errors
     /// As [`Cluster::fetch_once`], or there is neither data nor evidence of a gap after half a minute.
@@ -104,20 +117,23 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<Fetched, Stop>> {
         Box::pin(async move {
             let mut tries = self.tries(format!("Fetch of {partition}"));
+            let mut via = Via::Shared;
             loop {
-                let fetched = self.fetch_once(partition, place, leader_epoch, how).await?;
+                let fetched = self.fetch_over(via, partition, place, leader_epoch, how).await?;
                 let Leader { high_watermark, last_stable_offset, .. } = fetched.leader;
                 let end = if how.read_committed { last_stable_offset } else { high_watermark };
                 if !fetched.batches.is_empty() || place.offset >= end {
                     return Ok(fetched);
                 }
                 match self.doubt_gap(partition, place.offset..end, how.wait).await.map_err(Stop::Failed)? {
-                    Some(doubt) => how.wait = doubt.next_wait(partition, how.wait).map_err(Stop::Failed)?,
+                    Some(doubt) => {
+                        (via, how.wait) =
+                            (Via::Own, doubt.next_wait(partition, how.wait).map_err(Stop::Failed)?)
+                    }
                     // A cluster without leader epochs cannot prove more.
                     None if fetched.proves_end || leader_epoch < 0 => return Ok(fetched),
                     None => {
-                        let fault =
-                            Fault::Passing(format!("there is no data from offset {} on", place.offset));
+                        let fault = Fault::Passing(format!("{NO_DATA} {} on", place.offset));
                         tries.failed(fault).await.map_err(Stop::Failed)?;
                     }
                 }
@@ -127,6 +143,7 @@ impl Cluster {
 
     async fn fetch(
         &self,
+        via: Via,
         partition: &Partition,
         place: Place,
         leader_epoch: i32,
@@ -137,6 +154,14 @@ impl Cluster {
         if info.leader_epoch > leader_epoch {
             return Ok(Once::Stop(Stop::NewEpoch { epoch: info.leader_epoch }));
         }
+        let connection = match via {
+            Via::Shared => connection,
+            Via::Own => {
+                let mut config = self.config().client.clone();
+                config.answer_max = config.answer_max.saturating_add(how.wait);
+                Arc::new(self.dial(info.leader, config).await?)
+            }
+        };
         let ask = Ask {
             line: 0,
             generation: 0,
@@ -164,6 +189,13 @@ impl Cluster {
         let found = answer.found.into_iter().next().unwrap_or(Found::Missing);
         once(found, &ask, proves && answer.bytes == 0)
     }
+}
+
+/// The connection of a request. A broker answers the requests of a connection in order.
+#[derive(Clone, Copy)]
+enum Via {
+    Shared,
+    Own,
 }
 
 /// The result of one request.
@@ -214,6 +246,14 @@ fn once(found: Found, ask: &Ask, proves: bool) -> Result<Once, Fault> {
 pub(super) fn starved(partition: &Partition) -> Stop {
     let (what, last) = (format!("Fetch of {partition}"), Allowance::STARVED.to_owned());
     Stop::Failed(ClusterError::Unavailable { what, attempts: 1, last })
+}
+
+impl ClusterError {
+    /// Returns true if a leader has answered fetches for a long time without the data that it has, for example because of a
+    /// quota or of remote storage.
+    pub fn is_stall(&self) -> bool {
+        matches!(self, Self::Unavailable { last, .. } if last == Allowance::STARVED || last.starts_with(NO_DATA))
+    }
 }
 
 impl Stop {

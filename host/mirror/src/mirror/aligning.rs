@@ -80,7 +80,7 @@ pub(super) async fn align(
     tombstones.compared(lineage::check(task).await?);
     source.start = left_out::start(task, copy, source).await?;
     let logs = Logs { copy, source, log_start };
-    check_start(logs, task.topic.id.is_nil())?;
+    check_start(logs, task.topic.lacks_id())?;
     let mut both = Both(task);
     match agree(&mut both, logs.copy).await? {
         Common::Continue { .. } => resume(task, writer, logs, compared).await.map(Some),
@@ -105,9 +105,9 @@ fn check_start(Logs { copy, source, .. }: Logs, has_no_id: bool) -> Result<(), T
     Err(Trouble::Halt(Halt { reason, ..Halt::apart(Apart::NothingInCommon, copy.end, copy.last_epoch) }))
 }
 
-/// Requires a new alignment if a source without topic ids has records below an empty copy.
+/// Requires a new alignment if the source has records below an empty copy without a topic id.
 pub(super) async fn check_empty(task: &Task, copy: CopyState) -> Result<(), Trouble> {
-    if !task.topic.id.is_nil() || copy.start < copy.end {
+    if !task.topic.lacks_id() || copy.start < copy.end {
         return Ok(());
     }
     let source = source_state(task, false).await?;

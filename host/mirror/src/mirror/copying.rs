@@ -333,7 +333,9 @@ impl<'a> Copying<'a> {
             Stop::Gone(said) => task.gone(said.into(), true).await,
             _ if stop.is_old_format() => {
                 let (from, end) = (self.place().offset, self.source.map_or(0, |source| source.end));
-                left_out::met(task, from..end.max(from.saturating_add(1)), self.empty).await
+                // The copy deletes everything below the start that it is sent.
+                let is_empty = self.empty || self.reported.is_some_and(|source| source.start >= self.end);
+                left_out::met(task, from..end.max(from.saturating_add(1)), is_empty).await
             }
             Stop::Corrupt(offset) => {
                 self.tries.damaged = self.tries.damaged.saturating_add(1);

@@ -43,7 +43,10 @@ pub(super) async fn met(task: &Task, range: Range<i64>, is_copy_empty: bool) -> 
 
 /// Describes old messages that the copy lacks.
 pub(super) fn describe(range: Range<i64>) -> String {
-    format!("{}; they are left out of the copy", old_formats::describe(range))
+    format!(
+        "{}; all these offsets are left out of the copy, even newer records between old ones",
+        old_formats::describe(range)
+    )
 }
 
 async fn end(task: &Task, range: Range<i64>) -> Result<i64, Trouble> {
@@ -56,8 +59,8 @@ impl Halt {
     pub(super) fn old_format(range: Range<i64>, is_at_start: bool) -> Self {
         let remedy = match is_at_start {
             true => {
-                "Use --on-old-format skip to begin the copy after them, or wait until the source has deleted them. If the topic \
-                 still has a message.format.version below 0.11, raise it first."
+                "Use --on-old-format skip to begin the copy after them, without any newer records between them, or wait until \
+                 the source has deleted them. If the topic still has a message.format.version below 0.11, raise it first."
             }
             false => {
                 "They follow newer records. Raise the topic's message.format.version. Once the source has deleted them, delete \

@@ -1,19 +1,22 @@
-//! Recognizes a re-created topic at a source without topic ids (Kafka before 2.8).
+//! Recognizes a re-created topic if its copy was made without topic ids (Kafka before 2.8).
 //!
 //! Its leader epochs begin at 0 again, so they may agree with those of the copy. But one leader epoch never has two
 //! different batches at the same offset, and never loses its own batches. A partition without a batch to compare asks
 //! another one of its topic. Between two such checks, the fetcher watches (`fetch/witness.rs` in `host/client`).
 
 use std::ops::Range;
+use std::slice::from_ref;
 
 use verbatim_batch::{Header, frames};
 
 use super::comparing::difference;
+use super::links::Links;
 use super::peek::{batch_at, batches_from, offset, question, read};
+use super::target::count;
 use super::task::Task;
-use super::topic::End;
+use super::topic::Topic;
 use super::trouble::{Halt, Side, Trouble};
-use crate::cluster::{At, Cluster, Partition};
+use crate::cluster::{At, Cluster, Partition, Topics};
 
 /// The relation between the batches of a copy and its source, unless they contradict each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,22 +37,49 @@ enum Evidence {
 /// # Errors
 /// A halt, which also ends the other partitions of the topic.
 pub(super) async fn check(task: &Task) -> Result<bool, Trouble> {
-    if !task.topic.id.is_nil() {
+    let (links, topic) = (&*task.links, &*task.topic);
+    if !topic.lacks_id() {
         return Ok(false);
     }
-    let own = evidence(task).await?;
+    let own = evidence(links, topic, task.partition.index).await?;
     if own == Evidence::Same {
         return Ok(false);
     }
-    if let Some(index) = witness(task).await?
-        && evidence(&task.sibling(index)).await? == Evidence::Same
-    {
-        return Ok(false);
+    match witness(task).await? {
+        None if own == Evidence::Empty => Ok(false),
+        _ if topic.was_gone() => is_recognized(links, topic).await.map(|_| false),
+        Some(index) if evidence(links, topic, index).await? == Evidence::Same => Ok(false),
+        _ => Ok(own == Evidence::Unmatched),
     }
-    if own != Evidence::Empty && task.topic.was_gone() {
-        return Err(replaced(task, "it was missing, and now has none of the copied batches"));
+}
+
+/// Returns true if the source has a batch of any partition of the copy, or if the copy has no batches.
+///
+/// # Errors
+/// As [`check`]. For a topic that was missing, the lack of such a batch is a halt.
+pub(super) async fn is_recognized(links: &Links, topic: &Topic) -> Result<bool, Trouble> {
+    let copied = links.keeper().find(topic).await?.as_ref().map_or(0, count);
+    let listed = question(Side::Source, links.source.topics(Topics::Named(from_ref(&topic.name)))).await?;
+    let Some(present) = listed.first().map(count) else {
+        return Err(Trouble::Pass("the source does not list the topic".to_owned().into()));
+    };
+    let mut is_empty = true;
+    for index in 0..copied {
+        is_empty &= if index < present {
+            match evidence(links, topic, index).await? {
+                Evidence::Same => return Ok(true),
+                other => other == Evidence::Empty,
+            }
+        } else {
+            bounds(Side::Target, &links.target, &Partition { topic: topic.copy.clone(), index })
+                .await?
+                .is_empty()
+        };
     }
-    Ok(own == Evidence::Unmatched)
+    if !is_empty && topic.was_gone() {
+        return Err(replaced(topic, "it was missing, and now has none of the copied batches"));
+    }
+    Ok(is_empty)
 }
 
 /// Returns another partition of the topic whose copy has batches, if there is one, and forgets empty ones.
@@ -73,64 +103,70 @@ async fn witness(task: &Task) -> Result<Option<i32>, Trouble> {
     Ok(None)
 }
 
-async fn evidence(task: &Task) -> Result<Evidence, Trouble> {
-    let (source, target) = (&task.links.source, &task.links.target);
-    let ours = bounds(Side::Target, target, &task.copy).await?;
+async fn evidence(links: &Links, topic: &Topic, index: i32) -> Result<Evidence, Trouble> {
+    let (source, target) = (&links.source, &links.target);
+    let [partition, copy] = partitions(topic, index);
+    let ours = bounds(Side::Target, target, &copy).await?;
     if ours.is_empty() {
         return Ok(Evidence::Empty);
     }
-    let theirs = bounds(Side::Source, source, &task.partition).await?;
+    let theirs = bounds(Side::Source, source, &partition).await?;
     let common = ours.start.max(theirs.start)..ours.end.min(theirs.end);
     for place in [common.end.saturating_sub(1), common.start] {
-        if common.contains(&place) && has_same_batch(task, place..common.end).await? {
+        if common.contains(&place) && has_same_batch(links, topic, index, place..common.end).await? {
             return Ok(Evidence::Same);
         }
     }
-    let batch = match batch_at(Side::Target, target, &task.copy, ours.end.saturating_sub(1)).await? {
+    let batch = match batch_at(Side::Target, target, &copy, ours.end.saturating_sub(1)).await? {
         Some(last) => Some(last),
-        None => batch_at(Side::Target, target, &task.copy, ours.start).await?,
+        None => batch_at(Side::Target, target, &copy, ours.start).await?,
     };
     let Some(Header { leader_epoch: copied, .. }) = batch else { return Ok(Evidence::Empty) };
-    let epoch = question(Side::Source, source.partition(&task.partition, false)).await?.leader_epoch;
+    let epoch = question(Side::Source, source.partition(&partition, false)).await?.leader_epoch;
     if epoch < copied || (epoch == copied && theirs.end < ours.end) {
-        let (index, end) = (task.partition.index, theirs.end);
+        let end = theirs.end;
         let finding = format!(
             "partition {index} ends at {end} under leader epoch {epoch}, its copy at {} under leader epoch {copied}",
             ours.end
         );
-        return Err(replaced(task, &finding));
+        return Err(replaced(topic, &finding));
     }
     Ok(if theirs.start >= ours.end { Evidence::Deleted } else { Evidence::Unmatched })
 }
 
 /// Returns true if the copy has the source's first batch in this range.
-async fn has_same_batch(task: &Task, range: Range<i64>) -> Result<bool, Trouble> {
+async fn has_same_batch(
+    links: &Links,
+    topic: &Topic,
+    index: i32,
+    range: Range<i64>,
+) -> Result<bool, Trouble> {
+    let [partition, copy] = partitions(topic, index);
     let first = |batches: &[u8]| frames(batches).next().and_then(|frame| frame.header());
     let theirs =
-        read(&task.links.source, &task.partition, range.start, 1).await.map_err(|stop| {
-            match stop.is_old_format() {
-                true => replaced(
-                    task,
-                    &format!(
-                        "partition {} has an old message format at a copied offset",
-                        task.partition.index
-                    ),
-                ),
-                false => Trouble::of_stop(Side::Source, &task.partition, stop),
+        read(&links.source, &partition, range.start, 1).await.map_err(|stop| match stop.is_old_format() {
+            true => {
+                replaced(topic, &format!("partition {index} has an old message format at a copied offset"))
             }
+            false => Trouble::of_stop(Side::Source, &partition, stop),
         })?;
     let Some(their) = first(&theirs).filter(|batch| batch.base_offset < range.end) else { return Ok(false) };
     let place = range.start.max(their.base_offset);
-    let ours = batches_from(Side::Target, &task.links.target, &task.copy, place, 1).await?;
+    let ours = batches_from(Side::Target, &links.target, &copy, place, 1).await?;
     let Some(our) = first(&ours).filter(|batch| Some(batch.base_offset) <= their.last_offset()) else {
         return Ok(false);
     };
-    match difference(task, &theirs, &ours).await? {
+    match difference(links, topic, &theirs, &ours).await? {
         Some(difference) if our.leader_epoch == their.leader_epoch => {
-            Err(replaced(task, &format!("in partition {}, {}", task.partition.index, difference.what)))
+            Err(replaced(topic, &format!("in partition {index}, {}", difference.what)))
         }
         difference => Ok(difference.is_none()),
     }
+}
+
+/// Returns a partition of the source and its copy.
+fn partitions(topic: &Topic, index: i32) -> [Partition; 2] {
+    [&topic.name, &topic.copy].map(|name| Partition { topic: name.clone(), index })
 }
 
 async fn bounds(side: Side, cluster: &Cluster, partition: &Partition) -> Result<Range<i64>, Trouble> {
@@ -139,8 +175,8 @@ async fn bounds(side: Side, cluster: &Cluster, partition: &Partition) -> Result<
 }
 
 /// Ends all partitions of a topic that is not the copied one.
-fn replaced(task: &Task, finding: &str) -> Trouble {
+fn replaced(topic: &Topic, finding: &str) -> Trouble {
     let halt = Halt::replaced(finding);
-    task.topic.end(End::Halt(halt.clone()));
+    topic.replace(halt.clone());
     Trouble::Halt(halt)
 }

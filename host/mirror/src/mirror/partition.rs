@@ -28,7 +28,7 @@ use super::trouble::{Halt, Trouble};
 use crate::backoff::Backoff;
 use crate::settings::is_copy;
 
-/// An attempt that lasts longer than this resets the number of consecutive failures.
+/// An attempt that lasts longer than this resets the number of consecutive failures, unless it ends with a stall.
 const STEADY: Duration = Duration::from_secs(60);
 
 /// The time limit for the question whether a problem is caused by a promotion.
@@ -75,7 +75,8 @@ impl Task {
             if !matches!(trouble, Trouble::Realign(_)) && self.is_promoted().await {
                 return Err(End::Promoted);
             }
-            if std::mem::take(&mut tries.progress) || begun.elapsed() > STEADY {
+            let is_stall = matches!(&trouble, Trouble::Pass(pass) if pass.is_stall);
+            if std::mem::take(&mut tries.progress) || (begun.elapsed() > STEADY && !is_stall) {
                 backoff.succeed();
             }
             tries.again = true;

@@ -295,6 +295,7 @@ impl Planner<'_> {
             let partition = place(&planned.topic, one);
             self.reach.add(&partition, &planned.target_topic, Reach::To(one.source_end));
             let item = |state| Item::new(Kind::Partition, partition.to_string(), state).of(&planned.topic);
+            let lag = || format!("the source ends at {}, the copy at {}", one.source_end, one.end.max(0));
             // An empty copy begins at the source's log start offset.
             self.items.push(if one.end > 0 && one.source_start > one.end {
                 let (state, comes) = match self.config.on_data_lost {
@@ -309,27 +310,25 @@ impl Planner<'_> {
                 item(state).because(reason)
             } else if start > one.source_start {
                 let old = one.source_start..start;
-                let item = if one.end >= start || self.config.target_config.skips_old_formats() {
-                    item(State::Different).because(left_out::describe(old))
-                } else {
+                if one.end < start && !self.config.target_config.skips_old_formats() {
                     let halt = Halt::old_format(old, true);
-                    item(State::Failed)
-                        .because(format!("{}; the partition would stop", halt.reason))
-                        .remedy(halt.remedy)
-                };
-                let remedy =
-                    item.remedy.as_ref().map(|remedy| format!("; remedy: {remedy}")).unwrap_or_default();
-                let reason = item.reason.as_deref().unwrap_or_default();
-                planned.notes.push(format!("partition {}: {reason}{remedy}", one.partition));
-                item
+                    let reason = format!("{}; the partition would stop", halt.reason);
+                    planned
+                        .notes
+                        .push(format!("partition {}: {reason}; remedy: {}", one.partition, halt.remedy));
+                    item(State::Failed).because(reason).remedy(halt.remedy)
+                } else {
+                    let reason = left_out::describe(old);
+                    planned.notes.push(format!("partition {}: {reason}", one.partition));
+                    match one.end == one.source_end {
+                        true => item(State::Different).because(reason),
+                        false => item(State::Planned).because(format!("{}; {reason}", lag())),
+                    }
+                }
             } else if one.end == one.source_end {
                 item(State::Copied)
             } else {
-                item(State::Planned).because(format!(
-                    "the source ends at {}, the copy at {}",
-                    one.source_end,
-                    one.end.max(0)
-                ))
+                item(State::Planned).because(lag())
             });
         }
     }

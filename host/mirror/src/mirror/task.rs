@@ -33,13 +33,6 @@ pub(super) struct Task {
 }
 
 impl Task {
-    /// Returns the resources for requests about another partition of the topic.
-    pub(super) fn sibling(&self, index: i32) -> Self {
-        let mut sibling = self.clone();
-        (sibling.partition.index, sibling.copy.index) = (index, index);
-        sibling
-    }
-
     /// Determines why the source does not know a partition: its topic was deleted or re-created, or the error
     /// is temporary. `is_confirmed` is true if the fetcher has already looked for the topic several times.
     pub(super) async fn gone(&self, said: Pass, is_confirmed: bool) -> Trouble {

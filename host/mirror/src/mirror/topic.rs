@@ -1,16 +1,17 @@
 //! A mirrored topic.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
+use verbatim_wire::topic_properties::SOURCE_TOPIC_ID;
 
 use super::trouble::Halt;
-use crate::cluster::{Partition, TopicSettings};
+use crate::cluster::{Partition, TopicSettings, id_text};
 use crate::inventory::{Item, Kind, State};
 use crate::settings;
 
@@ -45,6 +46,10 @@ pub(super) struct Topic {
     /// The time at which the source's topic was last confirmed to be deleted. Locked by the partition that finds out.
     pub(super) deleted_at: Mutex<Option<Instant>>,
     was_gone: AtomicBool,
+    /// True if a mirror has created the copy while the source's topic had no id.
+    is_copied_without_id: AtomicBool,
+    /// The halt for batches that have shown that the source's topic is not the copied one. It never heals.
+    replacement: OnceLock<Halt>,
     pub(super) witnesses: Witnesses,
     /// The reasons why copies begin later than their source.
     left_out: std::sync::Mutex<BTreeMap<Partition, String>>,
@@ -88,6 +93,8 @@ impl Topic {
             halted: std::sync::Mutex::default(),
             deleted_at: Mutex::default(),
             was_gone: AtomicBool::new(false),
+            is_copied_without_id: AtomicBool::new(false),
+            replacement: OnceLock::new(),
             witnesses: Witnesses::default(),
             left_out: std::sync::Mutex::default(),
         }
@@ -103,8 +110,24 @@ impl Topic {
         self.was_gone.store(true, Ordering::Relaxed);
     }
 
+    /// Returns true if it has, and no id shows whether the same topic has returned.
     pub(super) fn was_gone(&self) -> bool {
-        self.was_gone.load(Ordering::Relaxed)
+        self.id.is_nil() && self.was_gone.load(Ordering::Relaxed)
+    }
+
+    /// Returns true if no id links the copy to the source's topic, so that only batches can. A copy never gets the id
+    /// that an upgrade gives to its source.
+    pub(super) fn lacks_id(&self) -> bool {
+        self.id.is_nil() || self.is_copied_without_id.load(Ordering::Relaxed)
+    }
+
+    /// Ends all partitions for good, because the source's topic is not the copied one.
+    pub(super) fn replace(&self, halt: Halt) {
+        self.end(End::Halt(self.replacement.get_or_init(|| halt).clone()));
+    }
+
+    pub(super) fn replacement(&self) -> Option<&Halt> {
+        self.replacement.get()
     }
 
     /// Records the reason why a copy begins later than its source, if it does. Returns true if this is a change.
@@ -156,6 +179,8 @@ impl Topic {
     /// Takes note of the settings of the copy.
     pub(super) fn learn_copy(&self, copy: &TopicSettings) {
         self.is_in_cluster.fetch_or(copy.recorded.is_some(), Ordering::Relaxed);
+        let id = copy.all.get(SOURCE_TOPIC_ID).filter(|id| id.is_override).and_then(|id| id.value.as_deref());
+        self.is_copied_without_id.store(id == Some(&id_text(Uuid::nil())), Ordering::Relaxed);
     }
 
     pub(super) fn is_in_cluster(&self) -> bool {
@@ -174,7 +199,8 @@ impl Topic {
 
     /// Revokes a halt of the whole topic. Returns the partitions that need a new task.
     pub(super) fn heal(&self) -> BTreeSet<i32> {
-        self.end.send_if_modified(|end| end.take_if(|end| matches!(end, End::Halt(_))).is_some());
+        let may_heal = |end: &mut End| matches!(end, End::Halt(_)) && self.replacement().is_none();
+        self.end.send_if_modified(|end| end.take_if(may_heal).is_some());
         std::mem::take(&mut self.halted.lock().unwrap_or_else(PoisonError::into_inner))
     }
 

@@ -15,6 +15,8 @@ use crate::verify::{BatchHeader, Difference};
 /// The numbers of consecutive failures, and of denials, after which a mirror with `once` gives up a partition or topic.
 const ONCE_FAILURES_MAX: u32 = 8;
 const ONCE_DENIALS_MAX: u32 = 4;
+/// The same for stalls, each of which takes at least half a minute.
+const ONCE_STALLS_MAX: u32 = 2;
 /// The error with which Kafka's brokers answer unexpected failures, for example while they shut down.
 const UNEXPECTED: i16 = ErrorCode::UnknownServerError.number();
 const UNAUTHORIZED: [ErrorCode; 2] =
@@ -41,11 +43,13 @@ pub(super) struct Pass {
     pub(super) remedy: Option<String>,
     /// True if a permission is missing.
     pub(super) is_denied: bool,
+    /// True if the attempt has spent its time waiting for data that the leader withholds.
+    pub(super) is_stall: bool,
 }
 
 impl From<String> for Pass {
     fn from(reason: String) -> Self {
-        Self { reason, remedy: None, is_denied: false }
+        Self { reason, remedy: None, is_denied: false, is_stall: false }
     }
 }
 
@@ -64,6 +68,7 @@ impl Pass {
         let halt = Halt { is_denied: self.is_denied, ..Halt::gave_up(failures, &self.reason) };
         match self.is_denied {
             true => (failures >= ONCE_DENIALS_MAX).then_some(Halt { remedy: GRANT, ..halt }),
+            false if self.is_stall => (failures >= ONCE_STALLS_MAX).then_some(halt),
             false => (failures >= ONCE_FAILURES_MAX).then_some(halt),
         }
     }
@@ -425,8 +430,9 @@ impl Trouble {
                 Self::Pass(Pass { remedy: Some(remedy.clone()), ..format!("{who}: {problem}").into() })
             }
             (ClusterError::Refused { .. }, _) if let Some(remedy) = error.remedy() => {
-                Self::Pass(Pass { reason: said, remedy: Some(remedy.to_owned()), is_denied: true })
+                Self::Pass(Pass { remedy: Some(remedy.to_owned()), is_denied: true, ..said.into() })
             }
+            _ if error.is_stall() => Self::Pass(Pass { is_stall: true, ..said.into() }),
             (ClusterError::Refused { .. }, _) if error.is_temporary() => Self::Pass(said.into()),
             (
                 ClusterError::Refused { code: UNEXPECTED, .. }

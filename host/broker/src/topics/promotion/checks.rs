@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use verbatim_wire::promotion::{ABORT, BEHIND, MISSING_RECORDS, Obstacle, SourceActivity};
 
-use crate::catalogue::properties::{self, PROMOTION};
+use crate::catalogue::properties::{self, PROMOTION, SOURCE_TOPIC_ID};
 use crate::catalogue::{PartitionId, Topic, settings};
 use crate::errors::ApiError;
 use crate::partition::Obstacles;
@@ -94,7 +94,8 @@ pub(super) fn refusal(obstacle: Obstacle, text: String) -> ApiError {
 // source", "transactions are open" and the remedies. These words must remain.
 fn check(topic: &Topic, index: u32, obstacles: &Obstacles) -> Result<(), ApiError> {
     let place = format!("topic=`{}`, partition=`{index}`", topic.name);
-    let is_unknown = obstacles.behind.is_none() && !topic.settings.source_topic_id.is_nil();
+    // A mirror sets the property even if its source has no topic ids.
+    let is_unknown = obstacles.behind.is_none() && topic.values.contains_key(SOURCE_TOPIC_ID);
     if is_unknown && !accepts(topic, MISSING_RECORDS) {
         let text = format!(
             "the topic cannot be promoted while the end of its source is unknown, because no mirror has reported it to this leader: let \
@@ -209,7 +210,7 @@ mod tests {
         let refused = check(&accepting("unresponsive-brokers,abort"), 0, &obstacles).unwrap_err();
         assert_eq!(Obstacle::all_in(&refused.text), [Obstacle::Behind]);
         let mut copy = topic;
-        copy.settings.source_topic_id = uuid::Uuid::max();
+        copy.values.insert(SOURCE_TOPIC_ID.to_owned(), "A".repeat(22));
         let refused = check(&copy, 0, &Obstacles::default()).unwrap_err().text;
         assert!(refused.contains("the end of its source is unknown"), "{refused}");
     }

@@ -60,6 +60,8 @@ struct Inner {
     is_promoted: bool,
     /// True if the partition waits or has stopped because of a permission.
     is_denied: bool,
+    /// True if the partition waits for data that its leader withholds. Further attempts do not hide this.
+    is_stalled: bool,
     /// The time at which the source last reported its position, in milliseconds since 1970.
     confirmed_ms: Option<u64>,
 }
@@ -88,6 +90,7 @@ impl Cell {
             is_complete: false,
             is_promoted: false,
             is_denied: false,
+            is_stalled: false,
             confirmed_ms: None,
         };
         Self { inner: Mutex::new(inner), events }
@@ -168,7 +171,10 @@ impl Cell {
 
     /// Changes the state and sends an event about a new one.
     pub(in crate::mirror) fn enter(&self, state: State, reason: Option<String>) {
-        self.change(state, reason, remedy_of(state));
+        let is_retry = state == State::Aligning || (state == State::Mirroring && self.is_behind());
+        if !(is_retry && lock(&self.inner).is_stalled) {
+            self.change(state, reason, remedy_of(state));
+        }
     }
 
     /// Records that a mirror with `once` copies the partition again.
@@ -194,6 +200,7 @@ impl Cell {
         lock(&self.inner).is_denied = pass.is_denied;
         let remedy = pass.remedy.or_else(|| remedy_of(State::Waiting));
         self.change(State::Waiting, Some(pass.reason), remedy);
+        lock(&self.inner).is_stalled = pass.is_stall;
     }
 
     pub(in crate::mirror) fn halt(&self, halt: Halt) {
@@ -240,6 +247,11 @@ impl Cell {
     /// Records an acknowledged write.
     pub(in crate::mirror) fn acknowledged(&self, end: i64, amount: Amount) {
         let mut inner = lock(&self.inner);
+        if inner.is_stalled && end > inner.status.end {
+            drop(inner);
+            self.change(State::Mirroring, None, None);
+            inner = lock(&self.inner);
+        }
         let moved = end.saturating_sub(inner.status.end);
         inner.sizes.copied(amount.bytes, moved);
         if amount.last_ms > 0 {
@@ -316,6 +328,7 @@ impl Cell {
 
     fn change(&self, state: State, reason: Option<String>, remedy: Option<String>) {
         let mut inner = lock(&self.inner);
+        inner.is_stalled = false;
         let status = &mut inner.status;
         if status.state == state && status.reason == reason {
             return;

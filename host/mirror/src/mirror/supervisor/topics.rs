@@ -52,6 +52,8 @@ struct Known {
     source_digest: u64,
     report: Report,
     absent: u32,
+    /// The reason why the last check has not changed the copy, and its number of partitions.
+    held: Option<(Pass, i32)>,
 }
 
 enum Stage {
@@ -111,9 +113,25 @@ impl Topics {
     pub(super) fn begin_new_partitions(&mut self, info: &TopicInfo) {
         let Some(known) = self.known.get_mut(&info.name) else { return };
         known.stage = if known.topic.is_promoted() { Stage::Promoted } else { Stage::Current };
-        let begun = known.running;
-        known.running = begun.max(count(info));
-        (begun..count(info)).for_each(|index| self.begin(&info.name, index));
+        let (begun, held) = (known.running, known.held.take());
+        let usable = held.as_ref().map_or(i32::MAX, |held| held.1).min(count(info));
+        known.running = begun.max(usable);
+        (begun..usable).for_each(|index| self.begin(&info.name, index));
+        match held {
+            // No further batch can show which topic the source has.
+            Some((pass, _)) if self.links.config.once && self.has_failed(&info.name, usable) => {
+                self.halt(&info.name, count(info), Halt::failed(pass.reason));
+            }
+            Some((pass, _)) => self.wait(info, pass),
+            None => {}
+        }
+    }
+
+    /// Returns true if the tasks of these partitions have ended, and at least one of them has stopped.
+    fn has_failed(&self, name: &str, partitions: i32) -> bool {
+        let open: Vec<_> =
+            (0..partitions).map(|index| self.cell(name, index)).filter(|cell| !cell.is_complete()).collect();
+        !open.is_empty() && open.iter().all(|cell| cell.state().is_stopped())
     }
 
     /// Lets all partitions of a promoted topic watch their source, including those whose task has ended.

@@ -32,20 +32,15 @@ pub(in crate::mirror) struct Keeper<'a> {
 pub(in crate::mirror) struct Copies(OnceCell<BTreeMap<String, String>>);
 
 impl Keeper<'_> {
-    /// Checks that the destination has an exact copy of a source topic, and adds missing partitions. Returns its
-    /// settings. A promoted copy is not changed.
-    pub(in crate::mirror) async fn prepare(
-        &self,
-        topic: &Topic,
-        partitions: i32,
-    ) -> Result<TopicSettings, Trouble> {
+    /// Checks that the destination has an exact or promoted copy of a source topic. Returns its settings and its number
+    /// of partitions.
+    pub(in crate::mirror) async fn inspect(&self, topic: &Topic) -> Result<(TopicSettings, i32), Trouble> {
         let found = self.find(topic).await?.ok_or_else(|| absent(topic))?;
         let settings = self.configs(topic).await?;
         if !is_promoted(topic, &settings) {
             self.check(topic, &settings)?;
-            self.grow_from(topic, count(&found), partitions).await?;
         }
-        Ok(settings)
+        Ok((settings, count(&found)))
     }
 
     /// Adds a note if the topic already has a copy with another name than the current one.
@@ -67,7 +62,13 @@ impl Keeper<'_> {
         }
     }
 
-    async fn grow_from(&self, topic: &Topic, present: i32, wanted: i32) -> Result<(), Trouble> {
+    /// Adds the partitions that the copy lacks.
+    pub(in crate::mirror) async fn grow_from(
+        &self,
+        topic: &Topic,
+        present: i32,
+        wanted: i32,
+    ) -> Result<(), Trouble> {
         if wanted < present {
             let text = format!(
                 "the copy has {present} partitions, the source {wanted}: the additional ones are ignored"

@@ -48,3 +48,14 @@ fn the_error_of_a_write_determines_the_state_of_the_partition() {
     let too_large = Trouble::from(ExactError::TooLarge { message: message() });
     assert!(matches!(too_large, Trouble::Halt(halt) if halt.remedy.contains("--exact-batch-bytes-max")));
 }
+
+#[test]
+fn a_mirror_with_once_gives_up_sooner_if_data_is_withheld() {
+    let gives_up = |last: &str| {
+        let error =
+            ClusterError::Unavailable { what: "Fetch of t-0".to_owned(), attempts: 6, last: last.to_owned() };
+        matches!(Trouble::of_cluster(Side::Source, &error), Trouble::Pass(pass) if pass.final_after(2).is_some())
+    };
+    assert!(gives_up("there is no data from offset 0 on, although remote storage extends to 9"));
+    assert!(!gives_up("the connection was closed"));
+}

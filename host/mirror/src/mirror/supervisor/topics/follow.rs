@@ -5,10 +5,11 @@ use std::sync::Arc;
 use super::changes::digest;
 use crate::cluster::{ClusterError, TopicInfo, TopicSettings};
 use crate::inventory::{ALL, Item, Kind, State};
+use crate::mirror::lineage;
 use crate::mirror::links::Links;
 use crate::mirror::target::{Missing, count, is_promoted};
 use crate::mirror::topic::{End, Topic};
-use crate::mirror::trouble::{Side, Trouble};
+use crate::mirror::trouble::{Halt, Pass, Side, Trouble};
 use crate::settings::{self, is_copy};
 
 /// The answers of both sides about a topic.
@@ -42,6 +43,8 @@ pub(super) struct Learned {
     pub(super) copy: Option<TopicSettings>,
     /// The items of its settings.
     pub(super) settings: Option<Vec<Item>>,
+    /// The reason why the copy does not follow a change of its source yet, and its number of partitions.
+    pub(super) held: Option<(Pass, i32)>,
 }
 
 impl Check<'_> {
@@ -78,9 +81,9 @@ impl Check<'_> {
         let source = self.source(links)?;
         topic.learn(source);
         let is_doubted = topic.doubt(false);
-        let copy = match &self.facts.copy {
-            Some(copy) if self.running >= count(info) && !is_doubted => copy.clone(),
-            _ => keeper.prepare(topic, count(info)).await.inspect_err(|_| _ = topic.doubt(true))?,
+        let (copy, present) = match &self.facts.copy {
+            Some(copy) if self.running >= count(info) && !is_doubted => (copy.clone(), count(info)),
+            _ => keeper.inspect(topic).await.inspect_err(|_| _ = topic.doubt(true))?,
         };
         if is_promoted(topic, &copy) {
             topic.end(End::Promoted);
@@ -101,10 +104,36 @@ impl Check<'_> {
             settings::Topic::copy(copy, *cluster),
             links.config.destination(*cluster),
         );
+        let is_changed = present < count(info) || !compared.changes.is_empty();
+        if is_changed && let Some(pass) = self.doubt_source(links).await? {
+            learned.held = Some((pass, present));
+            return Ok(());
+        }
+        keeper.grow_from(topic, present, count(info)).await.inspect_err(|_| _ = topic.doubt(true))?;
         let refused = keeper.settle(topic, &compared.changes).await?;
         let others = Item::new(Kind::Setting, ALL, State::Copied);
         let items = compared.differences.into_iter().chain(refused).chain([others]);
         learned.settings = Some(items.map(|item| item.of(&info.name)).collect());
         Ok(())
+    }
+
+    /// Returns the reason why the source's settings and partitions may be those of another topic of the same name. They
+    /// were read before, so a copied batch that the source still has rules this out.
+    async fn doubt_source(&self, links: &Links) -> Result<Option<Pass>, Trouble> {
+        if self.is_created || !self.topic.lacks_id() {
+            return Ok(None);
+        }
+        let cause = match lineage::is_recognized(links, &self.topic).await {
+            Ok(true) => return Ok(None),
+            Ok(false) => "it has none of the copied batches".to_owned(),
+            Err(trouble) if self.topic.replacement().is_some() => return Err(trouble),
+            Err(
+                Trouble::Halt(Halt { reason, .. })
+                | Trouble::Pass(Pass { reason, .. })
+                | Trouble::Realign(reason),
+            ) => reason,
+        };
+        let text = "the copy keeps its settings and partitions while the source's topic may be a new one";
+        Ok(Some(format!("{text}: {cause}").into()))
     }
 }

@@ -57,6 +57,7 @@ impl Topics {
             source_digest: 0,
             report: Report::default(),
             absent: 0,
+            held: None,
         });
         known.absent = 0;
         let (topic, running) = (Arc::clone(&known.topic), known.running);
@@ -70,6 +71,7 @@ impl Topics {
             }
             _ if topic.is_promoted() => self.promote(info),
             Some(reason) => self.halt(&info.name, count(info), Halt::not_renamed(reason)),
+            None if let Some(halt) = topic.replacement() => self.halt(&info.name, count(info), halt.clone()),
             None if topic.is_other(info.id) => {
                 self.halt(&info.name, count(info), Halt::recreated(topic.id, info.id))
             }
@@ -85,6 +87,7 @@ impl Topics {
         known.source_digest = learned.source_digest.unwrap_or(known.source_digest);
         learned.copy.iter().for_each(|copy| known.report.found(copy, check.running == 0));
         learned.settings.into_iter().for_each(|settings| known.settings = settings);
+        known.held = learned.held;
         match result {
             Ok(()) if check.topic.is_promoted() => self.promote(info),
             // Records must not be readable before the denials exist.
