@@ -34,6 +34,17 @@ fn mirrored(metadata: i16) -> anyhow::Result<(Scene, Running)> {
     Ok((scene, mirror))
 }
 
+/// Does the same without topic ids, with a mirror that checks its topics five times a second.
+fn checked_often() -> anyhow::Result<(Scene, Running)> {
+    let (scene, mirror) = mirrored(NO_IDS)?;
+    mirror.stop();
+    let config =
+        MirrorConfig { refresh: Duration::from_millis(200), ..config(&scene.address, &scene.target, "t")? };
+    let mirror = Running::start(config)?;
+    mirror.until_end(ID, 9)?;
+    Ok((scene, mirror))
+}
+
 /// Replaces the topic by one with another retention, a third partition, and this number of batches in the first two. They
 /// have the same size as the earlier ones.
 fn recreate(scene: &Scene, batches: [usize; 2]) -> anyhow::Result<()> {
@@ -155,12 +166,7 @@ fn a_copy_without_an_id_is_not_promoted_before_a_mirror_has_reported_its_source(
 /// The new topic has a later leader epoch, so that its batches do not contradict those of the copy.
 #[test]
 fn an_empty_partition_of_a_topic_that_was_missing_needs_a_copied_batch() -> anyhow::Result<()> {
-    let (scene, mirror) = mirrored(NO_IDS)?;
-    mirror.stop();
-    let config =
-        MirrorConfig { refresh: Duration::from_millis(200), ..config(&scene.address, &scene.target, "t")? };
-    let mirror = Running::start(config)?;
-    mirror.until_end(ID, 9)?;
+    let (scene, mirror) = checked_often()?;
     scene.manners().knows_no_topics = true;
     mirror.until_state(ID, State::SourceRecreated)?;
     delete_topic(&scene.source, "t")?;
@@ -231,12 +237,7 @@ fn keys_decide_if_compaction_has_removed_all_copied_batches() -> anyhow::Result<
 
 #[test]
 fn a_topic_that_seemed_deleted_continues_if_it_has_the_copied_batches() -> anyhow::Result<()> {
-    let (scene, mirror) = mirrored(NO_IDS)?;
-    mirror.stop();
-    let config =
-        MirrorConfig { refresh: Duration::from_millis(200), ..config(&scene.address, &scene.target, "t")? };
-    let mirror = Running::start(config)?;
-    mirror.until_end(ID, 9)?;
+    let (scene, mirror) = checked_often()?;
     let since = std::time::Instant::now();
     scene.manners().knows_no_topics = true;
     mirror.until_state(ID, State::SourceRecreated)?;
