@@ -257,7 +257,8 @@ impl Trial {
         let mut state = String::new();
         let replicated = verbatim_tests::wait_for("identical replicas", PATIENCE, || {
             let partitions = self.partitions(topic)?;
-            let partition = partitions.get(place).context("no such partition")?;
+            // This broker may learn of a new topic later than the host.
+            let Some(partition) = partitions.get(place) else { return Ok(None) };
             let brokers =
                 (1..=3).zip(1..).filter(|(_, node)| partition.replica_nodes.contains(&BrokerId(*node)));
             let folders = brokers.map(|(broker, _)| self.kafka.data_of(broker)).chain([self.home.data()]);

@@ -128,6 +128,14 @@ impl Properties {
         Ok(properties)
     }
 
+    /// Returns other properties with these values, whose references are resolved already.
+    pub(crate) fn replaced(&self, values: BTreeMap<String, Secret>) -> Self {
+        let given = |(name, value): (&String, &Secret)| {
+            (name.clone(), Given { full_name: name.clone(), value: value.clone() })
+        };
+        Self { given: values.iter().map(given).collect(), values, ..self.clone() }
+    }
+
     /// Returns the properties with references resolved again, because a file may contain another secret by
     /// now.
     pub(crate) fn renewed(&self) -> Result<Self, PropertyError> {
@@ -225,6 +233,11 @@ impl Properties {
     /// Returns the names of the login module's options.
     pub(crate) fn login_options(&self) -> Vec<String> {
         self.login_secrets(&[JAAS]).unwrap_or_default().into_iter().map(|(name, _)| name).collect()
+    }
+
+    /// Returns true if the login module has no mistake, through which a part of a secret could seem to be the name of an option.
+    pub(crate) fn is_login_valid(&self) -> bool {
+        self.module(JAAS).is_ok_and(|module| module.mistake.is_none())
     }
 
     fn module(&self, name: &str) -> Result<Module, PropertyError> {

@@ -39,21 +39,19 @@ fn append(log: &mut Log, batch: &[u8]) -> Result<(), verbatim_log::ApplyError> {
     log.apply(&Commit { batches: &[Placed { head, payload, received: Some([1; 32]) }], ..Commit::default() })
 }
 
-/// Corrects the checksums of a segment, a snapshot or a file that begins with `#verbatim`.
-fn sealed(path: &Path, bytes: &[u8]) -> Vec<u8> {
-    let line = bytes.iter().position(|byte| *byte == b'\n').map(|end| (&bytes[..end], &bytes[end + 1..]));
-    match (path.extension().and_then(|extension| extension.to_str()), line) {
-        (Some("log"), _) => crate::batches::sealed(bytes),
-        (Some("snapshot"), _) if bytes.len() >= 6 => {
+/// Corrects the checksums of a segment or a snapshot. The facts always get their first line with a checksum, because the search for
+/// a damaged byte would take most of the time.
+fn sealed(path: &Path, bytes: &[u8], is_damaged: bool) -> Vec<u8> {
+    match path.extension().and_then(|extension| extension.to_str()) {
+        Some("log") if !is_damaged => crate::batches::sealed(bytes),
+        Some("snapshot") if !is_damaged && bytes.len() >= 6 => {
             [&bytes[..2], &crc32c(&bytes[6..]).to_be_bytes(), &bytes[6..]].concat()
         }
-        (_, Some((line, content))) if line.starts_with(b"#verbatim ") => {
-            let line = String::from_utf8_lossy(line);
-            let word = |number| line.split([' ', '=']).nth(number).unwrap_or_default();
-            let (kind, version, length) = (word(1), word(3), content.len());
-            let crc = crc32c(&[format!("{kind} {version}\n").as_bytes(), content].concat());
+        Some("facts") if !is_damaged || bytes.len() > 50 => {
+            let content = bytes.splitn(2, |byte| *byte == b'\n').last().unwrap_or_default();
+            let (length, crc) = (content.len(), crc32c(&[b"partition-facts 2\n", content].concat()));
             [
-                format!("#verbatim {kind} version={version} length={length} crc32c={crc:08x}\n").as_bytes(),
+                format!("#verbatim partition-facts version=2 length={length} crc32c={crc:08x}\n").as_bytes(),
                 content,
             ]
             .concat()
@@ -70,13 +68,11 @@ pub(crate) fn run(input: &[u8]) -> bool {
     let io = disk.process();
     io.create_folder(folder).unwrap();
     for (number, (path, bytes)) in FILES.iter().enumerate() {
-        let bytes = match (number == usize::from(*place) % FILES.len(), mode & 1) {
-            (true, 0) => sealed(path, replacement),
-            (true, _) => replacement.to_vec(),
-            _ if mode & 2 != 0 && (path.ends_with("verbatim.flushed") || path.ends_with("verbatim.boot")) => {
-                continue;
-            }
-            _ => bytes.clone(),
+        let is_of_stop = path.ends_with("verbatim.flushed") || path.ends_with("verbatim.boot");
+        let bytes = match number == usize::from(*place) % FILES.len() {
+            true => sealed(path, replacement, mode & 1 != 0),
+            false if is_of_stop && mode & 2 != 0 => continue,
+            false => bytes.clone(),
         };
         io.open(path, true).unwrap();
         disk.set_bytes(path, bytes);

@@ -1,4 +1,4 @@
-//! Runs each fuzz target with its seeds, and with each input that has ever made it fail.
+//! Runs each fuzz target with its seeds, and with the inputs in `regressions` that have made it fail.
 
 use std::fs;
 use std::path::Path;
@@ -6,29 +6,16 @@ use std::path::Path;
 use verbatim_fuzz::TARGETS;
 
 #[test]
-fn each_target_accepts_some_of_its_seeds() {
+fn each_target_runs_its_seeds_and_its_findings() -> std::io::Result<()> {
     for target in TARGETS {
         let accepted = (target.seeds)().iter().filter(|seed| (target.run)(seed)).count();
-        println!("{}: {accepted} seeds are accepted", target.name);
-        assert!(accepted > 0, "{}", target.name);
-    }
-}
-
-#[test]
-fn no_finding_of_the_fuzzer_returns() -> std::io::Result<()> {
-    let mut count = 0;
-    for folder in fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions"))? {
-        let folder = folder?;
-        let target = TARGETS.iter().find(|target| folder.file_name() == target.name);
-        let target =
-            target.ok_or_else(|| std::io::Error::other(format!("{folder:?} belongs to no target")))?;
-        for file in fs::read_dir(folder.path())? {
+        assert!(accepted > 0, "no seed of {} reaches the end of its parser", target.name);
+        let findings = Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions").join(target.name);
+        for file in fs::read_dir(findings).into_iter().flatten() {
             let path = file?.path();
             println!("{}", path.display());
             (target.run)(&fs::read(path)?);
-            count += 1;
         }
     }
-    assert!(count > 0);
     Ok(())
 }

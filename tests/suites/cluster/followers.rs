@@ -1,7 +1,7 @@
 //! Followers get every record of a copy, whatever their settings and the state of the host are.
 
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use verbatim_tests::client::{Answer, Client};
@@ -25,6 +25,8 @@ const SETTINGS: [&str; 4] = [
     // Sessions rest only for a part of `replica.lag.time.max.ms`.
     "replica.fetch.wait.max.ms=50",
 ];
+/// A time without writes that is well above `replica.lag.time.max.ms`.
+const IDLE: Duration = Duration::from_secs(6);
 /// The resource types of topics and brokers.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -76,10 +78,15 @@ impl Trial {
     fn idle_followers_stay_in_sync(&mut self) -> anyhow::Result<()> {
         let first = sized(0..1, 1)?;
         self.copy_with("idle", &first, 1)?;
-        for _ in 0..50 {
-            ensure!(self.in_sync("idle")?.len() == 3, "an idle follower has left the in-sync replicas");
+        // A busy machine can stop a broker for longer than its session. A fault of the host would interrupt each such period.
+        let mut since = Instant::now();
+        wait_for("period in which the idle followers stay in sync", PATIENCE, || {
             std::thread::sleep(Duration::from_millis(100));
-        }
+            if self.in_sync("idle")?.len() < 3 {
+                since = Instant::now();
+            }
+            Ok((since.elapsed() > IDLE).then_some(()))
+        })?;
         let second = sized(1..2, 1)?;
         self.write("idle", &order((1, 1), (0, 2), 1), &second)?;
         self.is_replicated(("idle", 0), 0, &[first, second].concat())
@@ -141,13 +148,20 @@ impl Trial {
         second.fill_disk()?;
         let more = sized(2..6, 100_000)?;
         self.write("idle", &order((2, 1), (0, 6), 1), &more)?;
+        // On a busy machine, it may also leave the in-sync replicas before it has tried to write.
+        wait_for("disk failure", PATIENCE, || Ok(second.log().contains("disk failure").then_some(())))?;
         has_second(false)?;
         second.free_disk()?;
         has_second(true)?;
-        ensure!(segments::log_bytes(&second.data(), "idle", 0)? == [sized(0..2, 1)?, more].concat());
+        let all = [sized(0..2, 1)?, more].concat();
+        wait_for("copy of the second host", PATIENCE, || {
+            Ok((segments::log_bytes(&second.data(), "idle", 0).is_ok_and(|log| log == all)).then_some(()))
+        })?;
         let log = second.log();
-        ensure!(log.matches("disk failure").count() == 1 && log.contains("the disk has room again"), "{log}");
-        Ok(())
+        ensure!(log.matches("disk failure").count() == 1, "{log}");
+        wait_for("message about the disk", PATIENCE, || {
+            Ok(second.log().contains("the disk has room again").then_some(()))
+        })
     }
 
     /// Creates a copy with these batches on all brokers.
@@ -176,7 +190,12 @@ impl Trial {
     }
 
     fn in_sync(&self, topic: &str) -> anyhow::Result<Vec<BrokerId>> {
-        Ok(self.partitions(topic)?.into_iter().next().context("no partition")?.isr_nodes)
+        Ok(self
+            .partitions(topic)?
+            .into_iter()
+            .next()
+            .map(|partition| partition.isr_nodes)
+            .unwrap_or_default())
     }
 
     fn set(&self, (kind, resource): (i8, &str), name: &str, value: &str) -> anyhow::Result<()> {

@@ -121,7 +121,7 @@ impl Trial {
         let change = |tool: &Tool, change: &[&str], rule: &[&str]| {
             tool.succeed(&[&server[..], change, &principal, rule].concat())
         };
-        self.maker.run(&format!("create {EXISTING} 1 1"))?;
+        self.maker.run(&format!("create {EXISTING} 1 1 retention.ms=-1"))?;
         // The broker to compare with neither leads the topic nor coordinates groups.
         find_coordinator(&self.stock_broker()?)?;
         self.maker.run_all(&format!("lead {EXISTING} 0 1\nlead __consumer_offsets 0 1"))?;

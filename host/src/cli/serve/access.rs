@@ -39,6 +39,8 @@ pub(super) fn authorizer(
             (true, true) => Err(Usage("--allow-everyone-if-no-acl-found requires --authorizer".to_owned())),
         };
     }
+    // As in Kafka, these properties belong to the authorizer of their file.
+    let properties = properties.filter(|_| in_file);
     let of_file = properties.map(ListenerProperties::super_users).unwrap_or_default();
     if super_users.is_empty() {
         super_users = of_file;
@@ -49,6 +51,11 @@ pub(super) fn authorizer(
     if allows_everyone && of_file == Some(false) {
         tracing::warn!(
             "allow.everyone.if.no.acl.found in --listener-config has no effect, because the option replaces it"
+        );
+    }
+    if is_enabled && !allows_everyone && of_file == Some(true) {
+        tracing::warn!(
+            "allow.everyone.if.no.acl.found in --listener-config opens all resources without ACLs"
         );
     }
     let allow_everyone_if_no_acl_found = allows_everyone || of_file == Some(true);
@@ -115,6 +122,9 @@ mod tests {
         assert_eq!(with(own, false, &["User:c".to_owned()]).unwrap().unwrap().super_users, ["User:c"]);
         assert_eq!(with("", false, &[]).unwrap(), None);
         assert!(with("example.Custom", false, &[]).unwrap_err().to_string().contains("example.Custom"));
-        assert_eq!(with("example.Custom", true, &[]).unwrap(), Some(expected));
+        let closed = Authorizer { super_users: Vec::new(), allow_everyone_if_no_acl_found: false };
+        for class in ["", "example.Custom"] {
+            assert_eq!(with(class, true, &[]).unwrap().as_ref(), Some(&closed), "{class}");
+        }
     }
 }

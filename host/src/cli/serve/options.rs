@@ -100,7 +100,7 @@ pub(in super::super) struct ServeOptions {
     /// Create missing topics when a client requests their metadata, as some frameworks expect
     ///
     /// A deleted topic may then be re-created without its properties, such as redaction rules.
-    #[arg(long, alias = "topic", env = "VERBATIM_AUTO_CREATE_TOPICS")]
+    #[arg(long, env = "VERBATIM_AUTO_CREATE_TOPICS")]
     auto_create_topics: bool,
     /// Default number of partitions of new topics [default: 1]
     #[arg(long, env = "VERBATIM_DEFAULT_PARTITIONS", value_name = "N")]

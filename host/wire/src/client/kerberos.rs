@@ -32,12 +32,15 @@ pub(super) const OPTIONS: [&str; 14] = [
 ];
 /// The keytab of a Java client that names none.
 const DEFAULT_KEYTAB: &str = "/etc/krb5.keytab";
+/// The library's option for a keytab.
+const KEYTAB: &str = "client_keytab";
 /// The bit for sessions whose messages Kerberos does not protect. Kafka supports no others.
 const NO_SECURITY_LAYER: u8 = 1;
 
 /// The error codes of Kerberos, as differences to the first one.
 const FIRST_CODE: u32 = 0x96c7_3a00;
 const SERVER_UNKNOWN: u32 = 7;
+const TICKET_EXPIRED: u32 = 32;
 /// The client or its ticket is not yet valid, the service is unavailable, the request seems replayed, no KDC is reached.
 const TEMPORARY: [u32; 5] = [21, 29, 33, 34, 156];
 
@@ -83,6 +86,12 @@ impl Kerberos {
             let file = option("keyTab")?.unwrap_or_else(|| DEFAULT_KEYTAB.to_owned());
             keytab = Some(PathBuf::from(file.trim_start_matches("file:").trim_start_matches("FILE:")));
         }
+        if keytab.is_none() && option("keyTab")?.is_some() && !is_on("useTicketCache")? {
+            return Err(PropertyError::hidden(
+                &format!("keyTab in {JAAS}"),
+                "given together with useKeyTab=true",
+            ));
+        }
         let mut stores = Vec::new();
         if keytab.is_none() || is_on("useTicketCache")? {
             stores.push(option("ticketCache")?.map(|cache| ("ccache", cache)).into_iter().collect());
@@ -92,8 +101,7 @@ impl Kerberos {
             if let (Err(error), true) = (std::fs::File::open(&keytab), stores.is_empty()) {
                 return Err(PropertyError::file("the keytab", &keytab, error));
             }
-            stores
-                .push(vec![("client_keytab", format!("FILE:{}", keytab.display())), ("ccache", own_cache())]);
+            stores.push(vec![(KEYTAB, format!("FILE:{}", keytab.display())), ("ccache", own_cache())]);
         }
         let library = Library::get().map_err(|problem| {
             let why = format!(
@@ -133,7 +141,13 @@ impl Kerberos {
                 }
                 attempt => attempt,
             };
-            begun = attempt.map_err(Failure::from);
+            begun = attempt.map_err(|status| {
+                // The library hides the reason why it could not renew a ticket with a keytab, and tries again later.
+                let is_renewable =
+                    code(&status) == TICKET_EXPIRED && store.iter().any(|(key, _)| *key == KEYTAB);
+                let failure = Failure::from(status);
+                Failure { is_temporary: failure.is_temporary || is_renewable, ..failure }
+            });
             if begun.is_ok() {
                 break;
             }

@@ -139,10 +139,13 @@ fn tls(properties: &Properties) -> Result<Tls, PropertyError> {
             properties.secret(&[&format!("https.ca.{form}")]).map(|ca| (format!("ssl.ca.{form}"), ca)),
         );
     }
-    if own.is_empty() {
-        return Tls::of_issuers(properties);
+    own.retain(|(_, value)| !value.0.is_empty());
+    let is_store = |name: &str| !name.ends_with(".type") && !name.ends_with(".password");
+    if own.iter().any(|(name, _)| is_store(name)) {
+        // Like the brokers' trust store, this one replaces the system's.
+        return Tls::of_brokers(&properties.replaced(own.into_iter().collect()));
     }
-    Tls::of_issuers(&Properties::new(own.into_iter().map(|(name, value)| (name, value.0)))?)
+    Tls::of_issuers(properties)
 }
 
 impl Server {

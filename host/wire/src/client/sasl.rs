@@ -62,9 +62,12 @@ struct Shown {
 
 impl Credentials {
     /// Returns true if an option of the login module has an effect.
-    fn use_option(&self, option: &str) -> bool {
+    fn use_option(&self, properties: &Properties, option: &str) -> bool {
         match self {
-            Self::Password(_) => ["username", "password", "tokenauth", "serviceName"].contains(&option),
+            Self::Password(_) if ["username", "password"].contains(&option) => {
+                !properties.has(&format!("sasl.{option}"))
+            }
+            Self::Password(_) => ["tokenauth", "serviceName"].contains(&option),
             Self::Token(issuer, _) => issuer.uses(option),
             Self::Kerberos(_) => kerberos::OPTIONS.contains(&option),
             Self::Aws(_) => true,
@@ -96,8 +99,8 @@ impl Sasl {
             }
         };
         let mut unused = properties.login_options();
-        unused.retain(|option| !credentials.use_option(option));
-        if !unused.is_empty() {
+        unused.retain(|option| !credentials.use_option(properties, option));
+        if !unused.is_empty() && properties.is_login_valid() {
             tracing::warn!(options = unused.join(", "), "options in {JAAS} without effect");
         }
         Ok(Self { mechanism, credentials })
@@ -295,7 +298,9 @@ fn password(properties: &Properties) -> Result<Shown, PropertyError> {
         let why = format!("sasl.mechanism needs it; sasl.jaas.config can hold {option}");
         given.ok_or_else(|| PropertyError::missing(property, why))
     };
-    if properties.login("tokenauth")?.is_some_and(|value| value.0.eq_ignore_ascii_case("true")) {
+    if !properties.has("sasl.username")
+        && properties.login("tokenauth")?.is_some_and(|value| value.0.eq_ignore_ascii_case("true"))
+    {
         let expected =
             "left out, because delegation tokens are not supported: use the credentials of the token's owner";
         return Err(PropertyError::hidden(&format!("tokenauth in {JAAS}"), expected));

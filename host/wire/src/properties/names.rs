@@ -86,8 +86,7 @@ pub(super) fn is_protection(name: &str) -> bool {
 /// weaken a connection.
 pub(super) fn is_optional(name: &str) -> bool {
     let others = ["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.provider", "security.providers"];
-    let oauth =
-        ["sasl.oauthbearer.scope", "sasl.oauthbearer.extensions", "sasl.oauthbearer.expected.audience"];
+    let oauth = ["sasl.oauthbearer.scope", "sasl.oauthbearer.extensions"];
     name.starts_with("ssl.") && name.ends_with(".password") || others.contains(&name) || oauth.contains(&name)
 }
 

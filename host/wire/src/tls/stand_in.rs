@@ -4,6 +4,8 @@
 //! declares itself an authority. It therefore gets a stand-in of version 3 with the same issuer, serial number, period, names, key
 //! and signature. The signature is verified against the original's bytes, and the caller checks the original's extensions.
 
+use std::net::IpAddr;
+
 use pkcs8::der::asn1::AnyRef;
 use pkcs8::der::{self, Decode as _, Encode as _, Tag, TagNumber, Tagged as _};
 use rustls_pki_types::{
@@ -11,12 +13,15 @@ use rustls_pki_types::{
 };
 use x509_parser::certificate::X509Certificate;
 use x509_parser::der_parser::asn1_rs::Oid;
+use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::{OID_X509_EXT_CRL_DISTRIBUTION_POINTS, OID_X509_EXT_SUBJECT_ALT_NAME};
 
 use super::algorithms;
 
 const VERSION: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
 const EXTENSIONS: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(3) };
+const MAIL_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(1) };
+const IP_ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
 const DNS_NAME: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
 /// The number of fields from the serial number to the key, which all versions have.
 const COMMON_FIELDS: usize = 6;
@@ -63,7 +68,8 @@ fn extensions(certificate: &X509Certificate<'_>, name: Option<&str>) -> der::Res
     };
     let names = given(&OID_X509_EXT_SUBJECT_ALT_NAME).map(AnyRef::from_der).transpose()?;
     let mut names = names.map(|names| names.value().to_vec()).unwrap_or_default();
-    if let Some(name) = name {
+    names.extend(names_in_subject(certificate)?);
+    if let Some(name) = name.filter(|name| name.parse::<IpAddr>().is_err()) {
         names.extend(encoded(DNS_NAME, name.as_bytes())?);
     }
     let mut all = extension(&OID_X509_EXT_SUBJECT_ALT_NAME, &encoded(Tag::Sequence, &names)?)?;
@@ -71,6 +77,27 @@ fn extensions(certificate: &X509Certificate<'_>, name: Option<&str>) -> der::Res
         all.extend(extension(&OID_X509_EXT_CRL_DISTRIBUTION_POINTS, points)?);
     }
     encoded(Tag::Sequence, &all)
+}
+
+/// Returns the addresses in the subject to which Java applies name constraints, because no alternative name replaces them.
+fn names_in_subject(certificate: &X509Certificate<'_>) -> der::Result<Vec<u8>> {
+    let given = certificate.subject_alternative_name().ok().flatten();
+    let given = given.map(|names| names.value.general_names.as_slice()).unwrap_or_default();
+    let mut names = Vec::new();
+    for mail in certificate.subject().iter_email().filter(|_| given.is_empty()) {
+        names.extend(encoded(MAIL_ADDRESS, mail.as_slice())?);
+    }
+    if !given.iter().any(|name| matches!(name, GeneralName::IPAddress(_))) {
+        for address in
+            certificate.subject().iter_common_name().filter_map(|name| name.as_str().ok()?.parse().ok())
+        {
+            names.extend(match address {
+                IpAddr::V4(address) => encoded(IP_ADDRESS, &address.octets())?,
+                IpAddr::V6(address) => encoded(IP_ADDRESS, &address.octets())?,
+            });
+        }
+    }
+    Ok(names)
 }
 
 fn encoded(tag: Tag, value: &[u8]) -> der::Result<Vec<u8>> {

@@ -175,6 +175,20 @@ fn constraints(lab: &mut Lab) {
         lab.both_roles("named.pem", "ca.crt", expected);
     }
     lab.clients("key=elsewhere.pem", "trust=elsewhere-ca.crt", "localhost", Named("name constraints"));
+    for (subject, constraint) in [
+        ("/CN=localhost/emailAddress=a@other.test", "email:example.test"),
+        ("/CN=10.0.0.1", "IP:192.168.0.0/255.255.0.0"),
+    ] {
+        lab.issue(
+            "limited-ca",
+            "/CN=limited-ca",
+            "ca",
+            &format!("{CA} nameConstraints=critical,permitted;{constraint}"),
+        );
+        lab.issue("address", subject, "limited-ca", "basicConstraints=CA:FALSE");
+        lab.join("address.pem", "address.key address.crt limited-ca.crt");
+        lab.both_roles("address.pem", "ca.crt", violated);
+    }
 }
 
 fn names(lab: &mut Lab) {

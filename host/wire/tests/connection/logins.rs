@@ -123,6 +123,7 @@ fn logins_that_cannot_work_are_named() {
         ),
         (&[(JAAS, "M required unsecuredLoginStringClaim_sub=a;")], "unsecured tokens are not created"),
         (&[server, ("sasl.oauthbearer.assertion.file", "/a")], "assertions are not supported"),
+        (&[gssapi, (JAAS, "M required keyTab=k;")], "together with useKeyTab=true"),
         (&[PLAIN[0], (JAAS, "M required username=u password=geheim tokenauth=true;")], "delegation tokens"),
         (
             &[gssapi, ("sasl.kerberos.keytab", "/no/such.keytab")],
