@@ -155,7 +155,7 @@ impl Trial {
         let alice = self.realm.java("alice", "alice");
         for (properties, expected) in [
             ("sasl.mechanism=GSSAPI".to_owned(), "No Kerberos credentials available"),
-            (self.realm.java("brief", "alice"), "as `brief@TEST` by GSSAPI"),
+            (self.realm.java("brief", "alice"), "as `brief@TEST` by GSSAPI (the keytab has no key"),
             (alice.replace("=old", "=other"), "Server other/localhost@TEST not found in Kerberos database"),
         ] {
             let output = run::run(&mut self.command(&properties, &["mirror", "--dry-run"])?, b"")?;

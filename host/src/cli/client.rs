@@ -129,8 +129,8 @@ impl Client {
         let mut named = addresses.iter().filter_map(|address| Protocol::named(address.name?));
         if let Some(other) = named.find(|named| named.name() != protocol).map(Protocol::name) {
             tracing::warn!(
-                "{other}:// before an address has no effect, and the connection to the {} uses {protocol}: set \
-                 security.protocol={other} in --{option}",
+                "{other}:// before an address has no effect, and the connection to the {} uses {protocol}: if \
+                 that is wrong, set security.protocol={other} in --{option}",
                 side.name
             );
         }

@@ -111,6 +111,43 @@ fn a_topic_that_is_replaced_between_two_fetches_stops_all_its_partitions() -> an
 }
 
 #[test]
+fn dry_runs_and_later_mirrors_do_not_take_a_new_topic_for_the_copied_one() -> anyhow::Result<()> {
+    let (scene, mirror) = mirrored(NO_IDS)?;
+    mirror.stop();
+    scene.expect("mirror --topics t --dry-run", 0, &[])?;
+    // Both topics have the same ends.
+    recreate(&scene, [3, 0])?;
+    scene.expect("mirror --topics t --dry-run", 1, &["deleted and created again"])?;
+    scene.expect("mirror --topics t --once", 1, &["source-recreated"])?;
+    // No batch contradicts the copy any longer.
+    produce(&scene.source, ID, 2)?;
+    delete_records(&scene.source, "t", 0, 9)?;
+    for command in ["--dry-run", "--once", "--once --on-data-lost skip"] {
+        scene.expect(&format!("mirror --topics t {command}"), 1, &["an earlier mirror has found this"])?;
+    }
+    assert_eq!((scene.copy.earliest(ID)?.0, scene.copy.latest(ID)?.0), (0, 9));
+    check_kept(&scene)
+}
+
+#[test]
+fn an_empty_partition_waits_while_another_one_looks_like_an_unclean_election() -> anyhow::Result<()> {
+    let ((scene, mirror), other) = (mirrored(NO_IDS)?, ("t", 1));
+    mirror.stop();
+    delete_topic(&scene.source, "t")?;
+    scene.source.create_topic("t", 2, &[EXACT, KEPT].concat())?;
+    for index in 0..2 {
+        let step = Step { at: (0, -1), batches: &[(0, 4, &["x"])], epoch: 4, end: 1, ..Step::default() };
+        write(&scene.source, ("t", index), &step)?;
+    }
+    let mirror = Running::start(config(&scene.address, &scene.target, "t")?)?;
+    let waits =
+        |one: &PartitionStatus| one.reason.as_ref().is_some_and(|why| why.contains("partition 0 has none"));
+    mirror.until("doubt", |all| all.partitions.iter().any(waits))?;
+    assert_eq!(scene.copy.latest(other)?.0, 0);
+    Ok(())
+}
+
+#[test]
 fn a_copy_without_an_id_is_protected_after_its_source_has_got_one() -> anyhow::Result<()> {
     for is_emptied in [false, true] {
         let (scene, mirror) = mirrored(NO_IDS)?;

@@ -22,8 +22,8 @@ use bytes::Bytes;
 use verbatim_batch::frames;
 use verbatim_wire::tag::EpochEntry;
 
-use super::links::Links;
 use super::peek::batches_from;
+use super::target::Keeper;
 use super::task::Task;
 use super::topic::Topic;
 use super::trouble::{Halt, Side, Trouble};
@@ -80,7 +80,7 @@ pub(super) async fn compare_from(task: &Task, place: i64) -> Result<i64, Trouble
     let links = &task.links;
     let ours = batches_from(Side::Target, &links.target, &task.copy, place, WINDOW_BYTES).await?;
     let theirs = batches_from(Side::Source, &links.source, &task.partition, place, WINDOW_BYTES).await?;
-    match difference(links, &task.topic, &theirs, &ours).await? {
+    match difference(&links.keeper(), &task.topic, &theirs, &ours).await? {
         Some(difference) => Err(Trouble::Halt(Halt::differs(&difference))),
         None => Ok(end_of(&ours).min(end_of(&theirs))),
     }
@@ -88,13 +88,13 @@ pub(super) async fn compare_from(task: &Task, place: i64) -> Result<i64, Trouble
 
 /// Returns a difference between batches of source and copy that neither compaction nor a permitted module can explain.
 pub(super) async fn difference(
-    links: &Links,
+    keeper: &Keeper<'_>,
     topic: &Topic,
     theirs: &Bytes,
     ours: &Bytes,
 ) -> Result<Option<Difference>, Trouble> {
     match certain_difference(theirs, ours, false) {
-        Some(_) if links.keeper().may_rewrite(topic).await? => Ok(certain_difference(theirs, ours, true)),
+        Some(_) if keeper.may_rewrite(topic).await? => Ok(certain_difference(theirs, ours, true)),
         difference => Ok(difference),
     }
 }

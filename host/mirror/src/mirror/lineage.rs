@@ -8,15 +8,19 @@ use std::ops::Range;
 use std::slice::from_ref;
 
 use verbatim_batch::{Header, frames};
+use verbatim_wire::topic_properties::REPORT;
 
 use super::comparing::difference;
-use super::links::Links;
 use super::peek::{batch_at, batches_from, offset, question, read};
-use super::target::count;
+use super::target::{Keeper, count};
 use super::task::Task;
 use super::topic::Topic;
 use super::trouble::{Halt, Side, Trouble};
-use crate::cluster::{At, Cluster, Partition, Topics};
+use crate::cluster::{At, Cluster, Partition, TopicSettings, Topics};
+use crate::inventory::{Inventory, Kind};
+
+/// The source, and the access to the copies.
+pub(super) type Sides<'a> = (&'a Cluster, &'a Keeper<'a>);
 
 /// The relation between the batches of a copy and its source, unless they contradict each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,41 +41,81 @@ enum Evidence {
 /// # Errors
 /// A halt, which also ends the other partitions of the topic.
 pub(super) async fn check(task: &Task) -> Result<bool, Trouble> {
-    let (links, topic) = (&*task.links, &*task.topic);
+    let (sides, topic) = ((&task.links.source, &task.links.keeper()), &*task.topic);
     if !topic.lacks_id() {
         return Ok(false);
     }
-    let own = evidence(links, topic, task.partition.index).await?;
+    let own = evidence(sides, topic, task.partition.index).await?;
     if own == Evidence::Same {
         return Ok(false);
     }
     match witness(task).await? {
         None if own == Evidence::Empty => Ok(false),
-        _ if topic.was_gone() => is_recognized(links, topic).await.map(|_| false),
-        Some(index) if evidence(links, topic, index).await? == Evidence::Same => Ok(false),
-        _ => Ok(own == Evidence::Unmatched),
+        _ if topic.was_gone() => is_recognized(sides, topic).await.map(|_| false),
+        Some(index) => match evidence(sides, topic, index).await? {
+            Evidence::Same => Ok(false),
+            // A new topic with later leader epochs looks like an unclean election, which only the other partition can resolve.
+            Evidence::Unmatched
+                if own != Evidence::Unmatched
+                    && topic.tombstone_retention().is_none()
+                    && !is_recognized(sides, topic).await? =>
+            {
+                let reason = format!(
+                    "the source's topic may be a new one, because partition {index} has none of its copied batches"
+                );
+                Err(Trouble::Pass(reason.into()))
+            }
+            _ => Ok(own == Evidence::Unmatched),
+        },
+        None => Ok(own == Evidence::Unmatched),
     }
+}
+
+/// Repeats the verdict of an earlier mirror that the topic was deleted, unless the source has a copied batch again. The source's
+/// retention may have removed all other evidence since.
+///
+/// # Errors
+/// As [`check`].
+pub(super) async fn check_report(
+    sides: Sides<'_>,
+    topic: &Topic,
+    copy: &TopicSettings,
+) -> Result<(), Trouble> {
+    let report = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
+    let mut reasons =
+        report.items.iter().filter(|item| item.kind == Kind::Partition).flat_map(|item| &item.reason);
+    if topic.lacks_id()
+        && reasons.any(|reason| Halt::is_of_deletion(reason))
+        && !is_recognized(sides, topic).await?
+    {
+        return Err(replaced(
+            topic,
+            "an earlier mirror has found this, and it has none of the copied batches",
+        ));
+    }
+    Ok(())
 }
 
 /// Returns true if the source has a batch of any partition of the copy, or if the copy has no batches.
 ///
 /// # Errors
 /// As [`check`]. For a topic that was missing, the lack of such a batch is a halt.
-pub(super) async fn is_recognized(links: &Links, topic: &Topic) -> Result<bool, Trouble> {
-    let copied = links.keeper().find(topic).await?.as_ref().map_or(0, count);
-    let listed = question(Side::Source, links.source.topics(Topics::Named(from_ref(&topic.name)))).await?;
+pub(super) async fn is_recognized(sides: Sides<'_>, topic: &Topic) -> Result<bool, Trouble> {
+    let (source, keeper) = sides;
+    let copied = keeper.find(topic).await?.as_ref().map_or(0, count);
+    let listed = question(Side::Source, source.topics(Topics::Named(from_ref(&topic.name)))).await?;
     let Some(present) = listed.first().map(count) else {
         return Err(Trouble::Pass("the source does not list the topic".to_owned().into()));
     };
     let mut is_empty = true;
     for index in 0..copied {
         is_empty &= if index < present {
-            match evidence(links, topic, index).await? {
+            match evidence(sides, topic, index).await? {
                 Evidence::Same => return Ok(true),
                 other => other == Evidence::Empty,
             }
         } else {
-            bounds(Side::Target, &links.target, &Partition { topic: topic.copy.clone(), index })
+            bounds(Side::Target, keeper.target, &Partition { topic: topic.copy.clone(), index })
                 .await?
                 .is_empty()
         };
@@ -103,8 +147,8 @@ async fn witness(task: &Task) -> Result<Option<i32>, Trouble> {
     Ok(None)
 }
 
-async fn evidence(links: &Links, topic: &Topic, index: i32) -> Result<Evidence, Trouble> {
-    let (source, target) = (&links.source, &links.target);
+async fn evidence(sides: Sides<'_>, topic: &Topic, index: i32) -> Result<Evidence, Trouble> {
+    let (source, target) = (sides.0, sides.1.target);
     let [partition, copy] = partitions(topic, index);
     let ours = bounds(Side::Target, target, &copy).await?;
     if ours.is_empty() {
@@ -113,7 +157,7 @@ async fn evidence(links: &Links, topic: &Topic, index: i32) -> Result<Evidence, 
     let theirs = bounds(Side::Source, source, &partition).await?;
     let common = ours.start.max(theirs.start)..ours.end.min(theirs.end);
     for place in [common.end.saturating_sub(1), common.start] {
-        if common.contains(&place) && has_same_batch(links, topic, index, place..common.end).await? {
+        if common.contains(&place) && has_same_batch(sides, topic, index, place..common.end).await? {
             return Ok(Evidence::Same);
         }
     }
@@ -136,7 +180,7 @@ async fn evidence(links: &Links, topic: &Topic, index: i32) -> Result<Evidence, 
 
 /// Returns true if the copy has the source's first batch in this range.
 async fn has_same_batch(
-    links: &Links,
+    (source, keeper): Sides<'_>,
     topic: &Topic,
     index: i32,
     range: Range<i64>,
@@ -144,7 +188,7 @@ async fn has_same_batch(
     let [partition, copy] = partitions(topic, index);
     let first = |batches: &[u8]| frames(batches).next().and_then(|frame| frame.header());
     let theirs =
-        read(&links.source, &partition, range.start, 1).await.map_err(|stop| match stop.is_old_format() {
+        read(source, &partition, range.start, 1).await.map_err(|stop| match stop.is_old_format() {
             true => {
                 replaced(topic, &format!("partition {index} has an old message format at a copied offset"))
             }
@@ -152,11 +196,11 @@ async fn has_same_batch(
         })?;
     let Some(their) = first(&theirs).filter(|batch| batch.base_offset < range.end) else { return Ok(false) };
     let place = range.start.max(their.base_offset);
-    let ours = batches_from(Side::Target, &links.target, &copy, place, 1).await?;
+    let ours = batches_from(Side::Target, keeper.target, &copy, place, 1).await?;
     let Some(our) = first(&ours).filter(|batch| Some(batch.base_offset) <= their.last_offset()) else {
         return Ok(false);
     };
-    match difference(links, topic, &theirs, &ours).await? {
+    match difference(keeper, topic, &theirs, &ours).await? {
         Some(difference) if our.leader_epoch == their.leader_epoch => {
             Err(replaced(topic, &format!("in partition {index}, {}", difference.what)))
         }

@@ -12,13 +12,13 @@ use super::config::{MirrorConfig, OnDataLost};
 use super::discover::{Discovered, check_clusters, discover};
 use super::error::MirrorError;
 use super::groups::{self, Reach};
-use super::left_out;
 use super::promoted::{end_at_promotion, is_stranded};
 use super::security;
 use super::status::Board;
 use super::target::{Admin, Copies, Keeper, Missing, count, is_promoted};
 use super::topic::Topic;
 use super::trouble::{Halt, Pass, Side, Trouble};
+use super::{left_out, lineage};
 use crate::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
 use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
 use crate::settings;
@@ -196,7 +196,7 @@ impl Planner<'_> {
         let source =
             settings::Topic { settings: &source, replicas: self.source.replication_factor(&info.name) };
         let (copy, replicas) = match copy {
-            Some(copy) => self.keeper().check(topic, &copy).map(|()| (copy, None))?,
+            Some(copy) => self.check_origin(topic, &copy).await.map(|()| (copy, None))?,
             None => {
                 self.keeper().note_other_copy(topic).await;
                 self.keeper()
@@ -210,6 +210,18 @@ impl Planner<'_> {
         ours.replicas = replicas.or(ours.replicas);
         self.settings(planned, source, ours);
         self.records(planned, &copy, starts);
+        Ok(())
+    }
+
+    /// Checks that a copy belongs to the source's topic: by its id or, without one, by its batches.
+    async fn check_origin(&self, topic: &Topic, copy: &TopicSettings) -> Result<(), Trouble> {
+        let keeper = self.keeper();
+        keeper.check(topic, copy)?;
+        topic.learn_copy(copy);
+        if topic.lacks_id() {
+            lineage::check_report((self.source, &keeper), topic, copy).await?;
+            lineage::is_recognized((self.source, &keeper), topic).await?;
+        }
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use crate::fetch::Stop;
 use crate::inventory::{self, Item};
 use crate::verify::{BatchHeader, Difference};
 
+const REPLACED: &str = "the source's topic was deleted and created again";
 /// The numbers of consecutive failures, and of denials, after which a mirror with `once` gives up a partition or topic.
 const ONCE_FAILURES_MAX: u32 = 8;
 const ONCE_DENIALS_MAX: u32 = 4;
@@ -121,9 +122,14 @@ impl Halt {
 
     /// Describes a topic without an id whose batches show that it is not the copied one.
     pub(super) fn replaced(finding: &str) -> Self {
-        let reason =
-            format!("the source's topic was deleted and created again, or restored from a backup: {finding}");
+        let reason = format!("{REPLACED}, or restored from a backup: {finding}");
         Self::new(State::SourceRecreated, reason)
+    }
+
+    /// Returns true for the reasons of [`Self::replaced`] and [`Self::deleted`]. Reports of copies contain them.
+    pub(super) fn is_of_deletion(reason: &str) -> bool {
+        reason.starts_with(REPLACED)
+            || (reason.starts_with("the source's topic") && reason.ends_with(" is deleted"))
     }
 
     pub(super) fn other_copy(copied: &str, now: &str) -> Self {

@@ -70,7 +70,7 @@ pub(super) fn state(status: &PartitionStatus) -> String {
         status.partition,
         renamed.unwrap_or_default(),
         status.state_name(),
-        status.end,
+        end(status),
         status.source_start,
         offset(status.source_end)
     )
@@ -238,7 +238,7 @@ fn row(status: &PartitionStatus) -> Vec<String> {
         status.state_name().to_owned(),
         status.source_start.to_string(),
         offset(status.source_end),
-        status.end.to_string(),
+        end(status),
         offset(status.lag_records),
         status.batches.to_string(),
         status.records.to_string(),
@@ -255,6 +255,15 @@ fn group_row(group: &GroupStatus, last: String) -> Vec<String> {
         committed(group.offset),
         last,
     ]
+}
+
+/// Formats the end of a copy, which is unknown if its partition has stopped before it was compared with its source.
+fn end(status: &PartitionStatus) -> String {
+    offset(if status.state.is_stopped() && status.source_end < 0 && status.end == 0 {
+        -1
+    } else {
+        status.end
+    })
 }
 
 fn committed(offset: i64) -> String {

@@ -39,6 +39,19 @@ pub(super) fn of_handshake(address: &str, has_identity: bool, error: &io::Error)
             denied(format!("the certificate of {address} {problem}"), remedy)
         }
         (_, Error::AlertReceived(alert)) => of_alert(address, has_identity, *alert),
+        // Old versions of Kafka and Java send no valid alert.
+        (_, Error::InappropriateMessage { .. } | Error::InvalidMessage(_)) => {
+            let certificate = if has_identity {
+                "refuse the client's certificate"
+            } else {
+                "require a client's certificate"
+            };
+            let reason = format!(
+                "the server broke off the TLS handshake ({tls}); it may {certificate}, or allow none of the client's \
+                 ssl.enabled.protocols"
+            );
+            ClientError::Closed { reason }
+        }
         (_, other) => ClientError::Closed { reason: format!("during the TLS handshake: {other}") },
     }
 }

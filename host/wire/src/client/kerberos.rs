@@ -41,6 +41,8 @@ const NO_SECURITY_LAYER: u8 = 1;
 const FIRST_CODE: u32 = 0x96c7_3a00;
 const SERVER_UNKNOWN: u32 = 7;
 const TICKET_EXPIRED: u32 = 32;
+/// There is no ticket cache, or it is empty.
+const NO_TICKETS: [u32; 2] = [195, 141];
 /// The client or its ticket is not yet valid, the service is unavailable, the request seems replayed, no KDC is reached.
 const TEMPORARY: [u32; 5] = [21, 29, 33, 34, 156];
 
@@ -141,12 +143,15 @@ impl Kerberos {
                 }
                 attempt => attempt,
             };
-            begun = attempt.map_err(|status| {
+            let has_keytab = store.iter().any(|(key, _)| *key == KEYTAB);
+            begun = attempt.map_err(|status| match code(&status) {
                 // The library hides the reason why it could not renew a ticket with a keytab, and tries again later.
-                let is_renewable =
-                    code(&status) == TICKET_EXPIRED && store.iter().any(|(key, _)| *key == KEYTAB);
-                let failure = Failure::from(status);
-                Failure { is_temporary: failure.is_temporary || is_renewable, ..failure }
+                TICKET_EXPIRED if has_keytab => Failure::temporary(Failure::from(status)),
+                code if has_keytab && NO_TICKETS.contains(&code) => {
+                    "the keytab has no key for this principal and realm; `klist -k FILE` lists its keys"
+                        .into()
+                }
+                _ => status.into(),
             });
             if begun.is_ok() {
                 break;

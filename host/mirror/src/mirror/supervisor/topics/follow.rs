@@ -96,6 +96,9 @@ impl Check<'_> {
         }
         keeper.check_wanted(topic, &copy)?;
         topic.learn_copy(&copy);
+        if self.running == 0 {
+            lineage::check_report((&links.source, &keeper), topic, &copy).await?;
+        }
         let copy = learned.copy.insert(copy);
         let source =
             settings::Topic { settings: source, replicas: links.source.replication_factor(&info.name) };
@@ -123,7 +126,7 @@ impl Check<'_> {
         if self.is_created || !self.topic.lacks_id() {
             return Ok(None);
         }
-        let cause = match lineage::is_recognized(links, &self.topic).await {
+        let cause = match lineage::is_recognized((&links.source, &links.keeper()), &self.topic).await {
             Ok(true) => return Ok(None),
             Ok(false) => "it has none of the copied batches".to_owned(),
             Err(trouble) if self.topic.replacement().is_some() => return Err(trouble),
