@@ -305,7 +305,8 @@ fn invalid_arguments_and_an_unreachable_cluster_have_exit_code_2() -> anyhow::Re
     let unreachable = free_address()?.to_string();
     let (source, target) = (pair.source.bootstrap(), pair.target.bootstrap());
     for (arguments, expected) in [
-        (vec!["--source", &source, "--topics", "same"], "target is required"),
+        // The target is that of --bootstrap-server.
+        (vec!["--source", &source, "--topics", "same"], "the same cluster"),
         (vec!["--source", "nonsense", "--target", &source, "--topics", "same"], "source=`nonsense`"),
         (vec!["--source", &source, "--target", &source, "--topics", "("], "topics=`(`"),
         (vec!["--source", &source, "--target", &target, "--topics", "nothing"], "nothing"),

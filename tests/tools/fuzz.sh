@@ -1,6 +1,7 @@
 #!/bin/sh
 # fuzz.sh SECONDS [TARGET...]: runs the targets in tests/fuzz with cargo-fuzz, by default all of them, each for this time.
 # The corpus, the logs and the inputs that fail are in target/fuzz.
+# shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
 seconds=$1

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Installs MIT Kerberos with its KDC by unpacking Debian's packages, without changing the system. The command
 # `kerberos PROGRAM ARGUMENT...` in target/tools/bin runs any program with these programs and libraries.
+# shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
 ! current kerberos "$0" || exit 0

@@ -4,17 +4,21 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
+use rustix::process::Signal;
 use verbatim_tests::client::{Answer, Client};
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::{BesideLog as _, segments, wait_for};
+use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::{BrokerId, IncrementalAlterConfigsRequest};
+use verbatim_wire::messages::{
+    BrokerId, CreateTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest, TopicName,
+};
 use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::tag::RequestTag;
 
-use super::{NOT_LEADER, PATIENCE, Trial};
+use super::{NODE, NOT_LEADER, PATIENCE, Trial};
 
 /// The broker with small segments, which is also stopped. Broker 1 is the controller.
 const OTHER: usize = 2;
@@ -39,6 +43,7 @@ fn followers_get_every_record() -> anyhow::Result<()> {
     let Some(mut trial) = Trial::start(kafka, &[])? else { return Ok(()) };
     trial.replicas = 2;
     let steps = [
+        Trial::a_fenced_host_creates_a_copy_when_it_is_back,
         Trial::answers_fit_into_segments,
         Trial::idle_followers_stay_in_sync,
         Trial::returning_followers_miss_nothing,
@@ -55,6 +60,28 @@ fn sized(offsets: std::ops::Range<i64>, bytes: usize) -> anyhow::Result<Vec<u8>>
 }
 
 impl Trial {
+    fn a_fenced_host_creates_a_copy_when_it_is_back(&mut self) -> anyhow::Result<()> {
+        let (host, broker) = (Client::connect(self.host.address())?, self.stock_broker()?);
+        let has_host = |expected: bool| {
+            wait_for("list of brokers", PATIENCE, || {
+                let brokers = broker.call(&MetadataRequest::default())?.brokers;
+                Ok((brokers.iter().any(|one| one.node_id == NODE) == expected).then_some(()))
+            })
+        };
+        has_host(true)?;
+        self.host.signal(Signal::STOP)?;
+        has_host(false)?;
+        self.host.signal(Signal::CONT)?;
+        let topic = CreatableTopic::default().with_name(TopicName(StrBytes::from_static_str("early")));
+        let (name, value) = EXACT.split_once('=').context("no value")?;
+        let exact = CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()));
+        let topic = topic.with_num_partitions(1).with_replication_factor(-1).with_configs(vec![exact]);
+        let answer =
+            host.call(&CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
+        ensure!(answer.topics.iter().all(|one| one.error_code == 0), "{answer:?}");
+        Ok(())
+    }
+
     fn answers_fit_into_segments(&mut self) -> anyhow::Result<()> {
         let mut log = sized(0..6, 600_000)?;
         self.copy_with("large", &log, 6)?;

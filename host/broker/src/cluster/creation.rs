@@ -70,11 +70,7 @@ impl Cluster {
 
     async fn create_together(&self, copies: &[NewCopy]) -> Result<Vec<Result<Uuid, ApiError>>, ApiError> {
         self.check_records()?;
-        let node = self.member.node();
-        let topics = copies.iter().map(|(topic, _)| creatable(topic, node)).collect();
-        let request = CreateTopicsRequest::default().with_timeout_ms(WAIT_MS).with_topics(topics);
-        let codes = |answer: &CreateTopicsResponse| code(answer.topics.iter().map(|one| one.error_code));
-        let answer = self.placement.place([node].into(), &request, codes).await?;
+        let answer = self.request_creation(copies).await?;
         let created = || answer.topics.iter().filter(|one| one.error_code == 0);
         // Before, the topics would seem to have been deleted.
         self.placement.shown(|image| created().all(|one| image.topic_by_id(one.topic_id).is_some())).await?;
@@ -101,6 +97,28 @@ impl Cluster {
         // The next attempt can succeed whatever the reason is.
         let stored = self.store(&records).await.map_err(|error| ApiError::storage(error.text));
         Ok(ids.into_iter().map(|id| id.and_then(|id| stored.clone().map(|()| id))).collect())
+    }
+
+    /// Asks the controller for the topics, which it refuses while this host is fenced.
+    async fn request_creation(&self, copies: &[NewCopy]) -> Result<CreateTopicsResponse, ApiError> {
+        let node = self.member.node();
+        let topics = copies.iter().map(|(topic, _)| creatable(topic, node)).collect();
+        let request = CreateTopicsRequest::default().with_timeout_ms(WAIT_MS).with_topics(topics);
+        let codes = |answer: &CreateTopicsResponse| code(answer.topics.iter().map(|one| one.error_code));
+        let mut attempts = 1..ATTEMPTS;
+        loop {
+            self.placement.unfenced().await?;
+            let answer = self.placement.place([node].into(), &request, codes).await?;
+            let is_fenced = answer
+                .topics
+                .iter()
+                .all(|one| one.error_code == ErrorCode::InvalidReplicaAssignment.number());
+            if !is_fenced || attempts.next().is_none() {
+                return Ok(answer);
+            }
+            // The metadata may not show it yet.
+            self.placement.shown(|_| false).await?;
+        }
     }
 
     /// Uses the topic that an earlier attempt to create this copy has left behind, if there is one. The cluster may forbid its

@@ -89,6 +89,21 @@ impl Placement {
         Ok(())
     }
 
+    /// Waits until the controller accepts this host as a leader. It is fenced for a moment at its start, and after missed heartbeats.
+    pub(super) async fn unfenced(&self) -> Result<(), ApiError> {
+        let begun = Instant::now();
+        while !self.member.image().brokers.get(&self.member.node()).is_some_and(|own| own.is_active()) {
+            if begun.elapsed() > METADATA_MAX {
+                return Err(ApiError::new(
+                    ErrorCode::RequestTimedOut,
+                    "the controller has fenced this host; try again",
+                ));
+            }
+            tokio::time::sleep(METADATA_PAUSE).await;
+        }
+        Ok(())
+    }
+
     /// Sends a request that assigns partitions to these brokers. Hosts accept partitions only during such requests, because the
     /// controller may then also place those of ordinary topics on them.
     pub(super) async fn place<R: RequestBody + Sync>(

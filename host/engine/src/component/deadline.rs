@@ -26,6 +26,10 @@ const PER_RECORD_NS: u64 = 200;
 /// The minimum length of a record: its length and six fields of one byte each.
 const MIN_RECORD_LEN: u64 = 7;
 
+/// The processor time that a call may still use once it is over its budget. A single stall, such as a page fault of a virtual
+/// machine, is charged to the thread, and must not fail a call that is about to end.
+const GRACE: Duration = Duration::from_millis(1);
+
 /// The wall-clock limit of a call, for calls that wait. It is far above any budget, because a busy machine
 /// can delay a call without the module's fault.
 const MAX_WALL: Duration = Duration::from_secs(2);
@@ -43,6 +47,8 @@ pub(super) struct Deadline {
     records: u64,
     /// Both clocks at the first tick, which comes within a millisecond of the start of the call.
     begun: Option<(Duration, Instant)>,
+    /// The processor time that the call had used when it was first over its budget.
+    overdue: Option<Duration>,
     missed: Option<Duration>,
 }
 
@@ -82,7 +88,8 @@ impl Deadline {
         let (processor_begun, wall_begun) = *self.begun.get_or_insert((processor, wall));
         let bytes = self.handed_over.saturating_add(more.records).saturating_add(more.settings);
         let budget = budget(bytes, self.records.min(more.records / MIN_RECORD_LEN));
-        let within = processor.saturating_sub(processor_begun) <= budget
+        let used = processor.saturating_sub(processor_begun);
+        let within = (used <= budget || used.saturating_sub(*self.overdue.get_or_insert(used)) < GRACE)
             && wall.saturating_duration_since(wall_begun) <= MAX_WALL;
         if !within {
             self.missed = Some(budget);
@@ -119,6 +126,14 @@ mod tests {
         HandedOver { records, settings: 0 }
     }
 
+    /// Returns true if a call is ended after its grace, but not before.
+    fn ends(deadline: &mut Deadline, more: HandedOver) -> bool {
+        let has_grace = deadline.tick(more);
+        let until = thread_time() + GRACE;
+        while thread_time() < until {}
+        has_grace && !deadline.tick(more)
+    }
+
     #[test]
     fn the_budget_grows_with_bytes_and_records() {
         assert_eq!(budget(0, 0), Duration::from_millis(2));
@@ -135,7 +150,7 @@ mod tests {
             let begun = Some((Duration::ZERO, Instant::now()));
             let mut deadline = Deadline { begun, records, ..Deadline::default() };
             while thread_time() < Duration::from_millis(10) {}
-            assert!(!deadline.tick(read(bytes)));
+            assert!(ends(&mut deadline, read(bytes)));
             deadline.missed().unwrap()
         };
         assert_eq!(missed(1000, 0), BASE);
@@ -164,7 +179,7 @@ mod tests {
 
         let until = thread_time() + Duration::from_millis(3);
         while thread_time() < until {}
-        assert!(!deadline.tick(read(0)));
+        assert!(ends(&mut deadline, read(0)));
         assert_eq!(deadline.missed(), Some(BASE));
         assert!(deadline.tick(read(64 << 20)), "what was handed over meanwhile counts");
         deadline.begin(0, 0);
@@ -181,6 +196,6 @@ mod tests {
         while thread_time() < until {}
         deadline.paused = MAX_PAUSED;
         deadline.end(pause);
-        assert!(!deadline.tick(read(0)), "there were enough of them");
+        assert!(ends(&mut deadline, read(0)), "there were enough of them");
     }
 }
