@@ -39,15 +39,14 @@ fn append(log: &mut Log, batch: &[u8]) -> Result<(), verbatim_log::ApplyError> {
     log.apply(&Commit { batches: &[Placed { head, payload, received: Some([1; 32]) }], ..Commit::default() })
 }
 
-/// Corrects the checksums of a segment or a snapshot. The facts always get their first line with a checksum, because the search for
-/// a damaged byte would take most of the time.
+/// Corrects the checksums of a segment or a snapshot. The facts get their first line with a checksum.
 fn sealed(path: &Path, bytes: &[u8], is_damaged: bool) -> Vec<u8> {
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("log") if !is_damaged => crate::batches::sealed(bytes),
         Some("snapshot") if !is_damaged && bytes.len() >= 6 => {
             [&bytes[..2], &crc32c(&bytes[6..]).to_be_bytes(), &bytes[6..]].concat()
         }
-        Some("facts") if !is_damaged || bytes.len() > 50 => {
+        Some("facts") if !is_damaged => {
             let content = bytes.splitn(2, |byte| *byte == b'\n').last().unwrap_or_default();
             let (length, crc) = (content.len(), crc32c(&[b"partition-facts 2\n", content].concat()));
             [
@@ -79,7 +78,9 @@ pub(crate) fn run(input: &[u8]) -> bool {
     }
     Dump::open(folder, disk.process()).into_iter().flatten().for_each(drop);
     let opened = Log::open(folder, config(), disk.process()).map(|(log, _)| exercise(log));
-    if Repair::examine(folder, disk.process()).and_then(Repair::apply).is_ok() {
+    // A repair would search invalid facts for a damaged byte, which takes as long as hundreds of other runs.
+    let is_slow = opened.is_err() && FILES[usize::from(*place) % FILES.len()].0.ends_with("verbatim.facts");
+    if !is_slow && Repair::examine(folder, disk.process()).and_then(Repair::apply).is_ok() {
         Log::open(folder, config(), disk.process()).into_iter().for_each(|(log, _)| exercise(log));
     }
     opened.is_ok()
