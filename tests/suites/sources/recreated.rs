@@ -118,6 +118,7 @@ fn dry_runs_and_later_mirrors_do_not_take_a_new_topic_for_the_copied_one() -> an
     // Both topics have the same ends.
     recreate(&scene, [3, 0])?;
     scene.expect("mirror --topics t --dry-run", 1, &["deleted and created again"])?;
+    scene.expect(&format!("promote t --source {}", scene.address), 1, &["deleted and created again"])?;
     scene.expect("mirror --topics t --once", 1, &["source-recreated"])?;
     // No batch contradicts the copy any longer.
     produce(&scene.source, ID, 2)?;
