@@ -59,6 +59,7 @@ use aborted::AbortedTransactions;
 use records::Walk;
 use task::{News, Task, What};
 
+pub use aborted::visible_batches;
 pub use error::{ReadError, ReadErrorKind};
 pub use types::{Header, Isolation, Position, ReaderConfig, Record, Reset, Seek};
 pub use verbatim_batch::TimestampType;

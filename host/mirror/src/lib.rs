@@ -1,12 +1,15 @@
 //! Mirrors topics exactly, and verifies copies. Both use [`verbatim_client`] to access the clusters.
 //!
 //! - [`mirror`]: copies topics into a Verbatim host, byte for byte.
+//! - [`direct`]: lets a mirror keep the offsets in any Kafka cluster, as an ordinary client.
 //! - [`inventory`]: the state of everything that was requested.
 //! - [`selection`]: selects topics by patterns.
 //! - [`rename`]: renames topics at the target of a mirror.
 //! - [`verify`]: compares the topics of two clusters.
 
 mod backoff;
+mod committed;
+pub mod direct;
 mod former;
 mod groups;
 mod identity;
@@ -15,6 +18,7 @@ pub mod mirror;
 mod old_formats;
 mod outages;
 pub mod rename;
+mod requests;
 pub mod selection;
 mod settings;
 pub mod verify;

@@ -2,7 +2,27 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use verbatim_batch::{ControlKey, ControlType, Header};
+use verbatim_batch::{ControlKey, ControlType, HEADER_LEN, Header, Records, frames};
+
+/// Returns for each batch of a fetch answer whether a consumer sees its records at read_committed. `aborted` is the
+/// answer's list of producer ids and first offsets.
+pub fn visible_batches<'a>(
+    batches: &'a [u8],
+    aborted: &[(i64, i64)],
+) -> impl Iterator<Item = bool> + use<'a> {
+    let mut aborted = AbortedTransactions::new(aborted);
+    frames(batches).map(move |frame| {
+        let Some(header) = frame.header() else { return false };
+        let verdict = aborted.enter(&header);
+        if verdict == Verdict::Marker {
+            // Brokers do not compress markers.
+            let plain = frame.bytes().get(HEADER_LEN..).unwrap_or_default();
+            let first = Records::new(plain, header.record_count).next().and_then(Result::ok);
+            aborted.marker(&header, first.and_then(|record| record.key));
+        }
+        verdict == Verdict::Data
+    })
+}
 
 /// The aborted transactions in a fetch answer's list, and the progress of reading them.
 #[derive(Debug, Default)]

@@ -9,6 +9,7 @@ use verbatim_wire::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
 use super::trouble::{Halt, Trouble};
 use crate::cluster::{Cluster, ClusterConfig, TopicSettings};
+use crate::direct::DirectConfig;
 use crate::rename::Renames;
 use crate::selection::{Patterns, Selection};
 use crate::settings::{Destination, MIN_INSYNC};
@@ -152,6 +153,7 @@ impl MirrorConfig {
 pub struct TargetConfig {
     properties: BTreeMap<String, String>,
     skips_old_formats: bool,
+    direct: Option<DirectConfig>,
 }
 
 /// The reason why a property cannot be set.
@@ -195,6 +197,16 @@ impl TargetConfig {
     /// Returns the value that [`TargetConfig::skip_old_formats`] has set.
     pub fn skips_old_formats(&self) -> bool {
         self.skips_old_formats
+    }
+
+    /// Lets the mirror make [direct copies](crate::direct) in any Kafka cluster, instead of exact ones in a host.
+    pub fn set_direct(&mut self, direct: DirectConfig) {
+        self.direct = Some(direct);
+    }
+
+    /// Returns the value that [`TargetConfig::set_direct`] has set.
+    pub fn direct(&self) -> Option<&DirectConfig> {
+        self.direct.as_ref()
     }
 
     /// Returns the properties in the order of their names.

@@ -5,7 +5,7 @@ mod creation;
 mod keeper;
 mod writers;
 
-pub(super) use admin::{Admin, Denied};
+pub(super) use admin::Admin;
 pub(super) use creation::{Missing, fitting};
 pub(super) use keeper::{Copies, Keeper, count, is_promoted};
 pub(super) use writers::Writers;

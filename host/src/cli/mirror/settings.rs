@@ -1,5 +1,7 @@
 //! The options of a mirror, and their conversion into the library's configuration.
 
+mod target;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,9 +9,8 @@ use std::time::Duration;
 use clap::Args;
 use serde::Deserialize;
 use verbatim::client::cluster::ClusterConfig;
-use verbatim::mirror::mirror::{MirrorConfig, OnDataLost, OnDivergence, TargetConfig};
+use verbatim::mirror::mirror::{MirrorConfig, OnDataLost, OnDivergence};
 use verbatim::wire::server::Protection;
-use verbatim::wire::topic_properties::COMPACTION;
 
 use super::super::Usage;
 use super::super::client::{Bootstrap, Client, ClientProperties, Side};
@@ -17,7 +18,7 @@ use super::super::connect::CONNECT_MAX;
 use super::super::exposure::{metrics_protection, warn_of_allow_plaintext};
 use super::super::values::address::listening;
 use super::super::values::{
-    Millis, Rate, Size, at_least_1, joined, key_value, missing, path, patterns, renames, texts, wrong,
+    Millis, Rate, Size, at_least_1, joined, missing, path, patterns, renames, texts, wrong,
 };
 
 /// The default, as documented in the help.
@@ -45,10 +46,19 @@ pub(in super::super) struct MirrorOptions {
     /// File with Kafka client properties for the source [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_SOURCE_COMMAND_CONFIG", value_name = "FILE")]
     source_command_config: Option<ClientProperties>,
-    /// Bootstrap servers of the target host, separated by commas [default: the value of --bootstrap-server]
+    /// Bootstrap servers of the target host or cluster, separated by commas [default: the value of --bootstrap-server]
     #[arg(long, env = "VERBATIM_MIRROR_TARGET", value_name = "HOST:PORT,..")]
     #[serde(deserialize_with = "joined")]
     target: Option<String>,
+    /// Copy into any Kafka cluster as an ordinary client: records keep their offsets, but not their batches and leader epochs
+    #[arg(long, env = "VERBATIM_MIRROR_DIRECT")]
+    direct: bool,
+    /// With --direct, continue topics that exist at the target, if their records are a prefix of the source's
+    #[arg(long, env = "VERBATIM_MIRROR_CONTINUE_EXISTING")]
+    continue_existing: bool,
+    /// With --direct, the largest gap in the offsets that is filled with transaction markers [default: 10000000]
+    #[arg(long, env = "VERBATIM_MIRROR_MARKERS_MAX", value_name = "N")]
+    markers_max: Option<u64>,
     /// Topics to copy, as regular expressions that match the whole name, separated by commas; can be repeated
     /// [required]
     #[arg(long, alias = "topic", env = "VERBATIM_MIRROR_TOPICS", value_name = "PATTERN,..")]
@@ -169,6 +179,9 @@ impl MirrorOptions {
             source: self.source.or(file.source),
             source_command_config: self.source_command_config.or(file.source_command_config),
             target: self.target.or(file.target),
+            direct: self.direct || file.direct,
+            continue_existing: self.continue_existing || file.continue_existing,
+            markers_max: self.markers_max.or(file.markers_max),
             topics: several(self.topics, file.topics),
             exclude: several(self.exclude, file.exclude),
             paused: several(self.paused, file.paused),
@@ -234,6 +247,7 @@ impl MirrorOptions {
         }
         let outside = [
             ("target", self.target.clone()),
+            ("direct", self.direct.then(|| "true".to_owned())),
             ("once", self.once.then(|| "true".to_owned())),
             ("allow-plaintext", self.allow_plaintext.then(|| "true".to_owned())),
             ("dry-run", self.dry_run.then(|| "true".to_owned())),
@@ -279,7 +293,7 @@ impl MirrorOptions {
         config.rename = renames(place, &self.rename)?;
         config.bytes_per_second = self.bytes_per_second.map(|bytes| bytes.0);
         config.groups = patterns(place, "groups", &self.groups)?;
-        config.target_config = target_config(place, &self.target_config, self.compact)?;
+        config.target_config = self.target_config(place)?;
         config.replication_factor = self.replication_factor;
         if let Some(replicas) = self.replication_factor.filter(|replicas| *replicas < 1) {
             return Err(wrong(place, "replication-factor", &replicas.to_string(), "1 or more"));
@@ -296,11 +310,6 @@ impl MirrorOptions {
             Some("follow") => OnDivergence::Follow,
             Some(other) => return Err(wrong(place, "on-divergence", other, "stop or follow")),
         };
-        config.target_config.skip_old_formats(match self.on_old_format.as_deref() {
-            None | Some("stop") => false,
-            Some("skip") => true,
-            Some(other) => return Err(wrong(place, "on-old-format", other, "stop or skip")),
-        });
         if let Some(ms) = self.refresh_ms {
             config.refresh = at_least_1(place, "refresh-ms", ms.get())?;
         }
@@ -316,17 +325,6 @@ impl MirrorOptions {
         }
         Ok(config)
     }
-}
-
-/// Parses properties in the format KEY=VALUE. Everything after the first equals sign is the value.
-fn target_config(place: &str, texts: &[String], compact: bool) -> Result<TargetConfig, Usage> {
-    let mut config = TargetConfig::default();
-    for text in compact.then(|| format!("{COMPACTION}=true")).iter().chain(texts) {
-        let invalid = |expected: &str| wrong(place, "target-config", text, expected);
-        let (key, value) = key_value(text).ok_or_else(|| invalid("KEY=VALUE"))?;
-        config.set(key, value).map_err(|expected| invalid(&expected.to_string()))?;
-    }
-    Ok(config)
 }
 
 /// Returns the connection settings for a cluster with these addresses.

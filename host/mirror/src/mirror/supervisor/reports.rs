@@ -8,8 +8,9 @@ use verbatim_wire::topic_properties::REPORT;
 use crate::cluster::{Partition, TopicSettings};
 use crate::inventory::{self, Inventory, Item, Kind};
 use crate::mirror::state::State;
-use crate::mirror::target::{Denied, Keeper};
+use crate::mirror::target::Keeper;
 use crate::mirror::topic::Topic;
+use crate::requests::Denied;
 
 /// The report of one copy.
 #[derive(Debug, Default)]

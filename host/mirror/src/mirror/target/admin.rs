@@ -1,7 +1,6 @@
 //! Administrative requests to the destination about topics, partitions and settings, with [the
 //! tag](verbatim_wire::tag).
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,56 +10,20 @@ use tokio::time::timeout;
 use uuid::Uuid;
 use verbatim_wire::RequestBody;
 use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::in_cluster::set_source_replicas;
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_wire::messages::DescribeConfigsRequest;
+use verbatim_wire::messages::create_topics_request::CreatableTopic;
 use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::{
-    CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-    TopicName,
-};
-use verbatim_wire::protocol::StrBytes;
 use verbatim_wire::tag::Marked;
 use verbatim_wire::topic_properties::{EXACT, SOURCE_TOPIC_ID};
 
-use crate::cluster::{ClusterConfig, TopicSettings, id_text};
+use crate::cluster::{ClusterConfig, id_text};
 use crate::mirror::config::TargetConfig;
+use crate::requests::{self, Created, Denied, TOPIC_RESOURCE, Verdict, incomplete, judge, text};
 use crate::settings::Change;
 
-const TOPIC_RESOURCE: i8 = 2;
-const SET: i8 = 0;
-const DELETE: i8 = 1;
-/// The timeout that requests specify for the destination.
-const TIMEOUT_MS: i32 = 30_000;
 /// The time after which the next host is asked about a topic.
 const DESCRIPTION_MAX: Duration = Duration::from_secs(8);
-/// The errors whose cause can pass, although Kafka's clients do not retry them. The controller refuses an assignment while a
-/// host with a replica accepts no partitions.
-const MAY_PASS: [ErrorCode; 3] =
-    [ErrorCode::UnknownServerError, ErrorCode::InvalidReplicaAssignment, ErrorCode::ReassignmentInProgress];
-
-/// The reason why a request failed.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(in crate::mirror) enum Denied {
-    /// A retriable error.
-    Passing(String),
-    /// The destination refused the request, with Kafka's error code and the message.
-    Refused { code: i16, text: String },
-    /// The destination does not support the request.
-    Unsupported(String),
-}
-
-impl std::fmt::Display for Denied {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Passing(text) | Self::Unsupported(text) => out.write_str(text),
-            Self::Refused { code, text } if text.is_empty() => out.write_str(&describe(*code)),
-            Self::Refused { code, text } => write!(out, "{}: {text}", describe(*code)),
-        }
-    }
-}
 
 /// A copy to create.
 #[derive(Debug, Clone, Copy)]
@@ -74,12 +37,6 @@ pub(super) struct NewCopy<'a> {
     /// The number of replicas, unless the host decides.
     pub(super) replicas: Option<i16>,
 }
-
-/// The settings and the number of replicas of a new copy, or `None` if a topic with its name exists.
-pub(super) type Created = Result<Option<(TopicSettings, i16)>, Denied>;
-
-/// The error code and the message in an answer.
-type Verdict = (i16, Option<StrBytes>);
 
 /// A connection to the destination, opened on demand. After a temporary failure, the next address is used.
 #[derive(Debug)]
@@ -99,16 +56,9 @@ struct Open {
 
 impl NewCopy<'_> {
     fn creatable(&self) -> CreatableTopic {
-        let config = |name: &str, value: &str| {
-            CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)))
-        };
-        let own = [config(EXACT, "true"), config(SOURCE_TOPIC_ID, &id_text(self.source_id))];
-        let wanted = self.wanted.iter().map(|(name, value)| config(name, value));
-        let mut topic = CreatableTopic::default()
-            .with_name(TopicName(text(self.name)))
-            .with_num_partitions(self.partitions)
-            .with_replication_factor(self.replicas.unwrap_or(-1))
-            .with_configs(own.into_iter().chain(wanted).collect());
+        let id = id_text(self.source_id);
+        let settings = [(EXACT, "true"), (SOURCE_TOPIC_ID, &id)].into_iter().chain(self.wanted.iter());
+        let mut topic = requests::topic(self.name, self.partitions, self.replicas, settings);
         self.source_replicas.into_iter().for_each(|replicas| set_source_replicas(&mut topic, replicas));
         topic
     }
@@ -121,10 +71,7 @@ impl Admin {
 
     /// Creates copies with one request, or only checks whether this is possible. Returns a result for each one, in order.
     pub(super) async fn create_topics(&self, new: &[NewCopy<'_>], only_check: bool) -> Vec<Created> {
-        let request = CreateTopicsRequest::default()
-            .with_timeout_ms(TIMEOUT_MS)
-            .with_topics(new.iter().map(NewCopy::creatable).collect())
-            .with_validate_only(only_check);
+        let request = requests::create_topics(new.iter().map(NewCopy::creatable).collect(), only_check);
         let answered = async {
             // A host answers the requests of a connection in order, and changes of other topics must not wait.
             let open = if only_check { self.connection().await? } else { Arc::new(self.connect().await?) };
@@ -134,17 +81,7 @@ impl Admin {
             Ok(answered) => answered,
             Err(denied) => return vec![Err(denied); new.len()],
         };
-        let mut results: BTreeMap<String, _> =
-            answer.topics.into_iter().map(|topic| (topic.name.to_string(), topic)).collect();
-        let created = new.iter().map(|new| {
-            let topic = results.remove(new.name).ok_or_else(incomplete)?;
-            if topic.error_code == ErrorCode::TopicAlreadyExists.number() {
-                return Ok(None);
-            }
-            judge(topic.error_code, topic.error_message)?;
-            Ok(Some((TopicSettings::of_created(topic.configs.unwrap_or_default()), topic.replication_factor)))
-        });
-        let created: Vec<Created> = created.collect();
+        let created = requests::created(&request, answer);
         if created.iter().any(|one| matches!(one, Err(Denied::Passing(_)))) {
             self.move_on(&open).await;
         }
@@ -153,10 +90,7 @@ impl Admin {
 
     /// Increases a topic's number of partitions to `count`.
     pub(super) async fn create_partitions(&self, name: &str, count: i32) -> Result<(), Denied> {
-        let topic = CreatePartitionsTopic::default().with_name(TopicName(text(name))).with_count(count);
-        let mut request = CreatePartitionsRequest::default()
-            .with_timeout_ms(TIMEOUT_MS)
-            .with_topics(vec![topic.with_assignments(None)]);
+        let mut request = requests::create_partitions(name, count);
         request.set_mark();
         self.change(name, &request, |answer| {
             answer.results.into_iter().next().map(|result| (result.error_code, result.error_message))
@@ -166,17 +100,7 @@ impl Admin {
 
     /// Changes settings of a topic atomically.
     pub(super) async fn alter(&self, name: &str, changes: &[Change]) -> Result<(), Denied> {
-        let config = |(name, value): &Change| {
-            AlterableConfig::default()
-                .with_name(text(name))
-                .with_config_operation(if value.is_some() { SET } else { DELETE })
-                .with_value(value.as_deref().map(text))
-        };
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(text(name))
-            .with_configs(changes.iter().map(config).collect());
-        let mut request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let mut request = requests::alter(name, changes);
         request.set_mark();
         self.change(name, &request, |answer| {
             answer.responses.into_iter().next().map(|result| (result.error_code, result.error_message))
@@ -197,8 +121,7 @@ impl Admin {
             let changed = async {
                 self.check_copy(&open, name).await?;
                 let answer = self.call(&open, request, R::MARK_VERSION_MIN).await?;
-                let (code, message) = result(answer).ok_or_else(incomplete)?;
-                judge(code, message)
+                judge(result(answer).ok_or_else(incomplete)?)
             };
             match changed.await {
                 Err(passing @ Denied::Passing(_)) => last = passing,
@@ -221,7 +144,7 @@ impl Admin {
         let answer = timeout(waited, self.call(open, &request, 1)).await;
         let answer = answer.map_err(|_| passing(&ClientError::Timeout { what: "answer", waited }))?;
         let result = answer?.results.pop().ok_or_else(incomplete)?;
-        judge(result.error_code, result.error_message)?;
+        judge((result.error_code, result.error_message))?;
         if result.configs.iter().any(|one| one.name.as_str() == EXACT && one.value.as_deref() == Some("true"))
         {
             return Ok(());
@@ -278,29 +201,10 @@ impl Admin {
     }
 }
 
-fn judge(code: i16, message: Option<StrBytes>) -> Result<(), Denied> {
-    let text = message.map(|text| text.to_string()).unwrap_or_default();
-    match ErrorCode::from_number(code) {
-        Some(ErrorCode::None) => Ok(()),
-        Some(known) if known.is_retriable() || MAY_PASS.contains(&known) => {
-            Err(Denied::Passing(format!("{}: {text}", describe(code))))
-        }
-        _ => Err(Denied::Refused { code, text }),
-    }
-}
-
 fn passing(error: &ClientError) -> Denied {
     Denied::Passing(error.to_string())
 }
 
 fn no_address() -> Denied {
     Denied::Passing("there is no bootstrap address".to_owned())
-}
-
-fn incomplete() -> Denied {
-    Denied::Passing("the answer does not contain the requested resource".to_owned())
-}
-
-fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
 }

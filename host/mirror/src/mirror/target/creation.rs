@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 
 use verbatim_wire::error::ErrorCode;
 
-use super::admin::{Denied, NewCopy};
+use super::admin::NewCopy;
 use super::keeper::{Keeper, refused};
 use crate::cluster::{ClusterError, TopicSettings, Topics, id_text};
 use crate::mirror::config::TargetConfig;
 use crate::mirror::topic::Topic;
 use crate::mirror::trouble::{Halt, Trouble};
+use crate::requests::Denied;
 
 /// The maximum numbers of topics and partitions in one request, except for a larger topic. The host must answer in time.
 const TOPICS_MAX: usize = 100;

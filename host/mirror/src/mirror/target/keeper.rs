@@ -6,13 +6,14 @@ use tokio::sync::OnceCell;
 use uuid::Uuid;
 use verbatim_wire::topic_properties::{EXACT, REPORT, REWIND, REWRITE, SOURCE_TOPIC_ID};
 
-use super::admin::{Admin, Denied};
+use super::admin::Admin;
 use crate::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, Topics, id_text};
 use crate::inventory::Item;
 use crate::mirror::config::TargetConfig;
 use crate::mirror::status::Board;
 use crate::mirror::topic::Topic;
 use crate::mirror::trouble::{Halt, Side, Trouble};
+use crate::requests::Denied;
 use crate::settings::{self, Change, is_copy, shapes_records, words};
 
 /// Maintains topics at the destination.

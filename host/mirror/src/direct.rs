@@ -1,0 +1,61 @@
+//! Direct copies: records with the source's offsets in any Kafka cluster, written as an ordinary client.
+//!
+//! A broker assigns offsets one after the other. The only writer of a partition can therefore give each record its offset,
+//! if it uses up the offsets in between. [`TargetConfig::set_direct`](crate::mirror::TargetConfig::set_direct) lets a mirror
+//! do this. What a host would know about its copies is in the topic [`STATE_TOPIC`] of the target.
+
+mod admission;
+pub(crate) mod claims;
+pub(crate) mod held;
+pub(crate) mod records;
+pub(crate) mod store;
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+pub use admission::{Admission, Refusal, Remote};
+
+/// The compacted topic with the state of all direct copies in a cluster. The consumer group of the mirrors has the same name,
+/// and their transactional ids begin with it.
+pub const STATE_TOPIC: &str = "__verbatim_direct";
+
+/// The options of a mirror that makes direct copies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DirectConfig {
+    /// True to continue a topic that exists at the target, if its records are a prefix of the source's.
+    pub continues_existing: bool,
+    /// The largest gap that is filled with transaction markers, in offsets. A larger one stops its partition.
+    pub markers_max: u64,
+    admission: Option<Shared>,
+}
+
+impl Default for DirectConfig {
+    /// Returns the defaults: only new topics, gaps of up to ten million markers, and no modules.
+    fn default() -> Self {
+        Self { continues_existing: false, markers_max: 10_000_000, admission: None }
+    }
+}
+
+impl DirectConfig {
+    /// Lets modules judge each batch before it is sent. Without them, a topic with a module is refused.
+    pub fn set_admission(&mut self, admission: Arc<dyn Admission>) {
+        self.admission = Some(Shared(Arc::new(AssertUnwindSafe(admission))));
+    }
+
+    pub(crate) fn admission(&self) -> Option<&dyn Admission> {
+        self.admission.as_ref().map(|shared| &***shared.0)
+    }
+}
+
+/// Keeps a configuration comparable.
+#[derive(Debug, Clone)]
+struct Shared(Arc<AssertUnwindSafe<Arc<dyn Admission>>>);
+
+impl PartialEq for Shared {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Shared {}

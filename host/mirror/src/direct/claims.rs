@@ -1,0 +1,145 @@
+//! Finds the direct copies of a cluster, and describes them as a host describes its copies.
+
+use std::collections::BTreeMap;
+
+use verbatim_client::BoxFuture;
+use verbatim_wire::in_cluster::RecordedCopy;
+use verbatim_wire::messages::{CreatePartitionsResponse, IncrementalAlterConfigsResponse};
+use verbatim_wire::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
+
+use super::held::is_held;
+use super::records::{Claim, Promotion, Settings};
+use super::store::Store;
+use crate::cluster::{Cluster, ClusterConfig, ClusterError, Setting, TopicSettings, Topics, id_text};
+use crate::requests::{self, Created, Denied, incomplete, judge};
+use crate::settings::Change;
+
+/// The settings of topics by name. An error of one topic does not affect the others.
+pub(crate) type ByTopic = BTreeMap<String, Result<TopicSettings, ClusterError>>;
+
+/// A cluster with its state topic. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Claims {
+    pub(crate) cluster: Cluster,
+    pub(crate) store: Store,
+}
+
+impl Claims {
+    pub(crate) fn new(config: &ClusterConfig) -> Self {
+        let cluster = Cluster::new(ClusterConfig { only_bootstrap: false, ..config.clone() });
+        Self { store: Store::new(config), cluster }
+    }
+
+    /// Returns the claims of those of these topics that are or were direct copies.
+    pub(crate) fn find<'a>(
+        &'a self,
+        topics: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<BTreeMap<String, Claim>, ClusterError>> {
+        Box::pin(async move {
+            self.store.sync().await?;
+            let mut claims = BTreeMap::new();
+            for topic in topics {
+                let claim = self.store.claim(topic)?.filter(|claim| claim.is_created);
+                claims.extend(claim.map(|claim| ((*topic).to_owned(), claim)));
+            }
+            if claims.is_empty() {
+                return Ok(claims);
+            }
+            let names: Vec<String> = claims.keys().cloned().collect();
+            let listed = self.cluster.topics(Topics::Named(&names)).await?;
+            let current = listed.into_iter().filter_map(|topic| {
+                claims.remove_entry(&topic.name).filter(|(_, claim)| claim.topic_id == topic.id)
+            });
+            Ok(current.collect())
+        })
+    }
+
+    /// Returns the settings of topics. A direct copy has those that it will have after its promotion, and the properties of
+    /// an exact copy.
+    pub(crate) fn settings<'a>(
+        &'a self,
+        topics: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<ByTopic, ClusterError>> {
+        Box::pin(async move {
+            let claims = self.find(topics).await?;
+            let mut all = self.cluster.settings(None, topics).await?;
+            for (name, claim) in &claims {
+                if let Some(Ok(real)) = all.get_mut(name) {
+                    self.describe(claim, real)?;
+                }
+            }
+            Ok(all)
+        })
+    }
+
+    /// Returns the settings that a topic has now.
+    pub(crate) async fn real_settings(&self, topic: &str) -> Result<TopicSettings, ClusterError> {
+        let found = self.cluster.settings(None, &[topic]).await?.remove(topic);
+        found.unwrap_or_else(|| Err(ClusterError::Unknown(format!("topic {topic}"))))
+    }
+
+    fn describe(&self, claim: &Claim, real: &mut TopicSettings) -> Result<(), ClusterError> {
+        let promotion = self.store.get::<Promotion>(claim, None)?;
+        let replicas = self.cluster.replication_factor(&claim.topic).unwrap_or(1);
+        real.recorded = Some(RecordedCopy::new(claim.source_topic_id, replicas, promotion.is_some()));
+        if promotion.is_some_and(|promotion| promotion.is_complete) {
+            return Ok(());
+        }
+        let Settings { overrides, defaults } = self.store.get(claim, None)?.unwrap_or_default();
+        for (name, setting) in real.all.iter_mut().filter(|(name, _)| is_held(name)) {
+            let default = setting.default.as_deref().or(defaults.get(name).map(String::as_str));
+            *setting = Setting::new(None, default);
+        }
+        real.all.insert(REPORT.to_owned(), Setting::new(None, Some("")));
+        let id = id_text(claim.source_topic_id);
+        let own = overrides.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        for (name, value) in own.chain([(EXACT, "true"), (SOURCE_TOPIC_ID, &id)]) {
+            let setting = real.all.entry(name.to_owned()).or_default();
+            *setting = Setting::new(Some(value), setting.default.as_deref());
+        }
+        Ok(())
+    }
+
+    /// Creates topics with one request, or only checks whether this is possible.
+    pub(crate) fn create<'a>(
+        &'a self,
+        topics: Vec<verbatim_wire::messages::create_topics_request::CreatableTopic>,
+        only_check: bool,
+    ) -> BoxFuture<'a, Vec<Created>> {
+        Box::pin(async move {
+            let request = requests::create_topics(topics, only_check);
+            match self.cluster.call_controller("CreateTopics", 2, &request, |_| 0).await {
+                Ok(answer) => requests::created(&request, answer),
+                Err(error) => vec![Err(error.into()); request.topics.len()],
+            }
+        })
+    }
+
+    /// Increases a topic's number of partitions to `count`.
+    pub(crate) async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), Denied> {
+        let request = requests::create_partitions(topic, count);
+        let answer: CreatePartitionsResponse =
+            self.cluster.call_controller("CreatePartitions", 0, &request, |_| 0).await?;
+        let result = answer.results.into_iter().next().ok_or_else(incomplete)?;
+        judge((result.error_code, result.error_message))
+    }
+
+    /// Changes real settings of a topic atomically, or only checks whether this is possible.
+    pub(crate) fn alter<'a>(
+        &'a self,
+        topic: &'a str,
+        changes: &'a [Change],
+        only_check: bool,
+    ) -> BoxFuture<'a, Result<(), Denied>> {
+        Box::pin(async move {
+            if changes.is_empty() {
+                return Ok(());
+            }
+            let request = requests::alter(topic, changes).with_validate_only(only_check);
+            let answer: IncrementalAlterConfigsResponse =
+                self.cluster.call_controller("IncrementalAlterConfigs", 0, &request, |_| 0).await?;
+            let result = answer.responses.into_iter().next().ok_or_else(incomplete)?;
+            judge((result.error_code, result.error_message))
+        })
+    }
+}

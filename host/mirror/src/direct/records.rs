@@ -1,0 +1,121 @@
+//! The records in the state topic. Each kind has one writer, so that none overwrites the changes of another.
+
+use std::collections::BTreeMap;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// A record that belongs to one copy or to one of its partitions.
+pub(crate) trait Record: Serialize + DeserializeOwned {
+    /// Its part of the key.
+    const KIND: &'static str;
+}
+
+/// The statement that a topic of the target is the copy of a source's topic. Written by the mirror that creates it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Claim {
+    /// The name at the target.
+    pub(crate) topic: String,
+    /// Distinguishes the records of this copy from those of earlier ones with its name. It is the topic's id, if the target
+    /// has ids.
+    #[serde(with = "text")]
+    pub(crate) copy_id: Uuid,
+    /// The topic's id at the target; nil if it has none.
+    #[serde(with = "text")]
+    pub(crate) topic_id: Uuid,
+    /// The topic's id at the source; nil if it has none.
+    #[serde(with = "text")]
+    pub(crate) source_topic_id: Uuid,
+    /// False while the mirror is about to create the topic.
+    pub(crate) is_created: bool,
+}
+
+/// The properties of a copy that its topic does not have. Written by mirrors.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Settings {
+    /// The overrides of [held](super::held) settings after the promotion, and the properties that Kafka does not know.
+    pub(crate) overrides: BTreeMap<String, String>,
+    /// The target's defaults of held settings. Kafka does not report all of them while they are overridden.
+    pub(crate) defaults: BTreeMap<String, String>,
+}
+
+/// The progress of a partition. Written by the mirror that owns it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    /// The producer ids of records and of markers.
+    pub(crate) producer: i64,
+    pub(crate) marker_producer: i64,
+    /// Counts the starts of this partition. As the coordinator epoch of markers, it fences those of earlier starts.
+    pub(crate) generation: i32,
+    /// True unless the owner has ended without a write in flight.
+    pub(crate) is_open: bool,
+    /// The number of transactional ids that may have a transaction.
+    pub(crate) transactional_ids: u32,
+    /// The offset up to which the copy is known to be right, and the producer's next sequence number there.
+    pub(crate) end: i64,
+    pub(crate) sequence: i32,
+    /// True once the copy has reached the source's log start offset. From then on, it must not miss a record.
+    pub(crate) has_begun: bool,
+    /// The offset of the last record of the source below `end`.
+    pub(crate) last_record: Option<i64>,
+    /// A leader epoch of the source, and an offset at or below `end` that this epoch has reached.
+    pub(crate) source_epoch: Option<(i32, i64)>,
+    /// The source's high watermark when it was last seen, and that time in milliseconds since 1970.
+    pub(crate) source_end: i64,
+    pub(crate) source_seen_ms: u64,
+    /// The reason why the copy is wrong from `end` on. A client cannot truncate a log, so this is final.
+    pub(crate) spoiled: Option<String>,
+}
+
+/// The records of a partition that the source does not have. It exists while consumers can see any.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "stage")]
+pub(crate) enum Fillers {
+    /// They lead to the source's log start offset, and are deleted.
+    Start,
+    /// They are written into the gaps of a compacted topic.
+    Writing,
+    /// The next write must begin a segment, because the cleaner omits the active one.
+    Rolling,
+    /// The target's cleaner removes them.
+    Cleaning,
+}
+
+/// The end of a copy. Mirrors write nothing once it exists. Written by the promotion.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Promotion {
+    /// The log end offsets after the last write of a mirror, by partition. `None` until they are known.
+    pub(crate) ends: Option<Vec<i64>>,
+    /// True once the topic has its settings, and producers may write.
+    pub(crate) is_complete: bool,
+}
+
+impl Record for Settings {
+    const KIND: &'static str = "settings";
+}
+
+impl Record for Checkpoint {
+    const KIND: &'static str = "checkpoint";
+}
+
+impl Record for Fillers {
+    const KIND: &'static str = "fillers";
+}
+
+impl Record for Promotion {
+    const KIND: &'static str = "promotion";
+}
+
+mod text {
+    use serde::{Deserialize, Deserializer, Serializer, de};
+    use uuid::Uuid;
+
+    pub(super) fn serialize<S: Serializer>(id: &Uuid, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(id)
+    }
+
+    pub(super) fn deserialize<'a, D: Deserializer<'a>>(deserializer: D) -> Result<Uuid, D::Error> {
+        Uuid::parse_str(&String::deserialize(deserializer)?).map_err(de::Error::custom)
+    }
+}
