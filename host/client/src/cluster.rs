@@ -359,6 +359,24 @@ impl Cluster {
         )
     }
 
+    /// Opens a new connection to a broker with one attempt, for requests that must not be repeated.
+    ///
+    /// # Errors
+    /// The broker is unknown, unreachable, or belongs to another cluster.
+    pub fn connect_to(&self, node: i32) -> BoxFuture<'_, Result<Connection, ClusterError>> {
+        Box::pin(async move {
+            if self.known().node(node).is_err() {
+                self.brokers().await?;
+            }
+            self.dial(node, self.config().client.clone()).await.map_err(|fault| match fault {
+                Fault::Final(error) => error,
+                Fault::Passing(last) | Fault::Unknown(last) => {
+                    ClusterError::Unavailable { what: format!("connection to broker {node}"), attempts: 1, last }
+                }
+            })
+        })
+    }
+
     /// Opens a separate connection to a broker, for requests that wait for a long time.
     pub(crate) async fn dial(&self, node: i32, config: ClientConfig) -> Result<Connection, Fault> {
         let link = self.known().node(node)?;

@@ -16,6 +16,9 @@ use crate::fetch::{FetchOnce, Place, Stop};
 const FIRST_BYTES: usize = 16 * 1024;
 const ANSWER_BYTES: usize = 1024 * 1024;
 
+/// The only header of a filler in a gap of a compacted topic.
+pub(crate) const FILLER: &[u8] = b"__filler";
+
 /// A batch with a correct checksum.
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
@@ -134,6 +137,10 @@ impl Visible {
 
     pub(crate) fn value(&self) -> Option<&[u8]> {
         self.record()?.value
+    }
+
+    pub(crate) fn is_filler(&self) -> bool {
+        self.record().is_some_and(|record| record.value.is_none() && record.headers.map(|one| one.key).eq([FILLER]))
     }
 
     /// Returns true if both have the same key, value and headers.

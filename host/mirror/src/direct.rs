@@ -5,10 +5,13 @@
 //! do this. What a host would know about its copies is in the topic [`STATE_TOPIC`] of the target.
 
 mod admission;
+pub(crate) mod batcher;
 pub(crate) mod claims;
 pub(crate) mod held;
+pub(crate) mod means;
 pub(crate) mod records;
 pub(crate) mod store;
+pub(crate) mod transactions;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;

@@ -20,9 +20,9 @@ mod quoted;
 mod sasl;
 mod scram;
 mod security;
-mod share;
 mod tls;
 mod transport;
+mod unlisted;
 mod versions;
 
 use std::collections::HashMap;

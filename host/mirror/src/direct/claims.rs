@@ -39,7 +39,7 @@ impl Claims {
             self.store.sync().await?;
             let mut claims = BTreeMap::new();
             for topic in topics {
-                let claim = self.store.claim(topic)?.filter(|claim| claim.is_created);
+                let claim = self.store.claim(topic)?;
                 claims.extend(claim.map(|claim| ((*topic).to_owned(), claim)));
             }
             if claims.is_empty() {

@@ -27,8 +27,6 @@ pub(crate) struct Claim {
     /// The topic's id at the source; nil if it has none.
     #[serde(with = "text")]
     pub(crate) source_topic_id: Uuid,
-    /// False while the mirror is about to create the topic.
-    pub(crate) is_created: bool,
 }
 
 /// The properties of a copy that its topic does not have. Written by mirrors.
@@ -57,8 +55,12 @@ pub(crate) struct Checkpoint {
     pub(crate) sequence: i32,
     /// True once the copy has reached the source's log start offset. From then on, it must not miss a record.
     pub(crate) has_begun: bool,
-    /// The offset of the last record of the source below `end`.
+    /// The offsets of the first and the last record of the source below `end`, and that of the last filler with a key.
+    pub(crate) first_record: Option<i64>,
     pub(crate) last_record: Option<i64>,
+    pub(crate) last_filler: Option<i64>,
+    /// The highest log start offset that the source has had.
+    pub(crate) source_start: i64,
     /// A leader epoch of the source, and an offset at or below `end` that this epoch has reached.
     pub(crate) source_epoch: Option<(i32, i64)>,
     /// The source's high watermark when it was last seen, and that time in milliseconds since 1970.

@@ -1,6 +1,6 @@
 //! Reads and writes the state topic, whose first partition is a table of JSON records.
 //!
-//! The keys are `TOPIC/claim`, `TOPIC/COPY-ID/KIND`, and `TOPIC/COPY-ID/KIND/PARTITION`. Each value is
+//! The keys are `TOPIC/intent`, `TOPIC/claim`, `TOPIC/COPY-ID/KIND`, and `TOPIC/COPY-ID/KIND/PARTITION`. Each value is
 //! `{"version":1,"record":…}`. The second partition is for experiments whose results no one reads.
 
 use std::collections::BTreeMap;
@@ -131,6 +131,26 @@ impl Store {
     /// Returns the last claim of a name, which may belong to a deleted topic.
     pub(crate) fn claim(&self, topic: &str) -> Result<Option<Claim>, ClusterError> {
         self.value(&format!("{topic}/claim"))
+    }
+
+    /// Returns the source of a topic that a mirror was about to create.
+    pub(crate) fn intent(&self, topic: &str) -> Result<Option<Uuid>, ClusterError> {
+        Ok(self.value::<Claim>(&format!("{topic}/intent"))?.map(|intent| intent.source_topic_id))
+    }
+
+    /// Records that these topics are about to be created for these sources, so that a later mirror can claim them.
+    pub(crate) async fn put_intents(&self, topics: &[(&str, Uuid)]) -> Result<(), ClusterError> {
+        let mut records = Vec::new();
+        for &(topic, source_topic_id) in topics {
+            let (copy_id, topic_id) = (Uuid::nil(), Uuid::nil());
+            let intent = Claim { topic: topic.to_owned(), copy_id, topic_id, source_topic_id };
+            records.push((format!("{topic}/intent"), Some(encode(&intent)?)));
+            // Without ids, the claim of a deleted topic would fit the new one.
+            if self.claim(topic)?.is_some_and(|claim| claim.topic_id.is_nil()) {
+                records.push((format!("{topic}/claim"), None));
+            }
+        }
+        self.write(records).await
     }
 
     /// Returns the names of all claims.

@@ -25,6 +25,7 @@ mod describe;
 mod groups;
 mod quotas;
 pub(crate) mod share;
+pub(crate) mod transactions;
 mod users;
 mod walk;
 pub mod write;

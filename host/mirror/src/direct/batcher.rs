@@ -1,0 +1,260 @@
+//! Combines the requests of many partitions to their leaders. It never repeats a request, because only the caller can find
+//! out whether a write has happened.
+
+mod exchange;
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::{Notify, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+use verbatim_wire::client::{ClientError, Connection};
+use verbatim_wire::error::describe;
+
+use crate::cluster::{Cluster, ClusterError, Partition};
+
+/// The size from which on further partitions go into the next request, and the part of it that one marker takes.
+const REQUEST_BYTES: usize = 4 << 20;
+const MARKER_BYTES: usize = 400;
+
+/// The result of an append whose timestamps the leader has replaced.
+pub(crate) const RESTAMPED: i64 = -1;
+
+/// A partition under one leader.
+#[derive(Debug, Clone)]
+pub(crate) struct Led {
+    pub(crate) partition: Arc<Partition>,
+    pub(crate) node: i32,
+    pub(crate) epoch: i32,
+}
+
+/// A request about one partition. Each one results in an offset.
+#[derive(Debug, Clone)]
+pub(crate) enum Request {
+    /// Appends a batch, and returns its base offset.
+    Append(Bytes),
+    /// Appends markers, and returns the high watermark after them.
+    Markers { producer: i64, generation: i32, count: usize },
+    /// Deletes the records below an offset, and returns the lowest log start offset of the replicas.
+    Delete(i64),
+    /// Returns the log start offset.
+    Start,
+    /// Returns the high watermark.
+    End,
+    /// Returns the last stable offset.
+    Stable,
+}
+
+/// The reason why a request has no result.
+#[derive(Debug, Clone)]
+pub(crate) enum Failure {
+    /// It was not sent, because its permit had ended.
+    Withheld,
+    /// It was not sent, because the leader is unreachable or lacks the API.
+    NotSent(ClusterError),
+    /// The leader has answered with an error. A write may be in its log nevertheless.
+    Refused { code: i16, message: String },
+    /// There is no answer. A write may still be on its way.
+    Lost(String),
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Withheld => out.write_str("this mirror may not write at the moment"),
+            Self::NotSent(error) => out.write_str(&error.cause()),
+            Self::Refused { code, message } if message.is_empty() => out.write_str(&describe(*code)),
+            Self::Refused { code, message } => write!(out, "{}: {message}", describe(*code)),
+            Self::Lost(reason) => out.write_str(reason),
+        }
+    }
+}
+
+/// The right to write. It is checked just before a request is sent, and kept until the answer.
+pub(crate) trait Permit: std::fmt::Debug + Send + Sync {
+    fn is_valid(&self) -> bool;
+}
+
+#[derive(Debug)]
+struct Job {
+    led: Led,
+    request: Request,
+    permit: Option<Arc<dyn Permit>>,
+    answer: oneshot::Sender<Result<i64, Failure>>,
+}
+
+/// The kinds of requests that have their own connections. A broker answers those of one connection in order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Kind {
+    Append,
+    Markers,
+    Delete,
+    Offsets,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    jobs: Mutex<VecDeque<Job>>,
+    added: Notify,
+}
+
+/// The requests to the leaders of one cluster. Dropping it abandons them.
+#[derive(Debug)]
+pub(crate) struct Batcher {
+    cluster: Cluster,
+    /// Number of connections to each broker for records.
+    connections: usize,
+    queues: Mutex<(HashMap<(i32, Kind), Arc<Queue>>, JoinSet<()>)>,
+    /// The shortest time that a request has taken, in microseconds.
+    round_trip: Arc<AtomicU64>,
+}
+
+impl Batcher {
+    pub(crate) fn new(cluster: Cluster, connections: usize) -> Self {
+        Self { cluster, connections, queues: Mutex::default(), round_trip: Arc::new(u64::MAX.into()) }
+    }
+
+    /// Returns the present leader of a partition.
+    pub(crate) async fn lead(&self, partition: &Partition, refresh: bool) -> Result<Led, ClusterError> {
+        let info = self.cluster.partition(partition, refresh).await?;
+        Ok(Led { partition: Arc::new(partition.clone()), node: info.leader, epoch: info.leader_epoch })
+    }
+
+    /// Returns the distance of the cluster; zero until it has answered.
+    pub(crate) fn round_trip(&self) -> Duration {
+        Some(self.round_trip.load(Ordering::Relaxed)).filter(|micros| *micros < u64::MAX).map_or(Duration::ZERO, Duration::from_micros)
+    }
+
+    /// Queues a request at once. It is not sent if the future is dropped before its turn.
+    pub(crate) fn send(
+        &self,
+        led: &Led,
+        request: Request,
+        permit: Option<Arc<dyn Permit>>,
+    ) -> impl Future<Output = Result<i64, Failure>> + use<> {
+        let kind = match request {
+            Request::Append(_) => Kind::Append,
+            Request::Markers { .. } => Kind::Markers,
+            Request::Delete(_) => Kind::Delete,
+            Request::Start | Request::End | Request::Stable => Kind::Offsets,
+        };
+        let (queue, (answer, result)) = (self.queue(led.node, kind), oneshot::channel());
+        let job = Job { led: led.clone(), request, permit, answer };
+        queue.jobs.lock().unwrap_or_else(PoisonError::into_inner).push_back(job);
+        queue.added.notify_one();
+        async { result.await.unwrap_or_else(|_| Err(Failure::Lost("the mirror has ended".to_owned()))) }
+    }
+
+    fn queue(&self, node: i32, kind: Kind) -> Arc<Queue> {
+        let (queues, workers) = &mut *self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = queues.entry((node, kind)).or_insert_with(|| {
+            let queue = Arc::<Queue>::default();
+            for _ in 0..if kind == Kind::Append { self.connections } else { 1 } {
+                let (cluster, round_trip) = (self.cluster.clone(), Arc::clone(&self.round_trip));
+                workers.spawn(Worker { cluster, node, kind, queue: Arc::clone(&queue), round_trip }.run());
+            }
+            queue
+        });
+        Arc::clone(queue)
+    }
+}
+
+/// One connection, with at most one write in flight. A second one could wait at the broker for longer than its permit lasts.
+struct Worker {
+    cluster: Cluster,
+    node: i32,
+    kind: Kind,
+    queue: Arc<Queue>,
+    round_trip: Arc<AtomicU64>,
+}
+
+impl Worker {
+    async fn run(self) {
+        let mut open: Option<Connection> = None;
+        loop {
+            let jobs = self.queue.take().await;
+            let connection = match open.take().filter(|connection| !connection.is_closed()) {
+                Some(connection) => connection,
+                None => match self.cluster.connect_to(self.node).await {
+                    Ok(connection) => connection,
+                    Err(error) => {
+                        fail(jobs, &Failure::NotSent(error));
+                        continue;
+                    }
+                },
+            };
+            let is_valid = |job: &Job| !job.answer.is_closed() && job.permit.as_ref().is_none_or(|permit| permit.is_valid());
+            let (jobs, withheld): (Vec<_>, Vec<_>) = jobs.into_iter().partition(is_valid);
+            fail(withheld, &Failure::Withheld);
+            if jobs.is_empty() || self.exchange(&connection, jobs).await {
+                open = Some(connection);
+            }
+        }
+    }
+
+    /// Returns false if the connection must not be used again.
+    async fn exchange(&self, connection: &Connection, jobs: Vec<Job>) -> bool {
+        let begun = Instant::now();
+        match exchange::exchange(connection, self.kind, &jobs).await {
+            Ok(mut answers) => {
+                let micros = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
+                self.round_trip.fetch_min(micros, Ordering::Relaxed);
+                for job in jobs {
+                    let _ = job.answer.send(answers.take(&job.led.partition, &job.request));
+                }
+                // The broker would not read the next request earlier.
+                if !answers.throttle.is_zero() {
+                    sleep(answers.throttle).await;
+                }
+                true
+            }
+            Err(error @ (ClientError::NoVersion { .. } | ClientError::Encode(_))) => {
+                fail(jobs, &Failure::NotSent(ClusterError::Unsupported(error)));
+                true
+            }
+            Err(error) => {
+                fail(jobs, &Failure::Lost(format!("broker {}: {error}", self.node)));
+                false
+            }
+        }
+    }
+}
+
+impl Queue {
+    /// Waits for jobs, and removes those that fit into one request.
+    async fn take(&self) -> Vec<Job> {
+        loop {
+            // Partitions that have just got their answers are about to add more.
+            tokio::task::yield_now().await;
+            let (taken, has_more) = {
+                let (mut jobs, mut bytes) = (self.jobs.lock().unwrap_or_else(PoisonError::into_inner), 0_usize);
+                let fitting = jobs.iter().take_while(|job| {
+                    let before = bytes;
+                    bytes = bytes.saturating_add(match &job.request {
+                        Request::Append(batch) => batch.len(),
+                        Request::Markers { count, .. } => count.saturating_mul(MARKER_BYTES),
+                        _ => MARKER_BYTES,
+                    });
+                    before < REQUEST_BYTES
+                });
+                let count = fitting.count();
+                (jobs.drain(..count).collect::<Vec<_>>(), !jobs.is_empty())
+            };
+            if has_more {
+                self.added.notify_one();
+            }
+            if !taken.is_empty() {
+                return taken;
+            }
+            self.added.notified().await;
+        }
+    }
+}
+
+fn fail(jobs: Vec<Job>, failure: &Failure) {
+    jobs.into_iter().for_each(|job| _ = job.answer.send(Err(failure.clone())));
+}

@@ -1,0 +1,163 @@
+//! Sends the jobs of one kind to a broker, and reads its answers.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use verbatim_wire::client::{ClientError, Connection};
+use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use verbatim_wire::messages::{
+    DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, ProducerId, TopicName, WriteTxnMarkersRequest,
+};
+use verbatim_wire::protocol::StrBytes;
+use verbatim_wire::ApiKey;
+
+use super::{Failure, Job, Kind, Request};
+use crate::cluster::Partition;
+use crate::requests::{self, NOT_ANSWERED, REPLICATION_MS, by_topic, text};
+
+/// The versions of Produce that have batches of format 2, and that name topics.
+const PRODUCE: (i16, i16) = (3, 12);
+/// The first version of ListOffsets with an isolation level.
+const LIST_OFFSETS_FROM: i16 = 2;
+/// The timestamp and the isolation level of each question.
+const START: (i64, i8) = (-2, 0);
+const END: (i64, i8) = (-1, 0);
+const STABLE: (i64, i8) = (-1, 1);
+const THROTTLE_MAX: Duration = Duration::from_secs(60);
+
+/// The results by question, topic and index.
+#[derive(Default)]
+pub(super) struct Answers {
+    results: HashMap<((i64, i8), StrBytes, i32), Result<i64, Failure>>,
+    pub(super) throttle: Duration,
+}
+
+impl Answers {
+    pub(super) fn take(&mut self, partition: &Partition, request: &Request) -> Result<i64, Failure> {
+        let result = self.results.remove(&(question(request), text(&partition.topic), partition.index));
+        result.unwrap_or(Err(Failure::Refused { code: NOT_ANSWERED, message: "the answer omits the partition".to_owned() }))
+    }
+
+    /// Adds a result, unless the partition already has an error.
+    fn add(&mut self, question: (i64, i8), (topic, index): (&TopicName, i32), result: Result<i64, (i16, Option<StrBytes>)>) {
+        let result = result.map_err(|(code, message)| Failure::Refused { code, message: message.unwrap_or_default().to_string() });
+        self.results.entry((question, topic.0.clone(), index)).or_insert(result);
+    }
+
+    fn listed(&mut self, question: (i64, i8), answer: &ListOffsetsResponse) {
+        for topic in &answer.topics {
+            for one in &topic.partitions {
+                self.add(question, (&topic.name, one.partition_index), unless(one.error_code, one.offset));
+            }
+        }
+    }
+
+    fn throttled(&mut self, ms: i32) {
+        self.throttle = Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(THROTTLE_MAX);
+    }
+}
+
+pub(super) async fn exchange(connection: &Connection, kind: Kind, jobs: &[Job]) -> Result<Answers, ClientError> {
+    let mut answers = Answers::default();
+    match kind {
+        Kind::Append => append(connection, jobs, &mut answers).await?,
+        Kind::Markers => markers(connection, jobs, &mut answers).await?,
+        Kind::Delete => delete(connection, jobs, &mut answers).await?,
+        Kind::Offsets => {
+            for asked in [START, END, STABLE] {
+                if jobs.iter().any(|job| question(&job.request) == asked) {
+                    answers.listed(asked, &list(connection, jobs, asked).await?.await?);
+                }
+            }
+        }
+    }
+    Ok(answers)
+}
+
+async fn append(connection: &Connection, jobs: &[Job], answers: &mut Answers) -> Result<(), ClientError> {
+    let batches = jobs.iter().filter_map(|job| match &job.request {
+        Request::Append(batch) => Some((&*job.led.partition, batch.clone())),
+        _ => None,
+    });
+    let version = connection.versions().highest(ApiKey::Produce, PRODUCE.0, PRODUCE.1.min(ApiKey::Produce.api().max))?;
+    let answer = connection.send(version, &requests::produce(batches)).await?;
+    answers.throttled(answer.throttle_time_ms);
+    for topic in answer.responses {
+        for one in topic.partition_responses {
+            let message = one.record_errors.into_iter().find_map(|error| error.batch_index_error_message);
+            let result = match one.error_code {
+                0 if one.log_append_time_ms >= 0 => Ok(super::RESTAMPED),
+                0 => Ok(one.base_offset),
+                code => Err((code, message.or(one.error_message))),
+            };
+            answers.add(END, (&topic.name, one.index), result);
+        }
+    }
+    Ok(())
+}
+
+/// Writes markers, and asks for the ends without waiting in between. Kafka reports only one result for many markers.
+async fn markers(connection: &Connection, jobs: &[Job], answers: &mut Answers) -> Result<(), ClientError> {
+    let markers = jobs.iter().flat_map(|job| {
+        let Request::Markers { producer, generation, count } = job.request else { return Vec::new() };
+        let Partition { topic, index } = &*job.led.partition;
+        let topic = WritableTxnMarkerTopic::default().with_name(TopicName(text(topic))).with_partition_indexes(vec![*index]);
+        let marker = WritableTxnMarker::default().with_producer_id(ProducerId(producer)).with_transaction_result(true);
+        vec![marker.with_coordinator_epoch(generation).with_topics(vec![topic]); count]
+    });
+    let request = WriteTxnMarkersRequest::default().with_markers(markers.collect());
+    let written = connection.submit(connection.version_of(ApiKey::WriteTxnMarkers)?, &request).await?;
+    let listed = list(connection, jobs, END).await.map_err(|error| ClientError::Closed { reason: error.to_string() })?;
+    for topic in written.await?.markers.into_iter().flat_map(|marker| marker.topics) {
+        for one in topic.partitions.iter().filter(|one| one.error_code != 0) {
+            answers.add(END, (&topic.name, one.partition_index), Err((one.error_code, None)));
+        }
+    }
+    answers.listed(END, &listed.await?);
+    Ok(())
+}
+
+async fn delete(connection: &Connection, jobs: &[Job], answers: &mut Answers) -> Result<(), ClientError> {
+    let parts = jobs.iter().filter_map(|job| {
+        let Request::Delete(offset) = job.request else { return None };
+        let partition = &*job.led.partition;
+        Some((partition, DeleteRecordsPartition::default().with_partition_index(partition.index).with_offset(offset)))
+    });
+    let topics = by_topic(parts).map(|(name, parts)| DeleteRecordsTopic::default().with_name(name).with_partitions(parts));
+    let request = DeleteRecordsRequest::default().with_timeout_ms(REPLICATION_MS).with_topics(topics.collect());
+    for topic in connection.call(&request).await?.topics {
+        for one in topic.partitions {
+            answers.add(END, (&topic.name, one.partition_index), unless(one.error_code, one.low_watermark));
+        }
+    }
+    Ok(())
+}
+
+async fn list(
+    connection: &Connection,
+    jobs: &[Job],
+    asked: (i64, i8),
+) -> Result<impl Future<Output = Result<ListOffsetsResponse, ClientError>> + use<>, ClientError> {
+    let version = connection.versions().highest(ApiKey::ListOffsets, LIST_OFFSETS_FROM, ApiKey::ListOffsets.api().max)?;
+    let parts = jobs.iter().filter(|job| question(&job.request) == asked).map(|Job { led, .. }| {
+        let part = ListOffsetsPartition::default().with_partition_index(led.partition.index).with_timestamp(asked.0);
+        (&*led.partition, part.with_current_leader_epoch(led.epoch))
+    });
+    let topics = by_topic(parts).map(|(name, parts)| ListOffsetsTopic::default().with_name(name).with_partitions(parts));
+    let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_isolation_level(asked.1);
+    connection.submit(version, &request.with_topics(topics.collect())).await
+}
+
+fn question(request: &Request) -> (i64, i8) {
+    match request {
+        Request::Start => START,
+        Request::Stable => STABLE,
+        _ => END,
+    }
+}
+
+fn unless(code: i16, offset: i64) -> Result<i64, (i16, Option<StrBytes>)> {
+    if code == 0 { Ok(offset) } else { Err((code, None)) }
+}

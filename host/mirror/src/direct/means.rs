@@ -1,0 +1,162 @@
+//! Finds out how a target lets this user fill a gap in the offsets, and estimates what that costs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use verbatim_wire::error::ErrorCode;
+
+use super::STATE_TOPIC;
+use super::batcher::{Batcher, Failure, Led, Request};
+use super::transactions::Coordinators;
+use crate::cluster::{At, Cluster, ClusterError, Partition};
+
+/// The errors that tell a user that it may not, or that the target cannot: INVALID_REQUEST, POLICY_VIOLATION, and those for
+/// versions, topics, clusters and transactional ids.
+pub(crate) const FORBIDDEN: [i16; 6] = [42, 44, 35, 29, 31, 53];
+/// The size of a marker in a log.
+const MARKER_BYTES: u64 = 78;
+/// Number of attempts to measure a transaction, which another mirror can disturb.
+const MEASUREMENTS: usize = 3;
+/// The shortest round trip that estimates assume, because writes wait for replicas.
+const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
+
+/// A way to use up an offset without a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Means {
+    /// WriteTxnMarkers.
+    Markers,
+    /// Empty transactions.
+    Transactions,
+}
+
+/// The offsets without records in a part of a log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Gaps {
+    pub(crate) count: u64,
+    pub(crate) offsets: u64,
+    /// The offsets of the largest one.
+    pub(crate) largest: u64,
+}
+
+/// An estimate for one replica.
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
+pub(crate) struct Cost {
+    pub(crate) bytes: u64,
+    pub(crate) time: Duration,
+}
+
+impl Gaps {
+    pub(crate) fn add(&mut self, offsets: u64) {
+        self.count = self.count.saturating_add(u64::from(offsets > 0));
+        self.offsets = self.offsets.saturating_add(offsets);
+        self.largest = self.largest.max(offsets);
+    }
+}
+
+impl Means {
+    /// Returns the number of offsets that are filled with one round of requests.
+    pub(crate) const fn at_once(self) -> usize {
+        match self {
+            Self::Markers => 1_000,
+            Self::Transactions => 16,
+        }
+    }
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Markers => "markers",
+            Self::Transactions => "empty transactions",
+        }
+    }
+
+    pub(crate) fn cost(self, gaps: Gaps, round_trip: Duration) -> Cost {
+        let (requests, offset_micros) = match self {
+            Self::Markers => (2, 50),
+            Self::Transactions => (6, 700),
+        };
+        let rounds = gaps.count.saturating_add(gaps.offsets / self.at_once() as u64);
+        let waiting = times(round_trip.max(ROUND_TRIP_MIN), rounds.saturating_mul(requests));
+        let time = waiting.saturating_add(times(Duration::from_micros(offset_micros), gaps.offsets));
+        Cost { bytes: gaps.offsets.saturating_mul(MARKER_BYTES), time }
+    }
+}
+
+impl Cost {
+    /// Estimates fillers before the start of a log or, `with_keys`, in the gaps of a compacted one.
+    pub(crate) fn of_fillers(offsets: u64, with_keys: bool, round_trip: Duration) -> Self {
+        let (per_batch, offset_nanos) = if with_keys { (25_000, 700) } else { (100_000, 120) };
+        let waiting = times(round_trip.max(ROUND_TRIP_MIN), offsets.div_ceil(per_batch));
+        let time = waiting.saturating_add(times(Duration::from_nanos(offset_nanos), offsets));
+        Self { bytes: offsets.saturating_mul(2), time }
+    }
+}
+
+impl std::fmt::Display for Cost {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let units = [(1_000_000_000, "GB"), (1_000_000, "MB"), (1_000, "kB")];
+        let (size, unit) = units.into_iter().find(|(size, _)| self.bytes / 10 >= *size).unwrap_or((1, "bytes"));
+        let seconds = self.time.as_secs().saturating_add(1);
+        let rounded = [3_600, 60, 1].into_iter().find(|unit| seconds / 10 >= *unit).unwrap_or(1);
+        let time = humantime::format_duration(Duration::from_secs(seconds - seconds % rounded));
+        write!(out, "about {} {unit} and {time}", self.bytes / size)
+    }
+}
+
+fn times(one: Duration, count: u64) -> Duration {
+    let nanos = one.as_nanos().saturating_mul(count.into());
+    Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+}
+
+/// Returns the fastest means, or the reasons why there is none. Writes a marker to the state topic, unless `only_ask`.
+pub(crate) async fn probe(
+    (cluster, batcher, coordinators): (&Cluster, &Batcher, &Coordinators),
+    only_ask: bool,
+) -> Result<Result<Means, String>, ClusterError> {
+    let scratch = Partition { topic: STATE_TOPIC.to_owned(), index: 1 };
+    let node = match only_ask {
+        true => cluster.brokers().await?.first().map_or(-1, |broker| broker.id),
+        false => cluster.partition(&scratch, true).await?.leader,
+    };
+    // The broker checks the permission before it finds that there is no such partition.
+    let nowhere = Led { partition: Arc::new(Partition { index: i32::MAX, ..scratch.clone() }), node, epoch: -1 };
+    let no_markers = match batcher.send(&nowhere, Request::Markers { producer: 0, generation: 0, count: 1 }, None).await {
+        Err(Failure::Refused { code, .. }) if is_missing(code) => return Ok(Ok(Means::Markers)),
+        Err(refusal @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => refusal.to_string(),
+        Err(Failure::NotSent(ClusterError::Unsupported(_))) => "not supported".to_owned(),
+        Err(Failure::NotSent(error)) => return Err(error),
+        // Some services close the connection instead of answering.
+        other => other.map_or_else(|failure| failure.to_string(), |_| "an unexpected answer".to_owned()),
+    };
+    let no_transactions = match measure((cluster, coordinators), (&scratch, node), only_ask).await {
+        Ok(1) => return Ok(Ok(Means::Transactions)),
+        Ok(offsets) => format!("a transaction takes {offsets} offsets instead of 1"),
+        Err(error @ ClusterError::Refused { code, .. }) if FORBIDDEN.contains(&code) => error.to_string(),
+        Err(error) => return Err(error),
+    };
+    Ok(Err(format!("it refuses markers (WriteTxnMarkers: {no_markers}) and empty transactions ({no_transactions})")))
+}
+
+/// Returns the number of offsets that an empty transaction takes.
+async fn measure(
+    (cluster, coordinators): (&Cluster, &Coordinators),
+    (scratch, node): (&Partition, i32),
+    only_ask: bool,
+) -> Result<i64, ClusterError> {
+    let transactor = coordinators.init(node, &format!("probe.{}", uuid::Uuid::new_v4())).await?;
+    let end = async || Ok::<_, ClusterError>(cluster.list_offset(scratch, At::Latest, false).await?.map_or(0, |end| end.offset));
+    let mut taken = 1;
+    for _ in 0..if only_ask { 0 } else { MEASUREMENTS } {
+        let before = end().await?;
+        coordinators.mark(&transactor, scratch).await?;
+        taken = end().await?.saturating_sub(before);
+        if taken == 1 {
+            break;
+        }
+        tokio::time::sleep(crate::backoff::Backoff::default().fail().saturating_mul(5)).await;
+    }
+    Ok(taken)
+}
+
+fn is_missing(code: i16) -> bool {
+    [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeaderOrFollower].iter().any(|known| known.number() == code)
+}

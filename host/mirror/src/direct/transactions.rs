@@ -1,0 +1,150 @@
+//! Uses up offsets with empty transactions. Each one leaves a marker, and needs no permission on the cluster.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use verbatim_wire::ApiKey;
+use verbatim_wire::client::{ClientError, Connection};
+use verbatim_wire::error::ErrorCode;
+use verbatim_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use verbatim_wire::messages::{
+    AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProducerId, TopicName,
+    TransactionalId,
+};
+
+use super::STATE_TOPIC;
+use crate::cluster::{Cluster, ClusterError, Partition};
+use crate::requests::{NOT_ANSWERED, text};
+
+/// Number of connections to each coordinator. It answers those of one connection in order, each after its replication.
+const CONNECTIONS: usize = 8;
+/// The time after which the coordinator ends the transaction of a mirror that was killed.
+const TIMEOUT_MS: i32 = 30_000;
+/// The time for which a request is repeated while the coordinator is busy, and the longest pause meanwhile.
+const BUSY_MAX: Duration = Duration::from_secs(30);
+const PAUSE_MAX: Duration = Duration::from_millis(200);
+/// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, CONCURRENT_TRANSACTIONS.
+const BUSY: [i16; 3] = [14, 15, 51];
+/// The key type of transactional ids, and the versions of FindCoordinator that have it with a single key.
+const TRANSACTION: i8 = 1;
+const FIND_VERSIONS: (i16, i16) = (1, 3);
+
+type Slot = Arc<tokio::sync::Mutex<Option<Arc<Connection>>>>;
+
+/// The connections to the transaction coordinators of a cluster.
+#[derive(Debug)]
+pub(crate) struct Coordinators {
+    cluster: Cluster,
+    connections: Mutex<HashMap<(i32, usize), Slot>>,
+    turn: AtomicUsize,
+}
+
+/// A transactional id under one producer epoch.
+#[derive(Debug, Clone)]
+pub(crate) struct Transactor {
+    id: TransactionalId,
+    node: i32,
+    producer: ProducerId,
+    epoch: i16,
+}
+
+impl Coordinators {
+    pub(crate) fn new(cluster: Cluster) -> Self {
+        Self { cluster, connections: Mutex::default(), turn: AtomicUsize::new(0) }
+    }
+
+    /// Takes over the transactional id with this suffix, asking `node` for its coordinator. Afterwards, no earlier transaction
+    /// of this id can write a marker.
+    pub(crate) async fn init(&self, node: i32, suffix: &str) -> Result<Transactor, ClusterError> {
+        let id = text(&format!("{STATE_TOPIC}.{suffix}"));
+        let find = FindCoordinatorRequest::default().with_key(id.clone()).with_key_type(TRANSACTION);
+        let found = self.until_free("FindCoordinator", node, |connection| {
+            let find = &find;
+            async move {
+                let version = connection.versions().highest(ApiKey::FindCoordinator, FIND_VERSIONS.0, FIND_VERSIONS.1)?;
+                connection.send(version, find).await.map(|answer| (answer.error_code, answer.node_id.0))
+            }
+        });
+        let (id, node) = (TransactionalId(id), found.await?);
+        let request = &InitProducerIdRequest::default()
+            .with_transactional_id(Some(id.clone()))
+            .with_transaction_timeout_ms(TIMEOUT_MS);
+        let init = self.until_free("InitProducerId", node, |connection| async move {
+            connection.call(request).await.map(|answer| (answer.error_code, (answer.producer_id, answer.producer_epoch)))
+        });
+        let (producer, epoch) = init.await?;
+        Ok(Transactor { id, node, producer, epoch })
+    }
+
+    /// Appends one marker to a partition, and waits until the coordinator has no reason to repeat it. After an error, a marker
+    /// may follow until the id is [taken over](Self::init).
+    pub(crate) async fn mark(&self, by: &Transactor, partition: &Partition) -> Result<(), ClusterError> {
+        let topic = AddPartitionsToTxnTopic::default()
+            .with_name(TopicName(text(&partition.topic)))
+            .with_partitions(vec![partition.index]);
+        let add = &AddPartitionsToTxnRequest::default()
+            .with_v3_and_below_transactional_id(by.id.clone())
+            .with_v3_and_below_producer_id(by.producer)
+            .with_v3_and_below_producer_epoch(by.epoch)
+            .with_v3_and_below_topics(vec![topic]);
+        self.until_free("AddPartitionsToTxn", by.node, |connection| async move {
+            let answer = connection.add_partitions_to_txn(add).await?;
+            let mut results = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+            Ok((results.next().map_or(NOT_ANSWERED, |result| result.partition_error_code), ()))
+        })
+        .await?;
+        let end = &EndTxnRequest::default()
+            .with_transactional_id(by.id.clone())
+            .with_producer_id(by.producer)
+            .with_producer_epoch(by.epoch)
+            .with_committed(true);
+        // The coordinator answers before it writes the marker, and is busy for a repeated request until it has.
+        for _ in 0..2 {
+            let ask = |connection: Arc<Connection>| async move { Ok((connection.end_txn(end).await?.error_code, ())) };
+            self.until_free("EndTxn", by.node, ask).await?;
+        }
+        Ok(())
+    }
+
+    /// Repeats a request while its answer is that the coordinator is busy. A request without an answer is not repeated.
+    async fn until_free<T, A: Future<Output = Result<(i16, T), ClientError>>>(
+        &self,
+        what: &str,
+        node: i32,
+        ask: impl Fn(Arc<Connection>) -> A,
+    ) -> Result<T, ClusterError> {
+        let (begun, what) = (Instant::now(), what.to_owned());
+        loop {
+            let slot = self.slot(node);
+            let code = match ask(self.connection(node, &slot).await?).await {
+                Ok((0, result)) => return Ok(result),
+                Ok((code, _)) | Err(ClientError::Refused { code }) => code,
+                Err(ClientError::NoVersion { .. }) => ErrorCode::UnsupportedVersion.number(),
+                Err(error) => {
+                    *slot.lock().await = None;
+                    return Err(ClusterError::Unavailable { what, attempts: 1, last: error.to_string() });
+                }
+            };
+            if !BUSY.contains(&code) || begun.elapsed() > BUSY_MAX {
+                return Err(ClusterError::Refused { what, code });
+            }
+            sleep((begun.elapsed() / 4).min(PAUSE_MAX)).await;
+        }
+    }
+
+    fn slot(&self, node: i32) -> Slot {
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
+        Arc::clone(self.connections.lock().unwrap_or_else(PoisonError::into_inner).entry((node, turn)).or_default())
+    }
+
+    async fn connection(&self, node: i32, slot: &Slot) -> Result<Arc<Connection>, ClusterError> {
+        let mut held = slot.lock().await;
+        match held.as_ref().filter(|connection| !connection.is_closed()) {
+            Some(connection) => Ok(Arc::clone(connection)),
+            None => Ok(Arc::clone(held.insert(Arc::new(self.cluster.connect_to(node).await?)))),
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Measures the gaps in a log by the headers of its batches.
+
+use crate::committed::Batch;
+use crate::direct::means::Gaps;
+
+/// The gaps of the batches that were added.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Survey {
+    /// The offset after the last batch, and after the last one with records.
+    pub(super) end: i64,
+    records_end: i64,
+    gaps: Gaps,
+    /// The end of the last batch that shows the work of the source's cleaner, with the gaps up to there.
+    pub(super) cleaned: Option<(i64, Gaps)>,
+    /// The bytes since that batch.
+    pub(super) bytes_since: usize,
+    /// An offset at which the next write would begin a segment at the target if `segment.ms` is 1: the first one after the
+    /// cleaned part if there is any, otherwise the last one.
+    pub(super) roll: Option<i64>,
+    max_timestamp: Option<i64>,
+}
+
+impl Survey {
+    pub(super) fn new(start: i64) -> Self {
+        Self { end: start, records_end: start, ..Self::default() }
+    }
+
+    pub(super) fn add(&mut self, batch: &Batch) {
+        let (header, end) = (&batch.header, batch.end());
+        if end <= self.end {
+            return;
+        }
+        let has_records = batch.is_visible && header.record_count > 0;
+        let span = end.abs_diff(header.base_offset);
+        let removed = span.saturating_sub(u64::try_from(header.record_count).unwrap_or(0));
+        // A marker has the current time.
+        let is_later = !has_records
+            || header.base_offset > self.end
+            || self.max_timestamp.is_some_and(|before| header.max_timestamp > before.saturating_add(1));
+        let is_open = self.cleaned.is_some_and(|(cleaned, _)| self.roll.is_none_or(|roll| roll < cleaned));
+        if is_later && is_open && self.records_end == self.end && self.max_timestamp.is_some() {
+            self.roll = Some(self.end);
+        }
+        if has_records {
+            self.gaps.add(u64::try_from(header.base_offset.saturating_sub(self.records_end)).unwrap_or(0));
+            let inner = removed.min(u64::try_from(header.record_count).unwrap_or(0));
+            self.gaps.count = self.gaps.count.saturating_add(inner);
+            self.gaps.offsets = self.gaps.offsets.saturating_add(removed);
+            self.max_timestamp = self.max_timestamp.max(Some(header.max_timestamp));
+        }
+        // A gap ends only with the next record.
+        let ends_gap = self.cleaned.is_some_and(|(cleaned, _)| cleaned > self.records_end);
+        self.bytes_since = self.bytes_since.saturating_add(header.total_len().unwrap_or(0));
+        if header.base_offset > self.end || removed > 0 || ends_gap {
+            (self.cleaned, self.bytes_since) = (Some((end, self.gaps)), 0);
+        }
+        self.end = end;
+        self.records_end = if has_records { end } else { self.records_end };
+    }
+
+    /// Returns all gaps up to `end`, if no record follows the last batch before it.
+    pub(super) fn gaps_until(&self, end: i64) -> Gaps {
+        let mut gaps = self.gaps;
+        gaps.add(u64::try_from(end.saturating_sub(self.records_end)).unwrap_or(0));
+        gaps
+    }
+}
