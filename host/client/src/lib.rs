@@ -9,6 +9,8 @@
 //!   (KIP-320).
 //! - [`reader`]: returns single records with leader epochs and positions.
 //!
+//! Beside them, [`membership`] shares partitions among several programs through a consumer group.
+//!
 //! The following program prints the leader and the end offset of every partition:
 //!
 //! ```no_run
@@ -34,6 +36,7 @@
 
 pub mod cluster;
 pub mod fetch;
+pub mod membership;
 pub mod reader;
 
 use std::pin::Pin;
