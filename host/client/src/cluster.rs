@@ -38,6 +38,7 @@ use verbatim_wire::exact_producer::EpochEnd;
 use verbatim_wire::tag::EpochEntry;
 
 use crate::BoxFuture;
+use crate::fetch::Formats;
 use identity::Identity;
 use known::Known;
 use link::Link;
@@ -83,15 +84,29 @@ struct Inner {
     /// True if the last Metadata request had a version whose leader epochs may be outdated.
     has_stale_epochs: AtomicBool,
     allowance: Allowance,
+    formats: Formats,
 }
 
 impl Cluster {
     /// Creates a client with these bootstrap addresses. It does not connect yet.
     pub fn new(config: ClusterConfig) -> Self {
+        Self::with_formats(config, Formats::Current)
+    }
+
+    /// Creates a client whose fetches return each message of the formats 0 and 1 as a batch of format 2, instead of
+    /// stopping there. The records have the offsets, keys, values and timestamps that the Java consumer reports; in format
+    /// 0, the timestamp is -1. The batches keep their codec, and have the leader epoch -1, so no truncation of them is
+    /// detected. They may take up to three times the memory that [`FetchConfig`](crate::fetch::FetchConfig) allows.
+    pub fn converting(config: ClusterConfig) -> Self {
+        Self::with_formats(config, Formats::All)
+    }
+
+    fn with_formats(config: ClusterConfig, formats: Formats) -> Self {
         let bootstrap = config.bootstrap.iter().map(|address| Arc::new(Link::new(address.clone()))).collect();
         let (known, asked, turn) = (Mutex::default(), Asked::default(), AtomicUsize::new(0));
         let (identity, has_stale_epochs, allowance) = Default::default();
-        let inner = Inner { config, bootstrap, known, asked, identity, turn, has_stale_epochs, allowance };
+        let inner =
+            Inner { config, bootstrap, known, asked, identity, turn, has_stale_epochs, allowance, formats };
         Self { inner: Arc::new(inner) }
     }
 
@@ -395,6 +410,10 @@ impl Cluster {
 
     pub(crate) fn allowance(&self) -> &Allowance {
         &self.inner.allowance
+    }
+
+    pub(crate) fn formats(&self) -> Formats {
+        self.inner.formats
     }
 
     /// Creates the retry state of one request. `what` describes the request in errors.

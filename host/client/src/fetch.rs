@@ -60,6 +60,7 @@ mod exchange;
 mod finding;
 mod frames;
 mod holder;
+mod legacy;
 mod once;
 mod pace;
 mod room;
@@ -79,6 +80,7 @@ use crate::cluster::{Cluster, ClusterError, Partition};
 use holder::Holder;
 use shared::{Inner, Taken};
 
+pub(crate) use exchange::Formats;
 pub use once::{FetchOnce, Fetched};
 pub use pace::Pace;
 pub use room::Room;
@@ -139,9 +141,9 @@ pub struct Leader {
 /// The data of one partition from one fetch answer.
 #[derive(Debug)]
 pub struct Piece {
-    /// Whole, unchanged batches with correct checksums and ascending offsets. The first one may begin below
-    /// the position but does not end below it. An incomplete last batch is removed. Empty if there is no new
-    /// data.
+    /// Whole batches with correct checksums and ascending offsets, unchanged unless they were
+    /// [converted](Cluster::converting). The first one may begin below the position but does not end below it.
+    /// An incomplete last batch is removed. Empty if there is no new data.
     pub batches: Bytes,
     /// The state of the leader's log.
     pub leader: Leader,

@@ -162,7 +162,8 @@ impl Lane {
         self.keep_quiet().await;
         // The answer contains at least one batch in any case.
         let bytes_max = bytes.min(room.bytes()).max(1);
-        let terms = Terms { wait, bytes_min, bytes_max, read_committed: self.shared.read_committed };
+        let (read_committed, formats) = (self.shared.read_committed, self.shared.cluster.formats());
+        let terms = Terms { wait, bytes_min, bytes_max, read_committed, formats };
         match self.exchange(&asks, terms).await {
             Ok((sent, answer)) => {
                 let read = answer.bytes.saturating_add(answer.other_bytes);
@@ -203,7 +204,8 @@ impl Lane {
         let answer = async {
             let mut answer = exchange(&link.connection, asks, terms).await?;
             let wait = terms.wait.max(witness::WAIT_MIN);
-            let terms = Terms { wait, bytes_min: 1, bytes_max: self.answer_bytes(), read_committed: false };
+            let terms =
+                Terms { wait, bytes_min: 1, bytes_max: self.answer_bytes(), read_committed: false, ..terms };
             examine(&link.connection, asks, &mut answer, terms).await.map(|()| answer)
         };
         let answer = answer.await;

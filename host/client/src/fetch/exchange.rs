@@ -15,6 +15,7 @@ use verbatim_wire::messages::{FetchRequest, FetchResponse, TopicName};
 use verbatim_wire::protocol::StrBytes;
 
 use super::frames::{Unusable, Whole, whole};
+use super::legacy;
 use super::witness::{Examined, Witness};
 use super::{Leader, Place};
 use crate::cluster::{Partition, is_passing};
@@ -50,6 +51,16 @@ pub(super) struct Terms {
     pub(super) bytes_min: i32,
     pub(super) bytes_max: usize,
     pub(super) read_committed: bool,
+    pub(super) formats: Formats,
+}
+
+/// The message formats that a client reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Formats {
+    /// Only format 2.
+    Current,
+    /// Also the formats 0 and 1, which are converted.
+    All,
 }
 
 /// An answer, with partitions in the order of the request.
@@ -119,11 +130,52 @@ pub(super) async fn exchange(
     asks: &[Ask],
     terms: Terms,
 ) -> Result<Answer, ClientError> {
+    let mut answer = send(connection, asks, terms).await?;
+    if terms.formats == Formats::All && answer.notices_truncation {
+        repeat_without_epochs(connection, asks, &mut answer, terms).await?;
+    }
+    Ok(answer)
+}
+
+/// Fetches the partitions again for which the leader cannot know a last fetched epoch that is not above its own. It
+/// forgets all epochs when a topic returns to an old format, and then answers OFFSET_OUT_OF_RANGE to them.
+async fn repeat_without_epochs(
+    connection: &Connection,
+    asks: &[Ask],
+    answer: &mut Answer,
+    terms: Terms,
+) -> Result<(), ClientError> {
+    let (results, asks): (Vec<&mut Found>, Vec<Ask>) = (answer.found.iter_mut().zip(asks))
+        .filter(|(found, ask)| {
+            matches!(found, Found::OutOfRange) && (0..=ask.leader_epoch).contains(&ask.place.last_epoch)
+        })
+        .map(|(found, ask)| (found, Ask { place: Place { last_epoch: -1, ..ask.place }, ..ask.clone() }))
+        .unzip();
+    if asks.is_empty() {
+        return Ok(());
+    }
+    let bytes_max = terms.bytes_max.saturating_sub(answer.bytes).max(1);
+    let again = send(connection, &asks, Terms { bytes_max, ..terms }).await?;
+    results.into_iter().zip(again.found).for_each(|(result, found)| *result = found);
+    answer.bytes = answer.bytes.saturating_add(again.bytes);
+    answer.throttle = answer.throttle.max(again.throttle);
+    Ok(())
+}
+
+async fn send(connection: &Connection, asks: &[Ask], terms: Terms) -> Result<Answer, ClientError> {
     let has_ids = asks.iter().all(|ask| !ask.topic_id.is_nil());
     let max = if has_ids { ApiKey::Fetch.api().max } else { IDS_FROM.saturating_sub(1) };
     let version = connection.versions().highest(ApiKey::Fetch, VERSION_MIN, max)?;
     let answer = connection.send(version, &request(asks, version, terms)).await?;
-    Ok(read(answer, version, asks))
+    let mut records =
+        answer.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.records);
+    if terms.formats == Formats::Current || !records.any(|records| legacy::is_in(records)) {
+        return Ok(read(answer, version, asks, whole));
+    }
+    // Compressing a whole answer again may take seconds.
+    let asks = asks.to_vec();
+    let converted = tokio::task::spawn_blocking(move || read(answer, version, &asks, legacy::converted));
+    converted.await.map_err(|error| ClientError::Closed { reason: error.to_string() })
 }
 
 /// Creates a request without a fetch session (session id 0, epoch -1). It names all its partitions, at about
@@ -160,7 +212,10 @@ fn int(bytes: usize) -> i32 {
     i32::try_from(bytes).unwrap_or(i32::MAX)
 }
 
-fn read(answer: FetchResponse, version: i16, asks: &[Ask]) -> Answer {
+/// A function that finds the usable batches in the bytes of a partition.
+type Split = fn(&Bytes, Place) -> Result<Whole, Unusable>;
+
+fn read(answer: FetchResponse, version: i16, asks: &[Ask], split: Split) -> Answer {
     let throttle =
         Duration::from_millis(u64::try_from(answer.throttle_time_ms).unwrap_or(0)).min(THROTTLE_MAX);
     let by_id = version >= IDS_FROM;
@@ -189,7 +244,9 @@ fn read(answer: FetchResponse, version: i16, asks: &[Ask]) -> Answer {
         } else {
             (Uuid::nil(), StrBytes::from_string(ask.partition.topic.clone()))
         };
-        reported.remove(&(id, name, ask.partition.index)).map_or(Found::Missing, |data| found(data, ask))
+        reported
+            .remove(&(id, name, ask.partition.index))
+            .map_or(Found::Missing, |data| found(data, ask, split))
     };
     let found = asks.iter().map(&mut find).collect();
     let (is_fenced, notices_truncation) = (version >= FENCED_FROM, version >= TRUNCATION_FROM);
@@ -206,7 +263,7 @@ fn read(answer: FetchResponse, version: i16, asks: &[Ask]) -> Answer {
     }
 }
 
-fn found(data: PartitionData, ask: &Ask) -> Found {
+fn found(data: PartitionData, ask: &Ask, split: Split) -> Found {
     if data.error_code != 0 {
         return by_code(data.error_code, ask);
     }
@@ -227,7 +284,7 @@ fn found(data: PartitionData, ask: &Ask) -> Found {
         let is_plain = data.preferred_read_replica.0 < 0;
         return Found::Nothing { leader, is_plain, aborted };
     }
-    match whole(&records, ask.place) {
+    match split(&records, ask.place) {
         Ok(whole) => Found::Data { whole, leader, aborted },
         Err(unusable) => Found::Unusable(unusable),
     }

@@ -177,6 +177,7 @@ impl Cluster {
             bytes_min: i32::from(!how.wait.is_zero()),
             bytes_max: how.bytes_max.min(self.allowance().bytes()),
             read_committed: how.read_committed,
+            formats: self.formats(),
         };
         let answer = exchange(&connection, std::slice::from_ref(&ask), terms).await?;
         self.allowance().answered(terms.bytes_max, answer.bytes, answer.throttle);

@@ -191,6 +191,11 @@ fn origin(witness: &Header, found: &Header) -> Origin {
         |batch: &Header| (batch.base_offset, batch.last_offset_delta, batch.producer_id, batch.base_sequence);
     let may_be_compacted = kept(witness) == kept(found)
         && (witness.record_count, witness.attributes) != (found.record_count, found.attributes);
+    // A converted message ends with its last record, and begins with the first one that compaction has left.
+    let may_be_compacted = may_be_compacted
+        || (witness.leader_epoch < 0
+            && witness.last_offset() == found.last_offset()
+            && found.record_count < witness.record_count);
     let is_later = witness.last_offset().is_none_or(|last| found.base_offset > last);
     match witness == found {
         true => Origin::Same,
