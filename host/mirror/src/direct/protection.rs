@@ -1,0 +1,289 @@
+//! Denies Write on a copy to everyone but the mirror, until the promotion.
+//!
+//! A denial beats every permission, except those of super users. A mirror that is one denies Write to `User:*`. Any other
+//! denies it to each user whom an ACL allows to write, except its own. A topic without ACLs gets none, because the first one
+//! would close it for readers too where `allow.everyone.if.no.acl.found` is set.
+
+mod probe;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+use verbatim_client::BoxFuture;
+use verbatim_wire::error::ErrorCode;
+
+use super::claims::Claims;
+use super::records::{Claim, Promotion, Record};
+use crate::cluster::{Acl, Cluster, ClusterError};
+use crate::concurrently;
+
+const EVERYONE: &str = "User:*";
+/// The name of all resources, and the address of all clients.
+const ANY: &str = "*";
+/// The operation that includes all others.
+const ALL: i8 = 2;
+/// The maximum numbers of ACLs in one request, and of records that are written together.
+const CHANGES_MAX: usize = 500;
+
+/// An addition to the protection of a topic. Each has a random number in its key, so that mirrors do not overwrite each other.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Protection {
+    /// The principals whose denial a mirror has created, or was about to.
+    denied: BTreeSet<String>,
+    /// The principals whose denial would apply to a mirror.
+    spared: BTreeSet<String>,
+}
+
+impl Record for Protection {
+    const KIND: &'static str = "protection";
+}
+
+/// A copy with its protection and the ACLs that apply to it.
+struct Guarded<'a> {
+    topic: &'a str,
+    recorded: Protection,
+    acls: Vec<&'a Acl>,
+}
+
+/// Protects copies that are not being promoted. Returns those to which others can still write, with the reason.
+pub(crate) async fn protect(claims: &Claims, copies: &[Claim]) -> BTreeMap<String, String> {
+    let copies: Vec<&Claim> = copies.iter().filter(|copy| !is_promoted(claims, copy)).collect();
+    if copies.is_empty() {
+        return BTreeMap::new();
+    }
+    adjust(claims, &copies).await.unwrap_or_else(|error| {
+        let reason = match error {
+            _ if lacks_authorizer(&error) => "the target has no authorizer".to_owned(),
+            _ if error.is_unauthorized() => {
+                "the mirror's user lacks Describe or Alter on the cluster, which ACLs need".to_owned()
+            }
+            error => format!("its ACLs cannot be changed: {}", error.cause()),
+        };
+        copies.iter().map(|copy| (copy.topic.clone(), reason.clone())).collect()
+    })
+}
+
+fn adjust<'a>(
+    claims: &'a Claims,
+    copies: &'a [&'a Claim],
+) -> BoxFuture<'a, Result<BTreeMap<String, String>, ClusterError>> {
+    Box::pin(async move {
+        let cluster = &claims.cluster;
+        let found = cluster.acls().await?;
+        change(cluster, false, &probe::abandoned(&found)).await?;
+        let mut all = guarded(claims, copies, &found)?;
+        let closed = all.iter().filter(|one| one.present().next().is_some()).map(|one| one.topic);
+        let unwritable = probe::unwritable(cluster, closed.collect()).await?;
+        let candidates: Vec<_> =
+            all.iter().map(|one| one.candidates(unwritable.contains(one.topic))).collect();
+        let own = probe::own(cluster, candidates.iter().flatten().cloned().collect()).await?;
+        let (mut additions, mut created, mut lifted) = (Vec::new(), Vec::new(), Vec::new());
+        for (one, candidates) in all.iter_mut().zip(candidates) {
+            let (denied, addition) = one.extend(candidates, &own);
+            created.extend(denied.iter().map(|principal| denial(one.topic, principal)));
+            let spared = one.present().filter(|acl| one.recorded.spared.contains(&acl.principal));
+            lifted.extend(spared.cloned());
+            additions.extend((addition != Protection::default()).then_some((one.topic, addition)));
+        }
+        let writes =
+            additions.iter().map(|(topic, addition)| put(claims, topic, new_number(), Some(addition)));
+        concurrently(CHANGES_MAX, writes.collect()).await.into_iter().collect::<Result<(), _>>()?;
+        change(cluster, true, &created).await?;
+        change(cluster, false, &lifted).await?;
+        if !created.is_empty() {
+            // A promotion that has begun meanwhile may have missed these ACLs.
+            claims.store.sync().await?;
+            created
+                .retain(|acl| copies.iter().any(|copy| copy.topic == acl.name && is_promoted(claims, copy)));
+            change(cluster, false, &created).await?;
+        }
+        let may_be_open = all.iter().any(|one| one.acls.is_empty()) && probe::may_be_open(cluster).await?;
+        Ok(all
+            .iter()
+            .filter_map(|one| Some((one.topic.to_owned(), one.gap(may_be_open)?.to_owned())))
+            .collect())
+    })
+}
+
+fn guarded<'a>(
+    claims: &Claims,
+    copies: &[&'a Claim],
+    found: &'a BTreeSet<Acl>,
+) -> Result<Vec<Guarded<'a>>, ClusterError> {
+    let mut by_pattern: BTreeMap<(bool, &str), Vec<&Acl>> = BTreeMap::new();
+    for acl in found.iter().filter(|acl| acl.resource == Acl::TOPIC) {
+        by_pattern.entry((acl.is_prefix, &acl.name)).or_default().push(acl);
+    }
+    let guarded = copies.iter().map(|copy| {
+        let topic = copy.topic.as_str();
+        let prefixes = (0..=topic.len()).filter_map(|length| Some((true, topic.get(..length)?)));
+        let patterns = prefixes.chain([(false, topic), (false, ANY)]);
+        let acls = patterns.filter_map(|pattern| by_pattern.get(&pattern)).flatten().copied().collect();
+        Ok(Guarded { topic, recorded: recorded(claims, topic)?, acls })
+    });
+    guarded.collect()
+}
+
+impl Guarded<'_> {
+    /// Returns the principals of the ACLs that allow or deny Write. A denial counts only if it applies to all addresses.
+    fn writers(&self, allows: bool) -> impl Iterator<Item = &str> {
+        let acls = self.acls.iter().filter(move |acl| acl.allows == allows && (allows || acl.host == ANY));
+        acls.filter(|acl| [Acl::WRITE, ALL].contains(&acl.operation)).map(|acl| acl.principal.as_str())
+    }
+
+    /// Returns the recorded denials that exist.
+    fn present(&self) -> impl Iterator<Item = &Acl> {
+        let recorded = self.acls.iter().copied().filter(|acl| self.recorded.denied.contains(&acl.principal));
+        recorded.filter(|acl| **acl == denial(self.topic, &acl.principal))
+    }
+
+    /// Returns the principals of which it must be known whether they include the mirror. A mirror that cannot write may have
+    /// been denied by one with another user.
+    fn candidates(&self, is_unwritable: bool) -> BTreeSet<String> {
+        let denied: BTreeSet<&str> = self.writers(false).collect();
+        let is_closed = self.acls.is_empty() || denied.contains(EVERYONE) && !is_unwritable;
+        let open = self.writers(true).chain([EVERYONE]).filter(|one| !is_closed && !denied.contains(one));
+        let suspects = self.present().filter(|_| is_unwritable).map(|acl| acl.principal.as_str());
+        open.chain(suspects).filter(|one| !self.recorded.spared.contains(*one)).map(str::to_owned).collect()
+    }
+
+    /// Decides about the candidates. Returns those to deny, and what must be recorded before.
+    fn extend(
+        &mut self,
+        candidates: BTreeSet<String>,
+        own: &BTreeSet<String>,
+    ) -> (BTreeSet<String>, Protection) {
+        let (spared, mut denied): (BTreeSet<_>, BTreeSet<_>) =
+            candidates.into_iter().partition(|one| own.contains(one));
+        if denied.contains(EVERYONE) {
+            denied.retain(|one| one == EVERYONE);
+        }
+        let addition = Protection { denied: &denied - &self.recorded.denied, spared };
+        self.recorded.add(addition.clone());
+        (denied, addition)
+    }
+
+    /// Returns the reason why others can write.
+    fn gap(&self, may_be_open: bool) -> Option<&'static str> {
+        if self.acls.is_empty() {
+            return may_be_open.then_some(
+                "no ACL applies to it, and the first one would lock out readers if the target has allow.everyone.if.no.acl.found",
+            );
+        }
+        (self.recorded.spared.contains(EVERYONE) && self.writers(true).any(|one| one == EVERYONE)).then_some(
+            "an ACL allows User:* to write, and a denial for User:* would also apply to the mirror",
+        )
+    }
+}
+
+impl Protection {
+    fn add(&mut self, more: Self) {
+        self.denied.extend(more.denied);
+        self.spared.extend(more.spared);
+    }
+}
+
+/// Returns the ACLs that mirrors have added to a topic, as of the last synchronization of the state topic.
+pub(crate) fn added(claims: &Claims, topic: &str) -> Result<Vec<Acl>, ClusterError> {
+    Ok(recorded(claims, topic)?.denied.iter().map(|principal| denial(topic, principal)).collect())
+}
+
+/// Leaves these ACLs to the operator, because the source has them too. The promotion no longer removes them.
+pub(crate) async fn disown(claims: &Claims, acls: impl Iterator<Item = &Acl>) -> Result<(), ClusterError> {
+    for acl in acls {
+        for (number, mut addition) in claims.store.all::<Protection>(&owner(&acl.name))? {
+            if addition.denied.remove(&acl.principal) {
+                put(claims, &acl.name, number, Some(&addition)).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the ACLs that mirrors have added to these topics, and then their records.
+pub(crate) async fn remove(claims: &Claims, topics: &[&str]) -> Result<(), ClusterError> {
+    let (mut acls, mut removals) = (Vec::new(), Vec::new());
+    for topic in topics {
+        for (number, addition) in claims.store.all::<Protection>(&owner(topic))? {
+            acls.extend(addition.denied.iter().map(|principal| denial(topic, principal)));
+            removals.push(put(claims, topic, number, None));
+        }
+    }
+    if let Err(error) = change(&claims.cluster, false, &acls).await {
+        // An operator may have deleted them, or the authorizer.
+        match claims.cluster.acls().await {
+            Ok(found) if !acls.iter().any(|acl| found.contains(acl)) => {}
+            Err(error) if lacks_authorizer(&error) => {}
+            _ => return Err(error),
+        }
+    }
+    probe::await_deletion(&claims.cluster, &acls).await;
+    concurrently(CHANGES_MAX, removals).await.into_iter().collect()
+}
+
+fn recorded(claims: &Claims, topic: &str) -> Result<Protection, ClusterError> {
+    let mut all = Protection::default();
+    claims.store.all(&owner(topic))?.into_values().for_each(|addition| all.add(addition));
+    Ok(all)
+}
+
+fn put<'a>(
+    claims: &'a Claims,
+    topic: &'a str,
+    number: i32,
+    addition: Option<&'a Protection>,
+) -> BoxFuture<'a, Result<(), ClusterError>> {
+    Box::pin(async move { claims.store.put(&owner(topic), Some(number), addition).await })
+}
+
+/// Returns the owner of a topic's records. ACLs outlive a deleted topic, so they belong to its name and not to one copy.
+fn owner(topic: &str) -> Claim {
+    let nil = Uuid::nil();
+    Claim {
+        topic: format!("{topic}:acls"),
+        copy_id: nil,
+        topic_id: nil,
+        source_topic_id: nil,
+        is_created: false,
+    }
+}
+
+fn new_number() -> i32 {
+    Uuid::new_v4().as_fields().0.cast_signed() & i32::MAX
+}
+
+fn is_promoted(claims: &Claims, copy: &Claim) -> bool {
+    !matches!(claims.store.get::<Promotion>(copy, None), Ok(None))
+}
+
+fn denial(topic: &str, principal: &str) -> Acl {
+    Acl {
+        resource: Acl::TOPIC,
+        name: topic.to_owned(),
+        is_prefix: false,
+        principal: principal.to_owned(),
+        host: ANY.to_owned(),
+        operation: Acl::WRITE,
+        allows: false,
+    }
+}
+
+/// Creates or deletes ACLs.
+async fn change(cluster: &Cluster, creates: bool, acls: &[Acl]) -> Result<(), ClusterError> {
+    for part in acls.chunks(CHANGES_MAX) {
+        let outcomes =
+            if creates { cluster.create_acls(part).await } else { cluster.delete_acls(part).await };
+        if let Some((acl, last)) = part.iter().zip(outcomes?).find_map(|(acl, one)| Some((acl, one.err()?))) {
+            return Err(ClusterError::Unavailable { what: acl.to_string(), attempts: 1, last });
+        }
+    }
+    Ok(())
+}
+
+fn lacks_authorizer(error: &ClusterError) -> bool {
+    matches!(error, ClusterError::Refused { code, .. } if *code == ErrorCode::SecurityDisabled.number())
+        || matches!(error, ClusterError::Unsupported(_))
+}
