@@ -385,9 +385,11 @@ impl Cluster {
             }
             self.dial(node, self.config().client.clone()).await.map_err(|fault| match fault {
                 Fault::Final(error) => error,
-                Fault::Passing(last) | Fault::Unknown(last) => {
-                    ClusterError::Unavailable { what: format!("connection to broker {node}"), attempts: 1, last }
-                }
+                Fault::Passing(last) | Fault::Unknown(last) => ClusterError::Unavailable {
+                    what: format!("connection to broker {node}"),
+                    attempts: 1,
+                    last,
+                },
             })
         })
     }

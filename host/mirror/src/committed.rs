@@ -140,7 +140,8 @@ impl Visible {
     }
 
     pub(crate) fn is_filler(&self) -> bool {
-        self.record().is_some_and(|record| record.value.is_none() && record.headers.map(|one| one.key).eq([FILLER]))
+        self.record()
+            .is_some_and(|record| record.value.is_none() && record.headers.map(|one| one.key).eq([FILLER]))
     }
 
     /// Returns true if both have the same key, value and headers.

@@ -16,12 +16,18 @@ pub(crate) mod transactions;
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
+
+use verbatim_wire::topic_properties::REWRITE;
 
 pub use admission::{Admission, Refusal, Remote};
 
 /// The compacted topic with the state of all direct copies in a cluster. The consumer group of the mirrors has the same name,
 /// and their transactional ids begin with it.
 pub const STATE_TOPIC: &str = "__verbatim_direct";
+
+/// A mirror writes only while its view of the state topic is younger than this, so that it cannot miss a promotion.
+pub(crate) const WRITE_LEASE: Duration = Duration::from_secs(2);
 
 /// The options of a mirror that makes direct copies.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +51,12 @@ impl DirectConfig {
     /// Lets modules judge each batch before it is sent. Without them, a topic with a module is refused.
     pub fn set_admission(&mut self, admission: Arc<dyn Admission>) {
         self.admission = Some(Shared(Arc::new(AssertUnwindSafe(admission))));
+    }
+
+    /// Returns the module of a partition if it may change or drop records.
+    pub(crate) fn rewriting(&self, remote: Remote) -> Option<(&dyn Admission, Remote)> {
+        let may_rewrite = remote.properties.get(REWRITE).is_some_and(|value| value == "allow");
+        Some((self.admission().filter(|_| may_rewrite)?, remote))
     }
 
     pub(crate) fn admission(&self) -> Option<&dyn Admission> {

@@ -1,4 +1,5 @@
-//! Copies topics from any Kafka-compatible source into a Verbatim host, byte for byte.
+//! Copies topics from any Kafka-compatible source into a Verbatim host, byte for byte, or [directly](crate::direct) into any
+//! Kafka cluster. The rest of this page describes the former.
 //!
 //! The destination's log is the only checkpoint. A mirror stores no state of its own, so it can be stopped,
 //! killed and started anywhere at any time.
@@ -42,6 +43,7 @@
 //! first write. It re-creates a copy that is deleted while it is mirrored only in a Kafka cluster.
 
 mod aligning;
+mod audit;
 mod comparing;
 mod config;
 mod copying;
@@ -54,16 +56,19 @@ mod links;
 mod monitor;
 mod partition;
 mod peek;
+mod placing;
 mod plan;
 mod promoted;
 mod security;
 pub mod state;
 mod status;
 mod supervisor;
+mod survey;
 mod target;
 mod task;
 mod tombstones;
 mod topic;
+mod tries;
 mod trouble;
 
 use std::sync::Arc;

@@ -51,6 +51,12 @@ impl std::fmt::Display for Denied {
     }
 }
 
+impl Denied {
+    pub(crate) fn is_unauthorized(&self) -> bool {
+        matches!(self, Self::Refused { code, .. } if *code == ErrorCode::TopicAuthorizationFailed.number())
+    }
+}
+
 impl From<ClusterError> for Denied {
     fn from(error: ClusterError) -> Self {
         match error {

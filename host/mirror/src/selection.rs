@@ -12,13 +12,14 @@ use crate::inventory::{Inventory, Item, Kind, State};
 pub(crate) use patterns::{Patterns, as_written};
 
 /// The topics of brokers that they do not always mark as internal.
-const INTERNAL: [&str; 6] = [
+const INTERNAL: [&str; 7] = [
     "__cluster_metadata",
     "__consumer_offsets",
     "__remote_log_metadata",
     "__share_group_state",
     "__transaction_state",
     crate::HOSTS_TOPIC,
+    crate::direct::STATE_TOPIC,
 ];
 
 /// Patterns for topics. A pattern must match the whole name. If a single dot matches one in the name of an existing topic, it

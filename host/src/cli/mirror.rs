@@ -104,7 +104,7 @@ async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
         }
         None => None,
     };
-    let once = settings.config.once;
+    let (once, is_direct) = (settings.config.once, settings.config.target_config.direct().is_some());
     let target = Bootstrap {
         address: settings.config.target.bootstrap.join(","),
         security: settings.config.target.client.security.clone(),
@@ -127,6 +127,10 @@ async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
         return Ok(());
     }
     anyhow::ensure!(!is_interrupted, "stopped before all replicas were checked; run the command again");
+    if is_direct {
+        // The brokers have replicated each write before they acknowledged it.
+        return Ok(());
+    }
     tokio::select! {
         replicated = replicas::in_sync(&target, &snapshot) => replicated,
         name = signals.next() => anyhow::bail!("{name}: stopped before all replicas were in sync; see `verbatim cluster status`"),

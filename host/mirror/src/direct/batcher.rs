@@ -102,13 +102,16 @@ struct Queue {
     added: Notify,
 }
 
+/// The queues by broker.
+type Queues = HashMap<(i32, Kind), Arc<Queue>>;
+
 /// The requests to the leaders of one cluster. Dropping it abandons them.
 #[derive(Debug)]
 pub(crate) struct Batcher {
     cluster: Cluster,
     /// Number of connections to each broker for records.
     connections: usize,
-    queues: Mutex<(HashMap<(i32, Kind), Arc<Queue>>, JoinSet<()>)>,
+    queues: Mutex<(Queues, JoinSet<()>)>,
     /// The shortest time that a request has taken, in microseconds.
     round_trip: Arc<AtomicU64>,
 }
@@ -126,7 +129,9 @@ impl Batcher {
 
     /// Returns the distance of the cluster; zero until it has answered.
     pub(crate) fn round_trip(&self) -> Duration {
-        Some(self.round_trip.load(Ordering::Relaxed)).filter(|micros| *micros < u64::MAX).map_or(Duration::ZERO, Duration::from_micros)
+        Some(self.round_trip.load(Ordering::Relaxed))
+            .filter(|micros| *micros < u64::MAX)
+            .map_or(Duration::ZERO, Duration::from_micros)
     }
 
     /// Queues a request at once. It is not sent if the future is dropped before its turn.
@@ -187,7 +192,9 @@ impl Worker {
                     }
                 },
             };
-            let is_valid = |job: &Job| !job.answer.is_closed() && job.permit.as_ref().is_none_or(|permit| permit.is_valid());
+            let is_valid = |job: &Job| {
+                !job.answer.is_closed() && job.permit.as_ref().is_none_or(|permit| permit.is_valid())
+            };
             let (jobs, withheld): (Vec<_>, Vec<_>) = jobs.into_iter().partition(is_valid);
             fail(withheld, &Failure::Withheld);
             if jobs.is_empty() || self.exchange(&connection, jobs).await {
@@ -231,7 +238,8 @@ impl Queue {
             // Partitions that have just got their answers are about to add more.
             tokio::task::yield_now().await;
             let (taken, has_more) = {
-                let (mut jobs, mut bytes) = (self.jobs.lock().unwrap_or_else(PoisonError::into_inner), 0_usize);
+                let (mut jobs, mut bytes) =
+                    (self.jobs.lock().unwrap_or_else(PoisonError::into_inner), 0_usize);
                 let fitting = jobs.iter().take_while(|job| {
                     let before = bytes;
                     bytes = bytes.saturating_add(match &job.request {

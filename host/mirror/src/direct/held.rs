@@ -1,22 +1,30 @@
 //! The settings that a topic has while it is a direct copy. Its promotion replaces them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::records::{Fillers, Settings};
-use crate::cluster::TopicSettings;
+use verbatim_batch::HEADER_LEN;
+use verbatim_wire::exact_producer::SourcePosition;
+use verbatim_wire::topic_properties::REPORT;
+
+use super::Remote;
+use super::records::{Claim, Fillers, Settings};
+use crate::cluster::{Partition, TopicSettings};
 use crate::settings::{Change, is_same};
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
-pub(crate) const MESSAGE_BYTES: &str = "max.message.bytes";
+const MESSAGE_BYTES: &str = "max.message.bytes";
 pub(crate) const SEGMENT_BYTES: &str = "segment.bytes";
-pub(crate) const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const AFTER_MAX: &str = "message.timestamp.after.max.ms";
 const TOMBSTONES: &str = "delete.retention.ms";
 const UNLIMITED: &str = "9223372036854775807";
 
 /// The values without which the target would change or refuse timestamps. Kafka 4 lacks the last setting.
-pub(crate) const ESSENTIAL: [(&str, &str); 4] = [
-    ("message.timestamp.type", "CreateTime"),
-    ("message.timestamp.after.max.ms", UNLIMITED),
+const TIMESTAMPS: [(&str, &str); 4] = [
+    (TIMESTAMP_TYPE, "CreateTime"),
+    (AFTER_MAX, UNLIMITED),
     ("message.timestamp.before.max.ms", UNLIMITED),
     ("message.timestamp.difference.max.ms", UNLIMITED),
 ];
@@ -39,12 +47,14 @@ const ROLLING: (&str, &str) = ("segment.ms", "1");
 /// The source may have accepted larger batches than it does now, and another compression may need more bytes.
 const MESSAGE_BYTES_MIN: i64 = 8 << 20;
 const MESSAGE_BYTES_MORE: i64 = 64 << 10;
+/// The size of merged records, below the default size of a consumer's fetch.
+const MERGED_BYTES: usize = 1_000_000;
 /// The source's tombstones must outlast the cleaning of fillers.
 const TOMBSTONES_MIN_MS: i64 = 86_400_000;
 
 /// Returns the names of all settings that may be held.
 fn names() -> impl Iterator<Item = &'static str> {
-    let fixed = [&ESSENTIAL[..], &ALWAYS, &COMPACTED, &CLEANING].concat().into_iter().map(|(name, _)| name);
+    let fixed = [&TIMESTAMPS[..], &ALWAYS, &COMPACTED, &CLEANING].concat().into_iter().map(|(name, _)| name);
     fixed.chain([MESSAGE_BYTES, TOMBSTONES])
 }
 
@@ -62,6 +72,12 @@ impl Settings {
         self.value(name)?.trim().parse().ok()
     }
 
+    /// Returns the properties of modules.
+    pub(crate) fn properties(&self) -> Arc<BTreeMap<String, String>> {
+        let own = self.overrides.iter().filter(|(name, _)| !is_held(name) && *name != REPORT);
+        Arc::new(own.map(|(name, value)| (name.clone(), value.clone())).collect())
+    }
+
     pub(crate) fn is_compacted(&self) -> bool {
         self.value(CLEANUP_POLICY).is_some_and(|policies| policies.contains("compact"))
     }
@@ -73,7 +89,7 @@ impl Settings {
 
     /// Returns the changes that give it the settings of a copy whose partitions have these fillers.
     pub(crate) fn to_hold(&self, real: &TopicSettings, fillers: &[Fillers]) -> Vec<Change> {
-        let mut held = [ESSENTIAL, ALWAYS].concat();
+        let mut held = [TIMESTAMPS, ALWAYS].concat();
         held.extend(COMPACTED.into_iter().filter(|_| self.is_compacted()));
         let is_cleaning = fillers.contains(&Fillers::Cleaning);
         held.extend(CLEANING.into_iter().filter(|_| is_cleaning));
@@ -102,7 +118,58 @@ impl Settings {
     }
 }
 
-/// Returns the essential values that a topic with these settings lacks.
-pub(crate) fn lacking(real: &TopicSettings) -> impl Iterator<Item = (&'static str, &'static str)> {
-    ESSENTIAL.into_iter().filter(|(name, wanted)| real.value(name).is_some_and(|value| value != *wanted))
+/// Returns the values that a new topic with these settings needs even if the target never changes a setting. The limit of future
+/// timestamps is not among them, because the source has applied it.
+pub(crate) fn lacking(real: &TopicSettings) -> Vec<(&'static str, &'static str)> {
+    let is_lacking = |(name, wanted): &(&str, &str)| {
+        *name != AFTER_MAX && real.value(name).is_some_and(|value| value != *wanted)
+    };
+    TIMESTAMPS.into_iter().filter(is_lacking).collect()
+}
+
+/// A copy with the settings that its target has accepted.
+#[derive(Debug)]
+pub(crate) struct Held {
+    pub(crate) claim: Claim,
+    /// The properties of modules.
+    pub(crate) properties: Arc<BTreeMap<String, String>>,
+    is_compacted: bool,
+    /// True if the target compacts the topic, or deletes its old records, on its own.
+    pub(crate) is_cleaned: bool,
+    pub(crate) has_retention: bool,
+    /// True if the cleanup policy permits DeleteRecords, and if it does so only until the promotion.
+    pub(crate) may_delete: bool,
+    pub(crate) is_held: bool,
+    /// The largest batch that the topic accepts, and the largest one that the mirror builds. A replica that is added after
+    /// the promotion must be able to store that.
+    pub(crate) pass_max: usize,
+    pub(crate) merge_max: usize,
+}
+
+impl Held {
+    pub(crate) fn new(claim: Claim, settings: &Settings, real: &TopicSettings) -> Self {
+        let policy = real.value(CLEANUP_POLICY).unwrap_or("delete");
+        let may_delete = policy.contains("delete");
+        let size = |value: Option<&str>| value.and_then(|value| value.parse().ok()).unwrap_or(usize::MAX);
+        let pass_max = size(real.value(MESSAGE_BYTES)).min(size(real.value(SEGMENT_BYTES)));
+        let promoted_max = size(settings.value(MESSAGE_BYTES)).min(size(settings.value(SEGMENT_BYTES)));
+        Self {
+            claim,
+            properties: settings.properties(),
+            is_compacted: settings.is_compacted(),
+            is_cleaned: policy.contains("compact"),
+            has_retention: may_delete
+                && RETENTION.iter().any(|name| real.value(name).is_some_and(|value| value != "-1")),
+            may_delete,
+            is_held: settings.value(CLEANUP_POLICY).is_some_and(|promoted| !is_same(promoted, policy)),
+            pass_max,
+            merge_max: pass_max.min(promoted_max).saturating_sub(HEADER_LEN).min(MERGED_BYTES),
+        }
+    }
+
+    /// Describes a partition of the copy for a module.
+    pub(crate) fn remote(&self, partition: &Partition, end: i64, source: SourcePosition) -> Remote {
+        let (properties, is_compacted) = (Arc::clone(&self.properties), self.is_compacted);
+        Remote { properties, is_compacted, end, source, ..Remote::new(partition.clone(), self.claim.copy_id) }
+    }
 }

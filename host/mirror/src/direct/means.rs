@@ -94,7 +94,8 @@ impl Cost {
 impl std::fmt::Display for Cost {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let units = [(1_000_000_000, "GB"), (1_000_000, "MB"), (1_000, "kB")];
-        let (size, unit) = units.into_iter().find(|(size, _)| self.bytes / 10 >= *size).unwrap_or((1, "bytes"));
+        let (size, unit) =
+            units.into_iter().find(|(size, _)| self.bytes / 10 >= *size).unwrap_or((1, "bytes"));
         let seconds = self.time.as_secs().saturating_add(1);
         let rounded = [3_600, 60, 1].into_iter().find(|unit| seconds / 10 >= *unit).unwrap_or(1);
         let time = humantime::format_duration(Duration::from_secs(seconds - seconds % rounded));
@@ -118,22 +119,26 @@ pub(crate) async fn probe(
         false => cluster.partition(&scratch, true).await?.leader,
     };
     // The broker checks the permission before it finds that there is no such partition.
-    let nowhere = Led { partition: Arc::new(Partition { index: i32::MAX, ..scratch.clone() }), node, epoch: -1 };
-    let no_markers = match batcher.send(&nowhere, Request::Markers { producer: 0, generation: 0, count: 1 }, None).await {
-        Err(Failure::Refused { code, .. }) if is_missing(code) => return Ok(Ok(Means::Markers)),
-        Err(refusal @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => refusal.to_string(),
-        Err(Failure::NotSent(ClusterError::Unsupported(_))) => "not supported".to_owned(),
-        Err(Failure::NotSent(error)) => return Err(error),
-        // Some services close the connection instead of answering.
-        other => other.map_or_else(|failure| failure.to_string(), |_| "an unexpected answer".to_owned()),
-    };
+    let nowhere =
+        Led { partition: Arc::new(Partition { index: i32::MAX, ..scratch.clone() }), node, epoch: -1 };
+    let no_markers =
+        match batcher.send(&nowhere, Request::Markers { producer: 0, generation: 0, count: 1 }, None).await {
+            Err(Failure::Refused { code, .. }) if is_missing(code) => return Ok(Ok(Means::Markers)),
+            Err(refusal @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => refusal.to_string(),
+            Err(Failure::NotSent(ClusterError::Unsupported(_))) => "not supported".to_owned(),
+            Err(Failure::NotSent(error)) => return Err(error),
+            // Some services close the connection instead of answering.
+            other => other.map_or_else(|failure| failure.to_string(), |_| "an unexpected answer".to_owned()),
+        };
     let no_transactions = match measure((cluster, coordinators), (&scratch, node), only_ask).await {
         Ok(1) => return Ok(Ok(Means::Transactions)),
         Ok(offsets) => format!("a transaction takes {offsets} offsets instead of 1"),
         Err(error @ ClusterError::Refused { code, .. }) if FORBIDDEN.contains(&code) => error.to_string(),
         Err(error) => return Err(error),
     };
-    Ok(Err(format!("it refuses markers (WriteTxnMarkers: {no_markers}) and empty transactions ({no_transactions})")))
+    Ok(Err(format!(
+        "it refuses markers (WriteTxnMarkers: {no_markers}) and empty transactions ({no_transactions})"
+    )))
 }
 
 /// Returns the number of offsets that an empty transaction takes.
@@ -143,7 +148,11 @@ async fn measure(
     only_ask: bool,
 ) -> Result<i64, ClusterError> {
     let transactor = coordinators.init(node, &format!("probe.{}", uuid::Uuid::new_v4())).await?;
-    let end = async || Ok::<_, ClusterError>(cluster.list_offset(scratch, At::Latest, false).await?.map_or(0, |end| end.offset));
+    let end = async || {
+        Ok::<_, ClusterError>(
+            cluster.list_offset(scratch, At::Latest, false).await?.map_or(0, |end| end.offset),
+        )
+    };
     let mut taken = 1;
     for _ in 0..if only_ask { 0 } else { MEASUREMENTS } {
         let before = end().await?;
@@ -158,5 +167,7 @@ async fn measure(
 }
 
 fn is_missing(code: i16) -> bool {
-    [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeaderOrFollower].iter().any(|known| known.number() == code)
+    [ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeaderOrFollower]
+        .iter()
+        .any(|known| known.number() == code)
 }

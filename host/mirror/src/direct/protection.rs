@@ -242,13 +242,7 @@ fn put<'a>(
 /// Returns the owner of a topic's records. ACLs outlive a deleted topic, so they belong to its name and not to one copy.
 fn owner(topic: &str) -> Claim {
     let nil = Uuid::nil();
-    Claim {
-        topic: format!("{topic}:acls"),
-        copy_id: nil,
-        topic_id: nil,
-        source_topic_id: nil,
-        is_created: false,
-    }
+    Claim { topic: format!("{topic}:acls"), copy_id: nil, topic_id: nil, source_topic_id: nil }
 }
 
 fn new_number() -> i32 {

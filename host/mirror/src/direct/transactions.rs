@@ -11,8 +11,8 @@ use verbatim_wire::client::{ClientError, Connection};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use verbatim_wire::messages::{
-    AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProducerId, TopicName,
-    TransactionalId,
+    AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProducerId,
+    TopicName, TransactionalId,
 };
 
 use super::STATE_TOPIC;
@@ -64,7 +64,11 @@ impl Coordinators {
         let found = self.until_free("FindCoordinator", node, |connection| {
             let find = &find;
             async move {
-                let version = connection.versions().highest(ApiKey::FindCoordinator, FIND_VERSIONS.0, FIND_VERSIONS.1)?;
+                let version = connection.versions().highest(
+                    ApiKey::FindCoordinator,
+                    FIND_VERSIONS.0,
+                    FIND_VERSIONS.1,
+                )?;
                 connection.send(version, find).await.map(|answer| (answer.error_code, answer.node_id.0))
             }
         });
@@ -73,7 +77,10 @@ impl Coordinators {
             .with_transactional_id(Some(id.clone()))
             .with_transaction_timeout_ms(TIMEOUT_MS);
         let init = self.until_free("InitProducerId", node, |connection| async move {
-            connection.call(request).await.map(|answer| (answer.error_code, (answer.producer_id, answer.producer_epoch)))
+            connection
+                .call(request)
+                .await
+                .map(|answer| (answer.error_code, (answer.producer_id, answer.producer_epoch)))
         });
         let (producer, epoch) = init.await?;
         Ok(Transactor { id, node, producer, epoch })
@@ -92,7 +99,8 @@ impl Coordinators {
             .with_v3_and_below_topics(vec![topic]);
         self.until_free("AddPartitionsToTxn", by.node, |connection| async move {
             let answer = connection.add_partitions_to_txn(add).await?;
-            let mut results = answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+            let mut results =
+                answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
             Ok((results.next().map_or(NOT_ANSWERED, |result| result.partition_error_code), ()))
         })
         .await?;
@@ -103,7 +111,9 @@ impl Coordinators {
             .with_committed(true);
         // The coordinator answers before it writes the marker, and is busy for a repeated request until it has.
         for _ in 0..2 {
-            let ask = |connection: Arc<Connection>| async move { Ok((connection.end_txn(end).await?.error_code, ())) };
+            let ask = |connection: Arc<Connection>| async move {
+                Ok((connection.end_txn(end).await?.error_code, ()))
+            };
             self.until_free("EndTxn", by.node, ask).await?;
         }
         Ok(())
@@ -137,7 +147,9 @@ impl Coordinators {
 
     fn slot(&self, node: i32) -> Slot {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
-        Arc::clone(self.connections.lock().unwrap_or_else(PoisonError::into_inner).entry((node, turn)).or_default())
+        Arc::clone(
+            self.connections.lock().unwrap_or_else(PoisonError::into_inner).entry((node, turn)).or_default(),
+        )
     }
 
     async fn connection(&self, node: i32, slot: &Slot) -> Result<Arc<Connection>, ClusterError> {

@@ -8,14 +8,13 @@ use verbatim_wire::exact_producer::{
 use verbatim_wire::tag::EpochEntry;
 
 use super::comparing::{Copied, compare};
-use super::config::{OnDataLost, OnDivergence};
+use super::config::OnDivergence;
 use super::peek::{batch_at, offset, question};
-use super::state::Skipped;
 use super::task::Task;
 use super::tombstones::Tombstones;
 use super::trouble::{Halt, Side, Trouble};
 use super::{left_out, lineage};
-use crate::cluster::{At, ClusterError};
+use crate::cluster::At;
 
 /// The position at which a copy continues.
 #[derive(Debug)]
@@ -126,7 +125,7 @@ async fn resume(
     let Logs { copy, source, log_start } = logs;
     let never_written = copy.end == 0 && copy.last_epoch < 0;
     if log_start > copy.end && !never_written {
-        data_lost(task, copy.end, log_start)?;
+        task.data_lost(copy.end, log_start)?;
     }
     let epoch_before = epoch_of(same(task, copy, source.start).await?);
     if epoch_before < copy.last_epoch && begins_later(task, logs).await? {
@@ -156,20 +155,6 @@ pub(super) async fn same(
     let last = entry_before(task, copy).await?;
     compare(task, Copied { start: copy.start.max(source_start), end: copy.end, last }).await?;
     Ok(last)
-}
-
-fn data_lost(task: &Task, end: i64, source_start: i64) -> Result<(), Trouble> {
-    let halt = Halt::data_lost(end, source_start);
-    match task.links.config.on_data_lost {
-        OnDataLost::Stop => Err(Trouble::Halt(halt)),
-        OnDataLost::Skip => {
-            let text =
-                format!("partition {}: offsets {end} to {source_start} are skipped", task.partition.index);
-            task.links.board.note(&task.topic.name, text);
-            task.cell.skipped(Skipped { from: end, to: source_start, reason: halt.reason });
-            Ok(())
-        }
-    }
 }
 
 /// Returns true if the copy's last leader epoch, which has no data, begins at a larger offset at the source.
@@ -220,7 +205,7 @@ async fn cut_without_data(
 ) -> Result<Trouble, Trouble> {
     let (keeper, topic) = (task.links.keeper(), &task.topic);
     // Other partitions may still need the permission, so only one at a time changes it.
-    let _turn = task.topic.rewinding.lock().await;
+    let _turn = task.topic.changing.lock().await;
     let restores = keeper.allow_rewind(topic).await?;
     let done = cut(task, writer, logs, (to, to)).await;
     if let Some(restores) = restores {
@@ -270,16 +255,7 @@ pub(super) async fn copy_state(task: &Task, found: Found) -> Result<CopyState, T
 
 async fn source_state(task: &Task, again: bool) -> Result<SourcePosition, Trouble> {
     let source = &task.links.source;
-    let info = match source.partition(&task.partition, again).await {
-        Ok(info) => info,
-        Err(error @ ClusterError::Unknown(_)) => {
-            return Err(task.gone(error.to_string().into(), false).await);
-        }
-        Err(error) => return Err(Trouble::of_cluster(Side::Source, &error)),
-    };
-    if task.topic.is_other(info.topic_id) {
-        return Err(Trouble::Halt(Halt::recreated(task.topic.id, info.topic_id)));
-    }
+    let info = task.source_leader(again).await?;
     let start = offset(Side::Source, source, &task.partition, At::Earliest).await?;
     let end = offset(Side::Source, source, &task.partition, At::Latest).await?;
     let source = SourcePosition { start, end: end.max(start), epoch: info.leader_epoch };

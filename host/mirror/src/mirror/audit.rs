@@ -70,11 +70,15 @@ impl Audit<'_> {
                 Some(Entry::Batch(batch)) => (batch.end(), batch.header.record_count > 0),
                 None => (i64::MAX, false),
             };
-            let begins = if let Some(Entry::Batch(batch)) = &entry { batch.header.base_offset } else { reached };
+            let begins =
+                if let Some(Entry::Batch(batch)) = &entry { batch.header.base_offset } else { reached };
             while let Some(lacking) = next.take_if(|next| next.offset < reached) {
                 let may_be_cleaned = self.is_compacted && !(is_taken && lacking.offset >= begins);
                 if !may_be_cleaned && !self.is_dropped(&theirs, lacking.offset).await? {
-                    let text = format!("the source has a record at offset {}, which the copy has used up", lacking.offset);
+                    let text = format!(
+                        "the source has a record at offset {}, which the copy has used up",
+                        lacking.offset
+                    );
                     return Ok(Audited { difference: Some((lacking.offset, text)), ..found });
                 }
                 next = theirs.record().await?;
@@ -100,8 +104,15 @@ impl Audit<'_> {
         if header.attributes.is_control() {
             return None;
         } else if self.producer.is_some_and(|producer| producer != header.producer_id) {
-            let who = if header.has_producer() { format!(" with producer id {}", header.producer_id) } else { String::new() };
-            return Some(format!("another client{who} has written to the copy at offset {}", header.base_offset));
+            let who = if header.has_producer() {
+                format!(" with producer id {}", header.producer_id)
+            } else {
+                String::new()
+            };
+            return Some(format!(
+                "another client{who} has written to the copy at offset {}",
+                header.base_offset
+            ));
         }
         found.sequence = Some(header.last_sequence().checked_add(1).unwrap_or(0));
         None
@@ -110,7 +121,10 @@ impl Audit<'_> {
     fn check_record(&self, ours: &Visible, theirs: Option<&Visible>, found: &mut Audited) -> Option<String> {
         let offset = ours.offset;
         match theirs {
-            Some(theirs) if ours.timestamp == theirs.timestamp && (self.rewriting.is_some() || ours.has_contents_of(theirs)) => {
+            Some(theirs)
+                if ours.timestamp == theirs.timestamp
+                    && (self.rewriting.is_some() || ours.has_contents_of(theirs)) =>
+            {
                 found.has_match = true;
             }
             Some(_) => return Some(format!("source and copy have different records at offset {offset}")),
@@ -119,7 +133,11 @@ impl Audit<'_> {
                 return None;
             }
             None if self.is_compacted && offset < self.stable.end => {}
-            None => return Some(format!("the copy has a record at offset {offset}, which the source does not have")),
+            None => {
+                return Some(format!(
+                    "the copy has a record at offset {offset}, which the source does not have"
+                ));
+            }
         }
         found.first_record.get_or_insert(offset);
         found.last_record = Some(offset);
@@ -128,7 +146,9 @@ impl Audit<'_> {
 
     /// Returns true if the module drops the record at this offset, which is in the current batch of `theirs`.
     async fn is_dropped(&self, theirs: &Entries<'_>, offset: i64) -> Result<bool, Trouble> {
-        let (Some((admission, remote)), Some((batch, _))) = (&self.rewriting, &theirs.open) else { return Ok(false) };
+        let (Some((admission, remote)), Some((batch, _))) = (&self.rewriting, &theirs.open) else {
+            return Ok(false);
+        };
         let whole = assemble(&batch.header, &batch.payload).map_err(|error| unreadable(error.to_string()))?;
         let remote = Remote { end: batch.header.base_offset, ..remote.clone() };
         for judged in committed::batches(&admission.judge(&remote, whole.into()).await?, &[]) {
@@ -143,7 +163,12 @@ impl Audit<'_> {
 }
 
 impl<'a> Entries<'a> {
-    fn new(side: Side, (cluster, partition): (&'a Cluster, &'a Partition), range: Range<i64>, from: i64) -> Self {
+    fn new(
+        side: Side,
+        (cluster, partition): (&'a Cluster, &'a Partition),
+        range: Range<i64>,
+        from: i64,
+    ) -> Self {
         Self { side, partition, scan: Scan::new(cluster, partition, range.clone()), range, open: None, from }
     }
 
@@ -154,9 +179,14 @@ impl<'a> Entries<'a> {
                 return Ok(Some(Entry::Record(record)));
             }
         }
-        let next = self.scan.next().await.map_err(|stop| Trouble::of_stop(self.side, self.partition, stop))?;
+        let next =
+            self.scan.next().await.map_err(|stop| Trouble::of_stop(self.side, self.partition, stop))?;
         let Some(batch) = next else { return Ok(None) };
-        self.open = (batch.end() > self.from).then(|| batch.records()).transpose().map_err(unreadable)?.map(|records| (batch.clone(), records));
+        self.open = (batch.end() > self.from)
+            .then(|| batch.records())
+            .transpose()
+            .map_err(unreadable)?
+            .map(|records| (batch.clone(), records));
         Ok(Some(Entry::Batch(batch)))
     }
 
@@ -172,9 +202,16 @@ impl<'a> Entries<'a> {
 }
 
 /// Returns the offsets of a log below its last stable offset.
-pub(super) async fn stable(side: Side, cluster: &Cluster, partition: &Partition) -> Result<Range<i64>, Trouble> {
+pub(super) async fn stable(
+    side: Side,
+    cluster: &Cluster,
+    partition: &Partition,
+) -> Result<Range<i64>, Trouble> {
     let start = offset(side, cluster, partition, At::Earliest).await?;
-    let end = cluster.list_offset(partition, At::Latest, true).await.map_err(|error| Trouble::of_cluster(side, &error))?;
+    let end = cluster
+        .list_offset(partition, At::Latest, true)
+        .await
+        .map_err(|error| Trouble::of_cluster(side, &error))?;
     let end = end.ok_or_else(|| Trouble::Pass(format!("{partition}: no last stable offset").into()))?;
     Ok(start..end.offset.max(start))
 }

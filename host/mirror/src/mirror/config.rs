@@ -23,7 +23,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(15);
 pub struct MirrorConfig {
     /// The source.
     pub source: ClusterConfig,
-    /// The destination, a Verbatim host.
+    /// The destination: a Verbatim host, or any Kafka cluster for [direct copies](TargetConfig::set_direct).
     pub target: ClusterConfig,
     /// Mirrors the topics that these patterns [select](Selection).
     pub topics: Vec<Regex>,
@@ -69,7 +69,10 @@ pub struct MirrorConfig {
 impl MirrorConfig {
     /// Returns clients for source and destination.
     pub(super) fn clusters(&self) -> (Cluster, Cluster) {
-        (Cluster::new(self.source.clone()), Cluster::new(self.hosts()))
+        match self.target_config.direct {
+            Some(_) => (Cluster::converting(self.source.clone()), Cluster::new(self.target.clone())),
+            None => (Cluster::new(self.source.clone()), Cluster::new(self.hosts())),
+        }
     }
 
     /// Returns the configuration for requests to the destination.

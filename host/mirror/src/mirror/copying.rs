@@ -15,7 +15,7 @@ use verbatim_wire::exact_producer::{ExactError, ExactPartition, Found, Receipt, 
 use super::aligning::{self, Aligned};
 use super::state::State;
 use super::task::Task;
-use super::tombstones::Tombstones;
+use super::tries::Tries;
 use super::trouble::{Halt, Side, Trouble};
 use super::{left_out, lineage};
 use crate::cluster::{At, ClusterError};
@@ -30,23 +30,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const SILENT_MAX: Duration = Duration::from_secs(5);
 /// Heartbeats are sent at multiples of this interval, so that those of many partitions share requests.
 const BEAT: Duration = Duration::from_millis(250);
-/// Number of consecutive damaged batches after which the source is assumed to store them.
-const DAMAGED_MAX: u32 = 3;
 
 /// The pause before batches above the high watermark are fetched again.
 const BEYOND_PAUSE: Duration = Duration::from_millis(10);
-
-/// The state that a task keeps between attempts.
-#[derive(Debug)]
-pub(super) struct Tries {
-    /// The copy's end has moved in this attempt.
-    pub(super) progress: bool,
-    /// Number of consecutive damaged batches.
-    pub(super) damaged: u32,
-    /// True after the first attempt.
-    pub(super) again: bool,
-    pub(super) tombstones: Tombstones,
-}
 
 /// The state of copying one partition.
 pub(super) struct Copying<'a> {
@@ -325,30 +311,13 @@ impl<'a> Copying<'a> {
         Err(match stop {
             Stop::NewEpoch { .. } => return self.new_epoch().await,
             Stop::Interrupted => return self.compare().await,
-            Stop::Diverging { epoch, end } => {
-                let text = format!("the source's epoch {epoch} ends at {end}, below the current position");
-                Trouble::Realign(text)
-            }
-            Stop::OutOfRange => Trouble::Realign(format!("the source has no offset {}", self.end)),
-            Stop::Gone(said) => task.gone(said.into(), true).await,
             _ if stop.is_old_format() => {
                 let (from, end) = (self.place().offset, self.source.map_or(0, |source| source.end));
                 // The copy deletes everything below the start that it is sent.
                 let is_empty = self.empty || self.reported.is_some_and(|source| source.start >= self.end);
                 left_out::met(task, from..end.max(from.saturating_add(1)), is_empty).await
             }
-            Stop::Corrupt(offset) => {
-                self.tries.damaged = self.tries.damaged.saturating_add(1);
-                if self.tries.damaged >= DAMAGED_MAX {
-                    return Err(Trouble::Halt(Halt::corrupt(&task.partition, offset)));
-                }
-                let text = format!("the source sent a damaged batch at or after offset {offset}");
-                Trouble::Pass(text.into())
-            }
-            Stop::Failed(error) => match Trouble::of_cluster(Side::Source, &error) {
-                Trouble::Pass(pass) => task.gone(pass, false).await,
-                trouble => trouble,
-            },
+            stop => self.tries.stopped(task, stop, self.end).await,
         })
     }
 

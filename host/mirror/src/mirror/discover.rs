@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::config::MirrorConfig;
 use super::error::MirrorError;
+use super::target::Target;
 use crate::cluster::{Cluster, TopicInfo, Topics};
 use crate::identity;
 use crate::inventory::{Item, Kind, State};
@@ -30,13 +31,13 @@ pub(super) struct Discovered {
 pub(super) async fn discover(
     config: &MirrorConfig,
     selection: &Selection,
-    (source, target): (&Cluster, &Cluster),
+    (source, target, admin): (&Cluster, &Cluster, &Target),
     is_known: impl Fn(&str) -> bool,
 ) -> Result<Discovered, MirrorError> {
     let all = source.topics(Topics::All).await.map_err(MirrorError::Source)?;
     let selected = selection.select(all.iter().map(|topic| (topic.name.as_str(), topic.internal)));
     let names: BTreeSet<String> = all.iter().map(|topic| topic.name.clone()).collect();
-    let mut items = hidden(config, selection, (source, target), &names).await?;
+    let mut items = hidden(config, selection, (source, target, admin), &names).await?;
     items.extend(unmatched(Kind::Topic, &selected.unmatched, &items, NO_TOPIC));
     items.extend(selected.excluded.items.into_iter().filter(|item| !is_known(&item.name)));
     items.extend(selected.paused.iter().map(|name| Item::topic(name, State::Paused)));
@@ -50,7 +51,7 @@ pub(super) async fn discover(
 async fn hidden(
     config: &MirrorConfig,
     selection: &Selection,
-    (source, target): (&Cluster, &Cluster),
+    (source, target, admin): (&Cluster, &Cluster, &Target),
     listed: &BTreeSet<String>,
 ) -> Result<Vec<Item>, MirrorError> {
     let there = target.topics(Topics::All).await.map_err(MirrorError::Target)?;
@@ -58,7 +59,7 @@ async fn hidden(
         !listed.contains(*name) && selection.may_select(name) && config.rename.target_name(name) == *name
     };
     let there: Vec<&str> = there.iter().map(|topic| topic.name.as_str()).filter(may_be_copy).collect();
-    let there = target.settings(None, &there).await.map_err(MirrorError::Target)?;
+    let there = admin.settings(&there).await.map_err(MirrorError::Target)?;
     let copies =
         there.into_iter().filter(|(_, found)| found.as_ref().is_ok_and(is_copy)).map(|(name, _)| name);
     selection

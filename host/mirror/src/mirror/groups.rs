@@ -54,6 +54,8 @@ struct Groups {
     retention: Retention,
     /// The patterns that no round has matched.
     never_matched: Option<Vec<String>>,
+    /// True for direct copies. A consumer would take a leader epoch of the source for a truncation there.
+    drops_epochs: bool,
 }
 
 impl Carrier {
@@ -158,13 +160,17 @@ impl Groups {
             memories: BTreeMap::new(),
             retention: Retention::default(),
             never_matched: None,
+            drops_epochs: config.target_config.direct().is_some(),
         }
     }
 
     async fn read(&mut self) -> AtSource {
         let known: BTreeSet<String> = self.memories.keys().cloned().collect();
-        let source =
+        let mut source =
             AtSource::read(&self.source, &Listing::of(&self.target).await, &self.patterns, &known).await;
+        for found in source.groups.values_mut().flatten().filter(|_| self.drops_epochs) {
+            found.offsets.values_mut().for_each(|commit| commit.leader_epoch = -1);
+        }
         for (group, found) in &source.groups {
             match found {
                 Ok(found) if found.offsets.is_empty() && !known.contains(group) => {}

@@ -10,13 +10,17 @@ use std::slice::from_ref;
 use verbatim_batch::{Header, frames};
 use verbatim_wire::topic_properties::REPORT;
 
+use super::audit::{Audit, stable};
 use super::comparing::difference;
 use super::peek::{batch_at, batches_from, offset, question, read};
-use super::target::{Keeper, count};
+use super::target::{Direct, Keeper, count, of_target};
 use super::task::Task;
 use super::topic::Topic;
 use super::trouble::{Halt, Side, Trouble};
 use crate::cluster::{At, Cluster, Partition, TopicSettings, Topics};
+use crate::direct::Remote;
+use crate::direct::claims::Claims;
+use crate::direct::records::{Checkpoint, Settings};
 use crate::inventory::{Inventory, Kind};
 
 /// The source, and the access to the copies.
@@ -109,7 +113,12 @@ pub(super) async fn is_recognized(sides: Sides<'_>, topic: &Topic) -> Result<boo
     };
     let mut is_empty = true;
     for index in 0..copied {
-        is_empty &= if index < present {
+        is_empty &= if let Some(direct) = keeper.admin.direct() {
+            match direct_evidence(source, direct, topic, (index, index < present)).await? {
+                Evidence::Same => return Ok(true),
+                other => other == Evidence::Empty,
+            }
+        } else if index < present {
             match evidence(sides, topic, index).await? {
                 Evidence::Same => return Ok(true),
                 other => other == Evidence::Empty,
@@ -176,6 +185,46 @@ async fn evidence(sides: Sides<'_>, topic: &Topic, index: i32) -> Result<Evidenc
         return Err(replaced(topic, &finding));
     }
     Ok(if theirs.start >= ours.end { Evidence::Deleted } else { Evidence::Unmatched })
+}
+
+/// Does the same for a direct copy, by the last record of its checkpoint. The source may lack the partition.
+async fn direct_evidence(
+    source: &Cluster,
+    direct: &Direct,
+    topic: &Topic,
+    (index, is_present): (i32, bool),
+) -> Result<Evidence, Trouble> {
+    let (Claims { cluster: target, store }, [partition, copy]) = (&direct.claims, partitions(topic, index));
+    let Some(claim) = store.claim(&topic.copy).map_err(of_target)? else { return Ok(Evidence::Empty) };
+    let checkpoint = store.get::<Checkpoint>(&claim, Some(index)).map_err(of_target)?;
+    let Some(last) = checkpoint.and_then(|checkpoint| checkpoint.last_record) else {
+        return Ok(Evidence::Empty);
+    };
+    if !is_present || !bounds(Side::Target, target, &copy).await?.contains(&last) {
+        return Ok(Evidence::Unmatched);
+    }
+    let stable = stable(Side::Source, source, &partition).await?;
+    let is_compacted = topic.tombstone_retention().is_some();
+    let settings: Settings = store.get(&claim, None).map_err(of_target)?.unwrap_or_default();
+    let remote = Remote {
+        properties: settings.properties(),
+        is_compacted,
+        ..Remote::new(copy.clone(), claim.copy_id)
+    };
+    let rewriting = direct.config.rewriting(remote);
+    let audit = Audit {
+        source: (source, &partition),
+        copy: (target, &copy),
+        stable,
+        is_compacted,
+        rewriting,
+        producer: None,
+    };
+    let found = audit.compare(last..last.saturating_add(1)).await?;
+    match found.difference {
+        Some((_, difference)) => Err(replaced(topic, &format!("in partition {index}, {difference}"))),
+        None => Ok(if found.has_match { Evidence::Same } else { Evidence::Unmatched }),
+    }
 }
 
 /// Returns true if the copy has the source's first batch in this range.

@@ -8,7 +8,7 @@ use verbatim_wire::exact_producer::Config;
 
 use super::config::MirrorConfig;
 use super::status::Board;
-use super::target::{Admin, Copies, Keeper, Writers};
+use super::target::{Copies, Keeper, Target, Writers};
 use crate::cluster::Cluster;
 use crate::fetch::{FetchConfig, Fetcher};
 
@@ -29,10 +29,10 @@ pub(super) struct Links {
     pub(super) config: MirrorConfig,
     pub(super) source: Cluster,
     pub(super) target: Cluster,
-    pub(super) admin: Admin,
+    pub(super) admin: Target,
     /// Reads from the source.
     pub(super) from: Fetcher,
-    /// Writes to the copies.
+    /// Writes to exact copies.
     pub(super) to: Vec<Writers>,
     pub(super) board: Board,
     copies: Copies,
@@ -67,13 +67,14 @@ impl Links {
                 ..Config::new("")
             })
         };
-        // Changes may take long.
-        let mut changes = config.hosts();
-        changes.client.answer_max = config.target.client.answer_max;
+        let (from, to) = match config.target_config.direct() {
+            Some(_) => (Fetcher::start_committed(source.clone(), fetch), Vec::new()),
+            None => (Fetcher::start(source.clone(), fetch), (0..connections).map(|_| producer()).collect()),
+        };
         Self {
-            from: Fetcher::start(source.clone(), fetch),
-            to: (0..connections).map(|_| producer()).collect(),
-            admin: Admin::new(changes),
+            from,
+            to,
+            admin: Target::new(&config, (&source, &target)),
             copies: Copies::default(),
             aligning: Semaphore::new(ALIGNING_MAX),
             begun: Instant::now(),

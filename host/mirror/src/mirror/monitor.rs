@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::links::Links;
 use super::status::Problems;
+use crate::direct::WRITE_LEASE;
 
 /// The interval between two checks for problems. Those that disappear within it are not reported.
 const PROBLEMS_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,8 +21,18 @@ pub(super) fn start(links: &Arc<Links>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(contact::watch(Arc::clone(links)));
     tasks.spawn(sizes::watch(Arc::clone(links)));
+    tasks.spawn(follow_state(Arc::clone(links)));
     tasks.spawn(report_problems(Arc::clone(links)));
     tasks
+}
+
+/// Keeps the view of the state topic of direct copies current.
+async fn follow_state(links: Arc<Links>) {
+    while let Some(direct) = links.admin.direct() {
+        sleep(WRITE_LEASE / 4).await;
+        // A partition that needs a newer view reports the error.
+        let _ = direct.claims.store.sync().await;
+    }
 }
 
 async fn report_problems(links: Arc<Links>) {

@@ -17,13 +17,15 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::aligning::{self, Aligned};
 use super::comparing::compare_from;
-use super::copying::{Copying, Tries};
+use super::copying::Copying;
+use super::placing::{self, Memory};
 use super::promoted;
 use super::state::State;
 use super::target::is_promoted;
 use super::task::Task;
 use super::tombstones::Tombstones;
 use super::topic::End;
+use super::tries::Tries;
 use super::trouble::{Halt, Trouble};
 use crate::backoff::Backoff;
 use crate::settings::is_copy;
@@ -56,13 +58,13 @@ impl Task {
     }
 
     async fn copy(&self, mut tries: Tries) -> Result<(), End> {
-        let (mut backoff, mut has_missed_copy) = (Backoff::default(), false);
+        let (mut backoff, mut has_missed_copy, mut memory) = (Backoff::default(), false, Memory::default());
         loop {
             let begun = Instant::now();
             let trouble = tokio::select! {
                 biased;
                 end = self.topic.ended() => return Err(end),
-                ended = self.attempt_checked(&mut tries, &mut has_missed_copy) => match ended {
+                ended = self.attempt_checked((&mut tries, &mut memory), &mut has_missed_copy) => match ended {
                     Ok(()) => return Ok(()),
                     Err(Trouble::Halt(halt)) if halt.may_heal && halt.state == State::TargetNotExact => {
                         has_missed_copy = true;
@@ -102,7 +104,11 @@ impl Task {
     }
 
     /// Checks a copy that was missing before it is written to again. It may be a new one with other properties.
-    async fn attempt_checked(&self, tries: &mut Tries, has_missed_copy: &mut bool) -> Result<(), Trouble> {
+    async fn attempt_checked(
+        &self,
+        (tries, memory): (&mut Tries, &mut Memory),
+        has_missed_copy: &mut bool,
+    ) -> Result<(), Trouble> {
         if *has_missed_copy {
             let keeper = self.links.keeper();
             let Some(copy) = self.stop.run_until_cancelled(keeper.configs(&self.topic)).await else {
@@ -114,7 +120,10 @@ impl Task {
             })?;
             *has_missed_copy = false;
         }
-        self.attempt(tries).await
+        match self.links.admin.direct() {
+            Some(direct) => Box::pin(placing::attempt(self, direct, tries, memory)).await,
+            None => self.attempt(tries).await,
+        }
     }
 
     async fn attempt(&self, tries: &mut Tries) -> Result<(), Trouble> {

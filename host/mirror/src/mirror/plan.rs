@@ -15,7 +15,7 @@ use super::groups::{self, Reach};
 use super::promoted::{end_at_promotion, is_stranded};
 use super::security;
 use super::status::Board;
-use super::target::{Admin, Copies, Keeper, Missing, count, is_promoted};
+use super::target::{Copies, Keeper, Missing, Target, count, is_promoted};
 use super::topic::Topic;
 use super::trouble::{Halt, Pass, Side, Trouble};
 use super::{left_out, lineage};
@@ -53,8 +53,9 @@ pub fn dry_run(config: &MirrorConfig) -> Planning<'_, (Plan, Inventory)> {
 async fn compare(config: &MirrorConfig) -> Result<(Plan, Inventory, Option<MirrorError>), MirrorError> {
     let ((source, target), selection) = (config.clusters(), config.selection());
     check_clusters(&source, &target).await?;
+    let (admin, board) = (Target::new(config, (&source, &target)), Board::new().0);
     let Discovered { wanted, paused, mut items, warnings, .. } =
-        discover(config, &selection, (&source, &target), |_| false).await?;
+        discover(config, &selection, (&source, &target, &admin), |_| false).await?;
     if let Some(why) = source.topics_left_out() {
         tracing::warn!("{why}");
     }
@@ -71,8 +72,7 @@ async fn compare(config: &MirrorConfig) -> Result<(Plan, Inventory, Option<Mirro
         settings::read(&source, &names).await.map_err(MirrorError::Source)?,
     );
     let first = names.first().map(|name| config.rename.target_name(name));
-    let cluster = settings::cluster_defaults(&target, first.as_deref()).await.map_err(MirrorError::Target)?;
-    let (admin, board) = (Admin::new(config.target.clone()), Board::new().0);
+    let cluster = admin.defaults(first.as_deref()).await.map_err(MirrorError::Target)?;
     let mut planner = Planner {
         source: &source,
         target: &target,
@@ -109,7 +109,7 @@ struct Planner<'a> {
     source: &'a Cluster,
     target: &'a Cluster,
     config: &'a MirrorConfig,
-    admin: Admin,
+    admin: Target,
     board: Board,
     copies: Copies,
     /// The defaults of the destination, if it has joined a cluster.
@@ -200,7 +200,12 @@ impl Planner<'_> {
             None => {
                 self.keeper().note_other_copy(topic).await;
                 self.keeper()
-                    .try_creation(Missing { topic, partitions: count(info), replicas: source.replicas })
+                    .try_creation(Missing {
+                        topic,
+                        partitions: count(info),
+                        replicas: source.replicas,
+                        source: Some(source.settings),
+                    })
                     .await?
                     .map(|(copy, replicas)| (copy, Some(replicas)))
                     .unwrap_or_default()
@@ -241,7 +246,8 @@ impl Planner<'_> {
         (planned.step, planned.reason) = (Step::Pause, Some("the copy was promoted".to_owned()));
         for one in &planned.partitions {
             let (partition, copy) = (place(&planned.topic, one), place(&planned.target_topic, one));
-            let end = end_at_promotion((self.source, &partition), (self.target, &copy), (0, -1)).await;
+            let end =
+                end_at_promotion((self.source, &partition), (&self.admin, self.target, &copy), (0, -1)).await;
             let end = end.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
             self.reach.add(&partition, &copy.topic, Reach::Promoted(end));
             let mut item =

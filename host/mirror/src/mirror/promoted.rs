@@ -7,6 +7,7 @@ use tokio::time::sleep;
 use verbatim_wire::exact_producer::SourcePosition;
 
 use super::state::State;
+use super::target::Target;
 use super::task::Task;
 use super::trouble::{Halt, Side, Trouble};
 use crate::backoff::Patience;
@@ -59,8 +60,10 @@ async fn check(task: &Task, known: (i64, i32), promoted_at: &mut Option<i64>) ->
         // A client has created the topic again.
         _ if info.topic_id != task.topic.id && !task.topic.id.is_nil() => 0,
         Some(at) => at,
-        None => *promoted_at
-            .insert(end_at_promotion((source, &task.partition), (target, &task.copy), known).await?),
+        None => *promoted_at.insert(
+            end_at_promotion((source, &task.partition), (&task.links.admin, target, &task.copy), known)
+                .await?,
+        ),
     };
     task.cell.source(SourcePosition { start, end, epoch: info.leader_epoch });
     task.cell.promoted(at, is_stranded(at, start..end).then(|| Halt::stranded(at)));
@@ -76,9 +79,12 @@ pub(super) fn is_stranded(at: i64, source: Range<i64>) -> bool {
 /// Returns the offset at which the source's records end in a promoted partition. Later ones have a higher leader epoch.
 pub(super) async fn end_at_promotion(
     (source, partition): (&Cluster, &Partition),
-    (target, copy): (&Cluster, &Partition),
+    (admin, target, copy): (&Target, &Cluster, &Partition),
     (known_end, known_epoch): (i64, i32),
 ) -> Result<i64, ClusterError> {
+    if let Some(direct) = admin.direct() {
+        return direct.end_at_promotion(copy).await;
+    }
     let (epoch, at_least) = if known_epoch >= 0 {
         (known_epoch, known_end)
     } else {

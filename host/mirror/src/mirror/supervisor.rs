@@ -85,6 +85,9 @@ impl Supervisor {
         }
         self.stop.cancel();
         self.looker.topics.wait_for_tasks().await;
+        if let Some(direct) = self.links.admin.direct() {
+            direct.membership.leave().await;
+        }
         // The final status contains the remaining problems.
         drop(monitors);
         self.carrier().await;

@@ -1,7 +1,14 @@
-//! Measures the gaps in a log by the headers of its batches.
+//! Measures the gaps in a log by the headers of its batches, and chooses how a direct copy fills them.
 
+use std::time::Duration;
+
+use super::target::Direct;
+use super::trouble::Halt;
 use crate::committed::Batch;
-use crate::direct::means::Gaps;
+use crate::direct::means::{Gaps, Means};
+
+/// The time that it usually takes until a cleaner has run. It sleeps for 15 seconds by default.
+pub(super) const CLEANING: Duration = Duration::from_secs(20);
 
 /// The gaps of the batches that were added.
 #[derive(Debug, Clone, Default)]
@@ -37,8 +44,7 @@ impl Survey {
         let is_later = !has_records
             || header.base_offset > self.end
             || self.max_timestamp.is_some_and(|before| header.max_timestamp > before.saturating_add(1));
-        let is_open = self.cleaned.is_some_and(|(cleaned, _)| self.roll.is_none_or(|roll| roll < cleaned));
-        if is_later && is_open && self.records_end == self.end && self.max_timestamp.is_some() {
+        if is_later && !self.has_roll() && self.records_end == self.end && self.max_timestamp.is_some() {
             self.roll = Some(self.end);
         }
         if has_records {
@@ -58,10 +64,49 @@ impl Survey {
         self.records_end = if has_records { end } else { self.records_end };
     }
 
+    /// Returns true unless the cleaned part lacks a roll after it.
+    pub(super) fn has_roll(&self) -> bool {
+        self.cleaned.is_none_or(|(cleaned, _)| self.roll.is_some_and(|roll| roll >= cleaned))
+    }
+
     /// Returns all gaps up to `end`, if no record follows the last batch before it.
     pub(super) fn gaps_until(&self, end: i64) -> Gaps {
         let mut gaps = self.gaps;
         gaps.add(u64::try_from(end.saturating_sub(self.records_end)).unwrap_or(0));
         gaps
+    }
+}
+
+/// Returns true if fillers, which must wait for the cleaner, are better than this means for the gaps of a compacted topic.
+pub(super) fn prefers_fillers(gaps: Gaps, means: Option<Means>, direct: &Direct) -> bool {
+    let time = |means: Means| means.cost(gaps, direct.batcher.round_trip()).time;
+    gaps.largest > direct.config.markers_max || means.is_none_or(|means| time(means) > CLEANING)
+}
+
+impl Halt {
+    /// Returns the means for gaps, unless the target allows none or one gap is too large. `what` names the gaps.
+    pub(super) fn check_gaps(
+        what: &str,
+        gaps: Gaps,
+        means: Result<Means, String>,
+        direct: &Direct,
+    ) -> Result<Means, Self> {
+        let means = means.map_err(|reasons| Self {
+            remedy: "Grant this user Write on the transactional ids with the prefix __verbatim_direct, or Alter on the cluster.",
+            is_denied: true,
+            ..Self::failed(format!("the destination cannot fill {what}: {reasons}"))
+        })?;
+        let (cost, limit) = (means.cost(gaps, direct.batcher.round_trip()), direct.config.markers_max);
+        if gaps.largest <= limit {
+            return Ok(means);
+        }
+        let reason = format!(
+            "filling {what} with {} takes {cost}, and a gap has more than {limit} offsets",
+            means.name()
+        );
+        Err(Self {
+            remedy: "Raise --markers-max to accept this cost, or exclude the topic (--exclude).",
+            ..Self::failed(reason)
+        })
     }
 }

@@ -6,12 +6,14 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::config::OnDataLost;
 use super::links::Links;
+use super::state::Skipped;
 use super::status::Cell;
 use super::target::Writers;
 use super::topic::Topic;
 use super::trouble::{Halt, Pass, Side, Trouble};
-use crate::cluster::{Cluster, ClusterError, Partition, Topics};
+use crate::cluster::{Cluster, ClusterError, Partition, PartitionInfo, Topics};
 
 /// A topic is deleted if this number of answers lack it, with this pause between them. A broker that has just started
 /// may not know all topics.
@@ -33,6 +35,30 @@ pub(super) struct Task {
 }
 
 impl Task {
+    /// Returns the leader at the source, unless its topic is not the copied one.
+    pub(super) async fn source_leader(&self, refresh: bool) -> Result<PartitionInfo, Trouble> {
+        match self.links.source.partition(&self.partition, refresh).await {
+            Ok(info) if self.topic.is_other(info.topic_id) => {
+                Err(Trouble::Halt(Halt::recreated(self.topic.id, info.topic_id)))
+            }
+            Ok(info) => Ok(info),
+            Err(error @ ClusterError::Unknown(_)) => Err(self.gone(error.to_string().into(), false).await),
+            Err(error) => Err(Trouble::of_cluster(Side::Source, &error)),
+        }
+    }
+
+    /// Applies the policy for a source that has deleted offsets before they were copied.
+    pub(super) fn data_lost(&self, end: i64, source_start: i64) -> Result<(), Trouble> {
+        let halt = Halt::data_lost(end, source_start);
+        if self.links.config.on_data_lost == OnDataLost::Stop {
+            return Err(Trouble::Halt(halt));
+        }
+        let text = format!("partition {}: offsets {end} to {source_start} are skipped", self.partition.index);
+        self.links.board.note(&self.topic.name, text);
+        self.cell.skipped(Skipped { from: end, to: source_start, reason: halt.reason });
+        Ok(())
+    }
+
     /// Determines why the source does not know a partition: its topic was deleted or re-created, or the error
     /// is temporary. `is_confirmed` is true if the fetcher has already looked for the topic several times.
     pub(super) async fn gone(&self, said: Pass, is_confirmed: bool) -> Trouble {

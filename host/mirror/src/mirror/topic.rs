@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
@@ -12,6 +12,7 @@ use verbatim_wire::topic_properties::SOURCE_TOPIC_ID;
 
 use super::trouble::Halt;
 use crate::cluster::{Partition, TopicSettings, id_text};
+use crate::direct::held::Held;
 use crate::inventory::{Item, Kind, State};
 use crate::settings;
 
@@ -32,8 +33,10 @@ pub(super) struct Topic {
     /// Its id when the mirror first saw it; nil if the source does not support topic ids.
     pub(super) id: Uuid,
     is_copy: AtomicBool,
-    /// Locked by the partition for which the topic temporarily allows truncation.
-    pub(super) rewinding: Mutex<()>,
+    /// Locked by the partition that temporarily changes settings of the copy.
+    pub(super) changing: Mutex<()>,
+    /// The last known state of a direct copy.
+    held: std::sync::Mutex<Option<Arc<Held>>>,
     /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
     tombstones_ms: AtomicI64,
     end: watch::Sender<Option<End>>,
@@ -85,7 +88,8 @@ impl Topic {
             copy: copy.to_owned(),
             id,
             is_copy: AtomicBool::new(false),
-            rewinding: Mutex::new(()),
+            changing: Mutex::new(()),
+            held: std::sync::Mutex::default(),
             tombstones_ms: AtomicI64::new(-1),
             end: watch::Sender::new(None),
             is_in_cluster: AtomicBool::new(false),
@@ -98,6 +102,14 @@ impl Topic {
             witnesses: Witnesses::default(),
             left_out: std::sync::Mutex::default(),
         }
+    }
+
+    pub(super) fn held(&self) -> Option<Arc<Held>> {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(super) fn hold(&self, held: Arc<Held>) {
+        *self.held.lock().unwrap_or_else(PoisonError::into_inner) = Some(held);
     }
 
     /// Returns true if this id belongs to another topic. An upgrade of the source gives a topic its first id.

@@ -23,7 +23,7 @@ const UNEXPECTED: i16 = ErrorCode::UnknownServerError.number();
 const UNAUTHORIZED: [ErrorCode; 2] =
     [ErrorCode::TopicAuthorizationFailed, ErrorCode::ClusterAuthorizationFailed];
 const GRANT: &str = "Grant this user Read, Describe and DescribeConfigs on the topic at the source. At the destination, it also needs \
-    Create, Write, Alter and AlterConfigs on it, and ClusterAction on the cluster.";
+    Create, Write, Alter and AlterConfigs on it, and ClusterAction on the cluster; with --direct, the dry run lists what it needs.";
 
 /// The reason why a partition cannot continue.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -249,8 +249,8 @@ impl Halt {
     /// Describes a destination without exact topics, such as Apache Kafka.
     pub(super) fn not_a_host(seen: &str) -> Self {
         Self {
-            remedy: "Use the address of a host as --target; `verbatim serve` starts one. Other Kafka brokers do not accept \
-                exact copies from a mirror, even in the cluster of a host.",
+            remedy: "Add --direct to copy into this cluster as an ordinary client. For an exact copy, use the address of a \
+                host as --target, also in a cluster that it has joined; `verbatim serve` starts one.",
             ..Self::not_exact(format!("the destination is not a Verbatim host: {seen}"))
         }
     }
@@ -259,7 +259,7 @@ impl Halt {
     pub(super) fn ordinary_topic(topic: &str, property: &str) -> Self {
         Self {
             remedy: "If the topic was promoted, exclude it (--exclude). Otherwise, use the address of a host as --target, not \
-                that of another broker. If a client has created the topic too early, and kafka-get-offsets.sh shows that it \
+                that of another broker, or add --direct. If a client has created the topic too early, and kafka-get-offsets.sh shows that it \
                 is empty, delete it.",
             ..Self::not_exact(format!(
                 "the destination is not a Verbatim host, or has an ordinary topic: {topic} has no property {property}"

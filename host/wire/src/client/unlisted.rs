@@ -3,8 +3,9 @@
 
 use bytes::BytesMut;
 use kafka_protocol::messages::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, EndTxnRequest, EndTxnResponse, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest,
-    DescribeShareGroupOffsetsResponse,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AlterShareGroupOffsetsRequest,
+    AlterShareGroupOffsetsResponse, DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse,
+    EndTxnRequest, EndTxnResponse,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
 
@@ -45,7 +46,10 @@ impl Connection {
     ///
     /// # Errors
     /// As [`Connection::describe_share_offsets`].
-    pub fn add_partitions_to_txn<'a>(&'a self, request: &'a AddPartitionsToTxnRequest) -> Boxed<'a, AddPartitionsToTxnResponse> {
+    pub fn add_partitions_to_txn<'a>(
+        &'a self,
+        request: &'a AddPartitionsToTxnRequest,
+    ) -> Boxed<'a, AddPartitionsToTxnResponse> {
         Box::pin(self.call_unlisted(ADD_PARTITIONS, request, shape::transactions::ADDED))
     }
 

@@ -7,7 +7,8 @@ pub(crate) const ADDED: Message = Message {
     fields: &[field("throttle_time_ms", I32), field("results_by_topic", Kind::Array(&Kind::Struct(TOPIC)))],
 };
 
-const TOPIC: &[Field] = &[field("name", STR), field("results_by_partition", Kind::Array(&Kind::Struct(PARTITION)))];
+const TOPIC: &[Field] =
+    &[field("name", STR), field("results_by_partition", Kind::Array(&Kind::Struct(PARTITION)))];
 
 const PARTITION: &[Field] = &[field("partition_index", I32), field("partition_error_code", I16)];
 

@@ -3,15 +3,16 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use verbatim_wire::ApiKey;
 use verbatim_wire::client::{ClientError, Connection};
 use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use verbatim_wire::messages::{
-    DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, ProducerId, TopicName, WriteTxnMarkersRequest,
+    DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, ProducerId, TopicName,
+    WriteTxnMarkersRequest,
 };
 use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::ApiKey;
 
 use super::{Failure, Job, Kind, Request};
 use crate::cluster::Partition;
@@ -21,32 +22,45 @@ use crate::requests::{self, NOT_ANSWERED, REPLICATION_MS, by_topic, text};
 const PRODUCE: (i16, i16) = (3, 12);
 /// The first version of ListOffsets with an isolation level.
 const LIST_OFFSETS_FROM: i16 = 2;
-/// The timestamp and the isolation level of each question.
-const START: (i64, i8) = (-2, 0);
-const END: (i64, i8) = (-1, 0);
-const STABLE: (i64, i8) = (-1, 1);
+const START: Question = (-2, 0);
+const END: Question = (-1, 0);
+const STABLE: Question = (-1, 1);
 const THROTTLE_MAX: Duration = Duration::from_secs(60);
+
+/// A timestamp and an isolation level of ListOffsets.
+type Question = (i64, i8);
 
 /// The results by question, topic and index.
 #[derive(Default)]
 pub(super) struct Answers {
-    results: HashMap<((i64, i8), StrBytes, i32), Result<i64, Failure>>,
+    results: HashMap<(Question, StrBytes, i32), Result<i64, Failure>>,
     pub(super) throttle: Duration,
 }
 
 impl Answers {
     pub(super) fn take(&mut self, partition: &Partition, request: &Request) -> Result<i64, Failure> {
         let result = self.results.remove(&(question(request), text(&partition.topic), partition.index));
-        result.unwrap_or(Err(Failure::Refused { code: NOT_ANSWERED, message: "the answer omits the partition".to_owned() }))
+        result.unwrap_or(Err(Failure::Refused {
+            code: NOT_ANSWERED,
+            message: "the answer omits the partition".to_owned(),
+        }))
     }
 
     /// Adds a result, unless the partition already has an error.
-    fn add(&mut self, question: (i64, i8), (topic, index): (&TopicName, i32), result: Result<i64, (i16, Option<StrBytes>)>) {
-        let result = result.map_err(|(code, message)| Failure::Refused { code, message: message.unwrap_or_default().to_string() });
+    fn add(
+        &mut self,
+        question: Question,
+        (topic, index): (&TopicName, i32),
+        result: Result<i64, (i16, Option<StrBytes>)>,
+    ) {
+        let result = result.map_err(|(code, message)| Failure::Refused {
+            code,
+            message: message.unwrap_or_default().to_string(),
+        });
         self.results.entry((question, topic.0.clone(), index)).or_insert(result);
     }
 
-    fn listed(&mut self, question: (i64, i8), answer: &ListOffsetsResponse) {
+    fn listed(&mut self, question: Question, answer: &ListOffsetsResponse) {
         for topic in &answer.topics {
             for one in &topic.partitions {
                 self.add(question, (&topic.name, one.partition_index), unless(one.error_code, one.offset));
@@ -59,7 +73,11 @@ impl Answers {
     }
 }
 
-pub(super) async fn exchange(connection: &Connection, kind: Kind, jobs: &[Job]) -> Result<Answers, ClientError> {
+pub(super) async fn exchange(
+    connection: &Connection,
+    kind: Kind,
+    jobs: &[Job],
+) -> Result<Answers, ClientError> {
     let mut answers = Answers::default();
     match kind {
         Kind::Append => append(connection, jobs, &mut answers).await?,
@@ -81,7 +99,11 @@ async fn append(connection: &Connection, jobs: &[Job], answers: &mut Answers) ->
         Request::Append(batch) => Some((&*job.led.partition, batch.clone())),
         _ => None,
     });
-    let version = connection.versions().highest(ApiKey::Produce, PRODUCE.0, PRODUCE.1.min(ApiKey::Produce.api().max))?;
+    let version = connection.versions().highest(
+        ApiKey::Produce,
+        PRODUCE.0,
+        PRODUCE.1.min(ApiKey::Produce.api().max),
+    )?;
     let answer = connection.send(version, &requests::produce(batches)).await?;
     answers.throttled(answer.throttle_time_ms);
     for topic in answer.responses {
@@ -103,13 +125,18 @@ async fn markers(connection: &Connection, jobs: &[Job], answers: &mut Answers) -
     let markers = jobs.iter().flat_map(|job| {
         let Request::Markers { producer, generation, count } = job.request else { return Vec::new() };
         let Partition { topic, index } = &*job.led.partition;
-        let topic = WritableTxnMarkerTopic::default().with_name(TopicName(text(topic))).with_partition_indexes(vec![*index]);
-        let marker = WritableTxnMarker::default().with_producer_id(ProducerId(producer)).with_transaction_result(true);
+        let topic = WritableTxnMarkerTopic::default()
+            .with_name(TopicName(text(topic)))
+            .with_partition_indexes(vec![*index]);
+        let marker =
+            WritableTxnMarker::default().with_producer_id(ProducerId(producer)).with_transaction_result(true);
         vec![marker.with_coordinator_epoch(generation).with_topics(vec![topic]); count]
     });
     let request = WriteTxnMarkersRequest::default().with_markers(markers.collect());
     let written = connection.submit(connection.version_of(ApiKey::WriteTxnMarkers)?, &request).await?;
-    let listed = list(connection, jobs, END).await.map_err(|error| ClientError::Closed { reason: error.to_string() })?;
+    let listed = list(connection, jobs, END)
+        .await
+        .map_err(|error| ClientError::Closed { reason: error.to_string() })?;
     for topic in written.await?.markers.into_iter().flat_map(|marker| marker.topics) {
         for one in topic.partitions.iter().filter(|one| one.error_code != 0) {
             answers.add(END, (&topic.name, one.partition_index), Err((one.error_code, None)));
@@ -123,10 +150,15 @@ async fn delete(connection: &Connection, jobs: &[Job], answers: &mut Answers) ->
     let parts = jobs.iter().filter_map(|job| {
         let Request::Delete(offset) = job.request else { return None };
         let partition = &*job.led.partition;
-        Some((partition, DeleteRecordsPartition::default().with_partition_index(partition.index).with_offset(offset)))
+        Some((
+            partition,
+            DeleteRecordsPartition::default().with_partition_index(partition.index).with_offset(offset),
+        ))
     });
-    let topics = by_topic(parts).map(|(name, parts)| DeleteRecordsTopic::default().with_name(name).with_partitions(parts));
-    let request = DeleteRecordsRequest::default().with_timeout_ms(REPLICATION_MS).with_topics(topics.collect());
+    let topics = by_topic(parts)
+        .map(|(name, parts)| DeleteRecordsTopic::default().with_name(name).with_partitions(parts));
+    let request =
+        DeleteRecordsRequest::default().with_timeout_ms(REPLICATION_MS).with_topics(topics.collect());
     for topic in connection.call(&request).await?.topics {
         for one in topic.partitions {
             answers.add(END, (&topic.name, one.partition_index), unless(one.error_code, one.low_watermark));
@@ -138,19 +170,25 @@ async fn delete(connection: &Connection, jobs: &[Job], answers: &mut Answers) ->
 async fn list(
     connection: &Connection,
     jobs: &[Job],
-    asked: (i64, i8),
+    asked: Question,
 ) -> Result<impl Future<Output = Result<ListOffsetsResponse, ClientError>> + use<>, ClientError> {
-    let version = connection.versions().highest(ApiKey::ListOffsets, LIST_OFFSETS_FROM, ApiKey::ListOffsets.api().max)?;
+    let version = connection.versions().highest(
+        ApiKey::ListOffsets,
+        LIST_OFFSETS_FROM,
+        ApiKey::ListOffsets.api().max,
+    )?;
     let parts = jobs.iter().filter(|job| question(&job.request) == asked).map(|Job { led, .. }| {
-        let part = ListOffsetsPartition::default().with_partition_index(led.partition.index).with_timestamp(asked.0);
+        let part =
+            ListOffsetsPartition::default().with_partition_index(led.partition.index).with_timestamp(asked.0);
         (&*led.partition, part.with_current_leader_epoch(led.epoch))
     });
-    let topics = by_topic(parts).map(|(name, parts)| ListOffsetsTopic::default().with_name(name).with_partitions(parts));
+    let topics = by_topic(parts)
+        .map(|(name, parts)| ListOffsetsTopic::default().with_name(name).with_partitions(parts));
     let request = ListOffsetsRequest::default().with_replica_id((-1).into()).with_isolation_level(asked.1);
     connection.submit(version, &request.with_topics(topics.collect())).await
 }
 
-fn question(request: &Request) -> (i64, i8) {
+fn question(request: &Request) -> Question {
     match request {
         Request::Start => START,
         Request::Stable => STABLE,

@@ -104,7 +104,11 @@ impl Shaper {
             let may_pass = base == at && self.passes(batch, is_first, limits);
             if is_first && may_pass {
                 return Ok(self.batches.pop_front().map(|batch| Step::Append(Append::whole(batch))));
-            } else if may_pass || (base >= limits.fillers_until && (base > at || end < limits.fillers_until) && !(is_first && base == at)) {
+            } else if may_pass
+                || (base >= limits.fillers_until
+                    && (base > at || end < limits.fillers_until)
+                    && !(is_first && base == at))
+            {
                 break base;
             }
             self.open = Some((batch.records()?, batch.header.attributes.codec().unwrap_or(Codec::None)));
@@ -120,9 +124,12 @@ impl Shaper {
             && attributes.timestamp_type() == TimestampType::CreateTime
             && batch.payload.len().saturating_add(HEADER_LEN) <= limits.pass_max;
         let joins = |next: &Batch| {
-            has_records(next) && next.header.base_offset == batch.end() && next.payload.len() < limits.pass_min
+            has_records(next)
+                && next.header.base_offset == batch.end()
+                && next.payload.len() < limits.pass_min
         };
-        let is_alone = is_first && batch.end() >= limits.fillers_until && !self.batches.get(1).is_some_and(joins);
+        let is_alone =
+            is_first && batch.end() >= limits.fillers_until && !self.batches.get(1).is_some_and(joins);
         is_whole && (batch.payload.len() >= limits.pass_min || is_alone)
     }
 }
@@ -140,7 +147,16 @@ enum Taken {
 impl Merged {
     fn new(start: i64) -> Self {
         let (real, last_filler) = (None, None);
-        Self { start, count: 0, plain: Vec::new(), first: None, max_timestamp: -1, records: 0, real, last_filler }
+        Self {
+            start,
+            count: 0,
+            plain: Vec::new(),
+            first: None,
+            max_timestamp: -1,
+            records: 0,
+            real,
+            last_filler,
+        }
     }
 
     fn end(&self) -> i64 {
@@ -151,10 +167,13 @@ impl Merged {
     fn take(&mut self, records: &mut Cursor, codec: Codec, limits: Limits) -> Result<Taken, String> {
         while let Some((placed, length)) = records.peek().transpose()? {
             let offset = placed.offset;
-            if let Some(key) = placed.record.key.filter(|_| offset > self.end() && offset < limits.fillers_until) {
+            if let Some(key) =
+                placed.record.key.filter(|_| offset > self.end() && offset < limits.fillers_until)
+            {
                 self.fill(key, &placed, limits.merge_max)?;
             }
-            let is_full = self.count > 0 && self.plain.len().saturating_add(length).saturating_add(GROWTH) > limits.merge_max;
+            let is_full = self.count > 0
+                && self.plain.len().saturating_add(length).saturating_add(GROWTH) > limits.merge_max;
             if offset > self.end() || (offset == self.end() && is_full) {
                 return Ok(Taken::Until(offset));
             } else if offset == self.end() {
@@ -183,7 +202,8 @@ impl Merged {
 
     fn push(&mut self, record: &Record<'_>, timestamp: i64, codec: Codec) -> Result<(), String> {
         let (_, base) = *self.first.get_or_insert((codec, timestamp));
-        let moved = Record { offset_delta: self.count, timestamp_delta: timestamp.wrapping_sub(base), ..*record };
+        let moved =
+            Record { offset_delta: self.count, timestamp_delta: timestamp.wrapping_sub(base), ..*record };
         moved.write(moved.value, |header| header, &mut self.plain).map_err(|error| error.to_string())?;
         self.count = self.count.saturating_add(1);
         self.max_timestamp = self.max_timestamp.max(timestamp);
@@ -194,15 +214,29 @@ impl Merged {
         let Self { count, plain, max_timestamp, records, real, last_filler, .. } = self;
         let Some((codec, base_timestamp)) = self.first else { return Ok(None) };
         let codec = if last_filler.is_some() { Codec::Zstd } else { codec };
-        let payload = if codec == Codec::None { plain } else { deflate(codec, &plain).map_err(|error| error.to_string())? };
+        let payload = if codec == Codec::None {
+            plain
+        } else {
+            deflate(codec, &plain).map_err(|error| error.to_string())?
+        };
         let attributes = Attributes::from_bits(0).with_codec(codec);
-        Ok(Some(Append { attributes, base_timestamp, max_timestamp, count, payload: payload.into(), records, real, last_filler }))
+        Ok(Some(Append {
+            attributes,
+            base_timestamp,
+            max_timestamp,
+            count,
+            payload: payload.into(),
+            records,
+            real,
+            last_filler,
+        }))
     }
 }
 
 impl Append {
     fn whole(batch: Batch) -> Self {
-        let Header { attributes, base_offset, base_timestamp, max_timestamp, record_count: count, .. } = batch.header;
+        let Header { attributes, base_offset, base_timestamp, max_timestamp, record_count: count, .. } =
+            batch.header;
         Self {
             attributes: attributes.with_transactional(false).with_delete_horizon(false),
             base_timestamp,
@@ -221,13 +255,20 @@ impl Append {
         static FULL: OnceLock<Result<Append, String>> = OnceLock::new();
         let build = |count| {
             let (model, mut merged) = (encoded(NewRecord::new(0, 0).key(b""))?, Merged::new(0));
-            for filler in Records::new(&model, 1).flatten().flat_map(|filler| std::iter::repeat_n(filler, count)) {
+            for filler in
+                Records::new(&model, 1).flatten().flat_map(|filler| std::iter::repeat_n(filler, count))
+            {
                 merged.push(&filler, 0, Codec::Zstd)?;
             }
             merged.finish()?.ok_or_else(|| "there are no offsets to fill".to_owned())
         };
-        let count = usize::try_from(offsets).unwrap_or(usize::MAX).min((bytes_max / START_FILLER_BYTES).max(1));
-        let fillers = if count < START_FILLERS { build(count) } else { FULL.get_or_init(|| build(START_FILLERS)).clone() };
+        let count =
+            usize::try_from(offsets).unwrap_or(usize::MAX).min((bytes_max / START_FILLER_BYTES).max(1));
+        let fillers = if count < START_FILLERS {
+            build(count)
+        } else {
+            FULL.get_or_init(|| build(START_FILLERS)).clone()
+        };
         Ok(Self { base_timestamp: now_ms, max_timestamp: now_ms, ..fillers? })
     }
 

@@ -62,6 +62,8 @@ struct Inner {
     is_denied: bool,
     /// True if the partition waits for data that its leader withholds. Further attempts do not hide this.
     is_stalled: bool,
+    /// A difference between a direct copy and its source that does not stop it.
+    difference: Option<String>,
     /// The time at which the source last reported its position, in milliseconds since 1970.
     confirmed_ms: Option<u64>,
 }
@@ -91,6 +93,7 @@ impl Cell {
             is_promoted: false,
             is_denied: false,
             is_stalled: false,
+            difference: None,
             confirmed_ms: None,
         };
         Self { inner: Mutex::new(inner), events }
@@ -104,14 +107,17 @@ impl Cell {
             State::Paused if inner.is_promoted => inventory::State::Promoted,
             State::Diverged if inner.is_promoted => inventory::State::Stranded,
             State::Paused => inventory::State::Paused,
-            State::CaughtUp if status.skipped.is_empty() => inventory::State::Copied,
+            State::CaughtUp if status.skipped.is_empty() && inner.difference.is_none() => {
+                inventory::State::Copied
+            }
             State::CaughtUp => inventory::State::Different,
             State::Aligning | State::Mirroring => inventory::State::Pending,
             State::Waiting | State::Failed if inner.is_denied => inventory::State::Denied,
             state if state.is_stopped() => inventory::State::Failed,
             _ => inventory::State::Unknown,
         };
-        let skipped = status.skipped.first().map(|skipped| skipped.reason.clone());
+        let skipped =
+            status.skipped.first().map(|skipped| skipped.reason.clone()).or(inner.difference.clone());
         let mut item = Item::new(Kind::Partition, format!("{}-{}", status.topic, status.partition), state)
             .of(&status.topic);
         (item.reason, item.remedy, item.confirmed_ms) =
@@ -141,6 +147,15 @@ impl Cell {
             Some(halt) => self.halt(halt),
             None => self.change(State::Paused, Some("the copy was promoted".to_owned()), None),
         }
+    }
+
+    pub(in crate::mirror) fn differs(&self, difference: Option<String>) {
+        lock(&self.inner).difference = difference;
+    }
+
+    /// Returns true if the partition is being copied or has caught up, even during an outage.
+    pub(in crate::mirror) fn is_copying(&self) -> bool {
+        matches!(lock(&self.inner).status.state, State::Mirroring | State::CaughtUp)
     }
 
     /// Returns the same state as [`Self::status`].

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
+use verbatim_wire::names::first_of;
 
 use super::topics::{Facts, Topics};
 use crate::cluster::{LEFT_OUT, TopicInfo};
+use crate::direct::protection;
 use crate::inventory::{Item, Kind};
 use crate::mirror::discover::{Discovered, check_clusters, discover};
 use crate::mirror::error::MirrorError;
@@ -17,6 +19,10 @@ use crate::settings;
 
 /// The beginning of all warnings about patterns for topics.
 const WARNING: &str = "warning: ";
+
+/// The beginning of the notes about direct copies without protection, and the number of topics that each one names.
+const UNPROTECTED: &str = "other clients can write to the copies";
+const NAMED_MAX: usize = 3;
 
 /// The reason why a check has failed.
 pub(super) enum Failure {
@@ -73,9 +79,10 @@ impl Looker {
         self.is_current = false;
         self.check_clusters().await?;
         let links = Arc::clone(&self.links);
-        let Links { config, source, target, board, .. } = &*links;
+        let Links { config, source, target, admin, board, .. } = &*links;
         let found =
-            discover(config, &self.selection, (source, target), |name| self.topics.knows(name)).await?;
+            discover(config, &self.selection, (source, target, admin), |name| self.topics.knows(name))
+                .await?;
         let Discovered { wanted, paused, names, items, warnings } = found;
         board.replace_note(LEFT_OUT, source.topics_left_out());
         board.note_all(WARNING, warnings);
@@ -115,15 +122,13 @@ impl Looker {
     /// Reads the settings of both sides, and lets each copy follow its source.
     async fn keep(&mut self, wanted: &[TopicInfo]) -> Result<(), MirrorError> {
         let links = Arc::clone(&self.links);
-        let Links { config, source, target, .. } = &*links;
+        let Links { config, source, admin, .. } = &*links;
         let names: Vec<&str> = wanted.iter().map(|info| info.name.as_str()).collect();
         let refused = config.rename.refused(names.iter().copied());
         let running = self.topics.running_copies();
         let running: Vec<&str> = running.iter().map(String::as_str).collect();
-        let mut copies = target.settings(None, &running).await.map_err(MirrorError::Target)?;
-        let cluster = settings::cluster_defaults(target, running.first().copied())
-            .await
-            .map_err(MirrorError::Target)?;
+        let mut copies = admin.settings(&running).await.map_err(MirrorError::Target)?;
+        let cluster = admin.defaults(running.first().copied()).await.map_err(MirrorError::Target)?;
         let mut sources: BTreeMap<_, _> =
             settings::read(source, &names).await.map_err(MirrorError::Source)?;
         let mut topics = Vec::new();
@@ -145,13 +150,31 @@ impl Looker {
     async fn secure_and_begin(&mut self, wanted: &[TopicInfo]) {
         self.secured = self.security.copy(&self.links, &self.topics.checked()).await;
         let failure = self.secured.as_ref().err().map(|error| format!(": {error}")).unwrap_or_default();
+        self.protect().await;
         for info in wanted {
-            match self.topics.waits_for_acls(&info.name).map(|topic| self.security.protects(topic)) {
+            let is_secured = |topic| !self.links.config.acls || self.security.protects(topic);
+            match self.topics.waits_for_acls(&info.name).map(is_secured) {
                 Some(true) => self.topics.begin_new_partitions(info),
                 Some(false) => self.topics.wait(info, format!("the ACLs are not copied yet{failure}").into()),
                 None => {}
             }
         }
+    }
+
+    /// Denies other clients to write to direct copies, and notes where this is not possible.
+    async fn protect(&self) {
+        let Some(direct) = self.links.admin.direct() else { return };
+        let claims: Vec<_> =
+            self.topics.checked().iter().filter_map(|topic| Some(topic.held()?.claim.clone())).collect();
+        let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
+        for (topic, reason) in protection::protect(&direct.claims, &claims).await {
+            by_reason.entry(reason).or_default().push(topic);
+        }
+        let notes = by_reason.into_iter().map(|(reason, topics)| {
+            let named = first_of(topics.get(..NAMED_MAX).unwrap_or(&topics), topics.len());
+            format!("{UNPROTECTED} {named}, which would spoil them: {reason}")
+        });
+        self.links.board.note_all(UNPROTECTED, notes.collect());
     }
 
     /// Returns the error of the last copying of security settings.

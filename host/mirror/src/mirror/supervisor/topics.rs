@@ -149,8 +149,7 @@ impl Topics {
 
     fn begin(&mut self, name: &str, index: i32) {
         let to = self.dealt.checked_rem(self.links.to.len()).and_then(|at| self.links.to.get(at)).cloned();
-        // There is always at least one connection.
-        let (Some(writers), Some(known)) = (to, self.known.get(name)) else { return };
+        let Some(known) = self.known.get(name) else { return };
         self.dealt = self.dealt.saturating_add(1);
         let task = Task {
             links: Arc::clone(&self.links),
@@ -158,7 +157,7 @@ impl Topics {
             partition: Partition { topic: name.to_owned(), index },
             copy: Partition { topic: known.topic.copy.clone(), index },
             cell: self.cell(name, index),
-            writers,
+            writers: to.unwrap_or_default(),
             stop: self.stop.clone(),
         };
         let is_suspect =

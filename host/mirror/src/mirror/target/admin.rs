@@ -17,7 +17,7 @@ use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_wire::tag::Marked;
 use verbatim_wire::topic_properties::{EXACT, SOURCE_TOPIC_ID};
 
-use crate::cluster::{ClusterConfig, id_text};
+use crate::cluster::{ClusterConfig, TopicSettings, id_text};
 use crate::mirror::config::TargetConfig;
 use crate::requests::{self, Created, Denied, TOPIC_RESOURCE, Verdict, incomplete, judge, text};
 use crate::settings::Change;
@@ -32,6 +32,7 @@ pub(super) struct NewCopy<'a> {
     pub(super) partitions: i32,
     pub(super) source_id: Uuid,
     pub(super) source_replicas: Option<i16>,
+    pub(super) source: Option<&'a TopicSettings>,
     /// Properties in addition to those that make it a copy.
     pub(super) wanted: &'a TargetConfig,
     /// The number of replicas, unless the host decides.

@@ -23,6 +23,7 @@ pub(in crate::mirror) struct Missing<'a> {
     pub(in crate::mirror) partitions: i32,
     /// The replication factor at the source.
     pub(in crate::mirror) replicas: Option<i16>,
+    pub(in crate::mirror) source: Option<&'a TopicSettings>,
 }
 
 impl Keeper<'_> {
@@ -72,12 +73,13 @@ impl Keeper<'_> {
         checked.unwrap_or(Ok(None)).map_err(|denied| not_created(&denied, self.wanted))
     }
 
-    fn new_copy<'a>(&'a self, Missing { topic, partitions, replicas }: Missing<'a>) -> NewCopy<'a> {
+    fn new_copy<'a>(&'a self, Missing { topic, partitions, replicas, source }: Missing<'a>) -> NewCopy<'a> {
         NewCopy {
             name: &topic.copy,
             partitions,
             source_id: topic.id,
             source_replicas: replicas,
+            source,
             wanted: self.wanted,
             replicas: self.replicas,
         }
@@ -108,6 +110,10 @@ pub(in crate::mirror) fn fitting(partitions: impl Iterator<Item = i32>) -> usize
 /// cause the same error code.
 fn not_created(denied: &Denied, wanted: &TargetConfig) -> Trouble {
     match (refused("topic was not created", denied), denied) {
+        (Trouble::Halt(halt), _) if wanted.direct().is_some() => {
+            let remedy = "Correct the option or grant the permission that the reason names, then start the mirror again.";
+            Trouble::Halt(Halt { remedy, is_denied: denied.is_unauthorized(), ..Halt::failed(halt.reason) })
+        }
         (Trouble::Halt(halt), Denied::Refused { code, .. }) if *code == ErrorCode::InvalidConfig.number() => {
             let is_plain = wanted.iter().next().is_none();
             Trouble::Halt(if is_plain {

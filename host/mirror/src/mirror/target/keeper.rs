@@ -6,7 +6,7 @@ use tokio::sync::OnceCell;
 use uuid::Uuid;
 use verbatim_wire::topic_properties::{EXACT, REPORT, REWIND, REWRITE, SOURCE_TOPIC_ID};
 
-use super::admin::Admin;
+use super::Target;
 use crate::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, Topics, id_text};
 use crate::inventory::Item;
 use crate::mirror::config::TargetConfig;
@@ -18,7 +18,7 @@ use crate::settings::{self, Change, is_copy, shapes_records, words};
 
 /// Maintains topics at the destination.
 pub(in crate::mirror) struct Keeper<'a> {
-    pub(in crate::mirror) admin: &'a Admin,
+    pub(in crate::mirror) admin: &'a Target,
     pub(in crate::mirror) target: &'a Cluster,
     pub(in crate::mirror) board: &'a Board,
     /// Properties of new topics, in addition to those that make them copies.
@@ -44,9 +44,20 @@ impl Keeper<'_> {
         Ok((settings, count(&found)))
     }
 
+    /// Makes the topic a direct copy of a source with this number of partitions, unless it is one. An exact copy is one from its
+    /// creation on.
+    pub(in crate::mirror) async fn claim(&self, topic: &Topic, partitions: i32) -> Result<(), Trouble> {
+        let Some(direct) = self.admin.direct() else { return Ok(()) };
+        let found = self.find(topic).await?.ok_or_else(|| absent(topic))?;
+        if direct.claim(topic, (&found, partitions), false).await? == Some(true) {
+            self.board.done(&topic.name, "the existing topic is a prefix of the source, and is continued");
+        }
+        Ok(())
+    }
+
     /// Adds a note if the topic already has a copy with another name than the current one.
     pub(in crate::mirror) async fn note_other_copy(&self, topic: &Topic) {
-        let ask = async || self.target.property(SOURCE_TOPIC_ID).await;
+        let ask = async || self.admin.sources().await;
         let copies = match self.copies.0.get_or_try_init(ask).await {
             Ok(copies) => copies,
             Err(error) => return tracing::debug!(%error, "other copies are unknown"),
@@ -101,6 +112,9 @@ impl Keeper<'_> {
                 let refusal = self.try_changes(topic, std::slice::from_ref(change)).await?;
                 refused.extend(refusal.map(|denied| settings::refused(change, &denied.to_string())));
             }
+        }
+        if let Some(direct) = self.admin.direct() {
+            direct.hold(topic).await?;
         }
         Ok(refused)
     }
@@ -213,7 +227,7 @@ impl Keeper<'_> {
         &self,
         topic: &Topic,
     ) -> Result<Option<TopicSettings>, Trouble> {
-        let found = self.target.settings(None, &[&topic.copy]).await.map(|mut all| all.remove(&topic.copy));
+        let found = self.admin.settings(&[&topic.copy]).await.map(|mut all| all.remove(&topic.copy));
         match found.and_then(Option::transpose) {
             Err(ClusterError::Unknown(_)) => Ok(None),
             found => found.map_err(|error| Trouble::of_cluster(Side::Target, &error)),

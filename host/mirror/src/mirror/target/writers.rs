@@ -10,7 +10,7 @@ const RETRY: Retry =
     Retry { attempts_max: 5, pause_min: Duration::from_millis(200), pause_max: Duration::from_secs(2) };
 
 /// A producer for each address of the destination.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::mirror) struct Writers(Vec<ExactProducer>);
 
 impl Writers {

@@ -1,5 +1,6 @@
 //! Finds out what has changed at the source since the last check.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,10 +57,10 @@ impl Topics {
     /// Starts the partitions of a mirror with `once` again whose source has changed since they had caught up. Returns
     /// the topics that have new records.
     pub(in super::super) async fn copy_again(&mut self) -> Vec<String> {
-        let mut grown = Vec::new();
+        let (mut grown, changed) = (Vec::new(), self.changed_copies().await);
         for (partition, cell, position) in self.positions().await {
             let PartitionStatus { source_start, end, source_epoch, .. } = cell.status();
-            if position != Some((source_start, end, source_epoch)) {
+            if position != Some((source_start, end, source_epoch)) || changed.contains(&partition) {
                 grown.extend(position.filter(|position| position.1 > end).map(|_| partition.topic.clone()));
                 cell.reopen();
                 self.begin(&partition.topic, partition.index);
@@ -70,6 +71,22 @@ impl Topics {
         }
         grown.dedup();
         grown
+    }
+
+    /// Returns the partitions whose direct copies may have been written to since they had caught up.
+    async fn changed_copies(&self) -> BTreeSet<Partition> {
+        let (links, mut asked) = (&self.links, Vec::<BoxFuture<'_, _>>::new());
+        let is_watched = |cell: &Cell| links.admin.direct().is_some() && cell.state() == State::CaughtUp;
+        for (partition, cell) in links.board.cells().into_iter().filter(|(_, cell)| is_watched(cell)) {
+            asked.push(Box::pin(async move {
+                let end = links
+                    .target
+                    .list_offset(&links.config.rename.target(&partition), At::Latest, false)
+                    .await;
+                (end.ok().flatten().map(|end| end.offset) != Some(cell.status().end)).then_some(partition)
+            }));
+        }
+        concurrently(ASKING_MAX, asked).await.into_iter().flatten().collect()
     }
 
     /// Waits until the copies that had caught up have reached the present ends of their sources, and so have new ones.
@@ -86,7 +103,7 @@ impl Topics {
 
     /// Requests start, end and leader epoch of the source for each partition that has caught up.
     async fn positions(&self) -> Vec<(Partition, Arc<Cell>, Option<(i64, i64, i32)>)> {
-        let source = &self.links.source;
+        let (source, is_direct) = (&self.links.source, self.links.admin.direct().is_some());
         let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
         for (partition, cell) in
             self.links.board.cells().into_iter().filter(|(_, cell)| cell.state() == State::CaughtUp)
@@ -94,7 +111,7 @@ impl Topics {
             asked.push(Box::pin(async move {
                 let position = async {
                     let start = source.list_offset(&partition, At::Earliest, false).await.ok()??.offset;
-                    let end = source.list_offset(&partition, At::Latest, false).await.ok()??.offset;
+                    let end = source.list_offset(&partition, At::Latest, is_direct).await.ok()??.offset;
                     Some((start, end, source.partition(&partition, false).await.ok()?.leader_epoch))
                 };
                 let position = position.await;

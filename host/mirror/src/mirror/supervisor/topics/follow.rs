@@ -67,7 +67,9 @@ impl Check<'_> {
     /// Describes the copy to create.
     pub(super) fn missing(&self, links: &Links) -> Missing<'_> {
         let (info, topic) = (self.facts.info, &*self.topic);
-        Missing { topic, partitions: count(info), replicas: links.source.replication_factor(&info.name) }
+        let (replicas, source) =
+            (links.source.replication_factor(&info.name), self.facts.source.as_ref().ok());
+        Missing { topic, partitions: count(info), replicas, source }
     }
 
     /// Ensures that the copy has the partitions and settings of its source, unless it was promoted.
@@ -83,7 +85,13 @@ impl Check<'_> {
         let is_doubted = topic.doubt(false);
         let (copy, present) = match &self.facts.copy {
             Some(copy) if self.running >= count(info) && !is_doubted => (copy.clone(), count(info)),
-            _ => keeper.inspect(topic).await.inspect_err(|_| _ = topic.doubt(true))?,
+            _ => {
+                let inspected = async {
+                    keeper.claim(topic, count(info)).await?;
+                    keeper.inspect(topic).await
+                };
+                inspected.await.inspect_err(|_| _ = topic.doubt(true))?
+            }
         };
         if is_promoted(topic, &copy) {
             topic.end(End::Promoted);
@@ -102,15 +110,16 @@ impl Check<'_> {
         let copy = learned.copy.insert(copy);
         let source =
             settings::Topic { settings: source, replicas: links.source.replication_factor(&info.name) };
+        let cluster = links.admin.defaults_of(copy, *cluster);
         let compared = settings::compare(
             source,
-            settings::Topic::copy(copy, *cluster),
-            links.config.destination(*cluster),
+            settings::Topic::copy(copy, cluster),
+            links.config.destination(cluster),
         );
         let is_changed = present < count(info) || !compared.changes.is_empty();
         if is_changed && let Some(pass) = self.doubt_source(links).await? {
             learned.held = Some((pass, present));
-            return Ok(());
+            return keeper.settle(topic, &[]).await.map(drop);
         }
         keeper.grow_from(topic, present, count(info)).await.inspect_err(|_| _ = topic.doubt(true))?;
         let refused = keeper.settle(topic, &compared.changes).await?;

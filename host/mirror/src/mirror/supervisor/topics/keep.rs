@@ -90,8 +90,10 @@ impl Topics {
         known.held = learned.held;
         match result {
             Ok(()) if check.topic.is_promoted() => self.promote(info),
-            // Records must not be readable before the denials exist.
-            Ok(()) if self.links.config.acls && check.running == 0 => {
+            // Records must not be readable before the denials exist, and no one else may write to a direct copy.
+            Ok(())
+                if (self.links.config.acls || self.links.admin.direct().is_some()) && check.running == 0 =>
+            {
                 check.topic.heal();
                 known.stage = Stage::NeedsAcls;
             }

@@ -1,0 +1,98 @@
+//! Copies a partition into any Kafka cluster, as its only writer.
+//!
+//! The mirror that [owns](standby) the partition [aligns](aligning) both sides. Its [session](session) then [shapes](shape) the
+//! source's batches into appends and gaps, and the [writer](writer) sends them one at a time and checks each offset. Any doubt
+//! ends the session, and the next alignment finds out what the copy has.
+
+mod aligning;
+mod fillers;
+mod session;
+mod shape;
+mod standby;
+mod start;
+mod writer;
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use uuid::Uuid;
+use verbatim_client::membership::Interest;
+
+use super::state::State;
+use super::target::Direct;
+use super::task::Task;
+use super::tries::Tries;
+use super::trouble::{Halt, Trouble};
+use crate::direct::records::Checkpoint;
+use session::Session;
+
+/// The pause before an alignment that no failure has caused.
+const AGAIN_PAUSE: Duration = Duration::from_millis(20);
+
+/// The state that a task keeps between attempts.
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    interest: Option<Interest>,
+    /// The id of the copy and its last checkpoint, which may be ahead of the stored one.
+    checkpoint: Option<(Uuid, Checkpoint)>,
+    /// A size below that of the batches that the target has refused as too large.
+    bytes_max: Option<usize>,
+    /// True if the target has refused the sequence number that the last alignment found.
+    doubts_sequence: bool,
+}
+
+/// The reason why a session ends.
+#[derive(Debug)]
+enum Break {
+    /// The mirror stops or, with `once`, the partition has caught up.
+    Done,
+    /// Something has changed that needs a new alignment, and that is no failure.
+    Again,
+    Trouble(Trouble),
+}
+
+impl From<Trouble> for Break {
+    fn from(trouble: Trouble) -> Self {
+        Self::Trouble(trouble)
+    }
+}
+
+/// Copies until the mirror stops, there is a problem or, with `once`, the partition has caught up.
+pub(super) async fn attempt(
+    task: &Task,
+    direct: &Direct,
+    tries: &mut Tries,
+    memory: &mut Memory,
+) -> Result<(), Trouble> {
+    loop {
+        task.cell.enter(State::Aligning, None);
+        let aligned = async {
+            let interest = memory.interest.get_or_insert_with(|| direct.membership.want(task.copy.clone()));
+            let Some(lease) = standby::until_owned(task, direct, interest).await? else { return Ok(None) };
+            let aligned = aligning::align((task, direct), &lease, memory, tries.again).await?;
+            if tries.tombstones.is_due() {
+                tries.tombstones.check(task).await?;
+            }
+            Ok::<_, Trouble>(Some((lease, aligned)))
+        };
+        let Some((lease, aligned)) =
+            task.stop.run_until_cancelled(Box::pin(aligned)).await.transpose()?.flatten()
+        else {
+            return Ok(());
+        };
+        match Box::pin(Session::run((task, direct), lease, aligned, (tries, memory))).await {
+            Break::Done => return Ok(()),
+            Break::Again => sleep(AGAIN_PAUSE).await,
+            Break::Trouble(trouble) => return Err(trouble),
+        }
+        tries.again = true;
+    }
+}
+
+/// Describes a copy in which a record cannot get its offset.
+fn spoiled(reason: &str, end: i64) -> Trouble {
+    let remedy = "A client cannot truncate a log. Stop other producers at the destination, delete the copy, and start the mirror again.";
+    let reason =
+        format!("{reason}; the copy is right below offset {end}, and must not be used from there on");
+    Trouble::Halt(Halt { state: State::Diverged, remedy, ..Halt::failed(reason) })
+}

@@ -1,0 +1,258 @@
+//! Finds out what a direct copy has, and checks that the source has the same.
+//!
+//! A write without an answer may still arrive, and one that is not replicated may disappear. The end of the copy counts only
+//! when neither is possible. Everything between the last checkpoint and that end is then compared with the source.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use tokio::time::{Instant, sleep};
+use verbatim_client::membership::Lease;
+use verbatim_wire::exact_producer::{Apart, SourcePosition};
+
+use super::writer::{check_not_promoted, failed, transactional_id};
+use super::{Memory, spoiled};
+use crate::cluster::{At, ClusterError};
+use crate::direct::batcher::{Led, Request};
+use crate::direct::held::Held;
+use crate::direct::records::{Checkpoint, Fillers};
+use crate::mirror::audit::{Audit, stable};
+use crate::mirror::lineage;
+use crate::mirror::peek::{offset, question};
+use crate::mirror::target::{Direct, of_target};
+use crate::mirror::task::Task;
+use crate::mirror::trouble::{Halt, Side, Trouble};
+
+/// The time for which a leader must have answered before a write that is on its way counts as lost.
+const QUIET: Duration = Duration::from_secs(1);
+/// The time for which the replicas may lack the last write, and the pause between two questions.
+const REPLICATION_MAX: Duration = Duration::from_secs(10);
+const REPLICATION_PAUSE: Duration = Duration::from_millis(50);
+
+/// The position at which a copy continues.
+#[derive(Debug)]
+pub(super) struct Aligned {
+    pub(super) held: Arc<Held>,
+    pub(super) led: Led,
+    /// The state of the copy. It is not stored yet.
+    pub(super) checkpoint: Checkpoint,
+    pub(super) fillers: Option<Fillers>,
+    /// The copy's log start offset.
+    pub(super) start: i64,
+    /// The state of the source, which ends at its last stable offset.
+    pub(super) source: SourcePosition,
+    /// The source was verified to contain the copy's records, with requests sent at or after this time.
+    pub(super) compared: Instant,
+}
+
+pub(super) async fn align(
+    (task, direct): (&Task, &Direct),
+    lease: &Lease,
+    memory: &mut Memory,
+    again: bool,
+) -> Result<Aligned, Trouble> {
+    let held = task
+        .topic
+        .held()
+        .ok_or_else(|| Trouble::Pass("destination: the topic is not a copy yet".to_owned().into()))?;
+    let (mut checkpoint, fillers) = recall(task, direct, &held, memory).await?;
+    let led = lead(task, direct, &held, &checkpoint, again).await?;
+    // The semaphore is closed only when the whole mirror is dropped.
+    let _turn = task.links.aligning.acquire().await;
+    let end = settled_end(task, direct, &led).await?;
+    let start = direct.batcher.send(&led, Request::Start, None).await.map_err(failed)?;
+    task.cell.end(checkpoint.end.min(end));
+    if end < checkpoint.end {
+        // An unclean election at the target has lost records, which can be copied again.
+        let last_record = checkpoint.last_record.filter(|last| *last < end);
+        checkpoint = Checkpoint { end: start, last_record, source_epoch: None, ..checkpoint };
+    }
+    let compared = Instant::now();
+    let (source, epoch_before) = check_source(task, &checkpoint, end, again).await?;
+    checkpoint.source_end = offset(Side::Source, &task.links.source, &task.partition, At::Latest).await?;
+    check_records((task, direct), lease, (&held, &mut checkpoint), (start..end, source)).await?;
+    checkpoint.source_epoch = epoch_before.map(|epoch| (epoch, end));
+    if std::mem::take(&mut memory.doubts_sequence) {
+        let producers = task.links.target.producers(&task.copy).await.unwrap_or_default();
+        let own = producers.iter().find(|producer| producer.id == checkpoint.producer);
+        checkpoint.sequence =
+            own.map_or(checkpoint.sequence, |own| own.last_sequence.checked_add(1).unwrap_or(0));
+    }
+    task.cell.end(end);
+    Ok(Aligned { held, led, checkpoint, fillers, start, source, compared })
+}
+
+/// Returns the last known state of the partition.
+async fn recall(
+    task: &Task,
+    direct: &Direct,
+    held: &Held,
+    memory: &Memory,
+) -> Result<(Checkpoint, Option<Fillers>), Trouble> {
+    let (store, claim, index) = (&direct.claims.store, &held.claim, Some(task.copy.index));
+    store.sync().await.map_err(of_target)?;
+    check_not_promoted(store, claim)?;
+    let checkpoint = match (store.get::<Checkpoint>(claim, index).map_err(of_target)?, &memory.checkpoint) {
+        (Some(Checkpoint { spoiled: Some(reason), end, .. }), _) => return Err(spoiled(&reason, end)),
+        (Some(stored), Some((id, own))) if (*id, own.generation) == (claim.copy_id, stored.generation) => {
+            own.clone()
+        }
+        (Some(stored), _) => stored,
+        (None, _) => {
+            let (producer, marker_producer) = direct.producers().await?;
+            Checkpoint { producer, marker_producer, ..Checkpoint::default() }
+        }
+    };
+    Ok((checkpoint, store.get(claim, index).map_err(of_target)?))
+}
+
+/// Returns the leader of the copy, once the writes of an earlier session have had their time.
+async fn lead(
+    task: &Task,
+    direct: &Direct,
+    held: &Held,
+    checkpoint: &Checkpoint,
+    again: bool,
+) -> Result<Led, Trouble> {
+    let target = &task.links.target;
+    if again || checkpoint.is_open {
+        offset(Side::Target, target, &task.copy, At::Latest).await?;
+    }
+    if question(Side::Target, target.partition(&task.copy, again)).await?.topic_id != held.claim.topic_id {
+        let reason = format!("the destination's topic {} was replaced by another one", task.copy.topic);
+        return Err(Trouble::Halt(Halt { may_heal: true, ..Halt::not_exact(reason) }));
+    }
+    let led = direct.batcher.lead(&task.copy, false).await.map_err(of_target)?;
+    if checkpoint.is_open {
+        let ids: Vec<String> =
+            (0..checkpoint.transactional_ids).map(|lane| transactional_id(held, &led, lane)).collect();
+        try_join_all(ids.iter().map(|id| direct.coordinators.init(led.node, id))).await.map_err(of_target)?;
+        direct.batcher.send(&led, Request::End, None).await.map_err(failed)?;
+        sleep(QUIET).await;
+    }
+    Ok(led)
+}
+
+/// Returns the log end offset once all in-sync replicas have reached it. ListOffsets alone shows only the high watermark.
+async fn settled_end(task: &Task, direct: &Direct, led: &Led) -> Result<i64, Trouble> {
+    let begun = Instant::now();
+    loop {
+        let log_end = match task.links.target.epoch_end(&task.copy, led.epoch.max(0)).await {
+            Err(ClusterError::Unsupported(_)) => -1,
+            ended => ended.map_err(of_target)?.end,
+        };
+        let end = direct.batcher.send(led, Request::End, None).await.map_err(failed)?;
+        if end >= log_end {
+            return Ok(end);
+        } else if begun.elapsed() > REPLICATION_MAX {
+            return Err(Trouble::Pass(
+                "destination: the in-sync replicas lack the last write".to_owned().into(),
+            ));
+        }
+        sleep(REPLICATION_PAUSE).await;
+    }
+}
+
+/// Checks by its id and its leader epochs that the source still has what was copied. Returns its state, and its leader epoch
+/// just below `end`.
+async fn check_source(
+    task: &Task,
+    checkpoint: &Checkpoint,
+    end: i64,
+    again: bool,
+) -> Result<(SourcePosition, Option<i32>), Trouble> {
+    let (source, partition) = (&task.links.source, &task.partition);
+    let info = task.source_leader(again).await?;
+    let known = checkpoint.source_epoch.map(|(epoch, _)| epoch);
+    // The history comes first. A later truncation then shows when the source is read under this leader epoch.
+    let (epoch, entries) = match end > 0 && info.leader_epoch >= 0 {
+        true => match source.epochs(partition, known.unwrap_or(-1)).await {
+            Err(ClusterError::Unsupported(_)) => (info.leader_epoch, None),
+            learnt => learnt
+                .map(|(epoch, entries)| (epoch, Some(entries)))
+                .map_err(|error| Trouble::of_cluster(Side::Source, &error))?,
+        },
+        false => (info.leader_epoch, None),
+    };
+    let Range { start, end: stable_end } = stable(Side::Source, source, partition).await?;
+    let position = SourcePosition { start, end: stable_end, epoch };
+    task.cell.source(position);
+    let Some(entries) = entries.filter(|_| end >= start) else { return Ok((position, None)) };
+    if let Some((known, reached)) = checkpoint.source_epoch {
+        let ended = question(Side::Source, source.epoch_end(partition, known)).await?;
+        if ended.end < 0 {
+            return Err(Trouble::Halt(Halt::apart(Apart::UnknownToSource, end, known)));
+        } else if ended.end < reached || (ended.epoch < known && reached > start) {
+            return Err(truncated(Halt::truncated(ended.end.min(reached), end, known, ended).reason));
+        }
+    }
+    let before = entries.iter().rfind(|entry| entry.start < end).map(|entry| entry.epoch).or(known);
+    Ok((position, before.filter(|_| end > start)))
+}
+
+/// Compares the last record of the checkpoint and everything after it, and moves the checkpoint to the end of the copy.
+async fn check_records(
+    (task, direct): (&Task, &Direct),
+    lease: &Lease,
+    (held, checkpoint): (&Held, &mut Checkpoint),
+    (ours, source): (Range<i64>, SourcePosition),
+) -> Result<(), Trouble> {
+    let links = &task.links;
+    let remote = held.remote(&task.copy, ours.end, source);
+    let mut audit = Audit {
+        source: (&links.source, &task.partition),
+        copy: (&links.target, &task.copy),
+        stable: source.start..source.end,
+        is_compacted: held.is_cleaned || task.topic.tombstone_retention().is_some(),
+        rewriting: direct.config.rewriting(remote),
+        producer: None,
+    };
+    if checkpoint.source_end < checkpoint.end {
+        let (theirs, ours) = (checkpoint.source_end, checkpoint.end);
+        return Err(truncated(format!("the source was truncated: it ends at {theirs}, the copy at {ours}")));
+    }
+    let last = checkpoint
+        .last_record
+        .filter(|last| ours.contains(last))
+        .map_or(0..0, |last| last..last.saturating_add(1));
+    let known = audit.compare(last).await?;
+    if let Some((_, difference)) = known.difference {
+        let remedy = "The source was restored from a backup, or its topic was replaced. To copy it again, delete the copy.";
+        return Err(Trouble::Halt(Halt { remedy, ..Halt::replaced(&difference) }));
+    } else if !known.has_match && task.topic.lacks_id() {
+        lineage::is_recognized((&links.source, &links.keeper()), &task.topic).await?;
+    }
+    audit.producer = Some(checkpoint.producer);
+    let found = audit.compare(checkpoint.end.max(ours.start)..ours.end).await?;
+    if !lease.is_held() {
+        return Err(Trouble::Realign("another mirror may have written meanwhile".to_owned()));
+    } else if let Some((offset, difference)) = found.difference {
+        let end = offset.clamp(checkpoint.end, ours.end);
+        let wrong = Checkpoint { end, spoiled: Some(difference.clone()), ..checkpoint.clone() };
+        direct.claims.store.put(&held.claim, Some(task.copy.index), Some(&wrong)).await.map_err(of_target)?;
+        return Err(spoiled(&difference, end));
+    } else if ours.end > source.end {
+        return Err(spoiled(
+            &format!("the copy has used up offsets to {}, which the source has not reached", ours.end),
+            source.end,
+        ));
+    }
+    checkpoint.end = ours.end;
+    checkpoint.sequence = found.sequence.unwrap_or(checkpoint.sequence);
+    checkpoint.first_record = checkpoint.first_record.or(found.first_record);
+    checkpoint.last_record = found.last_record.or(checkpoint.last_record);
+    checkpoint.last_filler = found.last_filler.or(checkpoint.last_filler);
+    Ok(())
+}
+
+fn truncated(reason: String) -> Trouble {
+    let remedy = "The copy may have the only remaining copy of records that the source lost: save those that you need. A client \
+        cannot truncate a log, so then delete the copy and start the mirror again.";
+    Trouble::Halt(Halt {
+        state: crate::mirror::state::State::SourceTruncated,
+        remedy,
+        ..Halt::failed(reason)
+    })
+}

@@ -1,0 +1,325 @@
+//! Copies an aligned partition: reads the source below its last stable offset, and writes its records and gaps.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until};
+use verbatim_client::membership::Lease;
+use verbatim_wire::exact_producer::SourcePosition;
+
+use super::aligning::Aligned;
+use super::shape::{Limits, Shaper, Step};
+use super::writer::Writer;
+use super::{Break, Memory};
+use crate::committed::{self, Batch};
+use crate::direct::records::Fillers;
+use crate::fetch::{FetchOnce, Followed, Leader, Piece, Place, Stop};
+use crate::mirror::audit::unreadable;
+use crate::mirror::state::State;
+use crate::mirror::survey::{Survey, prefers_fillers};
+use crate::mirror::target::Direct;
+use crate::mirror::task::Task;
+use crate::mirror::tries::Tries;
+
+/// The interval at which the copy's start and end are checked.
+const BEAT: Duration = Duration::from_secs(1);
+/// The smallest batch that is not merged with others, and the bytes that can be merged in a microsecond. Over a long distance,
+/// merging costs less than a request.
+const PASS_MIN: usize = 48 * 1024;
+const MERGED_PER_MICRO: usize = 50;
+/// The bytes without a gap after which the compacted part of a log is assumed to have ended.
+const SURVEY_BYTES: usize = 32 << 20;
+
+pub(super) struct Session<'a> {
+    task: &'a Task,
+    tries: &'a mut Tries,
+    writer: Writer<'a>,
+    source: SourcePosition,
+    /// The position after the last piece. It is above the end of the copy while a gap waits for its next record.
+    place: Place,
+    /// The end that must be reached to have caught up once.
+    goal: i64,
+    /// The offset up to which the gaps of a compacted source are known, and that up to which they get fillers.
+    surveyed: i64,
+    fillers_until: i64,
+}
+
+impl<'a> Session<'a> {
+    pub(super) async fn run(
+        (task, direct): (&'a Task, &'a Direct),
+        lease: Lease,
+        aligned: Aligned,
+        (tries, memory): (&'a mut Tries, &'a mut Memory),
+    ) -> Break {
+        let (source, compared, begun) = (aligned.source, aligned.compared, aligned.checkpoint.end);
+        tries.tombstones.begin(aligned.checkpoint.last_record.is_none(), compared.elapsed());
+        let (writer, place) =
+            (Writer::new((task, direct), lease, aligned, memory), Place { offset: 0, last_epoch: -1 });
+        let mut session =
+            Self { task, tries, writer, source, place, goal: source.end, surveyed: 0, fillers_until: 0 };
+        let Err(ended) = session.copy(compared).await;
+        session.tries.progress |= session.writer.at.end > begun;
+        if !matches!(ended, Break::Done) {
+            // The last checkpoint takes a moment, in which the copy is not known to be right.
+            task.cell.enter(State::Aligning, None);
+        }
+        session.writer.close().await;
+        ended
+    }
+
+    async fn copy(&mut self, compared: Instant) -> Result<Infallible, Break> {
+        let (task, writer) = (self.task, &mut self.writer);
+        writer.seen(self.source.start, self.source.end);
+        writer.at.has_begun |= writer.at.end >= self.source.start && writer.fillers.is_none();
+        writer.save().await?;
+        writer.confirm().await?;
+        writer.reach(self.source.start).await?;
+        let last_epoch = writer
+            .at
+            .source_epoch
+            .filter(|(_, reached)| *reached == writer.at.end)
+            .map_or(-1, |known| known.0);
+        self.place = Place { offset: writer.at.end, last_epoch };
+        let mut followed = task.links.from.follow_since(
+            task.partition.clone(),
+            task.topic.id,
+            self.place,
+            self.source.epoch,
+            compared,
+        );
+        self.beat().await?;
+        let mut due = self.next_beat();
+        loop {
+            if self.writer.at.end >= self.goal && self.writer.fillers.is_none() {
+                self.tries.tombstones.caught_up();
+                if task.links.config.once && !self.tries.tombstones.is_due() {
+                    return self.complete().await;
+                }
+            }
+            if self.tries.tombstones.is_due() {
+                return Err(Break::Again);
+            }
+            tokio::select! {
+                biased;
+                () = task.stop.cancelled() => return Err(Break::Done),
+                () = sleep_until(due) => {
+                    self.beat().await?;
+                    due = self.next_beat();
+                }
+                piece = followed.next() => {
+                    let piece = self.check(piece).await?;
+                    Box::pin(self.take(piece, &mut followed)).await?;
+                }
+            }
+        }
+    }
+
+    /// Returns the next multiple of the interval, so that the questions of many partitions share requests.
+    fn next_beat(&self) -> Instant {
+        let begun = self.task.links.begun;
+        begun + Duration::from_secs(begun.elapsed().as_secs()) + BEAT
+    }
+
+    /// Checks the start and the end of the copy, and shows its state.
+    async fn beat(&mut self) -> Result<(), Break> {
+        let (task, writer) = (self.task, &mut self.writer);
+        writer.ready().await?;
+        let start = writer.confirm().await?;
+        let difference = writer.follow_start(start, self.source.start).await?;
+        self.differs(difference);
+        let writer = &mut self.writer;
+        if writer.fillers.is_some() && writer.at.end >= self.source.end {
+            writer.enter(Some(Fillers::Cleaning)).await?;
+            writer.check_cleaned().await?;
+        }
+        if writer.fillers.is_none() && !task.cell.is_copying() {
+            task.cell.enter(State::Mirroring, None);
+            task.cell.acknowledged(writer.at.end, Default::default());
+        }
+        writer.save_if_due().await
+    }
+
+    fn differs(&self, difference: Option<String>) {
+        let Task { topic, partition, links, cell, .. } = self.task;
+        if topic.leave_out(partition, difference.clone()) {
+            let beginning = format!("partition {}: the ", partition.index);
+            links.board.forget_notes(&topic.name, &beginning);
+            difference.iter().for_each(|text| {
+                links.board.note(&topic.name, format!("partition {}: {text}", partition.index))
+            });
+        }
+        cell.differs(difference);
+    }
+
+    async fn complete(&mut self) -> Result<Infallible, Break> {
+        self.beat().await?;
+        let (end, high_watermark) = (self.writer.at.end, self.writer.at.source_end);
+        if end >= self.source.end && high_watermark > end {
+            self.differs(Some(format!(
+                "the source has an open transaction at offset {end}, so the records up to offset {high_watermark} are not copied yet"
+            )));
+        }
+        self.task.cell.complete();
+        Err(Break::Done)
+    }
+
+    /// Takes note of the state of the source, unless the answer ends the session.
+    async fn check(&mut self, piece: Result<Piece, Stop>) -> Result<Piece, Break> {
+        let piece = match piece {
+            Ok(piece) if piece.leader.epoch == self.source.epoch => piece,
+            Ok(_) => return Err(Break::Again),
+            Err(stop) => return Err(self.stopped(stop).await),
+        };
+        let Leader { log_start, high_watermark, last_stable_offset, .. } = piece.leader;
+        let stable = if last_stable_offset < 0 { high_watermark } else { last_stable_offset };
+        self.source = SourcePosition {
+            start: self.source.start.max(log_start),
+            end: self.source.end.max(stable),
+            ..self.source
+        };
+        self.tries.damaged = 0;
+        self.writer.seen(log_start, high_watermark);
+        self.task.cell.source(self.source);
+        Ok(piece)
+    }
+
+    async fn stopped(&mut self, stop: Stop) -> Break {
+        match stop {
+            Stop::NewEpoch { .. } | Stop::Interrupted => Break::Again,
+            stop => self.tries.stopped(self.task, stop, self.place.offset).await.into(),
+        }
+    }
+
+    async fn take(&mut self, piece: Piece, followed: &mut Followed) -> Result<(), Break> {
+        let mut batches = committed::batches(&piece.batches, &piece.aborted);
+        let Some(next) =
+            batches.back().map(|last| Place { offset: last.end(), last_epoch: last.header.leader_epoch })
+        else {
+            return self.without_data(followed).await;
+        };
+        if let Some(retention) =
+            self.task.topic.tombstone_retention().filter(|_| is_cleaned(&batches, self.place.offset))
+        {
+            if self.writer.at.last_record.is_some() && !self.tries.tombstones.may_skip(retention) {
+                return Err(Break::Again);
+            } else if next.offset > self.surveyed {
+                drop((piece, batches));
+                return self.survey(followed).await;
+            }
+        }
+        if let Some(admission) = self.writer.direct.config.admission() {
+            let remote = self.writer.held.remote(&self.task.copy, self.writer.at.end, self.source);
+            let judged = admission
+                .judge(&remote, piece.batches.clone())
+                .await
+                .map_err(|refusal| Break::Trouble(refusal.into()))?;
+            if judged.as_ptr_range() != piece.batches.as_ptr_range() {
+                batches = committed::batches(&judged, &piece.aborted);
+            }
+        }
+        self.write(Shaper::new(batches, next.offset)).await?;
+        self.place = next;
+        if self.writer.at.end == next.offset {
+            self.writer.at.source_epoch = (next.last_epoch >= 0).then_some((next.last_epoch, next.offset));
+        }
+        Ok(())
+    }
+
+    /// Fills the gap at the end of a compacted source, if an answer proves that there is one.
+    async fn without_data(&mut self, followed: &mut Followed) -> Result<(), Break> {
+        let (task, end) = (self.task, self.source.end);
+        if self.place.offset < end {
+            let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1, read_committed: false };
+            let fetched =
+                task.links.source.fetch_patiently(&task.partition, self.place, self.source.epoch, how);
+            match task.stop.run_until_cancelled(fetched).await.ok_or(Break::Done)? {
+                Ok(fetched)
+                    if fetched.batches.is_empty()
+                        && fetched.proves_end
+                        && fetched.leader.high_watermark >= end => {}
+                Ok(_) => return Ok(()),
+                Err(stop) => return Err(self.stopped(stop).await),
+            }
+            let retention = task.topic.tombstone_retention().filter(|_| self.writer.at.last_record.is_some());
+            if retention.is_some_and(|retention| !self.tries.tombstones.may_skip(retention)) {
+                return Err(Break::Again);
+            }
+            self.place = Place { offset: end, last_epoch: -1 };
+            followed.resume(self.place, self.source.epoch);
+        }
+        self.fillers_until = self.fillers_until.min(if self.place.offset >= end { end } else { i64::MAX });
+        self.write(Shaper::new(VecDeque::new(), self.place.offset)).await
+    }
+
+    /// Reads ahead to the end of the compacted part of the source, and chooses the means for its gaps.
+    async fn survey(&mut self, followed: &mut Followed) -> Result<(), Break> {
+        let (mut survey, end) = (Survey::new(self.writer.at.end), self.source.end);
+        followed.resume(self.place, self.source.epoch);
+        while survey.end < end && (survey.bytes_since < SURVEY_BYTES || !survey.has_roll()) {
+            let piece = self.task.stop.run_until_cancelled(followed.next()).await.ok_or(Break::Done)?;
+            let piece = self.check(piece).await?;
+            self.writer.ready().await?;
+            if piece.batches.is_empty() && survey.end > self.place.offset {
+                break;
+            }
+            committed::batches(&piece.batches, &piece.aborted).iter().for_each(|batch| survey.add(batch));
+        }
+        followed.resume(self.place, self.source.epoch);
+        self.surveyed = survey.end.max(self.place.offset.saturating_add(1));
+        let (direct, gaps) = (self.writer.direct, survey.cleaned.map(|(_, gaps)| gaps).unwrap_or_default());
+        let is_cheaper =
+            self.writer.fillers.is_some() || prefers_fillers(gaps, direct.means(false).await?.ok(), direct);
+        if let Some(roll) = survey.roll.filter(|_| is_cheaper)
+            && direct.may_clean(&self.writer.held.claim).await?
+        {
+            self.fillers_until = roll;
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, mut shaper: Shaper) -> Result<(), Break> {
+        let limits = self.limits();
+        let (writer, is_compacted) = (&mut self.writer, self.task.topic.tombstone_retention().is_some());
+        while let Some(step) = shaper.next(writer.at.end, limits).map_err(unreadable)? {
+            let is_after_fillers = match &step {
+                Step::Gap(to) => *to >= limits.fillers_until,
+                Step::Append(_) => writer.at.end >= limits.fillers_until,
+            };
+            if matches!(&step, Step::Append(append) if append.last_filler.is_some()) {
+                writer.enter(Some(Fillers::Writing)).await?;
+            } else if is_after_fillers && writer.fillers.is_some() {
+                Box::pin(writer.roll(&step)).await?;
+                continue;
+            } else if is_after_fillers && is_compacted {
+                writer.wait_for_rolls().await?;
+            }
+            match step {
+                Step::Gap(to) => writer.fill(to).await?,
+                Step::Append(append) => writer.append(&append).await?,
+            }
+        }
+        Ok(())
+    }
+
+    fn limits(&self) -> Limits {
+        let Writer { held, memory, direct, .. } = &self.writer;
+        let refused = memory.bytes_max.unwrap_or(usize::MAX);
+        let (merge_max, micros) = (held.merge_max.min(refused), direct.batcher.round_trip().as_micros());
+        let pass_min =
+            usize::try_from(micros).unwrap_or(usize::MAX).saturating_mul(MERGED_PER_MICRO).max(PASS_MIN);
+        Limits {
+            pass_min: pass_min.min(merge_max / 2),
+            pass_max: held.pass_max.min(refused),
+            merge_max,
+            fillers_until: self.fillers_until,
+        }
+    }
+}
+
+/// Returns true if the source lacks an offset from `from` on, which only its cleaner removes.
+fn is_cleaned(batches: &VecDeque<Batch>, from: i64) -> bool {
+    let mut survey = Survey::new(from);
+    batches.iter().for_each(|batch| survey.add(batch));
+    survey.cleaned.is_some()
+}

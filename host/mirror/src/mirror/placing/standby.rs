@@ -1,0 +1,100 @@
+//! Waits until this mirror owns a partition, and meanwhile shows the progress of the mirror that does.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use verbatim_client::membership::{Interest, Lease, Ownership};
+use verbatim_wire::exact_producer::SourcePosition;
+
+use super::spoiled;
+use super::writer::check_not_promoted;
+use crate::cluster::Partition;
+use crate::direct::WRITE_LEASE;
+use crate::direct::batcher::{Batcher, Led, Request};
+use crate::direct::records::{Checkpoint, Fillers};
+use crate::mirror::state::State;
+use crate::mirror::status::Amount;
+use crate::mirror::target::{Direct, of_target};
+use crate::mirror::task::Task;
+use crate::mirror::trouble::Trouble;
+
+/// The interval between two looks at the other mirror's progress.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Returns the lease, or `None` if another mirror has copied everything that a mirror with `once` needs.
+pub(super) async fn until_owned(
+    task: &Task,
+    direct: &Direct,
+    interest: &mut Interest,
+) -> Result<Option<Lease>, Trouble> {
+    let mut goal = None;
+    loop {
+        match interest.ownership() {
+            Ownership::Owned(lease) if lease.is_held() => {
+                task.cell.enter(State::Aligning, None);
+                return Ok(Some(lease));
+            }
+            Ownership::Failed(error) => return Err(of_target(error)),
+            Ownership::Other => {
+                if goal.is_none() {
+                    task.links.board.note(&task.topic.name, "another mirror copies some of its partitions");
+                }
+                match observe(task, direct).await? {
+                    Some((end, source_end))
+                        if *goal.get_or_insert(source_end) <= end && task.links.config.once =>
+                    {
+                        task.cell.complete();
+                        return Ok(None);
+                    }
+                    Some(_) => {}
+                    None => task.cell.enter(State::Aligning, None),
+                }
+            }
+            _ => task.cell.enter(State::Aligning, None),
+        }
+        let _ = timeout(INTERVAL, interest.changed()).await;
+    }
+}
+
+/// Shows the owner's last checkpoint. Returns its end and that of the source, unless the copy is not usable or not known to be.
+async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, Trouble> {
+    let (store, index) = (&direct.claims.store, Some(task.copy.index));
+    let Some(held) = task.topic.held().filter(|_| store.is_newer_than(WRITE_LEASE)) else { return Ok(None) };
+    check_not_promoted(store, &held.claim)?;
+    let checkpoint: Checkpoint = store.get(&held.claim, index).map_err(of_target)?.unwrap_or_default();
+    if let Some(reason) = &checkpoint.spoiled {
+        return Err(spoiled(reason, checkpoint.end));
+    } else if !checkpoint.has_begun || store.get::<Fillers>(&held.claim, index).map_err(of_target)?.is_some()
+    {
+        return Ok(None);
+    }
+    // The copy is asked first, so that it cannot be ahead of the source.
+    let Some(ours) = ask(&direct.batcher, &task.copy, Request::End).await else { return Ok(None) };
+    let source = (&direct.source_batcher, &task.partition);
+    let (start, end) =
+        tokio::join!(ask(source.0, source.1, Request::Start), ask(source.0, source.1, Request::Stable));
+    let Some((start, end)) = start.zip(end).filter(|(_, end)| (checkpoint.end..=*end).contains(&ours)) else {
+        return Ok(None);
+    };
+    let epoch =
+        task.links.source.partition(&task.partition, false).await.map_or(-1, |info| info.leader_epoch);
+    if !task.cell.is_copying() {
+        task.cell.end(checkpoint.end);
+        task.cell.source(SourcePosition { start, end, epoch });
+        task.cell.enter(State::Mirroring, None);
+    }
+    task.cell.source(SourcePosition { start, end, epoch });
+    task.cell.acknowledged(checkpoint.end, Amount::default());
+    Ok(Some((checkpoint.end, end)))
+}
+
+/// Returns an offset, asking for the leader again if necessary. The monitor reports brokers that do not answer.
+async fn ask(batcher: &Batcher, partition: &Partition, request: Request) -> Option<i64> {
+    for refresh in [false, true] {
+        let led = Led { epoch: -1, ..batcher.lead(partition, refresh).await.ok()? };
+        if let Ok(offset) = batcher.send(&led, request.clone(), None).await {
+            return Some(offset);
+        }
+    }
+    None
+}

@@ -1,0 +1,90 @@
+//! Gives a direct copy the log start offset of its source.
+
+use super::Break;
+use super::shape::Append;
+use super::writer::Writer;
+use crate::direct::means::Cost;
+use crate::direct::records::Fillers;
+use crate::inventory::now_ms;
+use crate::mirror::audit::unreadable;
+use crate::mirror::config::OnDataLost;
+use crate::mirror::state::State;
+use crate::mirror::trouble::{Halt, Trouble};
+
+/// Number of fillers after which they are deleted, so that they do not fill the target's disk.
+const DELETE_EVERY: i64 = 50_000_000;
+
+impl Writer<'_> {
+    /// Moves the end of the copy to the source's log start offset, if it is below.
+    pub(super) async fn reach(&mut self, start: i64) -> Result<(), Break> {
+        if self.at.end < start {
+            if self.at.has_begun {
+                self.task.data_lost(self.at.end, start)?;
+            }
+            let allowed = self.delete(self.start).await?;
+            if allowed.is_ok() { self.fill_start(start).await? } else { self.fill(start).await? }
+        }
+        if self.fillers == Some(Fillers::Start) {
+            self.delete_fillers(start).await?;
+            self.set_fillers(None).await?;
+        }
+        if !self.at.has_begun {
+            self.at.has_begun = true;
+            self.save().await?;
+        }
+        Ok(())
+    }
+
+    async fn fill_start(&mut self, start: i64) -> Result<(), Break> {
+        self.set_fillers(Some(Fillers::Start)).await?;
+        let offsets = start.abs_diff(self.at.end);
+        let cost = Cost::of_fillers(offsets, false, self.direct.batcher.round_trip());
+        if offsets > DELETE_EVERY.unsigned_abs() {
+            self.task.cell.enter(
+                State::Aligning,
+                Some(format!("moving the start of the copy to offset {start}, which takes {cost}")),
+            );
+        }
+        while self.at.end < start {
+            let bytes_max = self.memory.bytes_max.unwrap_or(self.held.merge_max);
+            let now = i64::try_from(now_ms()).unwrap_or(i64::MAX);
+            self.append(
+                &Append::before_start(start.abs_diff(self.at.end), bytes_max, now).map_err(unreadable)?,
+            )
+            .await?;
+            if self.at.end.saturating_sub(self.start) >= DELETE_EVERY {
+                self.delete_fillers(self.at.end).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn delete_fillers(&mut self, to: i64) -> Result<(), Break> {
+        let refused = |reason| {
+            Trouble::Pass(
+                format!("destination: the fillers before the start cannot be deleted: {reason}").into(),
+            )
+        };
+        Ok(self.delete(to).await?.map_err(refused)?)
+    }
+
+    /// Deletes what the source has deleted, given the starts of both. Returns the difference that remains.
+    pub(super) async fn follow_start(&mut self, ours: i64, theirs: i64) -> Result<Option<String>, Break> {
+        self.start = ours;
+        if ours > theirs {
+            let reason = format!(
+                "the destination has deleted the offsets {theirs} to {ours}, which the source still has"
+            );
+            let is_accepted = self.task.links.config.on_data_lost == OnDataLost::Skip;
+            if ours <= self.at.source_start || self.held.has_retention || is_accepted {
+                return Ok(Some(reason));
+            }
+            let remedy = "Delete the copy and start the mirror again. To accept the loss, start it with --on-data-lost skip.";
+            return Err(Trouble::Halt(Halt { state: State::Diverged, remedy, ..Halt::failed(reason) }).into());
+        }
+        let to = theirs.min(self.at.end);
+        let deleted = if ours < to { self.delete(to).await? } else { Ok(()) };
+        let refusal = deleted.err().filter(|_| self.at.first_record.is_some_and(|first| first < to));
+        Ok(refusal.map(|reason| format!("the copy keeps records that the source has deleted, because the destination refuses: {reason}")))
+    }
+}

@@ -1,0 +1,389 @@
+//! Writes to one partition of a direct copy, one request at a time, and keeps its checkpoint.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use tokio::time::{Instant, sleep, timeout};
+use verbatim_client::membership::Lease;
+use verbatim_wire::error::ErrorCode;
+
+use super::aligning::Aligned;
+use super::shape::Append;
+use super::{Break, Memory, spoiled};
+use crate::cluster::ClusterError;
+use crate::direct::WRITE_LEASE;
+use crate::direct::batcher::{Failure, Led, Permit, RESTAMPED, Request};
+use crate::direct::held::Held;
+use crate::direct::means::{FORBIDDEN, Gaps, Means};
+use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
+use crate::direct::store::Store;
+use crate::direct::transactions::Transactor;
+use crate::inventory::now_ms;
+use crate::mirror::status::Amount;
+use crate::mirror::target::{Direct, of_target};
+use crate::mirror::task::Task;
+use crate::mirror::trouble::{Halt, Trouble};
+
+/// The intervals between two checkpoints if the copy has changed, and if it has not.
+const SAVE_INTERVAL: Duration = Duration::from_secs(2);
+const SAVE_IDLE_INTERVAL: Duration = Duration::from_secs(30);
+/// The time limit for the last checkpoint of a session. Without it, the next one compares more records.
+const CLOSE_MAX: Duration = Duration::from_secs(3);
+const WITHHELD_PAUSE: Duration = Duration::from_millis(20);
+const TOO_LARGE: [ErrorCode; 2] = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
+/// Sequence numbers begin at 0 again after the largest one.
+const SEQUENCES: i32 = i32::MAX;
+
+/// The only writer of a partition, under one of its leaders.
+pub(super) struct Writer<'a> {
+    pub(super) task: &'a Task,
+    pub(super) direct: &'a Direct,
+    pub(super) held: Arc<Held>,
+    pub(super) memory: &'a mut Memory,
+    /// The state of the copy after the last acknowledged write, and its log start offset.
+    pub(super) at: Checkpoint,
+    pub(super) start: i64,
+    pub(super) fillers: Option<Fillers>,
+    led: Led,
+    right: Arc<Right>,
+    saved: (Checkpoint, Instant),
+    transactors: Vec<Transactor>,
+    /// True from sending a write until its answer.
+    is_uncertain: bool,
+}
+
+/// The conditions under which a mirror may write.
+#[derive(Debug)]
+struct Right {
+    lease: Lease,
+    store: Store,
+    held: Arc<Held>,
+}
+
+impl Permit for Right {
+    fn is_valid(&self) -> bool {
+        self.lease.is_held()
+            && self.store.is_newer_than(WRITE_LEASE)
+            && check_not_promoted(&self.store, &self.held.claim).is_ok()
+    }
+}
+
+impl<'a> Writer<'a> {
+    pub(super) fn new(
+        (task, direct): (&'a Task, &'a Direct),
+        lease: Lease,
+        aligned: Aligned,
+        memory: &'a mut Memory,
+    ) -> Self {
+        let Aligned { held, led, checkpoint, fillers, start, .. } = aligned;
+        let right = Arc::new(Right { lease, store: direct.claims.store.clone(), held: Arc::clone(&held) });
+        let at = Checkpoint {
+            generation: checkpoint.generation.saturating_add(1),
+            is_open: true,
+            ..checkpoint.clone()
+        };
+        let saved = (checkpoint, Instant::now());
+        Self {
+            task,
+            direct,
+            held,
+            memory,
+            at,
+            start,
+            fillers,
+            led,
+            right,
+            saved,
+            transactors: Vec::new(),
+            is_uncertain: false,
+        }
+    }
+
+    /// Waits until this mirror may write.
+    pub(super) async fn ready(&self) -> Result<(), Break> {
+        let Right { lease, store, held } = &*self.right;
+        loop {
+            check_not_promoted(store, &held.claim)?;
+            if self.task.stop.is_cancelled() {
+                return Err(Break::Done);
+            } else if !lease.is_held() {
+                return Err(Break::Again);
+            } else if store.is_newer_than(WRITE_LEASE) {
+                return Ok(());
+            }
+            self.task.stop.run_until_cancelled(store.sync()).await.transpose().map_err(of_target)?;
+        }
+    }
+
+    /// Checks that no one else has written, and returns the log start offset.
+    pub(super) async fn confirm(&self) -> Result<i64, Break> {
+        let ask = |request| self.direct.batcher.send(&self.led, request, None);
+        let asked = self
+            .task
+            .stop
+            .run_until_cancelled(async { tokio::join!(ask(Request::Start), ask(Request::End)) });
+        let (start, end) = asked.await.ok_or(Break::Done)?;
+        self.expect(end.map_err(moved)?, self.at.end)?;
+        start.map_err(moved)
+    }
+
+    pub(super) async fn append(&mut self, append: &Append) -> Result<(), Break> {
+        let (from, count) = (self.at.end, i64::from(append.count));
+        let batch =
+            append.by(self.at.producer, self.at.sequence).map_err(crate::mirror::audit::unreadable)?;
+        let bytes = batch.len();
+        let base = match self.write(Request::Append(batch)).await? {
+            Ok(base) => base,
+            Err(failure) => return Err(self.not_appended(failure, bytes, append.count)),
+        };
+        if base != from {
+            let range =
+                format!("the records of offsets {from} to {}", from.saturating_add(count).saturating_sub(1));
+            let reason = match base {
+                RESTAMPED => format!(
+                    "{range} got new timestamps, because the topic has message.timestamp.type=LogAppendTime"
+                ),
+                _ => format!(
+                    "{range} were stored from offset {base} on, because something else was written to the copy"
+                ),
+            };
+            self.at.spoiled = Some(reason.clone());
+            return Err(spoiled(&reason, from).into());
+        }
+        self.at.sequence = self.at.sequence.wrapping_add(append.count) & SEQUENCES;
+        self.at.first_record = self.at.first_record.or(append.real.map(|(first, _)| first));
+        self.at.last_record = append.real.map(|(_, last)| last).or(self.at.last_record);
+        self.at.last_filler = append.last_filler.or(self.at.last_filler);
+        let amount = Amount {
+            batches: 1,
+            records: append.records,
+            bytes: bytes as u64,
+            last_ms: append.max_timestamp,
+        };
+        self.advance(count, if append.records > 0 { amount } else { Amount::default() }).await
+    }
+
+    fn not_appended(&mut self, failure: Failure, bytes: usize, records: i32) -> Break {
+        let Failure::Refused { code, .. } = failure else { return failed(failure).into() };
+        match ErrorCode::from_number(code) {
+            Some(code) if TOO_LARGE.contains(&code) && records > 1 => {
+                self.memory.bytes_max =
+                    Some(bytes.min(self.memory.bytes_max.unwrap_or(self.held.merge_max)) / 2);
+                Break::Again
+            }
+            Some(code) if TOO_LARGE.contains(&code) => {
+                let reason = format!(
+                    "destination: the record at offset {} needs {bytes} bytes: {failure}",
+                    self.at.end
+                );
+                let remedy = "Raise max.message.bytes and segment.bytes of the source's topic, or grant this user AlterConfigs on the copy.";
+                Trouble::Pass(crate::mirror::trouble::Pass {
+                    remedy: Some(remedy.to_owned()),
+                    ..reason.into()
+                })
+                .into()
+            }
+            code => {
+                self.memory.doubts_sequence = code == Some(ErrorCode::OutOfOrderSequenceNumber);
+                moved(failure)
+            }
+        }
+    }
+
+    /// Uses up the offsets below `to` with markers.
+    pub(super) async fn fill(&mut self, to: i64) -> Result<(), Break> {
+        let means = self.means(to).await?;
+        while self.at.end < to {
+            let count =
+                usize::try_from(to.saturating_sub(self.at.end)).unwrap_or(usize::MAX).min(means.at_once());
+            let (producer, generation) = (self.at.marker_producer, self.at.generation);
+            let end = match means {
+                Means::Markers => self.write(Request::Markers { producer, generation, count }).await?,
+                Means::Transactions => self.transact(count).await?,
+            };
+            let count = i64::try_from(count).unwrap_or(i64::MAX);
+            self.expect(end.map_err(moved)?, self.at.end.saturating_add(count))?;
+            self.advance(count, Amount::default()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the means for the gap up to `to`, unless there is none or it costs too much.
+    async fn means(&self, to: i64) -> Result<Means, Trouble> {
+        let (from, mut gaps) = (self.at.end, Gaps::default());
+        gaps.add(to.abs_diff(from));
+        let means = self.direct.means(false).await?;
+        Halt::check_gaps(&format!("the gap from offset {from} to {to}"), gaps, means, self.direct)
+            .map_err(Trouble::Halt)
+    }
+
+    /// Writes one marker with each of `count` transactional ids, and returns the end after them.
+    async fn transact(&mut self, count: usize) -> Result<Result<i64, Failure>, Break> {
+        let (coordinators, wanted) = (&self.direct.coordinators, u32::try_from(count).unwrap_or(u32::MAX));
+        if wanted > self.at.transactional_ids {
+            self.at.transactional_ids = wanted;
+            self.save().await?;
+        }
+        self.ready().await?;
+        let lanes = (0..wanted).skip(self.transactors.len());
+        let ids: Vec<String> = lanes.map(|lane| transactional_id(&self.held, &self.led, lane)).collect();
+        let more = try_join_all(ids.iter().map(|id| coordinators.init(self.led.node, id))).await;
+        self.transactors.extend(more.map_err(of_target)?);
+        self.ready().await?;
+        self.is_uncertain = true;
+        let marked = self.transactors.iter().take(count).map(|by| coordinators.mark(by, &self.led.partition));
+        try_join_all(marked).await.map_err(of_target)?;
+        self.is_uncertain = false;
+        Ok(self.direct.batcher.send(&self.led, Request::End, None).await)
+    }
+
+    /// Deletes the records below an offset. Returns the reason if the target does not allow this.
+    pub(super) async fn delete(&mut self, to: i64) -> Result<Result<(), String>, Break> {
+        if !self.held.may_delete {
+            return Ok(Err("its cleanup.policy lacks delete, and cannot be changed".to_owned()));
+        } else if to > self.saved.0.end.min(self.saved.0.source_start) {
+            // The next alignment must find all batches after the checkpoint.
+            self.save().await?;
+        }
+        match self.write(Request::Delete(to)).await? {
+            Ok(_) => self.start = self.start.max(to),
+            // The leader has not applied the new cleanup.policy yet.
+            Err(failure @ Failure::Refused { code, .. })
+                if code == ErrorCode::PolicyViolation.number() && self.held.is_held =>
+            {
+                return Err(moved(failure));
+            }
+            Err(failure @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => {
+                return Ok(Err(failure.to_string()));
+            }
+            Err(Failure::NotSent(error @ ClusterError::Unsupported(_))) => return Ok(Err(error.to_string())),
+            Err(failure) => return Err(moved(failure)),
+        }
+        Ok(Ok(()))
+    }
+
+    async fn write(&mut self, request: Request) -> Result<Result<i64, Failure>, Break> {
+        loop {
+            self.ready().await?;
+            self.is_uncertain = true;
+            let result = self.direct.batcher.send(&self.led, request.clone(), Some(self.right.clone())).await;
+            self.is_uncertain = matches!(result, Err(Failure::Lost(_)));
+            match result {
+                Err(Failure::Withheld) => sleep(WITHHELD_PAUSE).await,
+                result => return Ok(result),
+            }
+        }
+    }
+
+    fn expect(&self, end: i64, expected: i64) -> Result<(), Break> {
+        if end == expected {
+            return Ok(());
+        }
+        Err(Trouble::Realign(format!("destination: the copy ends at {end} instead of {expected}")).into())
+    }
+
+    async fn advance(&mut self, count: i64, amount: Amount) -> Result<(), Break> {
+        self.at.end = self.at.end.saturating_add(count);
+        self.task.cell.acknowledged(self.at.end, amount);
+        self.save_if_due().await
+    }
+
+    /// Records that the source has this high watermark now.
+    pub(super) fn seen(&mut self, start: i64, high_watermark: i64) {
+        self.at.source_start = self.at.source_start.max(start);
+        self.at.source_end = self.at.source_end.max(high_watermark);
+        self.at.source_seen_ms = now_ms();
+    }
+
+    pub(super) async fn save_if_due(&mut self) -> Result<(), Break> {
+        let (saved, age) = (&self.saved.0, self.saved.1.elapsed());
+        let has_changed = (saved.end, saved.source_end) != (self.at.end, self.at.source_end);
+        if age >= if has_changed { SAVE_INTERVAL } else { SAVE_IDLE_INTERVAL } {
+            self.save().await
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(super) async fn save(&mut self) -> Result<(), Break> {
+        self.ready().await?;
+        let stored = self.right.store.put(&self.held.claim, Some(self.task.copy.index), Some(&self.at));
+        self.task.stop.run_until_cancelled(stored).await.ok_or(Break::Done)?.map_err(of_target)?;
+        self.saved = (self.at.clone(), Instant::now());
+        Ok(())
+    }
+
+    /// Stores the stage of the fillers, before any is written and after the last one has gone.
+    pub(super) async fn set_fillers(&mut self, fillers: Option<Fillers>) -> Result<(), Break> {
+        if fillers != self.fillers {
+            self.ready().await?;
+            let stored = self.right.store.put(&self.held.claim, Some(self.task.copy.index), fillers.as_ref());
+            stored.await.map_err(of_target)?;
+            self.fillers = fillers;
+        }
+        Ok(())
+    }
+
+    /// Ends the session with a last checkpoint, unless another mirror has begun one.
+    pub(super) async fn close(self) {
+        let Self { at, held, right, task, memory, saved, .. } = self;
+        if saved.0.generation != at.generation {
+            return;
+        }
+        let (at, index) = (Checkpoint { is_open: self.is_uncertain, ..at }, Some(task.copy.index));
+        memory.checkpoint = Some((held.claim.copy_id, at.clone()));
+        let closed = async {
+            right.store.sync().await?;
+            match right.store.get::<Checkpoint>(&held.claim, index)? {
+                Some(stored) if stored.generation == at.generation => {
+                    right.store.put(&held.claim, index, Some(&at)).await
+                }
+                _ => Ok(()),
+            }
+        };
+        if !matches!(timeout(CLOSE_MAX, closed).await, Ok(Ok(()))) {
+            tracing::debug!(partition = %task.partition, "the last checkpoint was not stored");
+        }
+    }
+}
+
+/// Returns the part of a transactional id after the common prefix.
+pub(super) fn transactional_id(held: &Held, led: &Led, lane: u32) -> String {
+    format!("{}.{}.{lane}", held.claim.copy_id, led.partition.index)
+}
+
+/// Returns a problem if the copy was promoted. The task then finds out that it has.
+pub(super) fn check_not_promoted(store: &Store, claim: &Claim) -> Result<(), Trouble> {
+    match store.get::<Promotion>(claim, None).map_err(of_target)? {
+        Some(_) => Err(Trouble::Pass("the copy was promoted".to_owned().into())),
+        None => Ok(()),
+    }
+}
+
+/// Classifies a failed request. Whatever the target refuses, an operator may correct while the mirror runs.
+pub(super) fn failed(failure: Failure) -> Trouble {
+    match failure {
+        Failure::NotSent(error) => of_target(error),
+        Failure::Refused { code, .. } if FORBIDDEN.contains(&code) => {
+            of_target(ClusterError::Refused { what: "a write".to_owned(), code })
+        }
+        failure => Trouble::Pass(format!("destination: {failure}").into()),
+    }
+}
+
+/// Does the same, but a new leader is no failure unless it happens again without progress.
+fn moved(failure: Failure) -> Break {
+    let is_moved = |code| {
+        matches!(
+            ErrorCode::from_number(code),
+            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch)
+        )
+    };
+    match failure {
+        Failure::Refused { code, .. } if is_moved(code) => {
+            Trouble::Realign(format!("destination: {failure}")).into()
+        }
+        failure => failed(failure).into(),
+    }
+}

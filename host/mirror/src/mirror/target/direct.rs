@@ -1,0 +1,287 @@
+//! A target that is any Kafka cluster: the resources that its partitions share, and the settings of its copies.
+
+mod claiming;
+mod creation;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::sync::OnceCell;
+use verbatim_client::BoxFuture;
+use verbatim_client::membership::Membership;
+use verbatim_wire::client::ClientError;
+use verbatim_wire::messages::InitProducerIdRequest;
+use verbatim_wire::topic_properties::{MODULE, PREFIX};
+
+use crate::cluster::{Cluster, ClusterError, Partition, Setting, id_text};
+use crate::direct::batcher::Batcher;
+use crate::direct::claims::{ByTopic, Claims};
+use crate::direct::held::{self, Held};
+use crate::direct::means::{self, FORBIDDEN, Means};
+use crate::direct::records::{Claim, Fillers, Promotion, Settings};
+use crate::direct::store::Store;
+use crate::direct::transactions::Coordinators;
+use crate::direct::{DirectConfig, STATE_TOPIC};
+use crate::mirror::config::{MirrorConfig, OnDataLost};
+use crate::mirror::topic::Topic;
+use crate::mirror::trouble::{Halt, Pass, Side, Trouble};
+use crate::requests::Denied;
+use crate::settings::{Change, is_same};
+
+/// The remedy for a missing permission at the target.
+const GRANT: &str = "grant this user All on the copies and on the topic __verbatim_direct, Read on the group __verbatim_direct, \
+    and Write on the transactional ids with the prefix __verbatim_direct";
+
+/// The destination of direct copies.
+#[derive(Debug)]
+pub(in crate::mirror) struct Direct {
+    pub(in crate::mirror) config: DirectConfig,
+    pub(in crate::mirror) claims: Claims,
+    /// The requests to the leaders of the target, and to those of the source.
+    pub(in crate::mirror) batcher: Batcher,
+    pub(in crate::mirror) source_batcher: Batcher,
+    pub(in crate::mirror) coordinators: Coordinators,
+    pub(in crate::mirror) membership: Membership,
+    source: Cluster,
+    /// The properties that the user has chosen.
+    wanted: BTreeMap<String, String>,
+    on_data_lost: OnDataLost,
+    has_state_topic: OnceCell<()>,
+    producers: OnceCell<(i64, i64)>,
+    means: OnceCell<Means>,
+}
+
+impl Direct {
+    pub(super) fn new(
+        mirror: &MirrorConfig,
+        config: &DirectConfig,
+        (source, target): (&Cluster, &Cluster),
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            claims: Claims { cluster: target.clone(), store: Store::new(target.config()) },
+            batcher: Batcher::new(target.clone(), mirror.connections.max(1)),
+            source_batcher: Batcher::new(source.clone(), 1),
+            coordinators: Coordinators::new(target.clone()),
+            membership: Membership::new(target.config().clone(), STATE_TOPIC),
+            source: source.clone(),
+            wanted: mirror
+                .target_config
+                .iter()
+                .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
+                .collect(),
+            on_data_lost: mirror.on_data_lost,
+            has_state_topic: OnceCell::new(),
+            producers: OnceCell::new(),
+            means: OnceCell::new(),
+        }
+    }
+
+    pub(super) async fn settings(&self, topics: &[&str]) -> Result<ByTopic, ClusterError> {
+        self.claims.store.sync().await.map_err(|error| match error.is_unauthorized() {
+            true => ClusterError::Denied(ClientError::Denied {
+                problem: format!(
+                    "this user may not read the topic {STATE_TOPIC}, which has the state of direct copies"
+                ),
+                remedy: GRANT.to_owned(),
+            }),
+            false => error,
+        })?;
+        self.claims.settings(topics).await
+    }
+
+    pub(super) async fn sources(&self) -> Result<BTreeMap<String, String>, ClusterError> {
+        let names = self.claims.store.claimed();
+        let claims = self.claims.find(&Vec::from_iter(names.iter().map(String::as_str))).await?;
+        Ok(claims.into_iter().map(|(name, claim)| (name, id_text(claim.source_topic_id))).collect())
+    }
+
+    /// Returns the end of a partition at its promotion; 0 if it was added later.
+    pub(in crate::mirror) async fn end_at_promotion(&self, copy: &Partition) -> Result<i64, ClusterError> {
+        let store = &self.claims.store;
+        store.sync().await?;
+        let promotion = store
+            .claim(&copy.topic)?
+            .map(|claim| store.get::<Promotion>(&claim, None))
+            .transpose()?
+            .flatten();
+        let ends =
+            promotion.and_then(|promotion| promotion.ends).ok_or_else(|| ClusterError::Unavailable {
+                what: format!("the end of {copy}"),
+                attempts: 1,
+                last: "its promotion has begun, but not ended".to_owned(),
+            })?;
+        Ok(usize::try_from(copy.index).ok().and_then(|index| ends.get(index)).copied().unwrap_or(0))
+    }
+
+    /// Returns the producer ids of records and of markers for partitions that have none yet.
+    pub(in crate::mirror) async fn producers(&self) -> Result<(i64, i64), Trouble> {
+        let new = async || {
+            let (what, request) =
+                ("InitProducerId", InitProducerIdRequest::default().with_transactional_id(None));
+            let answer = self.claims.cluster.call_any(what, 0, &request, |answer| answer.error_code).await?;
+            match answer.error_code {
+                0 => Ok(answer.producer_id.0),
+                code => Err(ClusterError::Refused { what: what.to_owned(), code }),
+            }
+        };
+        let both = self.producers.get_or_try_init(async || Ok((new().await?, new().await?))).await;
+        both.copied().map_err(of_target)
+    }
+
+    /// Returns the fastest means to fill gaps, or the reasons why there is none. A dry run does not write.
+    pub(in crate::mirror) fn means(
+        &self,
+        is_dry: bool,
+    ) -> BoxFuture<'_, Result<Result<Means, String>, Trouble>> {
+        Box::pin(async move {
+            let probe = async || {
+                let found =
+                    means::probe((&self.claims.cluster, &self.batcher, &self.coordinators), is_dry).await;
+                found.map_err(Err)?.map_err(Ok)
+            };
+            match self.means.get_or_try_init(probe).await {
+                Ok(means) => Ok(Ok(*means)),
+                Err(reasons) => reasons.map(Err).map_err(of_target),
+            }
+        })
+    }
+
+    /// Changes the settings that a copy has after its promotion. The target must accept them now, so that a refusal does not
+    /// come as late as that.
+    pub(super) fn alter<'a>(
+        &'a self,
+        topic: &'a str,
+        changes: &'a [Change],
+    ) -> BoxFuture<'a, Result<(), Denied>> {
+        Box::pin(async move {
+            let (claims, store) = (&self.claims, &self.claims.store);
+            let claim = claims.find(&[topic]).await?.remove(topic);
+            let Some(claim) = claim.filter(|claim| matches!(store.get::<Promotion>(claim, None), Ok(None)))
+            else {
+                return Err(Denied::Passing(format!(
+                    "topic {topic} is not changed, because it was promoted or replaced"
+                )));
+            };
+            let (stored, at_once): (Vec<_>, Vec<_>) = changes
+                .iter()
+                .cloned()
+                .partition(|(name, _)| name.starts_with(PREFIX) || held::is_held(name));
+            let mut later: Vec<Change> =
+                stored.iter().filter(|(name, _)| held::is_held(name)).cloned().collect();
+            let mut settings: Settings = store.get(&claim, None)?.unwrap_or_default();
+            if !later.is_empty() {
+                let real = claims.real_settings(topic).await?;
+                later.retain(|(name, value)| {
+                    let wanted = value.as_ref().or(settings.defaults.get(name));
+                    !wanted.zip(real.value(name)).is_some_and(|(wanted, present)| is_same(wanted, present))
+                });
+                claims.alter(topic, &later, true).await?;
+            }
+            claims.alter(topic, &at_once, false).await?;
+            for (name, value) in &stored {
+                match value {
+                    Some(value) => settings.overrides.insert(name.clone(), value.clone()),
+                    None => settings.overrides.remove(name),
+                };
+            }
+            if !stored.is_empty() {
+                store.put(&claim, None, Some(&settings)).await?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Gives a topic the settings of a copy, as far as the target allows, and tells its partitions the result.
+    pub(in crate::mirror) fn hold<'a>(&'a self, topic: &'a Topic) -> BoxFuture<'a, Result<(), Trouble>> {
+        Box::pin(async move {
+            let (claims, _turn) = (&self.claims, topic.changing.lock().await);
+            let mut real = claims.real_settings(&topic.copy).await.map_err(of_target)?;
+            let claim = claims.find(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
+            let claim = claim
+                .ok_or_else(|| Trouble::Pass(format!("destination: {} is no copy", topic.copy).into()))?;
+            if claims.store.get::<Promotion>(&claim, None).map_err(of_target)?.is_some() {
+                return Ok(());
+            }
+            let (settings, fillers) = self.stored(&claim).map_err(of_target)?;
+            for (name, value) in self.try_each(&topic.copy, settings.to_hold(&real, &fillers)).await? {
+                let value = value.as_ref().or(settings.defaults.get(&name));
+                real.all.insert(name, Setting::new(value.map(String::as_str), None));
+            }
+            if real.value(held::TIMESTAMP_TYPE).is_some_and(|kind| kind != "CreateTime") {
+                let reason =
+                    format!("the destination's topic {} would replace the timestamps of records", topic.copy);
+                let remedy =
+                    "Set message.timestamp.type=CreateTime on it, or grant this user AlterConfigs on it.";
+                return Err(Trouble::Halt(Halt { remedy, ..Halt::failed(reason) }));
+            }
+            let held = Held::new(claim, &settings, &real);
+            self.check_properties(&held.properties)?;
+            topic.hold(Arc::new(held));
+            Ok(())
+        })
+    }
+
+    /// Returns true if the target accepts the settings with which its cleaner removes fillers.
+    pub(in crate::mirror) async fn may_clean(&self, claim: &Claim) -> Result<bool, Trouble> {
+        let real = self.claims.real_settings(&claim.topic).await.map_err(of_target)?;
+        let (settings, _) = self.stored(claim).map_err(of_target)?;
+        let changes = settings.to_hold(&real, &[Fillers::Rolling, Fillers::Cleaning]);
+        match self.claims.alter(&claim.topic, &changes, true).await {
+            Err(Denied::Passing(text)) => Err(Trouble::Pass(format!("destination: {text}").into())),
+            checked => Ok(checked.is_ok()),
+        }
+    }
+
+    fn stored(&self, claim: &Claim) -> Result<(Settings, Vec<Fillers>), ClusterError> {
+        let store = &self.claims.store;
+        Ok((store.get(claim, None)?.unwrap_or_default(), store.all(claim)?.into_values().collect()))
+    }
+
+    /// Makes those changes of real settings that the target accepts, and returns them.
+    async fn try_each(&self, topic: &str, changes: Vec<Change>) -> Result<Vec<Change>, Trouble> {
+        let (mut groups, mut made) = (vec![changes], Vec::new());
+        while let Some(changes) = groups.pop() {
+            match self.claims.alter(topic, &changes, false).await {
+                Ok(()) => made.extend(changes),
+                Err(Denied::Passing(text)) => {
+                    return Err(Trouble::Pass(format!("destination: {text}").into()));
+                }
+                Err(denied) if changes.len() > 1 && !denied.is_unauthorized() => {
+                    groups.extend(changes.into_iter().map(|change| vec![change]));
+                }
+                Err(denied) => tracing::debug!(topic, ?changes, %denied, "a copy keeps its own settings"),
+            }
+        }
+        Ok(made)
+    }
+
+    /// Checks the properties that Kafka does not have. A rule without its module could reveal data that it should remove.
+    fn check_properties(&self, properties: &BTreeMap<String, String>) -> Result<(), Trouble> {
+        let checked = match (self.config.admission(), properties.keys().next()) {
+            (Some(admission), _) => admission.check(properties),
+            (None, Some(name)) => Err(format!(
+                "the property {name} has no effect, because this mirror has no modules ({MODULE})"
+            )),
+            (None, None) => Ok(()),
+        };
+        let remedy = "Correct --target-config, or add the module to the mirror.";
+        checked.map_err(|reason| Trouble::Halt(Halt { remedy, ..Halt::failed(reason) }))
+    }
+}
+
+/// Classifies a failed request to the destination of direct copies.
+pub(in crate::mirror) fn of_target(error: ClusterError) -> Trouble {
+    match &error {
+        ClusterError::Refused { code, .. } if error.is_unauthorized() || FORBIDDEN.contains(code) => {
+            Trouble::Pass(Pass {
+                remedy: Some(GRANT.to_owned()),
+                is_denied: true,
+                ..format!("destination: {error}").into()
+            })
+        }
+        // The codes of coordinators and of fenced producers: the next attempt begins anew.
+        ClusterError::Refused { .. } => Trouble::Pass(format!("destination: {error}").into()),
+        _ => Trouble::of_cluster(Side::Target, &error),
+    }
+}

@@ -1,0 +1,195 @@
+//! Creates the topics of direct copies. They get their final settings at once, because some targets never change any.
+
+use std::collections::BTreeMap;
+
+use verbatim_client::BoxFuture;
+use verbatim_wire::messages::create_topics_request::CreatableTopic;
+use verbatim_wire::topic_properties::PREFIX;
+
+use super::Direct;
+use crate::cluster::{Setting, TopicSettings, Topics};
+use crate::direct::STATE_TOPIC;
+use crate::direct::held::{self, CLEANUP_POLICY, SEGMENT_BYTES};
+use crate::mirror::target::admin::NewCopy;
+use crate::mirror::trouble::Trouble;
+use crate::requests::{self, Created, Denied, incomplete};
+use crate::settings::{self, Destination, is_compacted, shapes_records};
+
+/// The replicas of the state topic, if the cluster has that many brokers.
+const STATE_REPLICAS: i16 = 3;
+/// Each mirror reads the state topic's active segment at its start.
+const STATE_SEGMENT_BYTES: &str = "16777216";
+
+/// A topic to create.
+struct Planned<'a> {
+    new: &'a NewCopy<'a>,
+    replicas: i16,
+    /// The target's defaults.
+    defaults: TopicSettings,
+    overrides: BTreeMap<String, String>,
+}
+
+impl Direct {
+    pub(in crate::mirror::target) fn create_topics<'a>(
+        &'a self,
+        new: &'a [NewCopy<'a>],
+        only_check: bool,
+    ) -> BoxFuture<'a, Vec<Created>> {
+        Box::pin(async move {
+            self.create(new, only_check).await.unwrap_or_else(|denied| vec![Err(denied); new.len()])
+        })
+    }
+
+    async fn create(&self, new: &[NewCopy<'_>], only_check: bool) -> Result<Vec<Created>, Denied> {
+        let brokers = self.brokers().await?;
+        let plain = new.iter().map(|new| requests::topic(new.name, 1, new.replicas, [])).collect();
+        let (mut results, mut accepted) = (Vec::new(), Vec::new());
+        for (new, plain) in new.iter().zip(self.claims.create(plain, true).await) {
+            results.push(match plain {
+                Ok(Some((defaults, replicas))) => {
+                    let planned = self.accepted(self.plan(new, (defaults, replicas), brokers)).await;
+                    planned.map(|planned| {
+                        let result = Some((planned.settings(), planned.replicas));
+                        accepted.push((results.len(), planned));
+                        result
+                    })
+                }
+                other => other,
+            });
+        }
+        if only_check || accepted.is_empty() {
+            return Ok(results);
+        }
+        self.create_state_topic().await?;
+        let intents: Vec<_> = accepted.iter().map(|(_, one)| (one.new.name, one.new.source_id)).collect();
+        self.claims.store.put_intents(&intents).await?;
+        let created =
+            self.claims.create(accepted.iter().map(|(_, one)| one.creatable()).collect(), false).await;
+        for ((place, _), created) in accepted.iter().zip(created) {
+            results.get_mut(*place).into_iter().for_each(|result| result.clone_from(&created));
+        }
+        Ok(results)
+    }
+
+    fn plan<'a>(
+        &self,
+        new: &'a NewCopy<'a>,
+        (defaults, replicas): (TopicSettings, i16),
+        brokers: i16,
+    ) -> Planned<'a> {
+        let replicas =
+            new.replicas.unwrap_or_else(|| new.source_replicas.unwrap_or(1).min(brokers).max(replicas));
+        let (none, at) = (
+            TopicSettings::default(),
+            Destination { cluster: Some(&defaults), chosen: &self.wanted, chosen_replicas: None },
+        );
+        let source = settings::Topic { settings: new.source.unwrap_or(&none), replicas: None };
+        let copy = settings::Topic { settings: &defaults, replicas: Some(replicas) };
+        let copied = settings::compare(source, copy, at)
+            .changes
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)));
+        let known = copied.filter(|(name, _)| defaults.all.is_empty() || defaults.all.contains_key(name));
+        let chosen = self.wanted.clone().into_iter().filter(|(name, _)| !is_own(name, &defaults));
+        let mut planned =
+            Planned { new, replicas, overrides: known.chain(chosen).collect(), defaults: defaults.clone() };
+        let lacking = held::lacking(&planned.settings());
+        planned
+            .overrides
+            .extend(lacking.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())));
+        planned
+    }
+
+    /// Removes the source's settings that the target refuses. The first look at the copy reports them.
+    async fn accepted<'a>(&self, mut planned: Planned<'a>) -> Result<Planned<'a>, Denied> {
+        if let Err(Trouble::Halt(halt)) = self.check_properties(&self.own_properties(&planned.defaults)) {
+            return Err(Denied::Unsupported(halt.reason));
+        }
+        let check = async |planned: &Planned<'_>| {
+            self.claims.create(vec![planned.creatable()], true).await.pop().ok_or_else(incomplete)?
+        };
+        match check(&planned).await {
+            Err(Denied::Refused { .. }) => {}
+            checked => return checked.map(|_| planned),
+        }
+        let copied: Vec<_> =
+            planned.overrides.extract_if(.., |name, _| !self.wanted.contains_key(name)).collect();
+        check(&planned).await?;
+        for (name, value) in copied {
+            planned.overrides.insert(name.clone(), value);
+            match check(&planned).await {
+                Err(Denied::Refused { .. }) => _ = planned.overrides.remove(&name),
+                checked => _ = checked?,
+            }
+        }
+        Ok(planned)
+    }
+
+    /// Returns the chosen properties that a topic with these settings cannot store.
+    pub(super) fn own_properties(&self, topic: &TopicSettings) -> BTreeMap<String, String> {
+        self.wanted.clone().into_iter().filter(|(name, _)| is_own(name, topic)).collect()
+    }
+
+    /// Creates the state topic unless it exists.
+    pub(super) async fn create_state_topic(&self) -> Result<(), Denied> {
+        self.has_state_topic.get_or_try_init(|| self.prepare_state_topic(false)).await.copied()
+    }
+
+    /// Checks the state topic, or else creates it or checks whether that is possible.
+    pub(in crate::mirror) async fn prepare_state_topic(&self, only_check: bool) -> Result<(), Denied> {
+        let found = self.claims.cluster.topics(Topics::Named(&[STATE_TOPIC.to_owned()])).await?.pop();
+        if let Some(found) = found {
+            let is_usable = found.partitions.len() >= 2 && {
+                let real = self.claims.real_settings(STATE_TOPIC).await?;
+                is_compacted(&real)
+                    && !real.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("delete"))
+            };
+            let text = format!("the topic {STATE_TOPIC} needs two partitions and cleanup.policy=compact");
+            return if is_usable { Ok(()) } else { Err(Denied::Unsupported(text)) };
+        }
+        let (compact, replicas) = ((CLEANUP_POLICY, "compact"), self.brokers().await?.min(STATE_REPLICAS));
+        let mut last = incomplete();
+        for topic in [
+            requests::topic(STATE_TOPIC, 2, Some(replicas), [compact, (SEGMENT_BYTES, STATE_SEGMENT_BYTES)]),
+            requests::topic(STATE_TOPIC, 2, None, [compact]),
+        ] {
+            match self.claims.create(vec![topic], only_check).await.pop().ok_or_else(incomplete)? {
+                Err(Denied::Refused { code, text }) => {
+                    last = Denied::Refused { code, text: format!("topic {STATE_TOPIC}: {text}") }
+                }
+                created => return created.map(drop),
+            }
+        }
+        Err(last)
+    }
+
+    async fn brokers(&self) -> Result<i16, Denied> {
+        Ok(i16::try_from(self.claims.cluster.brokers().await?.len()).unwrap_or(i16::MAX).max(1))
+    }
+}
+
+impl Planned<'_> {
+    fn creatable(&self) -> CreatableTopic {
+        let settings = self.overrides.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        requests::topic(
+            self.new.name,
+            self.new.partitions,
+            Some(self.replicas).filter(|replicas| *replicas > 0),
+            settings,
+        )
+    }
+
+    fn settings(&self) -> TopicSettings {
+        let mut settings = self.defaults.clone();
+        for (name, value) in &self.overrides {
+            let setting = settings.all.entry(name.clone()).or_default();
+            *setting = Setting::new(Some(value), setting.default.as_deref());
+        }
+        settings
+    }
+}
+
+/// Returns true for the properties of modules.
+fn is_own(name: &str, topic: &TopicSettings) -> bool {
+    name.starts_with(PREFIX) || (shapes_records(name) && !topic.all.contains_key(name))
+}
