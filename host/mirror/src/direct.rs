@@ -9,6 +9,7 @@ pub(crate) mod batcher;
 pub(crate) mod claims;
 pub(crate) mod held;
 pub(crate) mod means;
+pub(crate) mod permissions;
 pub(crate) mod protection;
 pub(crate) mod records;
 pub(crate) mod store;

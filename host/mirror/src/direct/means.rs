@@ -51,6 +51,13 @@ impl Gaps {
         self.offsets = self.offsets.saturating_add(offsets);
         self.largest = self.largest.max(offsets);
     }
+
+    /// Adds the gaps of a part that occurs this many times.
+    pub(crate) fn merge(&mut self, part: Self, times: u64) {
+        self.count = self.count.saturating_add(part.count.saturating_mul(times));
+        self.offsets = self.offsets.saturating_add(part.offsets.saturating_mul(times));
+        self.largest = self.largest.max(part.largest);
+    }
 }
 
 impl Means {

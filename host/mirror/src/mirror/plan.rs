@@ -1,5 +1,6 @@
 //! Determines the actions of a mirror without changing anything.
 
+mod direct;
 mod partitions;
 mod types;
 
@@ -22,6 +23,7 @@ use super::{left_out, lineage};
 use crate::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
 use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
 use crate::settings;
+use direct::Allowed;
 use verbatim_wire::topic_properties::REPORT;
 
 /// A boxed future is not compiled again by each caller.
@@ -73,7 +75,13 @@ async fn compare(config: &MirrorConfig) -> Result<(Plan, Inventory, Option<Mirro
     );
     let first = names.first().map(|name| config.rename.target_name(name));
     let cluster = admin.defaults(first.as_deref()).await.map_err(MirrorError::Target)?;
+    let allowed = match admin.direct() {
+        Some(direct) => Some(Allowed::probe(direct).await),
+        None => None,
+    };
+    notes.extend(allowed.iter().flatten().map(Allowed::note));
     let mut planner = Planner {
+        allowed,
         source: &source,
         target: &target,
         config,
@@ -110,6 +118,8 @@ struct Planner<'a> {
     target: &'a Cluster,
     config: &'a MirrorConfig,
     admin: Target,
+    /// The abilities of a destination of direct copies.
+    allowed: Option<Result<Allowed, Trouble>>,
     board: Board,
     copies: Copies,
     /// The defaults of the destination, if it has joined a cluster.
@@ -166,14 +176,21 @@ impl Planner<'_> {
         source: Option<Result<TopicSettings, ClusterError>>,
         planned: &mut PlannedTopic,
     ) -> Result<(), Trouble> {
+        let direct = self.admin.direct().zip(self.allowed.as_ref()).filter(|_| source.is_some());
+        let denied = match direct {
+            Some((direct, allowed)) => {
+                allowed.as_ref().map_err(Clone::clone)?.check_topic(direct, planned).await?
+            }
+            None => Vec::new(),
+        };
         let found = self.target.topics(Topics::Named(std::slice::from_ref(&topic.copy))).await;
         let found = found.map_err(|error| Trouble::of_cluster(Side::Target, &error))?.pop();
         let copy = match &found {
             Some(_) => Some(self.keeper().configs(topic).await?),
             None => None,
         };
-        planned.copy = found.zip(copy.as_ref()).map(|(found, copy)| PlannedCopy {
-            exact: settings::is_copy(copy),
+        planned.copy = found.as_ref().zip(copy.as_ref()).map(|(found, copy)| PlannedCopy {
+            exact: settings::is_copy(copy) && self.admin.direct().is_none(),
             partitions: found.partitions.len(),
         });
         planned.partitions = partitions::of((self.source, self.target), info, planned).await?;
@@ -191,24 +208,32 @@ impl Planner<'_> {
         let source = source.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
         self.config.check_destination(self.cluster.as_ref())?;
         partitions::check_readable(self.source, planned).await?;
-        partitions::check_epochs(self.source, planned, settings::is_copy(&source)).await?;
+        topic.learn(&source);
+        let mut is_claimed = true;
+        if let Some((direct, Ok(allowed))) = direct {
+            if let Some(found) = &found {
+                is_claimed = direct.claim(topic, (found, count(info)), true).await?.is_none();
+            }
+            allowed
+                .check_gaps((self.source, direct), planned, (settings::is_compacted(&source), &denied))
+                .await?;
+        } else {
+            partitions::check_epochs(self.source, planned, settings::is_copy(&source)).await?;
+        }
         let starts = partitions::starts(self.source, planned).await?;
         let source =
             settings::Topic { settings: &source, replicas: self.source.replication_factor(&info.name) };
         let (copy, replicas) = match copy {
-            Some(copy) => self.check_origin(topic, &copy).await.map(|()| (copy, None))?,
+            Some(copy) if is_claimed => self.check_origin(topic, &copy).await.map(|()| (copy, None))?,
+            Some(copy) => (copy, self.target.replication_factor(&topic.copy)),
             None => {
-                self.keeper().note_other_copy(topic).await;
-                self.keeper()
-                    .try_creation(Missing {
-                        topic,
-                        partitions: count(info),
-                        replicas: source.replicas,
-                        source: Some(source.settings),
-                    })
-                    .await?
-                    .map(|(copy, replicas)| (copy, Some(replicas)))
-                    .unwrap_or_default()
+                self.new_copy(Missing {
+                    topic,
+                    partitions: count(info),
+                    replicas: source.replicas,
+                    source: Some(source.settings),
+                })
+                .await?
             }
         };
         let mut ours = settings::Topic::copy(&copy, self.cluster.as_ref());
@@ -216,6 +241,13 @@ impl Planner<'_> {
         self.settings(planned, source, ours);
         self.records(planned, &copy, starts);
         Ok(())
+    }
+
+    /// Returns the settings and the number of replicas that a new copy would have.
+    async fn new_copy(&self, missing: Missing<'_>) -> Result<(TopicSettings, Option<i16>), Trouble> {
+        self.keeper().note_other_copy(missing.topic).await;
+        let created = self.keeper().try_creation(missing).await?;
+        Ok(created.map(|(copy, replicas)| (copy, Some(replicas))).unwrap_or_default())
     }
 
     /// Checks that a copy belongs to the source's topic: by its id or, without one, by its batches.
@@ -270,7 +302,8 @@ impl Planner<'_> {
         source: settings::Topic<'_>,
         copy: settings::Topic<'_>,
     ) {
-        let compared = settings::compare(source, copy, self.config.destination(self.cluster.as_ref()));
+        let cluster = self.admin.defaults_of(copy.settings, self.cluster.as_ref());
+        let compared = settings::compare(source, copy, self.config.destination(cluster));
         let mut items = compared.differences;
         for change @ (name, value) in &compared.changes {
             // The host lists every property that it has. Others would have to be keys of a module.
@@ -278,13 +311,26 @@ impl Planner<'_> {
                 && !copy.settings.all.contains_key(name)
                 && !settings::shapes_records(name)
             {
-                items.push(settings::refused(change, "a host does not have this setting"));
+                items.push(settings::refused(
+                    change,
+                    if self.allowed.is_some() {
+                        "it does not have this setting"
+                    } else {
+                        "a host does not have this setting"
+                    },
+                ));
             } else {
                 items.push(settings::pending(change, source.settings, copy.settings, State::Planned));
                 planned.settings.insert(name.clone(), value.clone());
             }
         }
         if planned.step == Step::Create {
+            // A direct copy is created with the source's settings.
+            let copied =
+                copy.settings.all.iter().filter(|(_, one)| one.is_override && self.allowed.is_some());
+            for (name, one) in copied {
+                planned.settings.entry(name.clone()).or_insert_with(|| one.value.clone());
+            }
             let own = self.config.target_config.iter();
             planned.settings.extend(own.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))));
         }

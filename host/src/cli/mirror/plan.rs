@@ -163,8 +163,13 @@ fn what(planned: &PlannedTopic) -> String {
     let there = planned.copy.map_or_else(
         || "does not exist".to_owned(),
         |copy| {
-            let kind = if copy.exact { "exact" } else { "not exact" };
-            format!("exists, {kind}, partitions {}", copy.partitions)
+            let kind = match (copy.exact, planned.step) {
+                (true, _) => ", exact",
+                // Only a direct copy continues in an ordinary topic.
+                (false, Step::GoOn) => "",
+                (false, _) => ", not exact",
+            };
+            format!("exists{kind}, partitions {}", copy.partitions)
         },
     );
     let more = planned.copy.map_or(0, |copy| wanted.saturating_sub(copy.partitions));
