@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use verbatim_wire::ApiKey;
+use verbatim_wire::client::{ClientError, Connection};
 use verbatim_wire::error::{ErrorCode, describe};
 use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
 use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -142,6 +144,11 @@ pub(crate) fn produce<'a>(batches: impl IntoIterator<Item = (&'a Partition, Byte
     let topics = by_topic(data)
         .map(|(name, data)| TopicProduceData::default().with_name(name).with_partition_data(data));
     ProduceRequest::default().with_acks(-1).with_timeout_ms(REPLICATION_MS).with_topic_data(topics.collect())
+}
+
+/// Returns the last version of Produce in which such a request names its topics.
+pub(crate) fn produce_version(connection: &Connection) -> Result<i16, ClientError> {
+    connection.versions().highest(ApiKey::Produce, 3, 12)
 }
 
 /// Groups the parts of a request by their topics.

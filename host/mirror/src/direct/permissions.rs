@@ -51,7 +51,10 @@ pub(crate) async fn denied(
     let (cluster, name) = (&claims.cluster, TopicName(text(topic)));
     let nowhere = Partition { topic: topic.to_owned(), index: i32::MAX };
     let batch = Bytes::from(BatchBuilder::new(0).record(NewRecord::new(0, 0)).build().unwrap_or_default());
-    let write = cluster.call_any("Produce", 3, &requests::produce([(&nowhere, batch)]), |_| 0).await?;
+    let connection =
+        cluster.connect_to(cluster.brokers().await?.first().map_or(-1, |broker| broker.id)).await?;
+    let version = requests::produce_version(&connection).map_err(ClusterError::Unsupported)?;
+    let write = connection.send(version, &requests::produce([(&nowhere, batch)])).await.unwrap_or_default();
     let asked = TopicRequest::default().with_name(name.clone()).with_partition_indexes(vec![nowhere.index]);
     let read = cluster
         .call_any(

@@ -19,7 +19,7 @@ use verbatim_wire::messages::ProduceResponse;
 
 use super::STATE_TOPIC;
 use super::records::{Claim, Record};
-use crate::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition};
+use crate::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition, PartitionInfo};
 use crate::committed::Scan;
 use crate::fetch::Stop;
 use crate::inventory::now_ms;
@@ -265,7 +265,11 @@ impl Store {
                 code => Err(code),
             }
         };
-        let build = |_: &_, _| requests::produce([(&partition, batch.clone())]);
+        let build = |leader: &PartitionInfo, _| {
+            let mut request = requests::produce([(&partition, batch.clone())]);
+            request.topic_data.iter_mut().for_each(|topic| topic.topic_id = leader.topic_id);
+            request
+        };
         self.0.cluster.call_leader(&format!("Produce to {STATE_TOPIC}"), &partition, 3, build, read).await
     }
 }

@@ -18,8 +18,6 @@ use super::{Failure, Job, Kind, Request};
 use crate::cluster::Partition;
 use crate::requests::{self, NOT_ANSWERED, REPLICATION_MS, by_topic, text};
 
-/// The versions of Produce that have batches of format 2, and that name topics.
-const PRODUCE: (i16, i16) = (3, 12);
 /// The first version of ListOffsets with an isolation level.
 const LIST_OFFSETS_FROM: i16 = 2;
 const START: Question = (-2, 0);
@@ -99,12 +97,7 @@ async fn append(connection: &Connection, jobs: &[Job], answers: &mut Answers) ->
         Request::Append(batch) => Some((&*job.led.partition, batch.clone())),
         _ => None,
     });
-    let version = connection.versions().highest(
-        ApiKey::Produce,
-        PRODUCE.0,
-        PRODUCE.1.min(ApiKey::Produce.api().max),
-    )?;
-    let answer = connection.send(version, &requests::produce(batches)).await?;
+    let answer = connection.send(requests::produce_version(connection)?, &requests::produce(batches)).await?;
     answers.throttled(answer.throttle_time_ms);
     for topic in answer.responses {
         for one in topic.partition_responses {
