@@ -32,6 +32,9 @@
 //! | [`Missing`](Verdict::Missing) | one side does not have the partition |
 //! | [`Undecided`](Verdict::Undecided) | a side could not be read, or a limit was reached |
 //!
+//! [Direct copies](crate::direct), and all topics with [`Verifier::by_records`], are compared record by record instead. Their
+//! best verdict is [`SAME_RECORDS`].
+//!
 //! Missing records count as compacted only if `compact` is part of a `cleanup.policy` that can explain them.
 //! If the policy is unknown, the verdict is [`Undecided`](Verdict::Undecided). A difference counts as
 //! redaction only if the target's topic has `produce.at.offset.rewrite=allow` and [`Options::allow_redacted`]
@@ -40,10 +43,12 @@
 mod aborted;
 mod alone;
 mod ask;
+mod by_records;
 mod compaction;
 mod compare;
 mod decide;
 mod digest;
+mod direct;
 mod error;
 mod facts;
 mod feed;
@@ -86,7 +91,7 @@ pub use error::VerifyError;
 pub use options::{Options, Sample, whole_name};
 pub use report::{
     BatchHeader, Both, Bounds, Committed, Compacted, Count, Difference, GroupReport, PartitionReport, Range,
-    Redacted, Report, Sampled, Side, Verdict,
+    Redacted, Report, SAME_RECORDS, Sampled, Side, Verdict,
 };
 pub(crate) use single::compare_partition;
 pub use verification::Verification;
@@ -97,6 +102,7 @@ use crate::identity;
 use crate::inventory::{Inventory, Item, Kind, Note, State};
 use crate::outages::log_outages;
 use crate::selection::{Patterns, Selected, Selection, as_written, unmatched};
+use direct::ByRecords;
 use logs::bounds;
 use pair::Pair;
 use partition::Job;
@@ -111,6 +117,7 @@ const WRITTEN_EVERY: Duration = Duration::from_secs(1);
 pub struct Verifier {
     shared: Arc<Shared>,
     selection: Selection,
+    by_records: bool,
 }
 
 /// The progress of a verification.
@@ -138,7 +145,7 @@ impl Verifier {
     /// # Errors
     /// [`VerifyError::Options`], [`VerifyError::State`].
     pub fn new(options: Options) -> Result<Self, VerifyError> {
-        check(&options)?;
+        options::check(&options)?;
         let store = Store::open(&options).map_err(|what| state_error(&options, what))?;
         let selection = Selection::of(Patterns::as_given(&options.topics), &[], &[]);
         let shared = Shared {
@@ -149,7 +156,7 @@ impl Verifier {
             progress: Counters::default(),
             options,
         };
-        Ok(Self { shared: Arc::new(shared), selection })
+        Ok(Self { shared: Arc::new(shared), selection, by_records: false })
     }
 
     /// Leaves out the topics whose whole name matches one of these patterns.
@@ -159,6 +166,12 @@ impl Verifier {
             selection: Selection::of(Patterns::as_given(&self.shared.options.topics), patterns, &[]),
             ..self
         }
+    }
+
+    /// Compares all topics like direct copies: only the records that consumers read, and not their batches.
+    #[must_use]
+    pub fn by_records(self) -> Self {
+        Self { by_records: true, ..self }
     }
 
     /// Returns the progress. A clone can be queried while another one runs.
@@ -209,6 +222,11 @@ impl Verifier {
             .collect();
         let mut found = match &self.shared.target {
             Some(target) => self.both(target).await?,
+            None if self.by_records => {
+                return Err(VerifyError::Options(
+                    "a digest depends on batches: remove digest-only or records".to_owned(),
+                ));
+            }
             None => self.alone().await?,
         };
         let Verification { report, moved, inventory } = &mut found;
@@ -246,9 +264,14 @@ impl Verifier {
         let mut notes = left_out(Both { source: Some(&shared.source), target: Some(target) });
         let names: BTreeSet<String> = selected.topics.clone();
         let mut items = self.topic_items(selected, &topics.source, &mut notes).await?;
-        let partitions = self.partitions(target, topics.clone()).await?;
-        items.extend(settings::compare(clusters, &topics).await);
-        let groups = self.groups(target, &names).await;
+        let copies: Vec<&str> = topics.target.values().map(|copy| copy.name.as_str()).collect();
+        let by_records = ByRecords::find((shared, target), &copies, self.by_records).await;
+        let by_records =
+            Arc::new(by_records.map_err(|error| VerifyError::cluster(Side::Target, target, error))?);
+        notes.extend(by_records.note.clone());
+        let partitions = self.partitions((target, &by_records), topics.clone()).await?;
+        items.extend(settings::compare(clusters, &topics, &by_records).await);
+        let groups = self.groups((target, &by_records), &names).await;
         notes.extend(groups.warnings.iter().cloned());
         let of_groups = groups.items();
         if groups.failures.iter().all(|item| item.name != crate::inventory::ALL) {
@@ -288,11 +311,11 @@ impl Verifier {
 
     async fn partitions(
         &self,
-        target: &Cluster,
+        (target, by_records): (&Cluster, &Arc<ByRecords>),
         topics: Both<plan::TopicsByName>,
     ) -> Result<Vec<PartitionReport>, VerifyError> {
         let shared = &self.shared;
-        let plan = plan::plan(shared, target, topics).await?;
+        let plan = plan::plan(shared, (target, by_records), topics).await?;
         let entries = shared.store.take_up(plan.planned.iter());
         let entries = entries.map_err(|what| state_error(&shared.options, what))?;
         let mut partitions = plan.reports;
@@ -314,10 +337,10 @@ impl Verifier {
         let lengths = bounds.map(|bounds| bounds.end.saturating_sub(bounds.start));
         self.expect(lengths);
         let work = |job: Job| {
-            let (shared, target) = (Arc::clone(shared), target.clone());
+            let (shared, target, by_records) = (Arc::clone(shared), target.clone(), Arc::clone(by_records));
             async move {
                 let of = job.partition.clone();
-                let pair = Pair::new(&shared, &target, &of);
+                let pair = Pair::new(&shared, &target, &of).among(&by_records);
                 let report = partition::compare(&shared, &pair, job).await;
                 pair.with_cause(report).await
             }
@@ -331,7 +354,11 @@ impl Verifier {
         Ok(partitions)
     }
 
-    async fn groups(&self, target: &Cluster, topics: &BTreeSet<String>) -> groups::Compared {
+    async fn groups(
+        &self,
+        (target, by_records): (&Cluster, &ByRecords),
+        topics: &BTreeSet<String>,
+    ) -> groups::Compared {
         let groups = &Patterns::as_given(&self.shared.options.groups);
         if groups.is_empty() {
             return groups::Compared::default();
@@ -340,11 +367,13 @@ impl Verifier {
         let named =
             |name: &dyn Fn(&str) -> String| topics.iter().map(|topic| (name(topic), topic.clone())).collect();
         let rename = &self.shared.options.rename;
+        let without_epochs = topics.iter().filter(|topic| by_records.includes(&rename.target_name(topic)));
+        let without_epochs = without_epochs.cloned().collect();
         let topics = Both {
             source: named(&|topic| topic.to_owned()),
             target: named(&|topic| rename.target_name(topic).into_owned()),
         };
-        groups::compare(clusters, &groups::Wanted { groups, topics }).await
+        groups::compare(clusters, &groups::Wanted { groups, topics, without_epochs }).await
     }
 
     async fn alone(&self) -> Result<Verification, VerifyError> {
@@ -421,42 +450,6 @@ impl Verifier {
 fn left_out(clusters: Both<Option<&Cluster>>) -> Vec<String> {
     let of = |side: Side| Some(format!("at the {side} {}", clusters.of(side).as_ref()?.topics_left_out()?));
     [Side::Source, Side::Target].into_iter().filter_map(of).collect()
-}
-
-fn check(options: &Options) -> Result<(), VerifyError> {
-    let wrong = |what: String| Err(VerifyError::Options(what));
-    if let Some(sample) = options.sample {
-        if !(sample.fraction > 0.0 && sample.fraction <= 1.0) {
-            return wrong(format!("sample must be above 0 and at most 1, sample=`{}`", sample.fraction));
-        }
-        if options.target.is_none() {
-            return wrong("a sample has no digest: sample needs two clusters".to_owned());
-        }
-        if options.state.is_some() {
-            return wrong("a sample cannot be resumed: remove sample or state".to_owned());
-        }
-    }
-    if options.target.is_none() && options.allow_redacted {
-        return wrong("digest-only reads a single cluster: remove digest-only or allow-redacted".to_owned());
-    }
-    if options.target.is_none() && !options.rename.is_empty() {
-        return wrong("digest-only reads a single cluster: remove digest-only or rename".to_owned());
-    }
-    if options.target.is_none() && options.state.is_some() {
-        return wrong("digest-only cannot be resumed: remove digest-only or state".to_owned());
-    }
-    if options.concurrency == 0 {
-        return wrong("concurrency must be 1 or more, concurrency=`0`".to_owned());
-    }
-    match (options.from_offset, options.to_offset) {
-        (_, Some(to)) if to < 1 => {
-            wrong(format!("to-offset is the offset after the last one, so it is 1 or more, to-offset=`{to}`"))
-        }
-        (Some(from), Some(to)) if from >= to => {
-            wrong(format!("to-offset must be above from-offset, from-offset=`{from}`, to-offset=`{to}`"))
-        }
-        _ => Ok(()),
-    }
 }
 
 fn no_topics(options: &Options, left_out: Vec<String>) -> VerifyError {

@@ -43,10 +43,11 @@ impl Verify {
         output: Output,
     ) -> anyhow::Result<ExitCode> {
         let options = self.options.or(file);
+        let by_records = options.records;
         let (exclude, (options, first)) = (options.exclude()?, options.options(of_target)?);
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.context("cannot start the runtime")?;
-        let found = runtime.block_on(verify(options, first, &exclude));
+        let found = runtime.block_on(verify(options, first, &exclude, by_records));
         // Fetches that are still in progress are abandoned.
         runtime.shutdown_background();
         match found {
@@ -62,7 +63,12 @@ impl Verify {
     }
 }
 
-async fn verify(mut options: Options, first: Side, exclude: &[Regex]) -> anyhow::Result<Verification> {
+async fn verify(
+    mut options: Options,
+    first: Side,
+    exclude: &[Regex],
+    by_records: bool,
+) -> anyhow::Result<Verification> {
     // Invalid options are reported before any connection.
     Verifier::new(options.clone())?;
     let clusters = [Some(&mut options.source), options.target.as_mut()].into_iter().flatten();
@@ -74,6 +80,7 @@ async fn verify(mut options: Options, first: Side, exclude: &[Regex]) -> anyhow:
         }
     }
     let verifier = Verifier::new(options)?.exclude(exclude);
+    let verifier = if by_records { verifier.by_records() } else { verifier };
     let drawing = terminal::shows_messages().then(|| tokio::spawn(draw(verifier.clone())));
     let report = verifier.verification().await;
     if let Some(drawing) = drawing {

@@ -33,6 +33,8 @@ pub(super) struct Rules {
     pub(super) rewriting: Rewriting,
     /// The first relevant offset. The batch that contains it may begin earlier.
     pub(super) from: i64,
+    /// The offset up to which records are compared instead of batches; `None` to compare batches.
+    pub(super) records_to: Option<i64>,
     /// Maximum number of owed keys.
     pub(super) keys_max: usize,
     /// Maximum uncompressed size of a batch's records in bytes.
@@ -106,8 +108,8 @@ impl Compaction {
         if !self.rules.may_compact {
             return Err(Stop::Differs(words::lacking(lacks, &head.batch, next.map(|head| &head.batch))));
         }
-        let lacking = self.compacted(lacks, head.batch.header.base_offset)?;
-        lacking.batches = lacking.batches.saturating_add(1);
+        self.compacted(lacks, head.batch.header.base_offset)?;
+        self.batch_missing(lacks);
         let records = head.batch.inflated(self.rules.inflate_bytes_max).map_err(Stop::from)?;
         records.records().try_for_each(|placed| self.missing(lacks, head, &placed))?;
         self.holds(lacks.other(), &head.batch.header);
@@ -115,6 +117,13 @@ impl Compaction {
             self.open.of_mut(lacks).remove(&head.batch.header.producer_id);
         }
         Ok(())
+    }
+
+    /// Counts a batch of which a compacted side has no record.
+    pub(super) fn batch_missing(&mut self, lacks: Side) {
+        if let Some(lacking) = self.lacking.of_mut(lacks) {
+            lacking.batches = lacking.batches.saturating_add(1);
+        }
     }
 
     /// Compares two different batches at the same offset. Both may be compacted forms of the same batch.
@@ -221,7 +230,8 @@ impl Compaction {
     /// Records that a side was compacted, and returns what it lacks. A host never compacts a copy that may be redacted.
     fn compacted(&mut self, lacks: Side, offset: i64) -> Result<&mut Lacking, Stop> {
         let side = lacks.other();
-        if self.rules.rewriting != Rewriting::Refused && self.lacking.of(side).is_some() {
+        let is_exact = self.rules.records_to.is_none();
+        if is_exact && self.rules.rewriting != Rewriting::Refused && self.lacking.of(side).is_some() {
             return Err(Stop::Differs(Difference::new(
                 offset,
                 format!("the {lacks} lacks offset {offset}, although the {side} was compacted below it"),
@@ -230,7 +240,8 @@ impl Compaction {
         Ok(self.lacking.of_mut(lacks).get_or_insert_default())
     }
 
-    fn present(&mut self, head: &Head, placed: &Placed<'_>) {
+    /// Handles a record that both sides have.
+    pub(super) fn present(&mut self, head: &Head, placed: &Placed<'_>) {
         if let Some(key) = placed.record.key
             && !self.owed.is_empty()
             && head.supersedes()
@@ -241,7 +252,8 @@ impl Compaction {
         }
     }
 
-    fn missing(&mut self, lacks: Side, head: &Head, placed: &Placed<'_>) -> Result<(), Stop> {
+    /// Handles a record that a side lacks.
+    pub(super) fn missing(&mut self, lacks: Side, head: &Head, placed: &Placed<'_>) -> Result<(), Stop> {
         if placed.offset < self.rules.from {
             return Ok(());
         }

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use verbatim_batch::{Header, crc_matches, frames};
 
+use super::by_records::Position;
 use super::compaction::{Compaction, Rules};
 use super::digest::Digest;
 use super::records::{Batch, Inflated, Unreadable};
@@ -68,6 +69,7 @@ pub(crate) fn certain_difference(source: &Bytes, target: &Bytes, may_rewrite: bo
         may_compact: true,
         rewriting: if may_rewrite { Rewriting::Accepted } else { Rewriting::Refused },
         from: i64::MIN,
+        records_to: None,
         keys_max: usize::MAX,
         inflate_bytes_max: verbatim_compression::DEFAULT_LIMIT_BYTES,
     };
@@ -97,7 +99,8 @@ fn heads(batches: &Bytes) -> impl Iterator<Item = Head> {
 /// The state of a comparison.
 #[derive(Debug)]
 pub(super) struct Comparison {
-    rules: Rules,
+    pub(super) rules: Rules,
+    pub(super) position: Position,
     pub(super) compaction: Compaction,
     pub(super) redaction: Redaction,
     pub(super) count: Both<Count>,
@@ -105,8 +108,8 @@ pub(super) struct Comparison {
     /// The largest timestamps of a few batches: the first one, and then one each time the number of batches
     /// has doubled.
     pub(super) times: Vec<i64>,
-    /// The leader epoch of the last batch that both sides have; -1 if there is none.
-    pub(super) last_epoch: i32,
+    /// The leader epochs of the last compared batches; -1 if there is none.
+    pub(super) last_epochs: Both<i32>,
     /// The first batch whose records only one side lists as aborted.
     pub(super) disputed: Option<Difference>,
 }
@@ -120,7 +123,8 @@ impl Comparison {
             count: Both::default(),
             digest: Both::default(),
             times: Vec::new(),
-            last_epoch: -1,
+            last_epochs: Both { source: -1, target: -1 },
+            position: Position::new(rules.from, rules.records_to.unwrap_or(i64::MAX)),
             disputed: None,
         }
     }
@@ -134,6 +138,7 @@ impl Comparison {
     pub(super) fn step(&mut self, source: Option<&Head>, target: Option<&Head>) -> Result<Step, Stop> {
         let base = |head: &Head| head.batch.header.base_offset;
         let step = match (source, target) {
+            _ if self.rules.records_to.is_some() => self.step_records(Both { source, target })?,
             (None, None) => Step::End,
             (Some(s), Some(t)) if base(s) == base(t) => self.same_place(s, t).map(|()| Step::Both)?,
             (Some(s), t) if t.is_none_or(|t| base(s) < base(t)) => self.one_sided(Side::Target, s, t)?,
@@ -221,7 +226,7 @@ impl Comparison {
     fn done_with(&mut self, header: &Header) {
         self.compaction.holds(Side::Source, header);
         self.compaction.holds(Side::Target, header);
-        self.last_epoch = header.leader_epoch;
+        self.last_epochs = Both { source: header.leader_epoch, target: header.leader_epoch };
     }
 
     /// Handles a batch without a counterpart on the side `lacks`, whose next batch is `next`.
@@ -243,7 +248,7 @@ impl Comparison {
         self.digest.of_mut(side).add(&head.batch.bytes);
     }
 
-    fn count(&mut self, side: Side, head: &Head) {
+    pub(super) fn count(&mut self, side: Side, head: &Head) {
         let count = self.count.of_mut(side);
         let header = &head.batch.header;
         count.add(header, head.batch.bytes.len());
@@ -266,7 +271,7 @@ impl Comparison {
     }
 }
 
-fn with_headers(stop: Stop, source: Option<&Head>, target: Option<&Head>) -> Stop {
+pub(super) fn with_headers(stop: Stop, source: Option<&Head>, target: Option<&Head>) -> Stop {
     match stop {
         Stop::Differs(difference) => {
             let batch = |head: Option<&Head>| head.map(|head| head.batch.clone());

@@ -7,6 +7,8 @@ use super::report::{Compacted, Difference, PartitionReport, Side, Verdict, count
 use super::span::Span;
 use super::walk::Walked;
 
+const SAME_RECORDS_REASON: &str = "records were compared; batches, leader epochs and producer ids may differ";
+
 /// The findings for a partition that its report does not contain yet.
 #[derive(Debug)]
 pub(super) struct Findings {
@@ -17,12 +19,14 @@ pub(super) struct Findings {
     pub(super) aborted: Option<Difference>,
     /// Whether compaction may explain missing records.
     pub(super) cleanup: Cleanup,
+    /// True if records were compared instead of batches.
+    pub(super) by_records: bool,
 }
 
 /// Combines all findings into a verdict.
 pub(super) fn decide(mut report: PartitionReport, findings: Findings) -> PartitionReport {
-    let Findings { span, walked, facts, aborted, cleanup } = findings;
-    let mut undecided = facts.undecided;
+    let Findings { span, walked, facts, aborted, cleanup, by_records } = findings;
+    let mut undecided = facts.undecided.or(span.unstable);
     let mut differences = span.differences;
     match walked {
         Walked::Equal => differences.extend(aborted),
@@ -45,7 +49,8 @@ pub(super) fn decide(mut report: PartitionReport, findings: Findings) -> Partiti
         return report.with_verdict(Verdict::Undecided, why);
     }
     if span.behind > 0 {
-        let reason = format!("the target lacks the last {} offsets", span.behind);
+        let open = span.held_back.map(|open| format!("; {open}")).unwrap_or_default();
+        let reason = format!("the target lacks the last {} offsets{open}", span.behind);
         return report.with_verdict(Verdict::Behind, reason);
     }
     if let Some(what) = facts.ahead.into_iter().next() {
@@ -56,6 +61,7 @@ pub(super) fn decide(mut report: PartitionReport, findings: Findings) -> Partiti
     }
     match report.redacted.as_ref().map(ToString::to_string) {
         Some(reason) => report.with_verdict(Verdict::Redacted, reason),
+        None if by_records => report.with_verdict(Verdict::Identical, SAME_RECORDS_REASON),
         None => report.with_verdict(Verdict::Identical, String::new()),
     }
 }

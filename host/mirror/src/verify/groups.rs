@@ -29,6 +29,8 @@ pub(super) struct Wanted<'a> {
     pub(super) groups: &'a Patterns,
     /// The topic names of each side, mapped to those of the source.
     pub(super) topics: Both<BTreeMap<String, String>>,
+    /// The topics of the source whose copies have other leader epochs.
+    pub(super) without_epochs: BTreeSet<String>,
 }
 
 /// The results for all groups.
@@ -48,6 +50,7 @@ struct Round {
     commits: Both<Commits>,
     /// The offsets of the target that consumers have committed there.
     consumed: BTreeSet<Place>,
+    without_epochs: BTreeSet<String>,
     failures: Vec<Item>,
     warnings: Vec<String>,
 }
@@ -98,7 +101,14 @@ fn reports(asked: &[Round]) -> Compared {
             target: round.commits.target.get(place).cloned(),
         };
         let committed = of(now);
-        let (mut verdict, mut reason) = judge(committed.source.as_ref(), committed.target.as_ref());
+        let mut source = committed.source.clone();
+        if let Some((source, target)) = source.as_mut().zip(committed.target.as_ref())
+            && now.without_epochs.contains(&place.1)
+            && source.offset == target.offset
+        {
+            source.leader_epoch = target.leader_epoch;
+        }
+        let (mut verdict, mut reason) = judge(source.as_ref(), committed.target.as_ref());
         let has_moved =
             now.consumed.contains(place) && matches!(verdict, Verdict::Diverged | Verdict::Missing);
         if verdict == Verdict::Diverged && !has_moved && asked.iter().any(|before| of(before) != committed) {
@@ -141,7 +151,8 @@ async fn ask(clusters: &Both<Cluster>, wanted: &Wanted<'_>) -> Round {
     let source =
         AtSource::again(&clusters.source, &Vec::from_iter(first.groups.keys().map(String::as_str))).await;
     let failures = first.gap.into_iter().chain(listing.gap("target", wanted.groups)).collect();
-    let mut round = Round { failures, warnings: first.warnings, ..Round::default() };
+    let without_epochs = wanted.without_epochs.clone();
+    let mut round = Round { failures, warnings: first.warnings, without_epochs, ..Round::default() };
     for (group, at_source) in &source {
         let Some(at_target) = target.groups.get(group) else { continue };
         let reads = |found: &Found, topics: &BTreeMap<_, _>| {

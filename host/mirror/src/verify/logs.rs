@@ -12,6 +12,7 @@ use verbatim_wire::tag::EpochEntry;
 
 use super::aborted::AbortedTransaction;
 use super::compare::Head;
+use super::direct::Recorded;
 use super::report::{Both, Bounds, Range, Side};
 use crate::cluster::{At, ClusterError, ListedOffset, PartitionInfo, Producer};
 
@@ -64,6 +65,10 @@ pub(super) trait Logs: Sync {
     ) -> impl Future<Output = Result<EpochEnd, ClusterError>> + Send;
     /// Returns the active producers.
     fn producers(&self, side: Side) -> impl Future<Output = Result<Vec<Producer>, ClusterError>> + Send;
+    /// Returns what mirrors have recorded about the target, if it is a direct copy.
+    fn recorded(&self) -> impl Future<Output = Result<Recorded, ClusterError>> + Send {
+        std::future::ready(Ok(Recorded::default()))
+    }
 }
 
 /// The identity and the bounds of a log.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use regex::Regex;
 
+use super::error::VerifyError;
 use crate::cluster::ClusterConfig;
 use crate::rename::Renames;
 
@@ -89,4 +90,41 @@ pub fn whole_name(pattern: &str) -> Result<Regex, regex::Error> {
     // Compile the original expression first, so that errors show the user's text.
     Regex::new(pattern)?;
     Regex::new(&format!("^(?:{pattern})$"))
+}
+
+/// Refuses invalid options, and those that exclude each other.
+pub(super) fn check(options: &Options) -> Result<(), VerifyError> {
+    let wrong = |what: String| Err(VerifyError::Options(what));
+    if let Some(sample) = options.sample {
+        if !(sample.fraction > 0.0 && sample.fraction <= 1.0) {
+            return wrong(format!("sample must be above 0 and at most 1, sample=`{}`", sample.fraction));
+        }
+        if options.target.is_none() {
+            return wrong("a sample has no digest: sample needs two clusters".to_owned());
+        }
+        if options.state.is_some() {
+            return wrong("a sample cannot be resumed: remove sample or state".to_owned());
+        }
+    }
+    if options.target.is_none() && options.allow_redacted {
+        return wrong("digest-only reads a single cluster: remove digest-only or allow-redacted".to_owned());
+    }
+    if options.target.is_none() && !options.rename.is_empty() {
+        return wrong("digest-only reads a single cluster: remove digest-only or rename".to_owned());
+    }
+    if options.target.is_none() && options.state.is_some() {
+        return wrong("digest-only cannot be resumed: remove digest-only or state".to_owned());
+    }
+    if options.concurrency == 0 {
+        return wrong("concurrency must be 1 or more, concurrency=`0`".to_owned());
+    }
+    match (options.from_offset, options.to_offset) {
+        (_, Some(to)) if to < 1 => {
+            wrong(format!("to-offset is the offset after the last one, so it is 1 or more, to-offset=`{to}`"))
+        }
+        (Some(from), Some(to)) if from >= to => {
+            wrong(format!("to-offset must be above from-offset, from-offset=`{from}`, to-offset=`{to}`"))
+        }
+        _ => Ok(()),
+    }
 }

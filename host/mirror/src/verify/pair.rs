@@ -5,6 +5,7 @@ use std::sync::Arc;
 use verbatim_wire::exact_producer::EpochEnd;
 use verbatim_wire::tag::EpochEntry;
 
+use super::direct::{ByRecords, Recorded};
 use super::feed::{Log, LogFeed};
 use super::logs::Logs;
 use super::report::{Both, PartitionReport, Range, Side, Verdict};
@@ -19,6 +20,8 @@ pub(super) struct Pair<'a> {
     clusters: Both<&'a Cluster>,
     /// The partitions. The topic may have another name at the target.
     partition: Both<Partition>,
+    /// Present if its records are compared instead of its batches.
+    by_records: Option<&'a ByRecords>,
 }
 
 impl<'a> Pair<'a> {
@@ -26,7 +29,16 @@ impl<'a> Pair<'a> {
     pub(super) fn new(shared: &'a Shared, target: &'a Cluster, partition: &Partition) -> Self {
         let copy = shared.options.rename.target(partition);
         let partition = Both { source: partition.clone(), target: copy };
-        Self { shared, clusters: Both { source: &shared.source, target }, partition }
+        Self { shared, clusters: Both { source: &shared.source, target }, partition, by_records: None }
+    }
+
+    /// Lets the pair read old formats and the state topic, if its topic is one of these.
+    pub(super) fn among(self, topics: &'a ByRecords) -> Self {
+        if !topics.includes(&self.partition.target.topic) {
+            return self;
+        }
+        let Both { source, target } = &topics.clusters;
+        Self { clusters: Both { source, target }, by_records: Some(topics), ..self }
     }
 
     /// Creates a pair for a single cluster, whose partition then represents both sides.
@@ -103,5 +115,10 @@ impl Logs for Pair<'_> {
 
     async fn producers(&self, side: Side) -> Result<Vec<Producer>, ClusterError> {
         self.clusters.of(side).producers(self.partition.of(side)).await
+    }
+
+    async fn recorded(&self) -> Result<Recorded, ClusterError> {
+        let Some(topics) = self.by_records else { return Ok(Recorded::default()) };
+        topics.recorded(&self.partition.target).await
     }
 }

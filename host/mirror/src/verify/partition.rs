@@ -123,13 +123,37 @@ async fn once<L: Logs>(shared: &Shared, logs: &L, job: &Job) -> PartitionReport 
     let mut report = PartitionReport::new(&job.partition.topic, job.partition.index);
     let bounds = job.bounds();
     report.bounds = Both { source: Some(bounds.source), target: Some(bounds.target) };
-    let span = match Span::of(bounds, &shared.options) {
-        Ok(span) => span,
-        Err(why) => return report.with_verdict(Verdict::Undecided, why),
+    // Requested after the bounds, so that it covers all fillers below them.
+    let recorded = match logs.recorded().await {
+        Ok(recorded) => recorded,
+        Err(error) => {
+            let why = format!("the state of the direct copy cannot be read: {}", error.cause());
+            return report.with_verdict(Verdict::Undecided, why);
+        }
     };
+    if let Some(report) = recorded.before_start(&report) {
+        return report;
+    }
+    let (report, filler) = match Span::of(bounds, &shared.options) {
+        Ok(span) if job.permits.by_records => within(shared, logs, job, span.stable(bounds), report).await,
+        Ok(span) => within(shared, logs, job, span, report).await,
+        Err(why) => (report.with_verdict(Verdict::Undecided, why), None),
+    };
+    recorded.correct(report, filler)
+}
+
+/// Compares the common part of the logs. Also returns the offset of the first filler.
+async fn within<L: Logs>(
+    shared: &Shared,
+    logs: &L,
+    job: &Job,
+    span: Span,
+    mut report: PartitionReport,
+) -> (PartitionReport, Option<i64>) {
+    let bounds = job.bounds();
     report.notes.clone_from(&span.notes);
-    let (times, redaction) = (Vec::new(), Redaction::default());
-    let mut work = Work { shared, job, logs, range: span.range, report, times, aborted: None, redaction };
+    let (times, redaction, range) = (Vec::new(), Redaction::default(), span.range);
+    let mut work = Work { shared, job, logs, range, report, times, aborted: None, redaction, filler: None };
     let walked = match shared.options.sample {
         Some(sample) => work.sample(sample).await,
         None => work.whole().await,
@@ -144,18 +168,20 @@ async fn once<L: Logs>(shared: &Shared, logs: &L, job: &Job) -> PartitionReport 
         inflate_bytes_max: shared.options.inflate_bytes_max,
     };
     let facts = match walked {
-        Walked::Equal => facts::compare(logs, &scope, &work.times()).await,
+        Walked::Equal if !job.permits.by_records => facts::compare(logs, &scope, &work.times()).await,
         _ => Compared::default(),
     };
     let mut report = work.report;
     report.range = Some(scope.range);
     report.redacted = job.permits.redacted(scope.redaction);
-    let findings = Findings { span, walked, facts, aborted: work.aborted, cleanup: job.permits.cleanup };
+    let Permits { cleanup, by_records, .. } = job.permits;
+    let aborted = work.aborted.filter(|_| !by_records);
+    let findings = Findings { span, walked, facts, aborted, cleanup, by_records };
     let mut report = decide(report, findings);
     if report.verdict == Verdict::Diverged && job.permits.rewriting(&shared.options) == Rewriting::Refused {
         report.notes.extend(shared.options.allow_redacted.then(not_allowed));
     }
-    report
+    (report, work.filler)
 }
 
 /// Returns the reason why an option has no effect.
@@ -191,15 +217,17 @@ struct Work<'a, L> {
     /// The first difference between the aborted transactions.
     aborted: Option<Difference>,
     redaction: Redaction,
+    filler: Option<i64>,
 }
 
 impl<'a, L: Logs> Work<'a, L> {
-    fn rules(&self, from: i64) -> Rules {
+    fn rules(&self, Range { from, to }: Range) -> Rules {
         let options = &self.shared.options;
         Rules {
             may_compact: self.job.permits.cleanup != Cleanup::Keeps && options.sample.is_none(),
             rewriting: self.job.permits.rewriting(options),
             from,
+            records_to: self.job.permits.by_records.then_some(to),
             keys_max: options.keys_max,
             inflate_bytes_max: options.inflate_bytes_max,
         }
@@ -223,9 +251,9 @@ impl<'a, L: Logs> Work<'a, L> {
     /// position (KIP-320).
     async fn still_holds(&self, saved: &Saved) -> bool {
         for side in [Side::Source, Side::Target] {
-            let reported = self.logs.epoch_end(side, saved.last_epoch).await;
-            if !reported.is_ok_and(|reported| reported.epoch == saved.last_epoch && reported.end >= saved.at)
-            {
+            let epoch = *saved.last_epochs().of(side);
+            let reported = self.logs.epoch_end(side, epoch).await;
+            if !reported.is_ok_and(|reported| reported.epoch == epoch && reported.end >= saved.at) {
                 return false;
             }
         }
@@ -249,7 +277,7 @@ impl<'a, L: Logs> Work<'a, L> {
     async fn whole(&mut self) -> Walked {
         let saved = self.saved().await;
         let mut range = saved.map_or(self.range, |saved| saved.range);
-        let mut comparison = Comparison::new(self.rules(range.from));
+        let mut comparison = Comparison::new(self.rules(range));
         let mut aborted = Aborted::default();
         let mut at = range.from;
         if let Some(saved) = saved {
@@ -276,7 +304,7 @@ impl<'a, L: Logs> Work<'a, L> {
         let (mut compared, mut deleted) = (Vec::new(), None);
         let mut walked = Walked::Equal;
         for mut window in chosen {
-            let mut comparison = Comparison::new(self.rules(window.from));
+            let mut comparison = Comparison::new(self.rules(window));
             let mut aborted = Aborted::default();
             let at = window.from;
             walked = match self.walk(&mut window, at, &mut comparison, &mut aborted).await {
@@ -354,7 +382,8 @@ impl<'a, L: Logs> Work<'a, L> {
             all.records = all.records.saturating_add(more.records);
             all.bytes = all.bytes.saturating_add(more.bytes);
         }
-        if *walked == Walked::Equal {
+        self.filler = self.filler.or(comparison.position.filler);
+        if *walked == Walked::Equal && !self.job.permits.by_records {
             let Both { source, target } = comparison.digest;
             self.report.digest = Both { source: Some(source), target: Some(target) };
         }

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
-use verbatim_wire::topic_properties::{MODULE, SOURCE_TOPIC_ID};
+use verbatim_wire::topic_properties::{EXACT, MODULE, SOURCE_TOPIC_ID};
 
+use super::direct::ByRecords;
 use super::error::VerifyError;
 use super::logs::{Standing, both_bounds};
 use super::options::Options;
@@ -39,8 +40,7 @@ pub(super) enum Cleanup {
     Keeps,
     /// A side is compacted.
     Compacts,
-    /// Only the copy on a Verbatim host has this policy. That host does not compact it, so only the source can
-    /// lack records.
+    /// Only the copy has this policy. It is not compacted before its promotion, so only the source can lack records.
     OnlyCopySays,
     /// This side does not report its policy, and the other one is not compacted.
     Unreported(Side),
@@ -54,6 +54,8 @@ pub(super) struct Permits {
     pub(super) rewriting_by: Option<String>,
     /// The id of the topic from which the target was copied, as reported by the target.
     pub(super) copy_of: Option<String>,
+    /// True if batches may differ, and only their records must be equal.
+    pub(super) by_records: bool,
 }
 
 /// The work to be done, and the results that are already known.
@@ -113,7 +115,7 @@ async fn all(side: Side, cluster: &Cluster) -> Result<TopicsByName, VerifyError>
 /// because it follows the source.
 pub(super) async fn plan(
     shared: &Arc<Shared>,
-    target: &Cluster,
+    (target, by_records): (&Cluster, &ByRecords),
     topics: Both<TopicsByName>,
 ) -> Result<Plan, VerifyError> {
     let mut plan = Plan::default();
@@ -122,7 +124,9 @@ pub(super) async fn plan(
     for name in names {
         let (source, target_topic) = (topics.source.get(name), topics.target.get(name));
         let permits = match (source, target_topic) {
-            (Some(_), Some(copy)) => Permits::ask((&shared.source, name), (target, &copy.name)).await,
+            (Some(_), Some(copy)) => {
+                Permits::ask((&shared.source, name), (target, &copy.name), by_records).await
+            }
             _ => Permits::default(),
         };
         let indexes = |topic: Option<&TopicInfo>| -> BTreeSet<i32> {
@@ -173,9 +177,24 @@ fn about(topic: Option<&TopicInfo>, index: i32) -> (Uuid, i32) {
 impl Permits {
     /// Requests the settings. A topic whose settings are not available is treated as one that must not be
     /// rewritten.
-    pub(super) async fn ask((source, topic): (&Cluster, &str), (target, copy): (&Cluster, &str)) -> Self {
-        let (source, target) = tokio::join!(source.topic_configs(topic), target.topic_configs(copy));
-        Self::of(&source.unwrap_or_default(), &target.unwrap_or_default())
+    pub(super) async fn ask(
+        (source, topic): (&Cluster, &str),
+        (target, copy): (&Cluster, &str),
+        by_records: &ByRecords,
+    ) -> Self {
+        let of_target = async {
+            if !by_records.copies.contains_key(copy) {
+                return target.topic_configs(copy).await.ok();
+            }
+            let all = by_records.claims.settings(&[copy]).await.ok()?.remove(copy)?.ok()?.all.into_iter();
+            Some(
+                all.map(|(name, one)| (name, TopicConfig { value: one.value, is_set: one.is_override }))
+                    .collect(),
+            )
+        };
+        let (source, target) = tokio::join!(source.topic_configs(topic), of_target);
+        let permits = Self::of(&source.unwrap_or_default(), &target.unwrap_or_default());
+        Self { by_records: by_records.includes(copy), ..permits }
     }
 
     fn of(source: &Settings, target: &Settings) -> Self {
@@ -185,12 +204,13 @@ impl Permits {
         };
         // Every topic of a Verbatim host has a module.
         let module = value(target, MODULE);
+        let is_held = module.is_some() || value(target, EXACT) == Some("true");
         let is_cleaned = value(target, verbatim_wire::topic_properties::COMPACTION) == Some("true");
         let nothing = id_text(Uuid::nil());
         Self {
             cleanup: match (compacts(source), compacts(target)) {
                 (Some(true), _) => Cleanup::Compacts,
-                (_, Some(true)) if module.is_some() && !is_cleaned => Cleanup::OnlyCopySays,
+                (_, Some(true)) if is_held && !is_cleaned => Cleanup::OnlyCopySays,
                 (_, Some(true)) => Cleanup::Compacts,
                 (None, _) => Cleanup::Unreported(Side::Source),
                 (_, None) => Cleanup::Unreported(Side::Target),
@@ -199,6 +219,7 @@ impl Permits {
             rewriting_by: (value(target, REWRITE.0) == Some(REWRITE.1))
                 .then(|| module.unwrap_or("unknown").to_owned()),
             copy_of: value(target, SOURCE_TOPIC_ID).filter(|id| *id != nothing).map(str::to_owned),
+            by_records: false,
         }
     }
 }

@@ -44,7 +44,7 @@ impl Batch {
         if let Some(error) = Records::new(&plain, self.header.record_count).find_map(Result::err) {
             return Err(Unreadable::Malformed(said(&error)));
         }
-        Ok(Inflated { plain, header: self.header })
+        Ok(Inflated { plain, header: Some(self.header) })
     }
 }
 
@@ -52,7 +52,8 @@ impl Batch {
 #[derive(Debug)]
 pub(super) struct Inflated {
     plain: Bytes,
-    header: Header,
+    /// `None` if there are no records.
+    header: Option<Header>,
 }
 
 /// A record with its offset, and the timestamp that consumers see.
@@ -64,16 +65,49 @@ pub(super) struct Placed<'a> {
 }
 
 impl Inflated {
+    pub(super) fn none() -> Self {
+        Self { plain: Bytes::new(), header: None }
+    }
+
     pub(super) fn records(&self) -> impl Iterator<Item = Placed<'_>> {
-        let header = self.header;
-        Records::new(&self.plain, header.record_count).filter_map(Result::ok).map(move |record| Placed {
+        let header = self.header.as_ref();
+        let records = Records::new(&self.plain, header.map_or(0, |header| header.record_count));
+        records.filter_map(move |record| Some(Placed::new(header?, record.ok()?)))
+    }
+
+    /// Removes the records below an offset, and returns them.
+    pub(super) fn split_below(&mut self, end: i64) -> Self {
+        let Some(header) = self.header.as_mut().filter(|header| header.base_offset < end) else {
+            return Self::none();
+        };
+        if header.next_offset().is_none_or(|next| next <= end) {
+            return std::mem::replace(self, Self::none());
+        }
+        let (mut records, mut record_count, mut length) =
+            (Records::new(&self.plain, header.record_count), 0, 0);
+        while records
+            .next()
+            .and_then(Result::ok)
+            .is_some_and(|record| Placed::new(header, record).offset < end)
+        {
+            (record_count, length) =
+                (record_count + 1, self.plain.len().saturating_sub(records.rest().len()));
+        }
+        header.record_count = header.record_count.saturating_sub(record_count);
+        Self { plain: self.plain.split_to(length), header: Some(Header { record_count, ..*header }) }
+    }
+}
+
+impl<'a> Placed<'a> {
+    fn new(header: &Header, record: Record<'a>) -> Self {
+        Self {
             offset: header.base_offset.saturating_add(i64::from(record.offset_delta)),
             timestamp: match header.attributes.timestamp_type() {
                 TimestampType::CreateTime => header.base_timestamp.saturating_add(record.timestamp_delta),
                 TimestampType::LogAppendTime => header.max_timestamp,
             },
             record,
-        })
+        }
     }
 }
 
@@ -83,6 +117,13 @@ pub(super) enum Pair<'a> {
     Both(Placed<'a>, Placed<'a>),
     Left(Placed<'a>),
     Right(Placed<'a>),
+}
+
+impl Pair<'_> {
+    pub(super) fn offset(&self) -> i64 {
+        let (Self::Both(placed, _) | Self::Left(placed) | Self::Right(placed)) = self;
+        placed.offset
+    }
 }
 
 /// Iterates over the records of two batches in the order of their offsets.

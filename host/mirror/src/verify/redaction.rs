@@ -60,15 +60,21 @@ pub(super) struct Redacted {
 impl Redacted {
     /// Returns the difference to be reported if the options do not accept redaction.
     pub(super) fn not_accepted(self) -> Difference {
-        let first = self.first.unwrap_or_else(|| Difference::new(self.base, "the compressed records differ"));
-        let (name, value) = REWRITE;
-        let what = format!(
-            "{}; the target's topic allows a module to rewrite records ({name}={value}), so --allow-redacted \
-             would accept this if everything else is equal",
-            first.what
-        );
-        Difference { what, ..first }
+        not_accepted(
+            self.first.unwrap_or_else(|| Difference::new(self.base, "the compressed records differ")),
+        )
     }
+}
+
+/// Names the option that accepts a difference.
+pub(super) fn not_accepted(first: Difference) -> Difference {
+    let (name, value) = REWRITE;
+    let what = format!(
+        "{}; the target's topic allows a module to rewrite records ({name}={value}), so --allow-redacted \
+         would accept this if everything else is equal",
+        first.what
+    );
+    Difference { what, ..first }
 }
 
 /// Compares two different batches at the same offset.

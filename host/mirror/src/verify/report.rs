@@ -1,10 +1,14 @@
 //! The results of a verification, for people and programs.
 
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct as _;
+use serde::{Deserialize, Serialize, Serializer};
 use verbatim_batch::{Header, TimestampType};
 
 use super::digest::Digest;
 use crate::inventory::State;
+
+/// The [name of the verdict](PartitionReport::verdict_name) for partitions in which consumers read the same records.
+pub const SAME_RECORDS: &str = "same-records";
 
 /// One of the two clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +69,8 @@ impl<T> Both<T> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
-    /// All compared data is equal, byte for byte.
+    /// All compared data is equal, byte for byte, unless [only records](PartitionReport::has_same_records) were compared.
+    #[serde(alias = "same-records")]
     Identical,
     /// Compaction may have made one side's records from the other's. All other data is equal.
     CompactedEqual,
@@ -95,6 +100,19 @@ impl Verdict {
         }
     }
 
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Identical => "identical",
+            Self::CompactedEqual => "compacted-equal",
+            Self::Redacted => "redacted",
+            Self::Behind => "behind",
+            Self::Diverged => "diverged",
+            Self::Missing => "missing",
+            Self::Undecided => "undecided",
+            Self::Digest => "digest",
+        }
+    }
+
     const fn exit_code(self) -> u8 {
         match self {
             Self::Identical | Self::CompactedEqual | Self::Redacted | Self::Digest => 0,
@@ -106,16 +124,7 @@ impl Verdict {
 
 impl std::fmt::Display for Verdict {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Identical => "identical",
-            Self::CompactedEqual => "compacted-equal",
-            Self::Redacted => "redacted",
-            Self::Behind => "behind",
-            Self::Diverged => "diverged",
-            Self::Missing => "missing",
-            Self::Undecided => "undecided",
-            Self::Digest => "digest",
-        })
+        f.write_str(self.name())
     }
 }
 
@@ -297,7 +306,7 @@ impl Count {
 }
 
 /// The report on one partition.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Deserialize)]
 pub struct PartitionReport {
     /// The topic's name at the source.
     pub topic: String,
@@ -308,7 +317,7 @@ pub struct PartitionReport {
     pub partition: i32,
     /// The verdict.
     pub verdict: Verdict,
-    /// The reason for the verdict; empty if the logs are identical.
+    /// The reason for the verdict; empty if the logs are identical byte for byte.
     pub reason: String,
     /// The bounds of each side at the start; `None` if they are unknown.
     pub bounds: Both<Option<Bounds>>,
@@ -316,7 +325,7 @@ pub struct PartitionReport {
     pub range: Option<Range>,
     /// The amount of data that was read from each side in this range, up to the first difference.
     pub count: Both<Count>,
-    /// The digests of this range; `None` if it was not read completely.
+    /// The digests of this range; `None` if it was not read completely, or if only records were compared.
     pub digest: Both<Option<Digest>>,
     /// The number of offsets that the target lacks at its end.
     pub behind: i64,
@@ -334,7 +343,35 @@ pub struct PartitionReport {
     pub notes: Vec<String>,
 }
 
+impl Serialize for PartitionReport {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut out = serializer.serialize_struct("PartitionReport", 16)?;
+        macro_rules! fields {
+            ($($field:ident),*) => { $(out.serialize_field(stringify!($field), &self.$field)?;)* };
+        }
+        fields!(topic, target_topic, partition);
+        match self.has_same_records() {
+            true => out.serialize_field("verdict", SAME_RECORDS)?,
+            false => out.serialize_field("verdict", &self.verdict)?,
+        }
+        fields!(reason, bounds, range, count, digest, behind, compacted, redacted, difference, sampled);
+        fields!(resumed_from, notes);
+        out.end()
+    }
+}
+
 impl PartitionReport {
+    /// Returns true if consumers read the same records at the same offsets, while the batches may differ. The verdict is
+    /// then [`Verdict::Identical`], with a reason.
+    pub fn has_same_records(&self) -> bool {
+        self.verdict == Verdict::Identical && !self.reason.is_empty()
+    }
+
+    /// Returns the name of the verdict in tables and JSON: [`SAME_RECORDS`], or that of [`Self::verdict`].
+    pub fn verdict_name(&self) -> &'static str {
+        if self.has_same_records() { SAME_RECORDS } else { self.verdict.name() }
+    }
+
     pub(super) fn new(topic: &str, partition: i32) -> Self {
         Self {
             topic: topic.to_owned(),

@@ -2,22 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::topic_properties::{REPORT, SOURCE_TOPIC_ID};
+use verbatim_wire::topic_properties::{COMPACTION, REPORT, SOURCE_TOPIC_ID};
 
+use super::direct::ByRecords;
 use super::plan::TopicsByName;
 use super::report::Both;
 use crate::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, id_text};
+use crate::direct::claims::ByTopic;
 use crate::inventory::{ALL, Inventory, Item, Kind, State};
 use crate::settings::{self, Destination, Topic};
 
 /// Returns the items of all settings.
-pub(super) async fn compare(clusters: Both<&Cluster>, topics: &Both<TopicsByName>) -> Vec<Item> {
+pub(super) async fn compare(
+    clusters: Both<&Cluster>,
+    topics: &Both<TopicsByName>,
+    direct: &ByRecords,
+) -> Vec<Item> {
     let pairs: Vec<(&TopicInfo, &TopicInfo)> =
         topics.source.values().filter_map(|one| Some((one, topics.target.get(&one.name)?))).collect();
     let (ours, theirs): (Vec<&str>, Vec<&str>) =
         pairs.iter().map(|(one, copy)| (one.name.as_str(), copy.name.as_str())).unzip();
     let (source, target) =
-        tokio::join!(settings::read(clusters.source, &ours), settings::read(clusters.target, &theirs));
+        tokio::join!(settings::read(clusters.source, &ours), of_target(clusters.target, &theirs, direct));
     if matches!((&source, &target), (Err(ClusterError::Unsupported(_)), Err(ClusterError::Unsupported(_)))) {
         // Neither side has settings.
         return Vec::new();
@@ -48,7 +54,9 @@ pub(super) async fn compare(clusters: Both<&Cluster>, topics: &Both<TopicsByName
                 let source =
                     Topic { settings: &source, replicas: clusters.source.replication_factor(&info.name) };
                 if is_mirrored(info, &target) {
-                    of_copy(source, &target, cluster.as_ref())
+                    // A direct copy reports the defaults of its cluster itself.
+                    let own = direct.copies.contains_key(&copy.name).then_some(&target);
+                    of_copy(source, &target, own.or(cluster.as_ref()))
                 } else {
                     of_topic(
                         source,
@@ -62,6 +70,17 @@ pub(super) async fn compare(clusters: Both<&Cluster>, topics: &Both<TopicsByName
         items.extend(found.into_iter().map(|item| item.of(&info.name)));
     }
     items
+}
+
+/// Reads the settings at the target. Those of a direct copy are the ones after its promotion.
+async fn of_target(target: &Cluster, topics: &[&str], direct: &ByRecords) -> Result<ByTopic, ClusterError> {
+    let (copies, others): (Vec<&str>, Vec<&str>) =
+        topics.iter().partition(|topic| direct.copies.contains_key(**topic));
+    let mut all = settings::read(target, &others).await?;
+    if !copies.is_empty() {
+        all.extend(direct.claims.settings(&copies).await?);
+    }
+    Ok(all)
 }
 
 /// Returns true if the target's topic is a copy that a mirror has made of this topic.
@@ -78,7 +97,9 @@ fn of_copy(source: Topic<'_>, copy: &TopicSettings, cluster: Option<&TopicSettin
         let item = settings::pending(change, source.settings, copy, State::Pending);
         // Hosts of earlier releases store no reports, and none has all settings of Kafka.
         if item.state == State::Pending && !copy.all.contains_key(&item.name) {
-            return settings::refused(change, "a host does not have this setting");
+            let target =
+                if cluster.is_some() && !copy.all.contains_key(COMPACTION) { "the target" } else { "a host" };
+            return settings::refused(change, &format!("{target} does not have this setting"));
         }
         item.remedy("Run the mirror again, with the same --target-config as before.")
     });

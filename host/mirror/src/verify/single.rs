@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use super::direct::ByRecords;
 use super::logs::Standing;
 use super::options::Options;
 use super::pair::Pair;
@@ -15,7 +16,7 @@ use crate::cluster::{Cluster, ClusterError, Partition};
 use crate::fetch::Pace;
 use crate::rename::Renames;
 
-/// Compares a partition of the source with its copy, and accepts redacted records.
+/// Compares a partition of the source with its copy, and accepts redacted records. Fillers are no difference.
 pub(crate) async fn compare_partition(
     (source, target): (&Cluster, &Cluster),
     rename: &Renames,
@@ -32,9 +33,10 @@ pub(crate) async fn compare_partition(
         pace: Arc::new(Pace::new(bytes_per_second)),
         progress: Counters::default(),
     };
-    let pair = Pair::new(&shared, target, partition);
-    let permits =
-        Permits::ask((source, &partition.topic), (target, &rename.target_name(&partition.topic))).await;
+    let copy = rename.target_name(&partition.topic);
+    let by_records = ByRecords::find((&shared, target), &[&copy], false).await?;
+    let pair = Pair::new(&shared, target, partition).among(&by_records);
+    let permits = Permits::ask((source, &partition.topic), (target, &copy), &by_records).await;
     let of_target = Standing::of(&pair, Side::Target).await?;
     let stood = Both { source: Standing::of(&pair, Side::Source).await?, target: of_target };
     Ok(partition::compare(&shared, &pair, Job { partition: partition.clone(), stood, permits, saved: None })

@@ -1,7 +1,7 @@
 //! Determines the comparable part of two logs, and the differences that their bounds reveal.
 
 use super::options::Options;
-use super::report::{Both, Bounds, Difference, Range};
+use super::report::{Both, Bounds, Difference, Range, Side};
 
 /// The common part of two logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,6 +11,9 @@ pub(super) struct Span {
     pub(super) to_the_end: bool,
     /// The number of offsets that the target lacks at its end.
     pub(super) behind: i64,
+    /// The transaction that is open at the end of the range, and the one that keeps a direct copy behind.
+    pub(super) unstable: Option<String>,
+    pub(super) held_back: Option<String>,
     pub(super) differences: Vec<Difference>,
     pub(super) notes: Vec<String>,
 }
@@ -31,6 +34,8 @@ impl Span {
             range: Range { from, to: s_end.min(t_end).max(from) },
             to_the_end: s.end == t.end && high(s.end) == s.end,
             behind: 0,
+            unstable: None,
+            held_back: None,
             differences: Vec::new(),
             notes: Vec::new(),
         };
@@ -74,6 +79,21 @@ impl Span {
             ));
         }
         Ok(span)
+    }
+
+    /// Omits the offsets that consumers cannot read yet at `read_committed`.
+    pub(super) fn stable(mut self, bounds: Both<Bounds>) -> Self {
+        for side in [Side::Source, Side::Target] {
+            let Bounds { end, last_stable_offset, .. } = *bounds.of(side);
+            let open = || format!("a transaction is open at the {side} from offset {last_stable_offset} on");
+            if last_stable_offset < self.range.to {
+                self.range.to = last_stable_offset.max(self.range.from);
+                self.unstable = Some(format!("{}: compare again once it has ended", open()));
+            } else if side == Side::Source && last_stable_offset < end {
+                self.held_back = Some(open());
+            }
+        }
+        self
     }
 }
 

@@ -47,6 +47,9 @@ struct Stood {
     bounds: Both<Bounds>,
     /// The module that the target's topic allowed to rewrite records.
     rewriting_by: Option<String>,
+    /// True if records are compared instead of batches.
+    #[serde(default)]
+    by_records: bool,
 }
 
 /// The state of one partition.
@@ -70,7 +73,10 @@ pub(super) struct Saved {
     pub(super) range: Range,
     pub(super) at: i64,
     /// The leader epoch of the last batch below `at`; -1 if there is none.
-    pub(super) last_epoch: i32,
+    last_epoch: i32,
+    /// The same at the target, if it is another one.
+    #[serde(default)]
+    target_epoch: Option<i32>,
     pub(super) digest: Both<Digest>,
     pub(super) count: Both<Count>,
     redaction: Redaction,
@@ -81,12 +87,14 @@ pub(super) struct Saved {
 
 impl Saved {
     /// Creates the progress for a comparison that has reached `at`, or returns `None` if a side lacks
-    /// records.
+    /// records or has fillers.
     pub(super) fn of(comparison: &Comparison, aborted: &Aborted, range: Range, at: i64) -> Option<Self> {
-        comparison.is_whole().then(|| Self {
+        let Both { source: last_epoch, target } = comparison.last_epochs;
+        (comparison.is_whole() && comparison.position.filler.is_none()).then(|| Self {
             range,
             at,
-            last_epoch: comparison.last_epoch,
+            last_epoch,
+            target_epoch: (target != last_epoch).then_some(target),
             digest: comparison.digest,
             count: comparison.count,
             redaction: comparison.redaction,
@@ -96,13 +104,18 @@ impl Saved {
         })
     }
 
+    pub(super) fn last_epochs(&self) -> Both<i32> {
+        Both { source: self.last_epoch, target: self.target_epoch.unwrap_or(self.last_epoch) }
+    }
+
     /// Restores the state of a comparison.
     pub(super) fn restore(&self, comparison: &mut Comparison) {
         comparison.digest = self.digest;
         comparison.count = self.count;
         comparison.redaction = self.redaction;
         comparison.times.clone_from(&self.times);
-        comparison.last_epoch = self.last_epoch;
+        comparison.last_epochs = self.last_epochs();
+        comparison.position.at = self.at;
         let transactions = self.transactions.clone();
         comparison.compaction.open = Both { source: transactions.clone(), target: transactions };
     }
@@ -229,11 +242,14 @@ impl Stood {
             leader_epochs: Both { source: source.leader_epoch, target: target.leader_epoch },
             bounds: Both { source: source.bounds, target: target.bounds },
             rewriting_by: planned.permits.rewriting_by.clone(),
+            by_records: planned.permits.by_records,
         }
     }
 
     fn is_of_same_topics(&self, other: &Self) -> bool {
-        self.topic_ids == other.topic_ids && self.rewriting_by == other.rewriting_by
+        self.topic_ids == other.topic_ids
+            && self.rewriting_by == other.rewriting_by
+            && self.by_records == other.by_records
     }
 }
 
@@ -248,9 +264,12 @@ impl Entry {
         self.stood.bounds
     }
 
-    /// Returns the result, unless it is undecided. A new attempt may then be successful.
+    /// Returns the result, unless it is undecided. A new attempt may then be successful. Fillers vanish without
+    /// a change of the bounds.
     pub(super) fn decided(&self) -> Option<&PartitionReport> {
-        self.report.as_ref().filter(|report| report.verdict != Verdict::Undecided)
+        let may_pass =
+            |verdict| verdict == Verdict::Undecided || verdict == Verdict::Behind && self.stood.by_records;
+        self.report.as_ref().filter(|report| !may_pass(report.verdict))
     }
 
     /// Returns true if the progress or the result is still valid for the current state of both sides.

@@ -3,6 +3,7 @@
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 
+mod by_records;
 mod independent;
 mod model;
 mod moving;
@@ -114,6 +115,7 @@ const RULES: Rules = Rules {
     may_compact: true,
     rewriting: Rewriting::Refused,
     from: 0,
+    records_to: None,
     keys_max: 1_000,
     inflate_bytes_max: 1 << 20,
 };

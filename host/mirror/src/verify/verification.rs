@@ -39,6 +39,6 @@ pub(super) fn item(report: &PartitionReport) -> Item {
     if report.reason.is_empty() {
         item
     } else {
-        item.because(format!("{}: {}", report.verdict, report.reason))
+        item.because(format!("{}: {}", report.verdict_name(), report.reason))
     }
 }

@@ -5,7 +5,8 @@ use std::collections::HashMap;
 use serde::Serialize;
 use verbatim::mirror::inventory::{Inventory, Kind, State};
 use verbatim::mirror::verify::{
-    BatchHeader, Both, Committed, Difference, GroupReport, PartitionReport, Verdict, Verification,
+    BatchHeader, Both, Committed, Difference, GroupReport, PartitionReport, SAME_RECORDS, Verdict,
+    Verification,
 };
 use verbatim::wire::names::first_of;
 
@@ -100,7 +101,7 @@ fn row(partition: &PartitionReport) -> Vec<String> {
     let count = partition.count.source;
     vec![
         name((&partition.topic, &partition.target_topic), partition.partition),
-        format!("{}{sampled}", partition.verdict),
+        format!("{}{sampled}", partition.verdict_name()),
         partition.range.map_or_else(none, |range| range.to_string()),
         count.batches.to_string(),
         count.records.to_string(),
@@ -132,20 +133,20 @@ fn digests(partition: &PartitionReport) -> Option<String> {
 /// once for all affected partitions.
 fn all_details(partitions: &[PartitionReport]) -> Vec<Vec<String>> {
     let mut places = HashMap::new();
-    let mut all: Vec<(Vec<String>, Verdict, Vec<String>)> = Vec::new();
+    let mut all: Vec<(Vec<String>, &str, Vec<String>)> = Vec::new();
     for partition in partitions {
         let details = details(partition);
         if details.is_empty() {
             continue;
         }
         let name = format!("{}-{}", partition.topic, partition.partition);
-        let place = *places.entry((partition.verdict.to_string(), details.clone())).or_insert(all.len());
+        let place = *places.entry((partition.verdict_name(), details.clone())).or_insert(all.len());
         match all.get_mut(place) {
             Some((names, ..)) => names.push(name),
-            None => all.push((vec![name], partition.verdict, details)),
+            None => all.push((vec![name], partition.verdict_name(), details)),
         }
     }
-    let section = |(names, verdict, details): (Vec<String>, Verdict, Vec<String>)| {
+    let section = |(names, verdict, details): (Vec<String>, &str, Vec<String>)| {
         let heading = format!("{}: {verdict}", first_of(&names, names.len()));
         std::iter::once(heading).chain(details).collect()
     };
@@ -154,7 +155,7 @@ fn all_details(partitions: &[PartitionReport]) -> Vec<Vec<String>> {
 
 fn details(partition: &PartitionReport) -> Vec<String> {
     let mut lines = Vec::new();
-    if !partition.reason.is_empty() {
+    if !partition.reason.is_empty() && !partition.has_same_records() {
         lines.push(format!("  {}", partition.reason));
     }
     if let Some(redacted) = partition.redacted.as_ref().filter(|_| partition.verdict != Verdict::Redacted) {
@@ -231,12 +232,13 @@ fn summary(found: &Verification) -> String {
         Verdict::Undecided,
         Verdict::Diverged,
     ];
-    let all = || {
-        let partitions = report.partitions.iter().map(|partition| partition.verdict);
-        partitions.chain(report.groups.iter().map(|group| group.verdict))
-    };
-    let counts = verdicts.into_iter().filter_map(|verdict| {
-        let count = all().filter(|one| *one == verdict).count();
+    let mut names = verdicts.map(|verdict| verdict.to_string()).to_vec();
+    names.insert(2, SAME_RECORDS.to_owned());
+    let partitions = report.partitions.iter().map(|partition| partition.verdict_name().to_owned());
+    let all: Vec<String> =
+        partitions.chain(report.groups.iter().map(|group| group.verdict.to_string())).collect();
+    let counts = names.into_iter().filter_map(|verdict| {
+        let count = all.iter().filter(|one| **one == verdict).count();
         (count > 0).then(|| format!("{count} {verdict}"))
     });
     let moved = (!found.moved.is_empty()).then(|| format!("{} {}", found.moved.len(), State::Moved));

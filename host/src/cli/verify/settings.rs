@@ -63,6 +63,9 @@ pub(in super::super) struct VerifyOptions {
     /// Accept records that a module redacted if the target's topic allows it; everything else must be equal
     #[arg(long, env = "VERBATIM_VERIFY_ALLOW_REDACTED")]
     allow_redacted: bool,
+    /// Compare only the records that consumers read, as for direct copies; batches, leader epochs and producer ids may differ
+    #[arg(long, env = "VERBATIM_VERIFY_RECORDS")]
+    pub(super) records: bool,
     /// Compare only this fraction of the offsets, such as 0.01 or 1%, in randomly selected windows
     #[arg(long, env = "VERBATIM_VERIFY_SAMPLE", value_name = "FRACTION")]
     sample: Option<Fraction>,
@@ -85,7 +88,7 @@ pub(in super::super) struct VerifyOptions {
     /// Maximum size of a fetch response; a larger batch is returned as a whole [default: 1048576]
     #[arg(long, env = "VERBATIM_VERIFY_FETCH_BYTES_MAX", value_name = "BYTES")]
     fetch_bytes_max: Option<Size>,
-    /// Maximum uncompressed size of a batch in a compacted topic [default: 67108864]
+    /// Maximum uncompressed size of a batch whose records are compared [default: 67108864]
     #[arg(long, env = "VERBATIM_VERIFY_INFLATE_BYTES_MAX", value_name = "BYTES")]
     inflate_bytes_max: Option<Size>,
     /// Maximum number of keys of a compacted partition whose last record is being searched for [default: 4000000]
@@ -108,6 +111,7 @@ impl VerifyOptions {
             from_offset: self.from_offset.or(file.from_offset),
             to_offset: self.to_offset.or(file.to_offset),
             allow_redacted: self.allow_redacted || file.allow_redacted,
+            records: self.records || file.records,
             sample: self.sample.or(file.sample),
             seed: self.seed.or(file.seed),
             digest_only: self.digest_only || file.digest_only,
@@ -136,6 +140,14 @@ impl VerifyOptions {
         }
         if let (Some(seed), None) = (self.seed, self.sample) {
             return Err(wrong(PLACE, "seed", &seed.to_string(), "omitted unless sample is given"));
+        }
+        if self.records && self.digest_only {
+            return Err(wrong(
+                PLACE,
+                "records",
+                "true",
+                "omitted with digest-only, whose digests depend on batches",
+            ));
         }
         let sample = |Fraction(fraction)| Sample { fraction, seed: self.seed.unwrap_or_else(new_seed) };
         let mut options = Options::new(source.clone(), source, topics);

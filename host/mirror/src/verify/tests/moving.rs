@@ -53,6 +53,7 @@ struct State {
     cleanup: Cleanup,
     /// The source searches only one segment for timestamps.
     is_odd: bool,
+    by_records: bool,
 }
 
 /// Both sides. Each request may change them first.
@@ -73,7 +74,7 @@ impl State {
         let cleanup = if random.one_in(3) { Cleanup::Compacts } else { Cleanup::Keeps };
         let is_odd = random.one_in(3);
         let (written, left, sides) = (heads(&log), log.clone(), Both::default());
-        let mut state = Self { random, log, written, left, sides, pace, cleanup, is_odd };
+        let mut state = Self { random, log, written, left, sides, pace, cleanup, is_odd, by_records: false };
         let all = state.log.entries.len();
         let is_old = state.random.one_in(2);
         for _ in 0..if is_old { all } else { state.random.below(all + 1) } {
@@ -358,7 +359,7 @@ fn verified(state: State) -> PartitionReport {
         progress: Counters::default(),
         options,
     };
-    let permits = Permits { cleanup: state.cleanup, ..Permits::default() };
+    let permits = Permits { cleanup: state.cleanup, by_records: state.by_records, ..Permits::default() };
     let logs = Moving(Arc::new(Mutex::new(state)));
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
@@ -377,6 +378,13 @@ proptest! {
     fn changing_logs_are_not_diverged(seed in any::<u64>()) {
         let report = verified(State::new(seed));
         prop_assert_ne!(report.verdict, Verdict::Diverged, "{:#?}", report);
+    }
+
+    #[test]
+    fn the_records_of_changing_logs_are_not_diverged(seed in any::<u64>()) {
+        let report = verified(State { by_records: true, ..State::new(seed) });
+        prop_assert_ne!(report.verdict, Verdict::Diverged, "{:#?}", report);
+        prop_assert_ne!(report.verdict_name(), "identical");
     }
 
     #[test]

@@ -1,0 +1,115 @@
+//! Recognizes direct copies, and adds what their mirrors have recorded to the findings.
+
+use std::collections::BTreeMap;
+
+use super::report::{Both, Difference, PartitionReport, Verdict};
+use super::shared::Shared;
+use crate::cluster::{Cluster, ClusterError, Partition, Topics};
+use crate::direct::STATE_TOPIC;
+use crate::direct::claims::Claims;
+use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
+
+/// The topics that are compared record by record.
+#[derive(Debug)]
+pub(super) struct ByRecords {
+    /// True if these are all topics, and not only the direct copies.
+    is_for_all: bool,
+    /// Clients that also read messages of the old formats.
+    pub(super) clusters: Both<Cluster>,
+    pub(super) claims: Claims,
+    /// The direct copies by their names at the target, including the promoted ones.
+    pub(super) copies: BTreeMap<String, Claim>,
+    /// The reason why direct copies may not be recognized.
+    pub(super) note: Option<String>,
+}
+
+/// The facts that mirrors have recorded about a partition.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Recorded {
+    pub(super) spoiled: Option<Difference>,
+    pub(super) fillers: Option<Fillers>,
+}
+
+impl ByRecords {
+    /// Finds the direct copies among these topics of the target.
+    pub(super) async fn find(
+        (shared, target): (&Shared, &Cluster),
+        topics: &[&str],
+        is_for_all: bool,
+    ) -> Result<Self, ClusterError> {
+        let converting = |cluster: &Cluster| Cluster::converting(cluster.config().clone());
+        let mut found = Self {
+            is_for_all,
+            clusters: Both { source: converting(&shared.source), target: converting(target) },
+            claims: Claims::new(target.config()),
+            copies: BTreeMap::new(),
+            note: None,
+        };
+        match target.topics(Topics::Named(&[STATE_TOPIC.to_owned()])).await {
+            Ok(listed) if !listed.is_empty() => {}
+            // A cluster answers like this whether or not the topic exists.
+            Err(error) if !error.is_unauthorized() => return Err(error),
+            _ => return Ok(found),
+        }
+        match found.claims.find(topics).await {
+            Err(error) if error.is_unauthorized() => {
+                found.note = Some(format!(
+                    "direct copies are not recognized, because this user may not read {STATE_TOPIC} at the target"
+                ));
+            }
+            copies => found.copies = copies?,
+        }
+        Ok(found)
+    }
+
+    /// Returns true for a topic of the target that is compared record by record.
+    pub(super) fn includes(&self, topic: &str) -> bool {
+        self.is_for_all || self.copies.contains_key(topic)
+    }
+
+    /// Returns the current facts about a partition of the target.
+    pub(super) async fn recorded(&self, partition: &Partition) -> Result<Recorded, ClusterError> {
+        let Some(claim) = self.copies.get(&partition.topic) else { return Ok(Recorded::default()) };
+        let (store, index) = (&self.claims.store, Some(partition.index));
+        store.sync().await?;
+        let Checkpoint { end, spoiled, .. } = store.get(claim, index)?.unwrap_or_default();
+        let spoiled =
+            spoiled.map(|why| Difference::new(end, format!("the mirror has stopped for good: {why}")));
+        // No mirror updates the record after a promotion.
+        let is_promoted = store.get::<Promotion>(claim, None)?.is_some();
+        let fillers = store.get(claim, index)?.filter(|stage| !is_promoted || *stage == Fillers::Start);
+        Ok(Recorded { spoiled, fillers })
+    }
+}
+
+impl Recorded {
+    /// Returns the report of a partition whose records need not be read, because it has only fillers.
+    pub(super) fn before_start(&self, report: &PartitionReport) -> Option<PartitionReport> {
+        let reason = "the copy has only fillers, with which the mirror reaches the source's log start offset";
+        (self.fillers == Some(Fillers::Start))
+            .then(|| self.correct(report.clone().with_verdict(Verdict::Behind, reason), None))
+    }
+
+    /// Corrects the verdict of a comparison. `filler` is the offset of the first one that it has found.
+    pub(super) fn correct(&self, mut report: PartitionReport, filler: Option<i64>) -> PartitionReport {
+        match self.spoiled.clone() {
+            Some(spoiled) if report.verdict == Verdict::Diverged => report.notes.push(spoiled.what),
+            Some(spoiled) => {
+                let reason = spoiled.what.clone();
+                return PartitionReport { difference: Some(spoiled), ..report }
+                    .with_verdict(Verdict::Diverged, reason);
+            }
+            None => {}
+        }
+        if self.fillers.is_none() && filler.is_none() {
+            return report;
+        }
+        let from = filler.map(|offset| format!(" from offset {offset} on")).unwrap_or_default();
+        let fillers = format!("consumers can see fillers{from}, until the target's cleaner has removed them");
+        if report.verdict.state().is_success() {
+            return report.with_verdict(Verdict::Behind, fillers);
+        }
+        report.notes.extend((self.fillers != Some(Fillers::Start)).then_some(fillers));
+        report
+    }
+}
