@@ -10,6 +10,7 @@ pub(crate) mod claims;
 pub(crate) mod held;
 pub(crate) mod means;
 pub(crate) mod permissions;
+mod promotion;
 pub(crate) mod protection;
 pub(crate) mod records;
 pub(crate) mod store;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use verbatim_wire::topic_properties::REWRITE;
 
 pub use admission::{Admission, Refusal, Remote};
+pub use promotion::{DirectCopy, NotPromoted, Promoted, Promoter, PromotionOptions, Promotions, Role};
 
 /// The compacted topic with the state of all direct copies in a cluster. The consumer group of the mirrors has the same name,
 /// and their transactional ids begin with it.

@@ -1,5 +1,6 @@
 //! `verbatim promote`: converts copies into normal topics.
 
+mod direct;
 mod growth;
 mod hosts;
 mod progress;
@@ -17,15 +18,19 @@ use verbatim::mirror::selection::Selection;
 use verbatim::wire::names::first_of;
 
 use super::client::Bootstrap;
+use super::connect::connect;
 use super::mirror::describe;
 use super::output::Output;
 use super::terminal::print_message;
 use super::values::{Millis, missing, patterns};
+use direct::Direct;
 use hosts::Hosts;
 use progress::{Progress, Rules};
 use request::{ALLOW_MISSING, Accepted, Outcome, Refusal};
 use select::Selected;
 use source::SourceOptions;
+
+const UNANSWERED: &str = "the host does not answer; it completes promotions that have begun when it runs again. Repeat this command then";
 
 /// The treatment of transactions that are open in a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -62,10 +67,13 @@ pub(super) struct Promote {
     /// Also promote copies that may lack something, or whose source still grows; missing records are then lost
     #[arg(long)]
     allow_missing_records: bool,
+    /// Also promote direct copies with fillers, with records of other clients, or with records at wrong offsets
+    #[arg(long)]
+    allow_wrong_records: bool,
     /// In a cluster, skip the check that no unresponsive broker can assign copied producer ids
     #[arg(long)]
     allow_unresponsive_brokers: bool,
-    /// The same as --allow-missing-records --allow-unresponsive-brokers
+    /// The same as --allow-missing-records --allow-wrong-records --allow-unresponsive-brokers
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -82,8 +90,14 @@ impl Promote {
         );
         let selection = Selection::new(&given, &patterns("promote", "exclude", &self.exclude)?);
         let source = self.source.config(bootstrap)?;
-        let mut hosts = Hosts::connect(bootstrap).await?;
-        let (mut topics, unmatched) = select::select(&mut hosts, &selection).await?;
+        let first = connect(bootstrap).await?;
+        let mut direct = Direct::find((&first, bootstrap), &selection).await?;
+        let mut hosts = None;
+        let (mut topics, unmatched) = match direct.as_mut().and_then(|direct| direct.selected.take()) {
+            Some(selected) => (BTreeMap::new(), select::print_left_out(selected)),
+            None => select::select(hosts.insert(Hosts::connect(first, bootstrap).await?), &selection).await?,
+        };
+        topics.extend(direct.iter().flat_map(|direct| direct.topics.clone()));
         let has_source = source.is_some();
         let grown = match source {
             Some(config) => {
@@ -98,7 +112,13 @@ impl Promote {
             quiet: self.quiet_ms.duration(),
         };
         let mut progress = Progress::new(rules, &topics, self.refusals(&topics, &grown));
-        let ended = progress.run(&mut hosts).await;
+        let mut ended = Ok(());
+        if let Some(direct) = &direct {
+            ended = direct.promote(rules, &mut progress.outcomes, &mut progress.unobserved).await;
+        }
+        if let Some(hosts) = &mut hosts {
+            ended = ended.and(progress.run(hosts).await.context(UNANSWERED));
+        }
         let Progress { outcomes, unobserved, .. } = progress;
         if !unobserved.is_empty() && !has_source {
             print_message(&format!(
@@ -107,8 +127,12 @@ impl Promote {
             ));
         }
         // Report the completed promotions even if the connection was lost.
-        let reported = report::report(hosts.metadata().await.ok(), &topics, &outcomes, output);
-        ended.context("the host does not answer; it completes promotions that have begun when it runs again. Repeat this command then")?;
+        let metadata = match &mut hosts {
+            Some(hosts) => hosts.metadata().await,
+            None => direct::metadata(bootstrap).await,
+        };
+        let reported = report::report(metadata.ok(), &topics, &outcomes, output);
+        ended?;
         reported?;
         anyhow::ensure!(unmatched.is_empty(), "no topic matches {}", unmatched.join(", "));
         anyhow::ensure!(!topics.is_empty(), "all matching topics are excluded");
@@ -123,6 +147,7 @@ impl Promote {
         Accepted {
             aborts: self.open_transactions == OpenTransactions::Abort,
             missing_records: self.force || self.allow_missing_records,
+            wrong_records: self.force || self.allow_wrong_records,
             unresponsive_brokers: self.force || self.allow_unresponsive_brokers,
         }
     }

@@ -6,16 +6,18 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use tokio::time::timeout;
 use verbatim::client::cluster::check_member;
+use verbatim::mirror::direct::STATE_TOPIC;
 use verbatim::wire::client::{ClientError, Connection};
 use verbatim::wire::messages::{MetadataRequest, MetadataResponse};
 
 use super::super::client::Bootstrap;
 use super::super::cluster::RECORDS;
-use super::super::connect::{CONNECT_MAX, address_of, connect, connect_listed, is_host};
+use super::super::connect::{CONNECT_MAX, address_of, connect_listed, is_host};
 use super::super::patience::{Temporary, connect_again, is_in_cluster};
 
 /// The error of a user who cannot tell hosts from other brokers.
-const DENIED: &str = "a promotion needs the permissions Alter and DescribeConfigs for the cluster";
+const DENIED: &str = "a promotion needs the permissions Alter and DescribeConfigs for the cluster, or for direct copies \
+    Read and Write on the topic __verbatim_direct";
 
 /// The connections to the hosts at an address or in its cluster.
 pub(super) struct Hosts<'a> {
@@ -30,8 +32,7 @@ pub(super) struct Hosts<'a> {
 }
 
 impl<'a> Hosts<'a> {
-    pub(super) async fn connect(bootstrap: &'a Bootstrap) -> anyhow::Result<Self> {
-        let first = connect(bootstrap).await?;
+    pub(super) async fn connect(first: Connection, bootstrap: &'a Bootstrap) -> anyhow::Result<Self> {
         let mut hosts = Self {
             bootstrap,
             is_in_cluster: is_in_cluster(&first),
@@ -142,7 +143,8 @@ impl<'a> Hosts<'a> {
                 .into();
         }
         anyhow::anyhow!(
-            "{address} is not a Verbatim host, and none runs in its cluster; use the address of a host as --bootstrap-server"
+            "{address} is not a Verbatim host, and none runs in its cluster; use the address of a host as --bootstrap-server, or \
+             for direct copies a user who may read {STATE_TOPIC}"
         )
     }
 }

@@ -66,14 +66,16 @@ pub(super) struct Progress<'a> {
 type Ended = (i32, Request, anyhow::Result<Vec<Answer>>);
 
 impl<'a> Progress<'a> {
-    /// Begins with all topics that have no outcome yet.
+    /// Begins with all topics of hosts that have no outcome yet.
     pub(super) fn new(
         rules: Rules,
         topics: &'a BTreeMap<String, Selected>,
         outcomes: BTreeMap<String, Outcome>,
     ) -> Self {
         let began = Instant::now();
-        let open = topics.iter().filter(|(name, _)| !outcomes.contains_key(*name)).map(|(name, selected)| {
+        let open =
+            topics.iter().filter(|(name, selected)| !selected.is_direct && !outcomes.contains_key(*name));
+        let open = open.map(|(name, selected)| {
             let (host, checks) = (Some(selected.host), rules.checks(selected));
             (
                 name.clone(),
@@ -225,10 +227,7 @@ impl<'a> Progress<'a> {
         let (outcome, pause) = match outcome {
             Outcome::Refused(refusal @ Refusal { may_pass: true, .. }) if self.rules.waits => {
                 if is_first {
-                    print_error(&anyhow::anyhow!(
-                        "topic {name} cannot be promoted yet, waiting: {}",
-                        refusal.text
-                    ));
+                    print_waiting(&name, &refusal);
                 }
                 (Outcome::Waits(refusal), Some(REFUSAL_PAUSE))
             }
@@ -258,6 +257,10 @@ impl<'a> Progress<'a> {
             print_message(&message);
         }
     }
+}
+
+pub(super) fn print_waiting(topic: &str, refusal: &Refusal) {
+    print_error(&anyhow::anyhow!("topic {topic} cannot be promoted yet, waiting: {}", refusal.text));
 }
 
 impl Rules {

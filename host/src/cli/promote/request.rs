@@ -37,6 +37,7 @@ pub(super) const ALLOW_MISSING: &str = "--allow-missing-records or --force";
 pub(super) struct Accepted {
     pub(super) aborts: bool,
     pub(super) missing_records: bool,
+    pub(super) wrong_records: bool,
     pub(super) unresponsive_brokers: bool,
 }
 
@@ -47,7 +48,8 @@ pub(super) enum Outcome {
     Refused(Refusal),
     /// The topic was refused, but the command tries again.
     Waits(Refusal),
-    /// The host is handing the topic over to the stock brokers, and has reached this step.
+    /// The host is handing the topic over to the stock brokers, and has reached this step. Or the promotion of a direct copy
+    /// has stopped halfway for this reason.
     Runs(String),
 }
 
@@ -109,7 +111,8 @@ impl Request {
         let obstacles = Obstacle::all_in(&refused.to_string());
         let may_pass = if obstacles.is_empty() && result.error_code == ErrorCode::PolicyViolation.number() {
             // Hosts of earlier releases send no tokens. A mirror can resolve every obstacle that an operator could accept.
-            let all = Accepted { aborts: true, missing_records: true, unresponsive_brokers: true };
+            let all =
+                Accepted { aborts: true, missing_records: true, unresponsive_brokers: true, ..self.accepted };
             self.call(std::slice::from_ref(topic), all, true).await?.values().any(|one| one.error_code == 0)
         } else {
             !obstacles.is_empty() && obstacles.iter().all(|obstacle| obstacle.may_pass())

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context as _;
 use verbatim::mirror::inventory::{Inventory, Item, Note, State};
 use verbatim::mirror::selection::{self, Selection};
+use verbatim::wire::messages::MetadataResponse;
 use verbatim::wire::topic_properties::{EXACT, REPORT};
 
 use super::super::Usage;
@@ -26,6 +27,8 @@ pub(super) struct Selected {
     pub(super) undescribed: Option<String>,
     /// The known differences between the copy and its source.
     pub(super) differences: Vec<Item>,
+    /// True if it is promoted without a host.
+    pub(super) is_direct: bool,
 }
 
 impl Selected {
@@ -33,7 +36,7 @@ impl Selected {
         self.properties.get(EXACT).is_some_and(|value| value == "true")
     }
 
-    fn new(name: &str, host: i32, properties: anyhow::Result<Properties>) -> anyhow::Result<Self> {
+    pub(super) fn new(name: &str, host: i32, properties: anyhow::Result<Properties>) -> anyhow::Result<Self> {
         let properties = match properties {
             Err(error) if is_temporary(&error) => {
                 return Ok(Self { host, undescribed: Some(error.to_string()), ..Self::default() });
@@ -44,7 +47,7 @@ impl Selected {
             format!("the property {REPORT} of topic {name} is damaged or from a later release; run the mirror again, or remove it")
         })?;
         let differences = report.items.into_iter().filter(|item| item.state >= State::Different).collect();
-        Ok(Self { host, properties, undescribed: None, differences })
+        Ok(Self { host, properties, undescribed: None, differences, is_direct: false })
     }
 }
 
@@ -60,9 +63,19 @@ pub(super) async fn select(
             described => break described?,
         }
     };
+    Ok((topics, print_left_out(selected)))
+}
+
+/// Prints the topics that are left out, and returns the patterns without a match.
+pub(super) fn print_left_out(selected: selection::Selected) -> Vec<String> {
     selected.warnings.iter().for_each(|warning| print_message(warning));
     Note::all(&selected.excluded.items).iter().for_each(|note| print_message(&format!("note: {note}")));
-    Ok((topics, selected.unmatched))
+    selected.unmatched
+}
+
+/// Returns the names of topics, each with true if it is internal.
+pub(super) fn named(answer: &MetadataResponse) -> impl Iterator<Item = (&str, bool)> {
+    answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic.is_internal)))
 }
 
 async fn describe(
@@ -70,10 +83,9 @@ async fn describe(
     selection: &Selection,
 ) -> anyhow::Result<(BTreeMap<String, Selected>, selection::Selected)> {
     let answer = hosts.metadata().await?;
-    let named = || answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic)));
-    let selected = selection.select(named().map(|(name, topic)| (name, topic.is_internal)));
+    let selected = selection.select(named(&answer));
     let routes = hosts.route(&answer, &selected.topics).await?;
-    check_names(selection, &named().map(|(name, _)| name).collect(), &selected.topics)?;
+    check_names(selection, &answer, &selected.topics)?;
     let mut by_host: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
     routes.iter().for_each(|(name, node)| by_host.entry(*node).or_default().push(name));
     let mut topics = BTreeMap::new();
@@ -91,11 +103,12 @@ async fn describe(
 
 /// Refuses a name with dots that selects only other topics. It may name a topic that was not copied, and a promotion
 /// cannot be undone.
-fn check_names(
+pub(super) fn check_names(
     selection: &Selection,
-    all: &BTreeSet<&str>,
+    answer: &MetadataResponse,
     selected: &BTreeSet<String>,
 ) -> Result<(), Usage> {
+    let all: BTreeSet<&str> = named(answer).map(|(name, _)| name).collect();
     let names: BTreeSet<String> = selection.names().collect();
     for name in
         names.iter().filter(|name| !all.contains(name.as_str()) && !name.split('.').any(str::is_empty))

@@ -6,7 +6,8 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use regex::Regex;
 use verbatim::client::cluster::{Cluster, Topics};
-use verbatim::mirror::inventory::{Item, Kind, State};
+use verbatim::mirror::direct::DirectConfig;
+use verbatim::mirror::inventory::{Inventory, Item, Kind, State};
 use verbatim::mirror::mirror::{MirrorConfig, Plan, dry_run};
 use verbatim::mirror::selection::Selection;
 
@@ -60,7 +61,7 @@ impl SourceOptions {
 
 /// Adds to each copy what it lacks now. Returns the copies whose source has grown within the time `quiet`.
 pub(super) async fn compare(
-    mut config: MirrorConfig,
+    config: MirrorConfig,
     selection: &Selection,
     topics: &mut BTreeMap<String, Selected>,
     quiet: Duration,
@@ -75,44 +76,58 @@ pub(super) async fn compare(
             "nothing was promoted: {lacking} matches and exists at the source, but has no copy; mirror or exclude it"
         );
     }
+    let (mut exact, mut direct) = (config.clone(), config.clone());
+    direct.target_config.set_direct(DirectConfig::default());
     let mut sources = BTreeMap::new();
-    for (copy, _) in topics.iter().filter(|(_, selected)| selected.is_copy()) {
+    for (copy, selected) in topics.iter().filter(|(_, selected)| selected.is_copy()) {
         let source = listed.iter().find(|topic| config.rename.target_name(&topic.name) == **copy);
         let source = source.ok_or_else(|| {
             anyhow::anyhow!(
                 "the source lists no topic whose copy is {copy}; check --source and --rename, or exclude it"
             )
         })?;
+        let config = if selected.is_direct { &mut direct } else { &mut exact };
         config.topics.push(Regex::new(&regex::escape(&source.name))?);
         sources.insert(copy.clone(), &source.name);
     }
-    if sources.is_empty() {
-        return Ok(BTreeSet::new());
+    let configs: Vec<_> = [exact, direct].into_iter().filter(|config| !config.topics.is_empty()).collect();
+    let (mut before, mut grown) = (BTreeMap::new(), BTreeSet::new());
+    for config in &configs {
+        before.extend(ends(&dry_run(config).await?.0));
     }
-    let before = ends(&dry_run(&config).await?.0);
-    tokio::time::sleep(quiet).await;
-    let (plan, inventory) = dry_run(&config).await?;
-    for (copy, selected) in topics.iter_mut() {
-        let Some(source) = sources.get(copy) else { continue };
-        let reads = |group: &str| {
-            let mut offsets = plan.groups.iter().filter(|offset| offset.group == group).peekable();
-            offsets.peek().is_none() || offsets.any(|offset| offset.topic == **source)
-        };
-        let is_its = |item: &&Item| {
-            if item.kind == Kind::Group { reads(&item.name) } else { item.topic.as_ref() == Some(*source) }
-        };
-        let current = inventory
-            .items
-            .iter()
-            .filter(|item| item.state == State::Planned || item.state >= State::Different)
-            .filter(is_its);
-        update(&mut selected.differences, current.cloned().collect());
+    if !configs.is_empty() {
+        tokio::time::sleep(quiet).await;
     }
-    Ok(ends(&plan)
-        .into_iter()
-        .filter(|(copy, ends)| before.get(copy) != Some(ends))
-        .map(|(copy, _)| copy)
-        .collect())
+    for config in &configs {
+        let (plan, inventory) = dry_run(config).await?;
+        let is_planned = |selected: &Selected| selected.is_direct == config.target_config.direct().is_some();
+        for (copy, selected) in topics.iter_mut().filter(|(_, selected)| is_planned(selected)) {
+            if let Some(source) = sources.get(copy) {
+                update(&mut selected.differences, lacking(source, &plan, &inventory));
+            }
+        }
+        grown.extend(
+            ends(&plan)
+                .into_iter()
+                .filter(|(copy, ends)| before.get(copy) != Some(ends))
+                .map(|(copy, _)| copy),
+        );
+    }
+    Ok(grown)
+}
+
+/// Returns the items of a dry run in which a topic differs from its copy.
+fn lacking(topic: &str, plan: &Plan, inventory: &Inventory) -> Vec<Item> {
+    let reads = |group: &str| {
+        let mut offsets = plan.groups.iter().filter(|offset| offset.group == group).peekable();
+        offsets.peek().is_none() || offsets.any(|offset| offset.topic == topic)
+    };
+    let is_its = |item: &&Item| {
+        if item.kind == Kind::Group { reads(&item.name) } else { item.topic.as_deref() == Some(topic) }
+    };
+    let differing =
+        inventory.items.iter().filter(|item| item.state == State::Planned || item.state >= State::Different);
+    differing.filter(is_its).cloned().collect()
 }
 
 /// Replaces the differences that a mirror has reported with the current ones. Only the mirror knows the settings that its

@@ -1,0 +1,351 @@
+//! Refuses the copies whose promotion would lose or falsify records, and determines the ends of the others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use verbatim_batch::Header;
+use verbatim_client::BoxFuture;
+use verbatim_wire::promotion::Obstacle;
+
+use super::{ASKED_MAX, NotPromoted, Open, PromotionOptions, Run, WRITTEN_MAX, report};
+use crate::cluster::{At, Cluster, ClusterError, Partition};
+use crate::committed::Scan;
+use crate::concurrently;
+use crate::direct::claims::Claims;
+use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
+use crate::fetch::Stop;
+use crate::inventory::{Inventory, Note};
+
+const ALLOW_MISSING: &str = "--allow-missing-records or --force";
+const ALLOW_WRONG: &str = "--allow-wrong-records or --force";
+/// The time in which the last writes reach all in-sync replicas. Kafka drops a follower after 30 seconds.
+const REPLICATION_MAX: Duration = Duration::from_secs(60);
+const REPLICATION_PAUSE: Duration = Duration::from_millis(20);
+
+/// A reason for a refusal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Reason {
+    Diverged,
+    Fillers,
+    Behind,
+    SourceUnknown,
+    Incomplete,
+}
+
+/// The reasons of a partition or a topic, each with the first fact that shows it.
+type Found = BTreeMap<Reason, String>;
+
+impl Reason {
+    fn token(self) -> &'static str {
+        match self {
+            Self::Diverged => "diverged",
+            Self::Fillers => "fillers",
+            Self::Behind => Obstacle::Behind.name(),
+            Self::SourceUnknown => Obstacle::SourceUnknown.name(),
+            Self::Incomplete => "incomplete",
+        }
+    }
+
+    fn is_accepted(self, options: &PromotionOptions) -> bool {
+        if self <= Self::Fillers { options.allows_wrong_records } else { options.allows_missing_records }
+    }
+
+    fn remedy(self) -> String {
+        match self {
+            Self::Diverged => {
+                format!("delete the copy and mirror it again, or accept wrong records with {ALLOW_WRONG}")
+            }
+            Self::Fillers => format!("let the mirror remove them, or accept them with {ALLOW_WRONG}"),
+            Self::Behind => format!(
+                "end the open transactions at the source and let the mirror catch up, or accept missing records with {ALLOW_MISSING}"
+            ),
+            Self::SourceUnknown | Self::Incomplete => {
+                format!("let the mirror complete it, or accept this with {ALLOW_MISSING}")
+            }
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Refuses copies before their promotion begins.
+    pub(super) async fn check(&mut self) {
+        let inspected = self.inspect(|open| open.promotion.is_none(), false).await;
+        self.keep(inspected.into_iter().map(|ends| ends.map(drop)));
+    }
+
+    /// Checks the copies again after the last write of a mirror, and stores their ends.
+    pub(super) async fn record_ends(&mut self) {
+        let due: Vec<String> = self
+            .open
+            .iter()
+            .filter(|open| open.ends().is_none())
+            .map(|open| open.claim.topic.clone())
+            .collect();
+        let inspected = self.inspect(|open| open.ends().is_none(), true).await;
+        let store = &self.claims.store;
+        let decided = self.open.iter_mut().zip(inspected).map(|(open, ends)| {
+            Box::pin(async move {
+                // Another call may be promoting the same topic, and producers may already write to it.
+                match (ends, store.get::<Promotion>(&open.claim, None)) {
+                    (_, Ok(Some(theirs @ Promotion { ends: Some(_), .. }))) => open.promotion = Some(theirs),
+                    (Ok(None), _) => {}
+                    (Ok(ends), _) => open.promotion = Some(Promotion { ends, is_complete: false }),
+                    (Err(refusal), _) => {
+                        // If this fails, the result shows that the promotion has begun.
+                        let _ = store.put::<Promotion>(&open.claim, None, None).await;
+                        return Err(refusal);
+                    }
+                }
+                Ok(())
+            }) as BoxFuture<'_, _>
+        });
+        let decided = concurrently(WRITTEN_MAX, decided.collect()).await;
+        self.keep(decided);
+        self.store(|open| due.binary_search(&open.claim.topic).is_ok()).await;
+    }
+
+    /// Returns the ends of each copy that is due, or its refusal.
+    async fn inspect(
+        &self,
+        is_due: fn(&Open) -> bool,
+        is_final: bool,
+    ) -> Vec<Result<Option<Vec<i64>>, NotPromoted>> {
+        let (claims, deadline) = (self.claims, Instant::now() + REPLICATION_MAX);
+        let due = self.open.iter().filter(|open| is_due(open));
+        let partitions: Vec<(&Claim, Partition)> = due
+            .flat_map(|open| (0..open.partitions).map(|index| (&open.claim, partition(&open.claim, index))))
+            .collect();
+        let ends = partitions.iter().map(|(_, partition)| {
+            Box::pin(async move { end(&claims.cluster, partition, is_final.then_some(deadline)).await })
+                as BoxFuture<'_, _>
+        });
+        let ends = concurrently(ASKED_MAX, ends.collect()).await;
+        // The records are read after the ends, so that they cover all writes below them.
+        let synced = &claims.store.sync().await;
+        let found = partitions.iter().zip(ends).map(|((claim, partition), end)| {
+            Box::pin(async move {
+                let end = synced.clone().and(end)?;
+                Ok((end, reasons(claims, (claim, partition), end).await?))
+            }) as BoxFuture<'_, Result<_, ClusterError>>
+        });
+        let mut found = concurrently(ASKED_MAX, found.collect()).await.into_iter();
+        let judged = self.open.iter().map(|open| {
+            let count = usize::try_from(open.partitions).unwrap_or(0);
+            is_due(open).then(|| self.judge(open, found.by_ref().take(count).collect(), is_final)).transpose()
+        });
+        judged.collect()
+    }
+
+    fn judge(
+        &self,
+        Open { claim, .. }: &Open,
+        partitions: Vec<Result<(i64, Found), ClusterError>>,
+        is_final: bool,
+    ) -> Result<Vec<i64>, NotPromoted> {
+        let failed = |error: ClusterError| NotPromoted::failed(&claim.topic, &error.explained());
+        let (mut ends, mut all) = (Vec::new(), Found::new());
+        for partition in partitions {
+            let (end, found) = partition.map_err(failed)?;
+            ends.push(end);
+            found.into_iter().for_each(|(reason, fact)| _ = all.entry(reason).or_insert(fact));
+        }
+        // Mirrors report the promotion itself once it has begun.
+        if !is_final && !self.options.ignores_report {
+            all.extend(
+                missing(&report(self.claims, claim).map_err(failed)?).map(|fact| (Reason::Incomplete, fact)),
+            );
+        }
+        all.retain(|reason, _| !reason.is_accepted(self.options));
+        if all.is_empty() {
+            return Ok(ends);
+        }
+        let texts = all.iter().map(|(reason, fact)| format!("{fact}; {}", reason.remedy()));
+        let text = format!(
+            "the topic cannot be promoted: {}, topic=`{}`",
+            Vec::from_iter(texts).join("; also, "),
+            claim.topic
+        );
+        let may_pass = all.keys().all(|reason| ![Reason::Diverged, Reason::Incomplete].contains(reason));
+        Err(NotPromoted {
+            text,
+            reasons: all.into_keys().map(Reason::token).collect(),
+            may_pass,
+            has_begun: false,
+        })
+    }
+}
+
+fn partition(claim: &Claim, index: i32) -> Partition {
+    Partition { topic: claim.topic.clone(), index }
+}
+
+/// Describes what a copy with this report lacks.
+fn missing(report: &str) -> Option<String> {
+    let Some(report) = Inventory::from_report(report) else {
+        return Some("the mirror's report is damaged or from a later release".to_owned());
+    };
+    let first = Note::all(report.missing()).into_iter().max_by_key(|note| note.state)?;
+    Some(format!("its copy is incomplete: {}", first.to_string().trim_end_matches('.')))
+}
+
+/// Returns the high watermark. With a deadline, it waits until this is the log end offset.
+async fn end(
+    cluster: &Cluster,
+    partition: &Partition,
+    deadline: Option<Instant>,
+) -> Result<i64, ClusterError> {
+    loop {
+        let replicated = offset(cluster, partition, At::Latest, false).await?;
+        let Some(deadline) = deadline else { return Ok(replicated) };
+        // The current epoch ends at the log end offset. An outdated one ends earlier.
+        let mut epoch = cluster.partition(partition, false).await?.leader_epoch;
+        let mut written = -1;
+        while epoch >= 0 {
+            written = cluster.epoch_end(partition, epoch).await?.end;
+            let current = cluster.partition(partition, false).await?.leader_epoch;
+            epoch = if current > epoch { current } else { -1 };
+        }
+        if written <= replicated {
+            return Ok(replicated);
+        } else if Instant::now() > deadline {
+            let last = format!("the offsets {replicated} to {written} of {partition} are not replicated");
+            return Err(ClusterError::Unavailable { what: partition.to_string(), attempts: 1, last });
+        }
+        sleep(REPLICATION_PAUSE).await;
+    }
+}
+
+async fn offset(
+    cluster: &Cluster,
+    partition: &Partition,
+    at: At,
+    is_stable: bool,
+) -> Result<i64, ClusterError> {
+    let listed = cluster.list_offset(partition, at, is_stable).await?;
+    listed
+        .map(|listed| listed.offset)
+        .ok_or_else(|| ClusterError::Contradictory(format!("{partition} has no offsets")))
+}
+
+/// Returns the reasons against the promotion of a partition with this end.
+async fn reasons(
+    claims: &Claims,
+    (claim, partition): (&Claim, &Partition),
+    end: i64,
+) -> Result<Found, ClusterError> {
+    let (index, mut found) = (partition.index, Found::new());
+    let checkpoint = claims.store.get::<Checkpoint>(claim, Some(index))?;
+    if checkpoint.as_ref().is_none_or(|known| known.source_seen_ms == 0) {
+        found.insert(
+            Reason::SourceUnknown,
+            format!("no mirror has reported the end of the source of partition {index}"),
+        );
+    }
+    if claims.store.get::<Fillers>(claim, Some(index))?.is_some() {
+        found.insert(Reason::Fillers, format!("consumers can see fillers in partition {index}"));
+    }
+    let Some(checkpoint) = checkpoint else {
+        found.extend(
+            (end > 0).then(|| {
+                (Reason::Diverged, format!("no mirror has checked the records of partition {index}"))
+            }),
+        );
+        return Ok(found);
+    };
+    if end < checkpoint.source_end {
+        let fact =
+            format!("partition {index} ends at offset {end}, and its source at {}", checkpoint.source_end);
+        found.insert(Reason::Behind, fact);
+    }
+    let wrong = match &checkpoint.spoiled {
+        None if end > checkpoint.end => foreign(&claims.cluster, partition, &checkpoint, end).await?,
+        spoiled => spoiled.clone(),
+    };
+    found.extend(
+        wrong.map(|why| (Reason::Diverged, format!("partition {index} differs from its source: {why}"))),
+    );
+    Ok(found)
+}
+
+/// Describes the first batch between a checkpoint and the end that a mirror cannot have meant to write.
+async fn foreign(
+    cluster: &Cluster,
+    partition: &Partition,
+    checkpoint: &Checkpoint,
+    end: i64,
+) -> Result<Option<String>, ClusterError> {
+    let stable = offset(cluster, partition, At::Latest, true).await?;
+    if stable < end {
+        return Ok(Some(format!("another client has an open transaction from offset {stable} on")));
+    }
+    let (mut from, mut sequence) = (checkpoint.end, checkpoint.sequence);
+    let mut scan = Scan::new(cluster, partition, from..end);
+    loop {
+        match scan.next().await {
+            Ok(None) => return Ok(None),
+            Ok(Some(batch)) => match unexpected(&batch.header, checkpoint, &mut sequence) {
+                None => from = batch.end(),
+                found => return Ok(found),
+            },
+            Err(Stop::Failed(error)) => return Err(error),
+            Err(stop) => {
+                let start = offset(cluster, partition, At::Earliest, false).await?;
+                if start <= from {
+                    let last = format!("{partition} has changed while it was read: {stop:?}");
+                    return Err(ClusterError::Unavailable { what: partition.to_string(), attempts: 1, last });
+                }
+                (from, scan) = (start, Scan::new(cluster, partition, start..end));
+            }
+        }
+    }
+}
+
+/// Checks a batch after a checkpoint, and advances the next sequence number.
+fn unexpected(header: &Header, checkpoint: &Checkpoint, sequence: &mut i32) -> Option<String> {
+    let offset = header.base_offset;
+    // Markers of empty transactions have producer ids of their own.
+    if header.attributes.is_control() || offset < checkpoint.end {
+        return None;
+    } else if header.producer_id != checkpoint.producer {
+        return Some(format!("another client has written to it at offset {offset}"));
+    }
+    // Sequence numbers wrap around. They skip the batches that were deleted or cleaned away.
+    let is_repeated = header.base_sequence.wrapping_sub(*sequence) & i32::MAX > i32::MAX / 2;
+    *sequence = header.last_sequence().checked_add(1).unwrap_or(0);
+    is_repeated.then(|| format!("a batch was stored a second time at offset {offset}"))
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use verbatim_batch::{BatchBuilder, NewRecord};
+
+    use super::*;
+
+    #[test]
+    fn only_the_producer_of_the_copy_may_follow_a_checkpoint_and_never_twice() {
+        let first = |start: i32, batches: &[(i64, i32)]| {
+            let (checkpoint, mut sequence) =
+                (Checkpoint { producer: 7, end: 10, ..Checkpoint::default() }, start);
+            (10..).zip(batches).find_map(|(offset, (producer, number))| {
+                let batch =
+                    BatchBuilder::new(offset).producer(*producer, 0, *number).record(NewRecord::new(0, 1));
+                unexpected(&Header::read(&batch.build().unwrap()).unwrap(), &checkpoint, &mut sequence)
+            })
+        };
+        assert_eq!(first(5, &[(7, 5), (7, 6), (7, 900)]), None);
+        assert_eq!(first(i32::MAX, &[(7, i32::MAX), (7, 0)]), None);
+        assert!(
+            first(5, &[(7, 5), (8, 6)]).unwrap().contains("another client has written to it at offset 11")
+        );
+        assert!(first(5, &[(7, 5), (7, 5)]).unwrap().contains("a second time at offset 11"));
+        assert!(first(0, &[(7, i32::MAX)]).is_some());
+    }
+
+    #[test]
+    fn a_damaged_report_is_incomplete() {
+        assert_eq!(missing(""), None);
+        assert!(missing("[{").is_some());
+    }
+}

@@ -1,0 +1,150 @@
+//! Gives copies their final settings, and removes their protection.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use verbatim_client::BoxFuture;
+
+use super::{ASKED_MAX, NotPromoted, Open, Run};
+use crate::cluster::{ClusterError, TopicSettings};
+use crate::concurrently;
+use crate::direct::claims::Claims;
+use crate::direct::protection;
+use crate::direct::records::Settings;
+use crate::requests::Denied;
+use crate::settings::{Change, words};
+
+/// The time in which a broker reports changed settings, and the first pause between two looks.
+const APPLIED_MAX: Duration = Duration::from_secs(30);
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+impl Run<'_> {
+    /// Refuses the copies whose settings the target would not change.
+    pub(super) async fn check_settings(&mut self) {
+        let altered = self.alter(Instant::now()).await;
+        self.keep(altered.into_iter().map(|result| result.map(drop)));
+    }
+
+    /// Changes the settings until the cluster reports the final ones.
+    pub(super) async fn restore_settings(&mut self) {
+        let (deadline, mut pause) = (Instant::now() + APPLIED_MAX, PAUSE_MIN);
+        loop {
+            let altered = self.alter(deadline).await;
+            let is_done = !altered.contains(&Ok(false));
+            self.keep(altered.into_iter().map(|result| result.map(drop)));
+            if is_done {
+                return;
+            }
+            sleep(pause).await;
+            pause = pause.saturating_mul(2).min(PAUSE_MAX);
+        }
+    }
+
+    /// Makes one attempt. Returns for each copy whether it had its settings before.
+    async fn alter(&self, deadline: Instant) -> Vec<Result<bool, NotPromoted>> {
+        let is_last = Instant::now() >= deadline;
+        let names: Vec<&str> = self.open.iter().map(|open| open.claim.topic.as_str()).collect();
+        let mut all = self.claims.cluster.settings(None, &names).await;
+        let attempts = self.open.iter().map(|open| {
+            let real = all.as_mut().map_err(|error| error.clone()).and_then(|all| {
+                all.remove(&open.claim.topic)
+                    .unwrap_or_else(|| Err(ClusterError::Unknown(open.claim.topic.clone())))
+            });
+            Box::pin(self.alter_one(open, real, is_last)) as BoxFuture<'_, _>
+        });
+        concurrently(ASKED_MAX, attempts.collect()).await
+    }
+
+    async fn alter_one(
+        &self,
+        Open { claim, .. }: &Open,
+        real: Result<TopicSettings, ClusterError>,
+        is_last: bool,
+    ) -> Result<bool, NotPromoted> {
+        let (topic, only_check) = (&claim.topic, self.options.only_check);
+        let wanted = self.claims.store.get::<Settings>(claim, None);
+        let changes = match wanted.and_then(|wanted| Ok(wanted.unwrap_or_default().to_promote(&real?))) {
+            Ok(changes) if changes.is_empty() => return Ok(true),
+            Ok(changes) => changes,
+            Err(error) if error.is_temporary() && !is_last => return Ok(false),
+            Err(error) => {
+                return Err(NotPromoted::failed(
+                    topic,
+                    &format!("its settings cannot be read: {}", error.explained()),
+                ));
+            }
+        };
+        let why = match self.claims.alter(topic, &changes, only_check).await {
+            Ok(()) if only_check => return Ok(false),
+            Ok(()) | Err(Denied::Passing(_)) if !is_last => return Ok(false),
+            Ok(()) => "it still reports other values".to_owned(),
+            Err(denied) => denied.to_string(),
+        };
+        let (settings, command) = (words(&changes), configs_command(&address(self.claims), topic, &changes));
+        let why = format!(
+            "the target does not accept its settings ({settings}): {why}; change them with `{command}`, and repeat the promotion"
+        );
+        Err(NotPromoted::failed(topic, &why))
+    }
+
+    pub(super) async fn remove_protection(&mut self) {
+        let names: Vec<&str> = self.open.iter().map(|open| open.claim.topic.as_str()).collect();
+        let Err(error) = protection::remove(self.claims, &names).await else { return };
+        let result = |topic: &&str| match protection::added(self.claims, topic) {
+            Ok(acls) if acls.is_empty() => Ok(()),
+            _ => Err(still_protected(self.claims, topic, &error)),
+        };
+        let results: Vec<_> = names.iter().map(result).collect();
+        self.keep(results);
+    }
+}
+
+/// Explains why producers are still denied.
+pub(super) fn still_protected(claims: &Claims, topic: &str, error: &ClusterError) -> NotPromoted {
+    let acls = protection::added(claims, topic).unwrap_or_default();
+    let principals: String =
+        acls.iter().map(|acl| format!(" --deny-principal '{}'", acl.principal)).collect();
+    let why = format!(
+        "the ACLs that protect the copy cannot be removed: {}; repeat the promotion as a user with Alter on the cluster, or after \
+         `kafka-acls.sh --bootstrap-server {} --remove --topic {topic} --operation Write{principals}`",
+        error.cause(),
+        address(claims)
+    );
+    NotPromoted::failed(topic, &why)
+}
+
+fn address(claims: &Claims) -> String {
+    claims.cluster.config().bootstrap.join(",")
+}
+
+/// Returns the command of Kafka that makes these changes.
+fn configs_command(address: &str, topic: &str, changes: &[Change]) -> String {
+    let added = changes.iter().filter_map(|(name, value)| {
+        let value = value.as_ref()?;
+        Some(if value.contains(',') { format!("{name}=[{value}]") } else { format!("{name}={value}") })
+    });
+    let deleted = changes.iter().filter(|(_, value)| value.is_none()).map(|(name, _)| name.clone());
+    let lists = [("add", Vec::from_iter(added)), ("delete", Vec::from_iter(deleted))];
+    let lists = lists.iter().filter(|(_, list)| !list.is_empty());
+    let options: String =
+        lists.map(|(verb, list)| format!(" --{verb}-config '{}'", list.join(","))).collect();
+    format!("kafka-configs.sh --bootstrap-server {address} --alter --topic {topic}{options}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_brackets_lists_and_deletes_overrides() {
+        let changes =
+            [("cleanup.policy", Some("compact,delete")), ("retention.ms", None), ("segment.ms", Some("1"))];
+        let changes = changes.map(|(name, value)| (name.to_owned(), value.map(str::to_owned)));
+        assert_eq!(
+            configs_command("a:1", "t", &changes),
+            "kafka-configs.sh --bootstrap-server a:1 --alter --topic t --add-config 'cleanup.policy=[compact,delete],segment.ms=1' \
+             --delete-config 'retention.ms'"
+        );
+    }
+}
