@@ -4,7 +4,7 @@
 //! another broker, [`wire`] talks to either, [`client`] sends requests to any Kafka cluster and reads its topics,
 //! [`mirror`] copies and compares them, [`log`] reads partition folders, [`batch`] describes the record format, and
 //! [`harness`] tests and measures modules.
-//! [`Modules`] holds compiled modules and provides a broker with its judges.
+//! [`Modules`] holds compiled modules and provides a broker or a direct mirror with its judges.
 //!
 //! ```no_run
 //! use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Compiled modules by name, which provide a broker with its judges. Each module can be swapped while it is in
-//! service.
+//! Compiled modules by name, which provide a broker or a direct mirror with its judges. Each module can be swapped
+//! while it is in service.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,6 +14,7 @@ use verbatim_engine::{
 };
 use verbatim_log::DiskIo;
 
+mod direct;
 mod events;
 mod file;
 mod former;
@@ -26,6 +27,7 @@ mod store;
 mod swap;
 mod topics;
 
+pub use direct::DirectAdmission;
 pub use file::read;
 #[doc(hidden)]
 pub use former::{Asker, Beside, Why};
@@ -116,7 +118,7 @@ impl Modules {
     /// # Errors
     /// The same as those of [`Self::bundled`].
     pub fn compiled_by(compiler: Option<Compiler>, data: &Path) -> Result<Self, ModulesError> {
-        Self::with(engine(compiler, data)?, data)
+        Self::with(engine(compiler, data)?, Store::open(data, Arc::new(DiskIo))?)
     }
 
     /// Works like [`Self::compiled_by`], but neither reads nor writes compiled modules. Adding modules then leaves the
@@ -126,11 +128,21 @@ impl Modules {
     /// The same as those of [`Self::bundled`].
     pub fn without_cache(compiler: Option<Compiler>, data: &Path) -> Result<Self, ModulesError> {
         let engine = Engine::with(EngineSettings { compiler, ..EngineSettings::default() });
-        Self::with(engine.map_err(ModulesError::Engine)?, data)
+        Self::with(engine.map_err(ModulesError::Engine)?, Store::open(data, Arc::new(DiskIo))?)
     }
 
-    fn with(engine: Engine, data: &Path) -> Result<Self, ModulesError> {
-        let store = Arc::new(Store::open(data, Arc::new(DiskIo))?);
+    /// Works like [`Self::compiled_by`] for a program without a data folder. Its modules cannot be swapped, because a
+    /// restart would undo that.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::bundled`].
+    pub fn without_folder(compiler: Option<Compiler>) -> Result<Self, ModulesError> {
+        let engine = Engine::with(EngineSettings { compiler, ..EngineSettings::default() });
+        Self::with(engine.map_err(ModulesError::Engine)?, Store::without_folder())
+    }
+
+    fn with(engine: Engine, store: Store) -> Result<Self, ModulesError> {
+        let store = Arc::new(store);
         let events = Events::start(Arc::clone(&store));
         let shadow_requests_wait = SHADOW_REQUESTS_WAIT;
         let mut modules = Self { engine, named: BTreeMap::new(), store, events, shadow_requests_wait };

@@ -1,5 +1,5 @@
-//! The control protocol of a running host, over a Unix socket in the data folder or over TCP with a token. Each
-//! connection carries one request.
+//! The control protocol of a running host or direct mirror, over a Unix socket in the data folder or over TCP with a
+//! token. Each connection carries one request.
 //!
 //! A request is one line of JSON, a [`Request`]; for a swap, the module's bytes follow. The response consists of
 //! lines of JSON, [`Response`]s: any number of progress messages, then a final one. The client must keep the connection
@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(super) mod client;
+pub(super) mod operations;
 pub(super) mod server;
 mod socket;
 

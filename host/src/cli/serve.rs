@@ -17,16 +17,16 @@ use verbatim::wire::client::Security;
 use verbatim::wire::server::Protocol;
 
 use super::Usage;
+use super::control::operations;
 use super::control::server::{Control, Remote};
 use super::exposure::warn_of_allow_plaintext;
 use super::mirror::EmbeddedMirror;
 use super::module::compiler;
 use super::output::Output;
 use super::signals::Signals;
-use super::values::{key_value, path};
+use super::values::path::{NamedFiles, named_files};
 
 mod access;
-mod control;
 mod dry_run;
 mod join;
 mod leave;
@@ -168,7 +168,8 @@ async fn serve(
     modules.remove_unneeded();
     modules.log_unsupported_topics(&choosing);
     let (requests, mut requested) = leave::requests();
-    let control = Control::start(&data, remote, control::handler(modules, choosing, requests)).await?;
+    let handler = operations::handler(modules, choosing, move |requester| requests.request(requester));
+    let control = Control::start(&data, remote, handler).await?;
     let started = Started {
         version: verbatim::VERSION,
         listen: broker.local_addr(),
@@ -228,20 +229,5 @@ impl Started {
             self.data.display(),
             modules.join(", module ")
         )
-    }
-}
-
-type NamedFiles = Vec<(String, PathBuf)>;
-
-fn named_files(text: &str) -> Result<NamedFiles, String> {
-    text.trim().trim_end_matches(',').split(',').map(str::trim).map(named_file).collect()
-}
-
-fn named_file(text: &str) -> Result<(String, PathBuf), String> {
-    match key_value(text) {
-        Some((name, file)) if !name.is_empty() && !file.is_empty() => {
-            Ok((name.to_owned(), path::expand(file)?))
-        }
-        _ => Err("expected NAME=FILE".to_owned()),
     }
 }

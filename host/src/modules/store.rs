@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use verbatim_engine::Digest;
-use verbatim_log::{Io, LogError, folder};
+use verbatim_log::{DiskIo, Io, LogError, folder};
 
 /// The name of the folder in the data folder.
 pub(super) const FOLDER: &str = "modules";
@@ -171,6 +171,11 @@ impl Store {
         self.folder.parent().unwrap_or(&self.folder)
     }
 
+    /// Returns an empty store that refuses all changes.
+    pub(super) fn without_folder() -> Self {
+        Self { io: Arc::new(DiskIo), folder: PathBuf::new(), all: Mutex::default() }
+    }
+
     /// Reads the stored state. If the folder does not exist, the state is empty.
     pub(super) fn open(data: &Path, io: Arc<dyn Io>) -> Result<Self, StoreError> {
         let folder = data.join(FOLDER);
@@ -266,7 +271,7 @@ impl Store {
     ) -> Result<(), StoreError> {
         let mut all = self.lock();
         if let Change::To { serves: Some(sha256), .. } = &change {
-            self.io.create_folder(&self.folder).map_err(|source| self.failed("create the folder", source))?;
+            self.create_folder()?;
             folder::replace(&*self.io, &self.module_file(sha256), module)?;
         }
         self.change(&mut all, name, change, entry)
@@ -287,7 +292,7 @@ impl Store {
     }
 
     fn write(&self, all: &All) -> Result<(), StoreError> {
-        self.io.create_folder(&self.folder).map_err(|source| self.failed("create the folder", source))?;
+        self.create_folder()?;
         let file = self.folder.join(FILE);
         let content = serde_json::to_vec_pretty(all)
             .map_err(|error| StoreError::Content { file: file.clone(), text: error.to_string() })?;
@@ -317,8 +322,14 @@ impl Store {
         self.folder.join(format!("{sha256}.wasm"))
     }
 
-    fn failed(&self, what: &'static str, source: std::io::Error) -> StoreError {
-        LogError::Io { what, file: self.folder.clone(), source }.into()
+    fn create_folder(&self) -> Result<(), StoreError> {
+        let created = match self.folder.as_os_str().is_empty() {
+            true => Err(std::io::Error::other("there is no data folder")),
+            false => self.io.create_folder(&self.folder),
+        };
+        created.map_err(|source| {
+            LogError::Io { what: "create the folder", file: self.folder.clone(), source }.into()
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, All> {

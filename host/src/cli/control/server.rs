@@ -26,6 +26,9 @@ use verbatim::modules::Requester;
 use verbatim::wire::files::read_text;
 
 use super::super::Usage;
+use super::super::exposure::is_exposed;
+use super::super::values::address::listening;
+use super::super::values::{missing, wrong};
 use super::{Operation, REQUEST_LEN_MAX, Request, Response, SOCKET, socket};
 
 /// The time limit for reading a request from the socket, excluding the module.
@@ -50,8 +53,28 @@ pub(in super::super) struct Remote {
     pub(in super::super) token: Digest,
 }
 
+impl Remote {
+    /// Checks the options `control-listen` and `control-token-file` of a command. Returns `None` without an address.
+    pub(in super::super) fn new(
+        place: &str,
+        listen: Option<&str>,
+        token_file: Option<&Path>,
+        allows_plaintext: bool,
+    ) -> Result<Option<Self>, Usage> {
+        let Some(listen) = listening(place, "control-listen", listen)? else { return Ok(None) };
+        if is_exposed(listen) && !allows_plaintext {
+            let expected = "a loopback address, because its connections are not encrypted: forward the port to other \
+                            machines, for example with ssh -L";
+            return Err(wrong(place, "control-listen", &listen.to_string(), expected));
+        }
+        let meaning = "file with the token that authorizes swapping modules over the network";
+        let file = token_file.ok_or_else(|| missing(place, "control-token-file", meaning))?;
+        Ok(Some(Self { listen, token: token(file)? }))
+    }
+}
+
 /// Reads the token file and returns the digest of the token.
-pub(in super::super) fn token(file: &Path) -> Result<Digest, Usage> {
+fn token(file: &Path) -> Result<Digest, Usage> {
     let shown = file.display();
     let text = read_text(file).map_err(|error| {
         Usage(format!("cannot read the token file, control-token-file=`{shown}`: {error}"))

@@ -11,8 +11,8 @@ use verbatim::wire::server::ListenerProperties;
 
 use super::super::Usage;
 use super::super::client::ClientProperties;
-use super::super::control::server::{Remote, token};
-use super::super::exposure::{is_exposed, metrics_protection, warn_of_unused};
+use super::super::control::server::Remote;
+use super::super::exposure::{metrics_protection, warn_of_unused};
 use super::super::mirror::MirrorOptions;
 use super::super::values::address::listening;
 use super::super::values::{Millis, Size, missing, path, texts, wrong};
@@ -273,22 +273,8 @@ impl ServeOptions {
 
     /// Returns the TCP address for managing modules with its token, if an address is configured.
     pub(super) fn remote(&self) -> Result<Option<Remote>, Usage> {
-        let Some(listen) = listening("serve", "control-listen", self.control_listen.as_deref())? else {
-            return Ok(None);
-        };
-        if is_exposed(listen) && !self.allow_plaintext {
-            let expected = "a loopback address, because its connections are not encrypted: forward the port to other \
-                            machines, for example with ssh -L";
-            return Err(wrong("serve", "control-listen", &listen.to_string(), expected));
-        }
-        let path = self.control_token_file.as_ref().ok_or_else(|| {
-            missing(
-                "serve",
-                "control-token-file",
-                "file with the token that authorizes swapping modules over the network",
-            )
-        })?;
-        Ok(Some(Remote { listen, token: token(path)? }))
+        let (listen, token_file) = (self.control_listen.as_deref(), self.control_token_file.as_deref());
+        Remote::new("serve", listen, token_file, self.allow_plaintext)
     }
 
     /// Returns the configuration of the host.

@@ -41,3 +41,18 @@ pub(in super::super) fn named<'de, D: Deserializer<'de>>(
     let expanded = |(name, path): (String, PathBuf)| Ok((name, expand(path).map_err(D::Error::custom)?));
     BTreeMap::deserialize(deserializer)?.into_iter().map(expanded).collect()
 }
+
+/// Files with the names that they are given.
+pub(in super::super) type NamedFiles = Vec<(String, PathBuf)>;
+
+/// Parses NAME=FILE, or several separated by commas.
+pub(in super::super) fn named_files(text: &str) -> Result<NamedFiles, String> {
+    text.trim().trim_end_matches(',').split(',').map(str::trim).map(named_file).collect()
+}
+
+fn named_file(text: &str) -> Result<(String, PathBuf), String> {
+    match super::key_value(text) {
+        Some((name, file)) if !name.is_empty() && !file.is_empty() => Ok((name.to_owned(), expand(file)?)),
+        _ => Err("expected NAME=FILE".to_owned()),
+    }
+}

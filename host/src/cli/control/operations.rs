@@ -1,28 +1,30 @@
-//! The operations that a host offers to operators.
+//! The operations that a host or a direct mirror offers to operators.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
-use verbatim::broker::Choosing;
-use verbatim::modules::{Bound, Modules, Swap, SwapError};
+use verbatim::modules::{Bound, Modules, Requester, Swap, SwapError, Topics};
 
-use super::super::control::server::Handler;
-use super::super::control::{self, Operation, Response};
-use super::leave::Requests;
+use super::server::Handler;
+use super::{Operation, Response};
 
 /// Returns a function that processes requests with these modules and the topics that select them. Requests to leave the cluster
 /// are passed on.
-pub(super) fn handler(modules: Arc<Modules>, choosing: Choosing, leave: Requests) -> Arc<Handler> {
+pub(in super::super) fn handler(
+    modules: Arc<Modules>,
+    choosing: impl Topics + Send + Sync + 'static,
+    leave: impl Fn(&dyn Requester) -> Response + Send + Sync + 'static,
+) -> Arc<Handler> {
     Arc::new(move |ask, module, requester| match ask {
-        Operation::Leave => leave.request(requester),
+        Operation::Leave => leave(requester),
         Operation::Status => done(modules.status()),
         Operation::History { name } => ended(modules.history(&name)),
         Operation::Rollback { name, force } => ended(modules.roll_back(&name, force, &choosing, requester)),
         Operation::Swap { name, kafka, shadow, dry_run, force, .. } => {
             let shadow = shadow.map(|bound| match bound {
-                control::Bound::Ms(ms) => Bound::Time(Duration::from_millis(ms)),
-                control::Bound::Requests(requests) => Bound::Requests(requests),
+                super::Bound::Ms(ms) => Bound::Time(Duration::from_millis(ms)),
+                super::Bound::Requests(requests) => Bound::Requests(requests),
             });
             let swap = Swap { name: &name, module: &module, kafka, shadow, dry_run, force };
             ended(modules.swap(&swap, &choosing, requester))

@@ -1,0 +1,187 @@
+//! Lets modules judge the batches of direct copies, before a mirror sends them to another cluster.
+//!
+//! A module sees a partition of a direct copy as one of an exact topic that accepts the batches at its end. The mirror
+//! itself finds out what the target has, so the module meets no stored batches, producers or earlier leader epochs.
+
+mod calls;
+mod log;
+mod rules;
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+use verbatim_broker::TopicKeys;
+use verbatim_broker::properties::DEFAULT_MODULE;
+use verbatim_client::BoxFuture;
+use verbatim_engine::{Call, Denied, Failure, Follower, Judge as _, Judged, Poison, PoisonKey};
+use verbatim_mirror::direct::{Admission, Refusal, Remote};
+
+use super::{Modules, Topics};
+use calls::Piece;
+use log::RemoteLog;
+use rules::Rules;
+
+/// The size up to which the default module judges headers on the caller's thread. Changing threads would cost more.
+const INLINE_BYTES_MAX: usize = 128 << 10;
+
+/// The [`Admission`] of a direct mirror that judges with these modules. Cheap to clone.
+///
+/// A topic's property `produce.module` selects its module, as on a host. A refusal is final. A failure of a module is
+/// final when it occurs for the third time on the same batches, unless it is a missed deadline.
+///
+/// It also provides the [`Topics`] for [`Modules::swap`].
+#[derive(Clone, Debug)]
+pub struct DirectAdmission(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    modules: Arc<Modules>,
+    /// The topics that were judged, by name.
+    topics: Mutex<BTreeMap<String, Arc<Rules>>>,
+    /// The judges that are not in use, by the name of their module. There are no more than threads that have used them.
+    idle: Mutex<BTreeMap<String, Vec<Follower<RemoteLog>>>>,
+    /// One permit for each core.
+    threads: Arc<Semaphore>,
+    poison: Mutex<Poison>,
+}
+
+impl DirectAdmission {
+    /// Creates it for [`DirectConfig::set_admission`](verbatim_mirror::direct::DirectConfig::set_admission).
+    #[must_use]
+    pub fn new(modules: Arc<Modules>) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let (topics, idle, poison) = Default::default();
+        Self(Arc::new(Inner { modules, topics, idle, threads: Arc::new(Semaphore::new(cores)), poison }))
+    }
+}
+
+impl Admission for DirectAdmission {
+    fn check(&self, properties: &BTreeMap<String, String>) -> Result<(), String> {
+        let rules = Rules::new(&Arc::new(properties.clone()))?;
+        let judge = self.0.take_judge(&rules.module)?;
+        rules.check_module(&self.0.modules, &judge)
+    }
+
+    fn judge<'a>(&'a self, remote: &'a Remote, batches: Bytes) -> BoxFuture<'a, Result<Bytes, Refusal>> {
+        Box::pin(async move {
+            let rules = self.0.rules(remote).map_err(Refusal::Final)?;
+            if rules.module == DEFAULT_MODULE && !rules.validates && batches.len() <= INLINE_BYTES_MAX {
+                return self.0.judge(&rules, remote, batches);
+            }
+            let permit = Arc::clone(&self.0.threads).acquire_owned().await;
+            let (inner, remote) = (Arc::clone(&self.0), remote.clone());
+            let judged = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                inner.judge(&rules, &remote, batches)
+            });
+            judged
+                .await
+                .map_err(|error| Refusal::Temporary(format!("the batches were not judged: {error}")))?
+        })
+    }
+}
+
+impl Inner {
+    fn rules(&self, remote: &Remote) -> Result<Arc<Rules>, String> {
+        let mut topics = lock(&self.topics);
+        if let Some(known) =
+            topics.get(&remote.partition.topic).filter(|known| known.properties == remote.properties)
+        {
+            return Ok(Arc::clone(known));
+        }
+        let rules = Arc::new(Rules::new(&remote.properties)?);
+        topics.insert(remote.partition.topic.clone(), Arc::clone(&rules));
+        Ok(rules)
+    }
+
+    fn take_judge(&self, name: &str) -> Result<Follower<RemoteLog>, String> {
+        let Some(named) = self.modules.named.get(name) else {
+            let known = self.modules.named.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+            return Err(format!(
+                "there is no module with this name, produce.module=`{name}`: start the mirror with --module {name}=FILE, \
+                 or select one of {known}"
+            ));
+        };
+        let mut judge =
+            lock(&self.idle).get_mut(name).and_then(Vec::pop).unwrap_or_else(|| named.slot.follower());
+        judge.follow();
+        Ok(judge)
+    }
+
+    fn judge(&self, rules: &Arc<Rules>, remote: &Remote, batches: Bytes) -> Result<Bytes, Refusal> {
+        let mut judge = self.take_judge(&rules.module).map_err(Refusal::Final)?;
+        let judged = Piece::new(batches).judge(rules, remote, |call| {
+            let Judged { call, verdict, .. } = judge.judge(call, RemoteLog::new(rules, &remote.partition));
+            // Only now is it certain which module has judged. Another swap may bring one that knows the keys.
+            rules.check_module(&self.modules, &judge).map_err(Refusal::Temporary)?;
+            let plan = verdict.map_err(|denied| self.refusal(&judge, &call, &denied))?;
+            Ok((call, plan))
+        });
+        let mut idle = lock(&self.idle);
+        match idle.get_mut(&rules.module) {
+            Some(judges) => judges.push(judge),
+            None => drop(idle.insert(rules.module.clone(), vec![judge])),
+        }
+        judged
+    }
+
+    fn refusal(&self, judge: &Follower<RemoteLog>, call: &Call, denied: &Denied) -> Refusal {
+        let (name, described) = (judge.slot().name(), judge.describe());
+        let module = format!("module {name} ({} {})", described.name, described.version);
+        let offset = |index: Option<u32>| {
+            let batch = index.and_then(|index| call.batches.get(usize::try_from(index).ok()?));
+            batch.or(call.batches.first()).map_or(call.position.end, |batch| batch.facts.header.base_offset)
+        };
+        let failure = match denied {
+            Denied::Refused(refusal) => {
+                let (offset, text) = (offset(refusal.batch), printable(&refusal.text));
+                return Refusal::Final(format!("{module} refuses the batch at offset {offset}: {text}"));
+            }
+            Denied::Failed(failure) => failure,
+        };
+        let text = format!("{module} fails at offset {}: {}", offset(None), printable(&failure.to_string()));
+        let is_poisoned = |stamp| {
+            let (key, mut poison) = (PoisonKey::new(stamp, call), lock(&self.poison));
+            poison.failed(key);
+            poison.is_poisoned(&key)
+        };
+        match !matches!(failure, Failure::Deadline { .. }) && judge.judged_by().is_some_and(is_poisoned) {
+            true => Refusal::Final(text),
+            false => Refusal::Temporary(text),
+        }
+    }
+}
+
+impl Topics for DirectAdmission {
+    fn of_mode(&self, module: &str, exact: bool) -> Vec<String> {
+        let topics = lock(&self.0.topics);
+        let choosing = topics.iter().filter(|(_, rules)| exact && rules.module == module);
+        choosing.map(|(topic, _)| topic.clone()).collect()
+    }
+
+    fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
+        let topics = lock(&self.0.topics).clone();
+        let choosing = topics.into_iter().filter(|(_, rules)| rules.module == module && rules.has_keys());
+        let keys = |(topic, rules): (String, Arc<Rules>)| {
+            let (read, unread) = rules.keys(&self.0.modules, described);
+            TopicKeys { topic, read, unread }
+        };
+        choosing.map(keys).collect()
+    }
+}
+
+/// Returns the first line of a module's text without control characters. A backtrace follows that of a trap.
+fn printable(text: &str) -> String {
+    text.lines().next().unwrap_or_default().replace(char::is_control, " ")
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,107 @@
+//! A partition in another cluster, as a module sees it during one call.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use verbatim_batch::{Codec, HEADER_LEN};
+use verbatim_client::cluster;
+use verbatim_compression::{DEFAULT_LIMIT_BYTES, InflateError, Inflater, deflate};
+use verbatim_engine::contract::{Comparison, CutPreview, ProducerState, Replica, Unreadable};
+use verbatim_engine::{Incoming, Partition};
+
+use super::rules::Rules;
+
+pub(super) struct RemoteLog {
+    rules: Arc<Rules>,
+    partition: cluster::Partition,
+    reading: BTreeMap<u32, Reading>,
+}
+
+/// How far the records of a batch have been read.
+enum Reading {
+    Open(Box<Inflater>),
+    /// The inflater is dropped, because a call may have thousands of batches.
+    Ended {
+        has_hidden_bytes: bool,
+    },
+    Failed(Unreadable),
+}
+
+impl RemoteLog {
+    pub(super) fn new(rules: &Arc<Rules>, partition: &cluster::Partition) -> Self {
+        Self { rules: Arc::clone(rules), partition: partition.clone(), reading: BTreeMap::new() }
+    }
+}
+
+impl Partition for RemoteLog {
+    fn compare(&mut self, _: &Incoming, _: i64) -> Comparison {
+        Comparison::Absent
+    }
+
+    fn cut(&mut self, _: i64) -> CutPreview {
+        CutPreview { at_boundary: false, last_entry: None, highest_epoch_cut: None }
+    }
+
+    fn producer(&mut self, _: i64) -> Option<ProducerState> {
+        None
+    }
+
+    /// Returns the mirror as the only replica. The target enforces its own minimum.
+    fn replicas(&mut self) -> Vec<Replica> {
+        vec![Replica { id: 0, in_sync: true, online: true }]
+    }
+
+    fn records(&mut self, index: u32, batch: &Incoming, max: u32) -> Result<Vec<u8>, Unreadable> {
+        let open =
+            || inflater(batch).map_or_else(Reading::Failed, |inflater| Reading::Open(Box::new(inflater)));
+        let reading = self.reading.entry(index).or_insert_with(open);
+        let inflater = match reading {
+            Reading::Open(inflater) => inflater,
+            Reading::Ended { .. } => return Ok(Vec::new()),
+            Reading::Failed(error) => return Err(*error),
+        };
+        let piece = inflater.next_piece(usize::try_from(max).unwrap_or(usize::MAX)).map_err(unreadable)?;
+        if piece.is_empty() && max > 0 {
+            *reading = Reading::Ended { has_hidden_bytes: inflater.has_hidden_bytes() };
+        }
+        Ok(piece.into())
+    }
+
+    fn inflated(&mut self, _: u32, batch: &Incoming) -> Result<Bytes, Unreadable> {
+        inflater(batch)?.rest().map_err(unreadable)
+    }
+
+    fn has_hidden_bytes(&mut self, index: u32, _: &Incoming) -> bool {
+        !matches!(self.reading.get(&index), Some(Reading::Ended { has_hidden_bytes: false }))
+    }
+
+    fn compress(&mut self, codec: Codec, plain: &[u8]) -> Result<Vec<u8>, String> {
+        deflate(codec, plain).map_err(|error| error.to_string())
+    }
+
+    fn start_over(&mut self) {
+        self.reading.clear();
+    }
+
+    fn config(&mut self, key: &str) -> Option<String> {
+        self.rules.key(key).cloned()
+    }
+
+    fn trace(&mut self, line: &str) {
+        tracing::info!(topic = self.partition.topic, partition = self.partition.index, line, "module");
+    }
+}
+
+fn inflater(batch: &Incoming) -> Result<Inflater, Unreadable> {
+    let payload = batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..);
+    Inflater::new(batch.facts.header.attributes, payload, DEFAULT_LIMIT_BYTES).map_err(unreadable)
+}
+
+fn unreadable(error: InflateError) -> Unreadable {
+    match error {
+        InflateError::Corrupt { .. } => Unreadable::Corrupt,
+        InflateError::TooLarge { .. } => Unreadable::TooLarge,
+        InflateError::UnknownCodec { .. } => Unreadable::UnknownCodec,
+    }
+}

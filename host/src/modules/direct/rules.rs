@@ -1,0 +1,116 @@
+//! The properties of a direct copy that concern its module.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+use verbatim_broker::Judges as _;
+use verbatim_broker::properties::{DEFAULT_MODULE, Kind, MODULE, PROPERTIES, REWRITE, VALIDATION};
+use verbatim_engine::{Follower, Judge as _, MAX_KEY_LEN, Stamp};
+use verbatim_wire::topic_properties::PREFIX;
+
+use super::log::RemoteLog;
+use super::{Modules, lock};
+
+/// The source of the numbers by which modules recognize a changed configuration.
+static GENERATIONS: AtomicU64 = AtomicU64::new(0);
+
+#[derive(Debug)]
+pub(super) struct Rules {
+    pub(super) properties: Arc<BTreeMap<String, String>>,
+    /// The name that selects the module.
+    pub(super) module: String,
+    pub(super) may_rewrite: bool,
+    pub(super) validates: bool,
+    pub(super) generation: u64,
+    /// The last module that was found to support the topic.
+    supported_by: Mutex<Option<Stamp>>,
+}
+
+impl Rules {
+    /// Reads the properties, and checks those that do not belong to a module.
+    pub(super) fn new(properties: &Arc<BTreeMap<String, String>>) -> Result<Self, String> {
+        for (name, value) in properties.iter() {
+            match PROPERTIES.iter().find(|property| property.name == name) {
+                None if name.starts_with(PREFIX) || name.len() > MAX_KEY_LEN => {
+                    return Err(format!(
+                        "unknown topic property, name=`{name}`: see docs/reference/topic-properties.md"
+                    ));
+                }
+                Some(property) if matches!(property.kind, Kind::Word(words) if !words.contains(&value.trim())) =>
+                {
+                    return Err(format!(
+                        "topic property {name} must be {}, value=`{value}`",
+                        property.expectation()
+                    ));
+                }
+                _ => {}
+            }
+        }
+        let value = |name| properties.get(name).map(|value| value.trim());
+        Ok(Self {
+            properties: Arc::clone(properties),
+            module: value(MODULE).unwrap_or(DEFAULT_MODULE).to_owned(),
+            may_rewrite: value(REWRITE) == Some("allow"),
+            validates: value(VALIDATION) == Some("records"),
+            generation: GENERATIONS.fetch_add(1, Relaxed),
+            supported_by: Mutex::default(),
+        })
+    }
+
+    /// Returns the value of a module key.
+    pub(super) fn key(&self, name: &str) -> Option<&String> {
+        self.properties.get(name).filter(|_| is_module_key(name))
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        self.properties.keys().any(|name| is_module_key(name))
+    }
+
+    /// Returns the keys that belong to a module with this name in its description, and the names of the other ones. Names
+    /// may contain dots, so a key belongs to the module with the longest matching name.
+    pub(super) fn keys(&self, modules: &Modules, described: &str) -> (Vec<(String, String)>, Vec<String>) {
+        let names = modules.names();
+        let is_read = |key: &str| {
+            let is_under = |name: &&str| key.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
+            let owners = names.values().map(String::as_str).chain([described]).filter(is_under);
+            owners.max_by_key(|name| name.len()) == Some(described)
+        };
+        let keys = self.properties.iter().filter(|(name, _)| is_module_key(name));
+        let (read, unread): (Vec<_>, Vec<_>) =
+            keys.map(|(name, value)| (name.clone(), value.clone())).partition(|(name, _)| is_read(name));
+        (read, unread.into_iter().map(|(name, _)| name).collect())
+    }
+
+    /// Checks that a judge's module judges copies, and reads and accepts all keys. Otherwise, data that a key protects
+    /// would be copied unchanged.
+    pub(super) fn check_module(&self, modules: &Modules, judge: &Follower<RemoteLog>) -> Result<(), String> {
+        let stamp = judge.judged_by();
+        if stamp.is_some() && *lock(&self.supported_by) == stamp {
+            return Ok(());
+        }
+        let (name, described) = (&self.module, judge.describe());
+        let module = format!("module {name} ({} {})", described.name, described.version);
+        if !described.supports_exact {
+            return Err(format!("{module} does not judge copies: use one that supports exact topics"));
+        }
+        let (read, unread) = self.keys(modules, &described.name);
+        if let Some(key) = unread.first() {
+            return Err(format!(
+                "topic property {key} has no effect with {module}, whose keys begin with `{}.`: correct its name, or use \
+                 a module that supports it",
+                described.name
+            ));
+        }
+        if !read.is_empty() {
+            let refused = |error| format!("{module} refuses the topic's keys: {error}");
+            judge.check_configuration(&read).map_err(|error| super::printable(&refused(error)))?;
+        }
+        *lock(&self.supported_by) = stamp;
+        Ok(())
+    }
+}
+
+fn is_module_key(name: &str) -> bool {
+    PROPERTIES.iter().all(|property| property.name != name)
+}
