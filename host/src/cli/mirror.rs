@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use clap::Args;
 use tokio::time::{Interval, MissedTickBehavior, timeout};
+use verbatim::Modules;
 use verbatim::broker::metrics::Endpoint;
 use verbatim::mirror::inventory::Inventory;
 use verbatim::mirror::mirror as library;
@@ -26,6 +27,7 @@ mod filter;
 mod json;
 mod lines;
 mod metrics;
+mod modules;
 mod plan;
 mod replicas;
 mod result;
@@ -35,6 +37,7 @@ mod status;
 pub(super) use filter::StateFilter;
 pub(super) use lines::counts;
 pub(super) use metrics::{Figures, Place};
+use modules::Measured;
 pub(super) use result::describe;
 use settings::Settings;
 pub(super) use settings::{EmbeddedMirror, MirrorOptions, cluster, cluster_at};
@@ -63,14 +66,16 @@ impl Mirror {
         target: (&Client, Option<&str>),
         output: Output,
     ) -> anyhow::Result<()> {
-        let settings = self.options.or(file).settings(target)?;
+        let mut settings = self.options.or(file).settings(target)?;
+        let modules = std::mem::take(&mut settings.modules)
+            .load(&mut settings.config.target_config, settings.dry_run)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.context("cannot start the runtime")?;
         let ended = runtime.block_on(async {
-            if settings.dry_run {
-                plan::show(&settings.config, output).await
-            } else {
-                copy(settings, output).await
+            match modules {
+                _ if settings.dry_run => plan::show(&settings.config, output).await,
+                Some(loaded) => loaded.control(|modules| copy(settings, Some(modules), output)).await,
+                None => copy(settings, None, output).await,
             }
         });
         // Operations that are still in progress are abandoned.
@@ -89,7 +94,7 @@ trait View {
     fn end(&mut self, snapshot: &Snapshot, inventory: &Inventory) -> anyhow::Result<()>;
 }
 
-async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
+async fn copy(settings: Settings, modules: Option<Arc<Modules>>, output: Output) -> anyhow::Result<()> {
     let mut signals = Signals::new()?;
     let is_terminal = terminal::shows_results();
     let (mut view, interval): (Box<dyn View>, _) = match output {
@@ -99,9 +104,10 @@ async fn copy(settings: Settings, output: Output) -> anyhow::Result<()> {
     };
     let figures = Arc::<Figures>::default();
     let endpoint = match settings.metrics_listen {
-        Some(address) => {
-            Some(serve_metrics(address, settings.metrics_protection, Arc::clone(&figures)).await?)
-        }
+        Some(address) => Some(
+            serve_metrics(address, settings.metrics_protection, Measured(Arc::clone(&figures), modules))
+                .await?,
+        ),
         None => None,
     };
     let (once, is_direct) = (settings.config.once, settings.config.target_config.direct().is_some());
@@ -189,9 +195,9 @@ async fn another(signals: &mut Signals) -> &'static str {
 async fn serve_metrics(
     address: SocketAddr,
     protection: Protection,
-    figures: Arc<Figures>,
+    measured: Measured,
 ) -> anyhow::Result<Endpoint> {
-    let endpoint = Endpoint::bind(address, protection, figures).await;
+    let endpoint = Endpoint::bind(address, protection, Arc::new(measured)).await;
     let endpoint = endpoint
         .with_context(|| format!("cannot listen on the metrics address, metrics-listen=`{address}`"))?;
     tracing::info!(address = %endpoint.address(), "serving metrics");

@@ -15,7 +15,7 @@ use super::super::control::server::Remote;
 use super::super::exposure::{metrics_protection, warn_of_unused};
 use super::super::mirror::MirrorOptions;
 use super::super::values::address::listening;
-use super::super::values::{Millis, Size, missing, path, texts, wrong};
+use super::super::values::{Millis, Size, path, texts};
 use super::access::authorizer;
 use super::join::joined;
 use super::listeners::{DEFAULT, parse_listeners, protect};

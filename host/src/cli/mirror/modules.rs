@@ -1,0 +1,104 @@
+//! The modules of a direct mirror, with their control connection and their metrics.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use verbatim::Modules;
+use verbatim::broker::metrics::{More, Out, Section};
+use verbatim::broker::properties::MODULE;
+use verbatim::log::DiskIo;
+use verbatim::log::folder::DataFolder;
+use verbatim::mirror::mirror::TargetConfig;
+use verbatim::modules::DirectAdmission;
+
+use super::super::control::server::{Control, Remote};
+use super::super::control::{Response, operations};
+use super::super::module::compiler;
+use super::Figures;
+
+/// The bundled module that `--target-config` can select without `--module`.
+const REDACT: &str = "redact";
+
+/// The validated options for modules.
+#[derive(Debug, Default)]
+pub(super) struct ModuleSettings {
+    pub(super) files: Vec<(String, PathBuf)>,
+    pub(super) data: Option<PathBuf>,
+    pub(super) remote: Option<Remote>,
+}
+
+/// The modules in service.
+pub(super) struct Loaded {
+    modules: Arc<Modules>,
+    admission: DirectAdmission,
+    folder: Option<DataFolder>,
+    remote: Option<Remote>,
+}
+
+impl ModuleSettings {
+    /// Loads the modules for a direct copy, and lets them judge its batches. A dry run leaves the data folder unchanged.
+    pub(super) fn load(self, target: &mut TargetConfig, is_dry_run: bool) -> anyhow::Result<Option<Loaded>> {
+        let Some(mut direct) = target.direct().cloned() else { return Ok(None) };
+        let folder =
+            self.data.as_ref().filter(|_| !is_dry_run).map(|data| DataFolder::open(data, Arc::new(DiskIo)));
+        let folder = folder.transpose().context("cannot use the data folder; each mirror needs its own")?;
+        let mut modules = match &self.data {
+            None => Modules::without_folder(Some(compiler()))?,
+            Some(data) if is_dry_run => Modules::without_cache(Some(compiler()), data)?,
+            Some(data) => Modules::compiled_by(Some(compiler()), data)?,
+        };
+        let selects_redact = target.iter().any(|(key, value)| (key, value.trim()) == (MODULE, REDACT));
+        if selects_redact && self.files.iter().all(|(name, _)| name != REDACT) {
+            modules.add_file(REDACT, format!("bundled:{REDACT}").as_ref())?;
+        }
+        for (name, file) in &self.files {
+            modules.add_file(name, file)?;
+        }
+        let modules = Arc::new(modules);
+        let admission = DirectAdmission::new(Arc::clone(&modules));
+        direct.set_admission(Arc::new(admission.clone()));
+        target.set_direct(direct);
+        Ok(Some(Loaded { modules, admission, folder, remote: self.remote }))
+    }
+}
+
+impl Loaded {
+    /// Runs a mirror, and meanwhile answers `verbatim module swap` and related commands if there is a data folder.
+    pub(super) async fn control<F: Future<Output = anyhow::Result<()>>>(
+        self,
+        mirror: impl FnOnce(Arc<Modules>) -> F,
+    ) -> anyhow::Result<()> {
+        let mirror = mirror(Arc::clone(&self.modules));
+        let Some(folder) = &self.folder else { return mirror.await };
+        self.modules.remove_unneeded();
+        let handler = operations::handler(self.modules, self.admission, |_| {
+            Response::Wrong("this is a mirror, which has not joined a cluster".to_owned())
+        });
+        let control = Control::start(folder.path(), self.remote, handler).await?;
+        if let Some(address) = control.remote {
+            tracing::info!(%address, "serving the control connection");
+        }
+        let ended = mirror.await;
+        control.stop().await;
+        ended
+    }
+}
+
+/// The metrics of a mirror and of its modules.
+pub(super) struct Measured(pub(super) Arc<Figures>, pub(super) Option<Arc<Modules>>);
+
+impl More for Measured {
+    fn write(&self, out: &mut Out<'_>) -> fmt::Result {
+        self.0.write(out)?;
+        self.1.iter().try_for_each(|modules| modules.write(out))
+    }
+
+    fn section(&self) -> Option<Section> {
+        let mut section = self.0.section()?;
+        let of_modules = self.1.as_ref().and_then(|modules| modules.section());
+        section.problems.extend(of_modules.into_iter().flat_map(|section| section.problems));
+        Some(section)
+    }
+}
