@@ -42,7 +42,11 @@ impl Coordinator {
     /// Keeps the coordinator's id up to date. Never returns.
     pub(super) async fn track(&self) {
         loop {
-            let found = self.cluster.coordinator(&self.group).await;
+            // A broker may have another address after a restart.
+            let found = match self.cluster.brokers().await {
+                Ok(_) => self.cluster.coordinator(&self.group).await,
+                Err(error) => Err(error),
+            };
             self.node.send_if_modified(|known| {
                 let is_news = match (&*known, &found) {
                     (Some(Ok(known)), Ok(found)) => known != found,
@@ -67,8 +71,11 @@ impl Coordinator {
         build: impl FnOnce(&Connection) -> R,
     ) -> Result<R::Response, Fault> {
         let mut known = self.node.subscribe();
-        let found = known.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
-        let node = found.unwrap_or(Ok(-1)).map_err(fault)?;
+        let lookup = timeout(self.cluster.config().client.connect_max, known.wait_for(Option::is_some));
+        let found = lookup.await.ok().and_then(|found| found.ok()?.clone());
+        let node = found
+            .ok_or_else(|| Fault::Passing("no broker has named the coordinator".to_owned()))?
+            .map_err(fault)?;
         let exchange = async {
             let connection = match line.0.take() {
                 Some((to, connection)) if to == node && !connection.is_closed() => connection,
@@ -86,8 +93,6 @@ impl Coordinator {
     }
 
     async fn dial(&self, node: i32) -> Result<Connection, Fault> {
-        // The broker may have another address after a restart.
-        self.cluster.brokers().await.map_err(fault)?;
         let mut config = self.cluster.config().client.clone();
         // Each request has its own limit.
         config.answer_max = Duration::from_secs(3_600);
