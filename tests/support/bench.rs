@@ -59,6 +59,9 @@ impl Topic {
     };
     /// The same records, compressed.
     pub const LZ4: Self = Self { name: "lz4", codec: "lz4", ..Self::UNCOMPRESSED };
+    /// Small records, each in its own batch.
+    pub const SINGLE: Self =
+        Self { name: "single", records: 1_000_000, record_bytes: 100, batch_bytes: 0, ..Self::UNCOMPRESSED };
 
     /// Creates the topic and writes its records. Returns the size of its logs.
     ///

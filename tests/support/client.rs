@@ -29,6 +29,10 @@ pub(crate) const FETCH_VERSIONS: (i16, i16) = (12, 12);
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
+/// The isolation levels.
+const READ_UNCOMMITTED: i8 = 0;
+const READ_COMMITTED: i8 = 1;
+
 /// A connection to a broker.
 #[derive(Debug)]
 pub struct Client {
@@ -219,7 +223,15 @@ impl Client {
     /// # Errors
     /// Fails if there is no answer, or one with an error.
     pub fn latest(&self, partition: (&str, i32)) -> anyhow::Result<(i64, i32)> {
-        self.list_offset(partition, LATEST)
+        self.list_offset(partition, LATEST, READ_UNCOMMITTED)
+    }
+
+    /// Returns the last stable offset of a partition.
+    ///
+    /// # Errors
+    /// Fails if there is no answer, or one with an error.
+    pub fn stable(&self, partition: (&str, i32)) -> anyhow::Result<i64> {
+        Ok(self.list_offset(partition, LATEST, READ_COMMITTED)?.0)
     }
 
     /// Returns the log start offset of a partition with its leader epoch.
@@ -227,7 +239,7 @@ impl Client {
     /// # Errors
     /// Fails if there is no answer, or one with an error.
     pub fn earliest(&self, partition: (&str, i32)) -> anyhow::Result<(i64, i32)> {
-        self.list_offset(partition, EARLIEST)
+        self.list_offset(partition, EARLIEST, READ_UNCOMMITTED)
     }
 
     /// Returns the epoch and the end offset from OffsetForLeaderEpoch.
@@ -270,12 +282,18 @@ impl Client {
         Ok(self.runtime.block_on(self.connection.send(version, request))?)
     }
 
-    fn list_offset(&self, (topic, partition): (&str, i32), timestamp: i64) -> anyhow::Result<(i64, i32)> {
+    fn list_offset(
+        &self,
+        (topic, partition): (&str, i32),
+        timestamp: i64,
+        isolation: i8,
+    ) -> anyhow::Result<(i64, i32)> {
         let partition =
             ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
         let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-        let answer =
-            self.call(&ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]))?;
+        let request =
+            ListOffsetsRequest::default().with_replica_id((-1).into()).with_isolation_level(isolation);
+        let answer = self.call(&request.with_topics(vec![topic]))?;
         let topic = answer.topics.first().context("no topic in the answer")?;
         let partition = topic.partitions.first().context("no partition in the answer")?;
         ensure!(partition.error_code == 0, "ListOffsets answered {}", partition.error_code);

@@ -1,6 +1,6 @@
 //! The data of exact writes: batches with chosen offsets and epochs, and the tags that accompany them.
 
-use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_batch::{BatchBuilder, Codec, NewRecord};
 use verbatim_wire::tag::RequestTag;
 
 /// The timestamp of the first record in each batch, in milliseconds.
@@ -22,6 +22,18 @@ pub fn batch(base: i64, epoch: i32, values: &[&str]) -> anyhow::Result<Vec<u8>> 
         builder = builder.record(record.key(key.as_bytes()).value(value.as_bytes()));
     }
     builder.build().map_err(|error| anyhow::anyhow!("{error:?}"))
+}
+
+/// Creates a compressed batch of records that have this key and an empty value. It moves the end of a log at little cost.
+///
+/// # Errors
+/// Fails if the records are too large for a batch.
+pub fn repeated(key: &str, records: i32) -> anyhow::Result<Vec<u8>> {
+    let record = |delta| NewRecord::new(delta, TIMESTAMP_MS).key(key.as_bytes()).value(b"");
+    let builder = (0..records).map(record).fold(BatchBuilder::new(0), BatchBuilder::record);
+    let plain = builder.plain_records().map_err(|error| anyhow::anyhow!("{error:?}"))?;
+    let packed = builder.build_compressed(Codec::Zstd, &zstd::encode_all(&plain[..], 1)?);
+    packed.map_err(|error| anyhow::anyhow!("{error:?}"))
 }
 
 /// Creates a batch with one record that begins or continues a transaction of this producer.

@@ -240,9 +240,7 @@ impl Host {
     /// Fails if the host is not running or if there is no such value.
     pub fn status_kib(&self, field: &str) -> anyhow::Result<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-        let number = line.and_then(|line| line.split_whitespace().next());
-        number.with_context(|| format!("no {field}"))?.parse().context("not a number")
+        run::kib_in(&status, field).with_context(|| format!("no {field}"))
     }
 
     /// Stops the host with SIGTERM.

@@ -7,6 +7,7 @@ pub mod premise;
 pub mod secured;
 mod shared;
 pub mod sources;
+pub mod target;
 pub mod zookeeper;
 
 use crate::client::Client;
@@ -78,7 +79,7 @@ impl Kafka {
 
     /// Starts this number of brokers with these settings, and waits until all of them are available. The setting
     /// `listeners` adds listeners to those of a broker, with a free port instead of port 0, `release.version` selects the features of an earlier release, and
-    /// `version` another installed version of Kafka. Returns `None` if Kafka is missing.
+    /// `version` another installed version of Kafka. `{address}` stands for a broker's own address. Returns `None` if Kafka is missing.
     ///
     /// # Errors
     /// Fails with the log of a broker that does not start.
@@ -241,6 +242,21 @@ impl Kafka {
         self.wait_until_ready(id)
     }
 
+    /// Restarts the only broker without the files of a partition, whose topic keeps its id.
+    ///
+    /// # Errors
+    /// Fails if there is no such partition, or if the broker does not start.
+    pub fn lose_files(&mut self, topic: &str, partition: u32) -> anyhow::Result<()> {
+        self.stop(1)?;
+        for entry in fs::read_dir(crate::segments::folder(&self.data(), topic, partition)?)? {
+            let path = entry?.path();
+            if !path.ends_with("partition.metadata") {
+                fs::remove_file(path)?;
+            }
+        }
+        self.start_again(1)
+    }
+
     fn broker(&mut self, id: usize) -> anyhow::Result<&mut Broker> {
         self.brokers.iter_mut().find(|broker| broker.id == id).with_context(|| format!("no broker {id}"))
     }
@@ -308,7 +324,7 @@ impl Kafka {
              log.cleaner.dedupe.buffer.size=4194304\n\
              {}\n",
             voters.join(","),
-            settings.join("\n"),
+            settings.join("\n").replace("{address}", &address.to_string()),
             data = data.display()
         ))
     }

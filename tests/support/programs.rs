@@ -9,18 +9,17 @@ use std::sync::OnceLock;
 /// The path of a program, which is determined at its first use.
 type Found = OnceLock<Result<PathBuf, String>>;
 
-/// Returns the path of the `verbatim` command.
+/// Returns the path of the `verbatim` command, or that of another build in the variable `VERBATIM_BIN`.
 ///
 /// # Errors
 /// Fails with the build command if the program has not been built.
 pub fn verbatim() -> anyhow::Result<&'static Path> {
     static FOUND: Found = OnceLock::new();
-    found(&FOUND, "verbatim")
-}
-
-fn found(found: &'static Found, file: &str) -> anyhow::Result<&'static Path> {
-    let found = found.get_or_init(|| {
-        let found = profile_folder().and_then(|folder| find(&folder, file));
+    let found = FOUND.get_or_init(|| {
+        let found = match std::env::var_os("VERBATIM_BIN") {
+            Some(other) => fs::canonicalize(&other).with_context(|| format!("VERBATIM_BIN={other:?}")),
+            None => profile_folder().and_then(|folder| find(&folder, "verbatim")),
+        };
         found.map_err(|error| format!("{error:#}"))
     });
     found.as_deref().map_err(|error| anyhow::anyhow!("{error}"))

@@ -57,13 +57,21 @@ pub fn cpu_seconds(process: u32) -> anyhow::Result<f64> {
     Ok(ticks.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)
 }
 
-/// The time that a program has needed.
+/// Returns a size in the text of `/proc/<pid>/status`.
+pub(crate) fn kib_in(status: &str, field: &str) -> Option<u64> {
+    let line = status.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':'))?;
+    line.split_whitespace().next()?.parse().ok()
+}
+
+/// The time and memory that a program has needed.
 #[derive(Debug, Clone, Copy)]
 pub struct Cost {
     /// The time from its start to its end.
     pub seconds: f64,
     /// The processor time of all its threads.
     pub cpu_seconds: f64,
+    /// The maximum of its resident memory, until a few milliseconds before its end.
+    pub peak_kib: u64,
 }
 
 /// Runs a program to its end, and returns its cost and its standard output.
@@ -76,10 +84,17 @@ pub fn measure(command: &mut Command) -> anyhow::Result<(Cost, String)> {
     let mut child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
     let (stdout, stderr) = (drain(child.stdout.take()), drain(child.stderr.take()));
     // The system keeps the processor time only until the process is reaped.
-    while !fs::read_to_string(format!("/proc/{}/status", child.id()))?.contains("State:\tZ") {
+    let mut peak_kib = 0;
+    loop {
+        let status = fs::read_to_string(format!("/proc/{}/status", child.id()))?;
+        if status.contains("State:\tZ") {
+            break;
+        }
+        peak_kib = kib_in(&status, "VmHWM").unwrap_or(peak_kib);
         thread::sleep(Duration::from_millis(5));
     }
-    let cost = Cost { cpu_seconds: cpu_seconds(child.id())?, seconds: began.elapsed().as_secs_f64() };
+    let cost =
+        Cost { cpu_seconds: cpu_seconds(child.id())?, seconds: began.elapsed().as_secs_f64(), peak_kib };
     let (command, status) = (format!("{command:?}"), child.wait()?);
     Ok((cost, Output { command, status, stdout: text(stdout), stderr: text(stderr) }.success()?))
 }

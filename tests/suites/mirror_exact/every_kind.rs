@@ -2,7 +2,6 @@
 
 use super::compare::{PATIENCE, Side, config, differences, once, same_files};
 use anyhow::{Context, ensure};
-use std::fs;
 use tokio::runtime::Runtime;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::state::{PartitionStatus, State};
@@ -125,14 +124,7 @@ fn lost_files_stop_a_copy(source: &mut EveryKind, home: &Home, host: &Host) -> a
     };
     are(&|status| status.state == State::CaughtUp)?;
     let before = copy()?;
-    source.kafka.stop(1)?;
-    for entry in fs::read_dir(segments::folder(&source.kafka.data(), name.0, 0)?)? {
-        let path = entry?.path();
-        if !path.ends_with("partition.metadata") {
-            fs::remove_file(path)?;
-        }
-    }
-    source.kafka.start_again(1)?;
+    source.kafka.lose_files(name.0, 0)?;
     let is_lost = |status: &PartitionStatus| (status.topic.as_str(), status.partition) == name;
     let statuses = are(&|status| match is_lost(status) {
         true => status.state.is_stopped(),
