@@ -55,7 +55,7 @@ tools: ## install the test tools (Apache Kafka, clients, their test suites, Prom
 
 soak: setup tools ## compare the Rust API with the last release, and run all tests at their full length
 	@sh tests/tools/semver.sh
-	@sh tests/tools/chromium.sh || true
+	@for tool in chromium streams; do sh tests/tools/$$tool.sh || true; done
 	@sh tests/tools/kafka-version.sh 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 || true
 	@sh tests/tools/zookeeper.sh 3.6.2 2.4.1 2.1.1 || true
 	@VERBATIM_SOAK=1 sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast -- --nocapture --include-ignored --skip manual_

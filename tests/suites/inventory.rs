@@ -96,19 +96,19 @@ impl Scene {
 }
 
 /// A running command, which is killed when it is dropped.
-struct Running {
+pub(super) struct Running {
     child: Child,
     output: [NamedTempFile; 2],
 }
 
 impl Running {
-    fn start(mut command: Command) -> anyhow::Result<Self> {
+    pub(super) fn start(mut command: Command) -> anyhow::Result<Self> {
         let output = [NamedTempFile::new()?, NamedTempFile::new()?];
         command.stdin(Stdio::null()).stdout(output[0].reopen()?).stderr(output[1].reopen()?);
         Ok(Self { child: command.spawn()?, output })
     }
 
-    fn texts(&self) -> [String; 2] {
+    pub(super) fn texts(&self) -> [String; 2] {
         self.output.each_ref().map(|file| fs::read_to_string(file).unwrap_or_default())
     }
 
@@ -120,9 +120,13 @@ impl Running {
         })
     }
 
+    pub(super) fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+    }
+
     /// Sends a signal, if there is one, and waits for the end.
-    fn end(mut self, signal: Option<Signal>) -> anyhow::Result<Output> {
-        signal.into_iter().try_for_each(|signal| kill_process(Pid::from_child(&self.child), signal))?;
+    pub(super) fn end(mut self, signal: Option<Signal>) -> anyhow::Result<Output> {
+        signal.into_iter().try_for_each(|signal| self.signal(signal))?;
         let status = run::wait(&mut self.child, PATIENCE).with_context(|| self.texts().concat())?;
         let [stdout, stderr] = self.texts();
         Ok(Output { command: "verbatim".to_owned(), status, stdout, stderr })
@@ -137,7 +141,7 @@ impl Drop for Running {
     }
 }
 
-fn check(output: Output, code: i32, parts: &[&str]) -> anyhow::Result<Output> {
+pub(super) fn check(output: Output, code: i32, parts: &[&str]) -> anyhow::Result<Output> {
     ensure!(output.status.code() == Some(code), "expected exit code {code}: {output}");
     for part in parts {
         ensure!(output.stdout.contains(part) || output.stderr.contains(part), "no `{part}`: {output}");
@@ -145,12 +149,12 @@ fn check(output: Output, code: i32, parts: &[&str]) -> anyhow::Result<Output> {
     Ok(output)
 }
 
-fn last_json(output: &Output) -> anyhow::Result<Value> {
+pub(super) fn last_json(output: &Output) -> anyhow::Result<Value> {
     serde_json::from_str(output.stdout.lines().last().unwrap_or_default()).with_context(|| output.to_string())
 }
 
 /// Checks the states in the inventory of a JSON result. Each line has the type, the name and the state of an item.
-fn has_items(result: &Value, expected: &[&str]) -> anyhow::Result<()> {
+pub(super) fn has_items(result: &Value, expected: &[&str]) -> anyhow::Result<()> {
     let items = result
         .get("inventory")
         .and_then(Value::as_array)

@@ -12,6 +12,7 @@ mod clients_tools;
 mod cluster;
 mod compaction;
 mod crash;
+mod direct;
 mod exact_property;
 mod exact_topic;
 mod exact_writers;
