@@ -13,6 +13,7 @@ mod cluster;
 mod compaction;
 mod crash;
 mod direct;
+mod direct_promote;
 mod exact_property;
 mod exact_topic;
 mod exact_writers;
