@@ -140,7 +140,8 @@ fn finish(log: &mut Log, to: i64, position: u64) -> Result<(), LogError> {
         reopened.find_age()?;
         log.segments.push(Arc::new(reopened));
     }
-    let mut producers = scan::replay(&*log.io, &log.folder, &log.segments, (log.facts.start, end, log.end))?;
+    let bounds = (log.facts.start, end.max(log.batches_end), log.end);
+    let mut producers = scan::replay(&*log.io, &log.folder, &log.segments, bounds)?;
     producers.adopt_undecided(&log.producers, to);
     log.producers = producers;
     if end < log.end || log.end == log.facts.start {

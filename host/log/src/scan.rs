@@ -264,16 +264,18 @@ pub(crate) fn reads_as_lost(
 /// transactions.
 ///
 /// If the last segment ends (at `last_end`) at or below `start`, it is a deleted segment that a power loss
-/// has restored or left, and the segments after it may be missing. In this case the snapshot at or before the
-/// start is used.
+/// has restored or left, and the segments after it may be missing. In this case the last snapshot between
+/// its end and the start is used.
 pub(crate) fn replay(
     io: &dyn Io,
     folder: &Path,
     segments: &[Arc<Segment>],
     (start, last_end, end): (i64, i64, i64),
 ) -> Result<Producers, LogError> {
-    let at = segments.last().map_or(end, |last| if last_end <= start { start } else { last.base });
-    let (mut producers, from) = nearest_snapshot(io, folder, at)?;
+    let at = segments.last().map_or(end, |last| last.base);
+    // A snapshot within the last segment may be older than its batches, if the log has restarted below its end (R25).
+    let is_usable = |offset: &i64| *offset <= at || (last_end..=start).contains(offset);
+    let (mut producers, from) = nearest_snapshot(io, folder, is_usable)?;
     let Some(last) = segments.last() else { return Ok(producers) };
     last.aborted_mut().clear();
     for segment in segments.get(floor(segments, from)..).unwrap_or_default() {
@@ -293,9 +295,13 @@ pub(crate) fn replay(
     Ok(producers)
 }
 
-fn nearest_snapshot(io: &dyn Io, folder: &Path, at: i64) -> Result<(Producers, i64), LogError> {
+fn nearest_snapshot(
+    io: &dyn Io,
+    folder: &Path,
+    is_usable: impl Fn(&i64) -> bool,
+) -> Result<(Producers, i64), LogError> {
     let offsets = segment::named(io, folder, ".snapshot")?;
-    for offset in offsets.into_iter().rev().filter(|offset| *offset <= at) {
+    for offset in offsets.into_iter().rev().filter(is_usable) {
         if let Some(snapshot) = snapshot::read(io, &Names::new(folder, offset).producers)? {
             return Ok((Producers::from_states(snapshot.states), offset));
         }

@@ -244,6 +244,24 @@ fn an_empty_log_restarts_below_its_end() {
     assert_eq!(read_all(&log), reaching);
 }
 
+/// The log keeps a snapshot from its earlier end, which lies inside the batch and does not know it.
+#[test]
+fn a_truncation_keeps_the_producer_of_a_batch_that_began_below_the_end() {
+    for (start, next, to) in [(4, 4, 4), (3, 7, 6)] {
+        let disk = Disk::default();
+        let mut log = create(&disk, &exact());
+        log.apply(&Commit { end: Some(3), start: Some(3), ..Commit::default() }).unwrap();
+        append(&mut log, &[produced(2, 1, 2, (7, 0, 0), false)]);
+        let before = log.producer(7).cloned().unwrap();
+        log.apply(&Commit { end: Some(next.min(5)), ..Commit::default() }).unwrap();
+        append(&mut log, &[produced(next, 1, 3, (7, 0, 2), false)]);
+        log.advance_start(start).unwrap();
+        log.apply(&Commit { cut: Some(to), ..Commit::default() }).unwrap();
+        assert_eq!(log.producer(7), Some(&before), "truncated to {to}");
+        assert_eq!(reopen(log, &disk, &exact()).producer(7), Some(&before), "truncated to {to}");
+    }
+}
+
 #[test]
 fn a_restart_with_a_higher_epoch_takes_the_place_of_the_latest_entry() {
     let disk = Disk::default();
