@@ -87,7 +87,7 @@ pub(crate) struct Snapshot {
     pub(crate) users: Arc<Users>,
     /// The partitions that lack data which other replicas may have. This host must not lead them.
     pub(crate) incomplete: BTreeSet<PartitionId>,
-    /// The replication factors of ordinary partitions that leave a host with fewer replicas, until they have all of them again.
+    /// The replication factors of partitions that leave a host with fewer replicas, until they have all of them again.
     pub(crate) reduced: BTreeMap<PartitionId, usize>,
     /// Names of deleted topics that must not be auto-created without their properties. See
     /// [`Topic::needs_properties`].

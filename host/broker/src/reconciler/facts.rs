@@ -8,6 +8,7 @@ use uuid::Uuid;
 use verbatim_metadata::Image;
 
 use super::Reconciler;
+use super::action::Step;
 use crate::catalogue::{PartitionId, Snapshot, Topic};
 use crate::cluster::{Epochs, Records, TOPIC};
 use crate::partition::Assignment;
@@ -122,6 +123,17 @@ impl Facts {
     pub(super) fn brokers(&self) -> Vec<(i32, bool)> {
         let active = self.image.brokers.iter().filter(|(_, broker)| broker.is_active());
         active.map(|(node, broker)| (*node, broker.accepts_replicas())).collect()
+    }
+
+    /// Returns the replication factor of a partition if this step may leave it with fewer replicas. The host that performs the step
+    /// restores the factor, because its request may arrive after another host has finished with the partition.
+    pub(super) fn reduced_by(&self, topic: Uuid, step: &Step) -> Option<usize> {
+        let (count, factor) = match step {
+            Step::Evict { to: Some(to), factor } => (to.len(), *factor),
+            Step::HandOver(to) => (to.as_ref().map_or(0, Vec::len), self.records.get(&topic)?.replicas),
+            _ => return None,
+        };
+        (count < factor).then_some(factor)
     }
 
     /// Returns the name of a topic, which may have been deleted. It is empty for the cluster.

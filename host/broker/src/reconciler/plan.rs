@@ -98,7 +98,7 @@ impl<'a> Planner<'a> {
         }
         self.drop_spares();
         if self.facts.standing == Standing::Serving {
-            self.recover();
+            self.recover(copy);
         }
         self.promote(copy);
         if copy.is_for_hosts() {

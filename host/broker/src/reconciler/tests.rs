@@ -11,6 +11,7 @@ mod host;
 mod steps;
 mod world;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
@@ -18,55 +19,104 @@ use uuid::Uuid;
 use self::world::{HOSTS, World};
 use super::action::{Action, Step};
 use super::schedule::{RAISES_MAX, Schedule};
+use crate::catalogue::PartitionId;
 use crate::errors::{ApiError, Failures};
 
-/// Returns the seeds of a test, and prints each before its run.
-fn seeds(runs: u64) -> impl Iterator<Item = u64> {
+/// Runs a test in the worlds of consecutive seeds, which are new ones only in long runs. Prints the first seed, and the one that fails.
+fn in_worlds(runs: u64, mut test: impl FnMut(World)) {
     let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse().unwrap());
-    let runs = if std::env::var_os("VERBATIM_SOAK").is_some() { runs * 50 } else { runs };
-    let first: u64 = given.unwrap_or_else(|| u64::from(Uuid::new_v4().as_fields().0));
-    let seeds = first..first + if given.is_some() { 1 } else { runs };
-    seeds.inspect(|seed| println!("VERBATIM_SEED={seed}"))
+    let (first, runs) = match given {
+        Some(seed) => (seed, 1),
+        None if std::env::var_os("VERBATIM_SOAK").is_some() => {
+            (u64::from(Uuid::new_v4().as_fields().0), runs * 50)
+        }
+        None => (1, runs),
+    };
+    println!("the first seed is {first}");
+    for seed in first..first + runs {
+        let run = catch_unwind(AssertUnwindSafe(|| test(World::new(seed))));
+        assert!(run.is_ok(), "replay with VERBATIM_SEED={seed}");
+    }
+}
+
+fn disturb_and_heal(world: &mut World) {
+    for _ in 0..600 {
+        world.disturb();
+        world.tick();
+    }
+    world.heal();
 }
 
 #[test]
 fn nothing_is_lost_and_everything_heals() {
     let mut performed = std::collections::BTreeSet::new();
-    for seed in seeds(300) {
-        let mut world = World::new(seed);
-        for _ in 0..600 {
-            world.disturb();
-            world.tick();
-        }
-        world.heal();
+    in_worlds(300, |mut world| {
+        disturb_and_heal(&mut world);
         performed.extend(world.shared.performed);
-    }
+    });
     // All kinds except those about ACLs, cordons and failed disks.
     assert!(performed.len() >= 25 || std::env::var_os("VERBATIM_SEED").is_some(), "{performed:#?}");
 }
 
 #[test]
-fn a_blackout_with_a_lost_disk_needs_no_operator() {
-    for seed in seeds(30) {
-        let mut world = World::new(seed);
-        world.create_copies(HOSTS[0], 3);
-        world.heal();
-        world.black_out();
-        world.wipe(HOSTS[0]);
-        world.heal();
-        assert_eq!(world.operator_elections, 0);
+fn rare_histories_heal() {
+    for (seed, history) in [
+        (1_395_946_508, "a late request cancels the move that restores a replication factor"),
+        (891_314_596, "a late request removes a replica after another host has ended the promotion"),
+        (2_654_113_054, "a promotion begins while a partition lacks the host that leads the others"),
+        (977_837_142, "both hosts lose their disks in a blackout during a promotion"),
+        (
+            2_465_271_994,
+            "both hosts lose their disks after they have acknowledged records without a stock broker",
+        ),
+        (2_601_980_023, "a host is the last in sync before it has marked its replica as complete"),
+    ] {
+        println!("{history}");
+        disturb_and_heal(&mut World::new(seed));
     }
 }
 
 #[test]
+fn a_blackout_with_a_lost_disk_needs_no_operator() {
+    in_worlds(30, |mut world| {
+        world.create_copies(HOSTS[0], 3);
+        world.heal();
+        // An empty log of the other host could also be that of a new disk.
+        while world.acknowledged.values().any(|records| *records == 0) {
+            world.tick();
+        }
+        world.black_out();
+        world.wipe(HOSTS[0]);
+        world.heal();
+        assert_eq!(world.operator_elections, 0);
+    });
+}
+
+#[test]
 fn a_topic_whose_requests_are_refused_delays_no_other() {
-    for seed in seeds(30) {
-        let mut world = World::new(seed);
+    in_worlds(30, |mut world| {
         world.shared.refused = Some("topic-0".to_owned());
         world.create_copies(HOSTS[0], 4);
         world.heal();
         assert_eq!(world.shared.confirmed.len(), 4);
-    }
+    });
+}
+
+#[test]
+fn a_replication_factor_is_restored_although_a_late_request_cancels_the_move() {
+    in_worlds(10, |mut world| {
+        let id = PartitionId { topic: Uuid::from_u128(1), index: 0 };
+        world.shared.controller.create("reduced", id.topic, vec![vec![1, 2]]).unwrap();
+        world.factors.insert(id.topic, 3);
+        let host = world.hosts.get_mut(&HOSTS[0]).unwrap();
+        host.read_metadata(&world.shared);
+        host.folder.reduced.insert(id, 3);
+        world.stop(3, false);
+        world.stop(4, false);
+        (0..200).for_each(|_| world.tick());
+        assert!(world.shared.controller.reassign(id, None).is_some(), "no move to cancel");
+        world.heal();
+    });
 }
 
 fn action(topic: u128, index: usize, step: Step) -> Action {

@@ -31,8 +31,8 @@ impl Reconciler {
             let (Step::Reassign(to) | Step::HandOver(to) | Step::Evict { to, .. }) = step else { continue };
             if let Step::Evict { factor, .. } = step {
                 log_eviction(&place, to.as_deref(), *factor);
-                reduced.extend(to.as_ref().filter(|to| to.len() < *factor).map(|_| (id, *factor)));
             }
+            reduced.extend(facts.reduced_by(id.topic, step).map(|factor| (id, factor)));
             promotes |= matches!(step, Step::HandOver(_));
             changes.push((place, to.clone()));
         }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use verbatim_metadata::image::Partition;
 
 use super::Planner;
-use crate::cluster::replicas::{id_of, is_active, is_running, is_stock, known};
+use crate::cluster::CopyRecord;
+use crate::cluster::replicas::{id_of, is_active, is_host, is_running, is_stock, known};
 use crate::reconciler::action::Step;
 use crate::reconciler::problem::Problem;
 
@@ -18,19 +19,19 @@ pub(in crate::reconciler) const ALONE_AFTER: Duration = Duration::from_secs(5);
 pub(super) type Compared = (Vec<(i32, i64)>, Vec<i32>);
 
 impl Planner<'_> {
-    pub(super) fn recover(&mut self) {
+    pub(super) fn recover(&mut self, copy: &CopyRecord) {
         let node = self.facts.node;
         if !is_active(&self.facts.image, node) {
             return;
         }
         for (index, partition) in self.partitions() {
             if [-1, node].contains(&partition.leader) && partition.replicas.contains(&node) {
-                self.recover_partition(index, partition);
+                self.recover_partition(index, partition, copy);
             }
         }
     }
 
-    fn recover_partition(&mut self, index: usize, partition: &Partition) {
+    fn recover_partition(&mut self, index: usize, partition: &Partition, copy: &CopyRecord) {
         let (node, image, replica) = (self.facts.node, &*self.facts.image, self.replicas.get(index));
         let is_usable = replica.is_some_and(|replica| replica.is_usable());
         let is_awaited = partition.isr.iter().all(|other| *other == node);
@@ -42,13 +43,22 @@ impl Planner<'_> {
         if is_usable && !recent.contains(&node) || replica.is_some_and(|replica| replica.has_failed) {
             return;
         }
-        let others = known(image, partition).filter(|other| *other != node).collect();
+        // Once a promotion has released the data, the stock brokers have all of it, and a host with a new disk has no log to report.
+        let counts = |other: &i32| *other != node && (copy.is_for_hosts() || is_stock(image, *other));
+        let others = known(image, partition).filter(counts).collect();
         let ((mut ends, silent), own) =
             (self.compare(index, others), replica.and_then(|replica| replica.end));
         let ahead: Vec<i32> =
             ends.iter().filter(|(_, end)| Some(*end) > own).map(|(other, _)| *other).collect();
         ends.extend(own.map(|end| (node, end)));
-        let best = self.by_length(&mut ends, &recent).filter(|best| recent.contains(best));
+        // The last leader may have acknowledged records together with another host, which has lost its disk as well.
+        let alone = image.alone(self.topic.id, index).map(|alone| alone.node);
+        let is_witness =
+            |other: i32| recent.contains(&other) && is_host(image, other) && Some(other) != alone;
+        let lacks_witness = ends.iter().any(|(other, end)| *end == 0 && is_witness(*other))
+            && ends.iter().any(|(_, end)| *end > 0)
+            && copy.is_for_hosts();
+        let best = self.by_length(&mut ends, &recent).filter(|best| recent.contains(best) && !lacks_witness);
         if partition.leader == node && !ahead.is_empty() {
             self.report(index, Problem::Behind(ahead));
             self.push(index, Step::Abdicate);
@@ -63,8 +73,7 @@ impl Planner<'_> {
             }
         } else if let Some(best) = best {
             // A host with the most data must declare its replica first, so it elects itself.
-            let was_alone = image.alone(self.topic.id, index).is_some_and(|alone| alone.node == node);
-            if best == node || was_alone && is_stock(image, best) {
+            if best == node || alone == Some(node) && is_stock(image, best) {
                 self.elect_first(index, partition, &ends, Step::Reassign);
             }
         } else if is_awaited && !is_usable {

@@ -59,15 +59,17 @@ impl Planner<'_> {
             return;
         }
         let running: Vec<i32> = active_hosts(image).collect();
+        // A promotion adds only the host that leads the first partition, because it must lead all of them.
+        let promotes =
+            copy.promotion.is_some() && self.topic.partitions.first().is_some_and(|one| one.leader == node);
         for (index, partition) in self.partitions().filter(|(_, one)| !one.replicas.contains(&node)) {
             let (mut hosts, stock) = split(image, partition);
             let is_due = if is_host(image, partition.leader) {
                 // The leading host first adds stock brokers.
                 let is_filled = self.wanted(copy, index, &stock).len() == stock.len();
                 hosts.len() < HOSTS
-                    && copy.promotion.is_none()
+                    && (promotes || copy.promotion.is_none() && is_filled)
                     && self.is_changeable(copy, partition)
-                    && is_filled
             } else {
                 // With other settings, the copy may have accepted records, which a host would remove.
                 stock.contains(&partition.leader)
@@ -79,7 +81,8 @@ impl Planner<'_> {
             let free: Vec<i32> = running.iter().copied().filter(|host| !hosts.contains(host)).collect();
             // The free hosts take turns by topic, because one host must lead all its partitions.
             let turn = usize::from(self.topic.id.as_bytes()[0]).checked_rem(free.len());
-            if is_due && turn.and_then(|turn| free.get(turn)) == Some(&node) {
+            let is_needed = promotes && is_host(image, partition.leader);
+            if is_due && (is_needed || turn.and_then(|turn| free.get(turn)) == Some(&node)) {
                 // A stopped host that remained would keep the move from ending, and this host from leading.
                 if hosts.len() >= HOSTS {
                     hosts.clear();

@@ -128,7 +128,7 @@ impl Planner<'_> {
         Vec::new()
     }
 
-    /// Adds the missing replicas to strangers that have left their host.
+    /// Adds the missing replicas to strangers and promoted partitions that have left their host.
     fn restore_factors(&mut self) {
         let image = &*self.facts.image;
         for (index, partition) in self.partitions() {
@@ -142,7 +142,10 @@ impl Planner<'_> {
             present.retain(|node| replicas::is_stock(image, *node));
             let filled = spread::filled(image, id, present.clone(), factor);
             if present.len() >= factor {
-                self.push(index, action::Step::ForgetFactor);
+                // Until the move has ended, a late request of another host can cancel it.
+                if replicas::is_settled(partition) {
+                    self.push(index, action::Step::ForgetFactor);
+                }
             } else if filled.len() > present.len() {
                 self.push(index, action::Step::Evict { to: Some(filled), factor });
             } else {

@@ -46,8 +46,8 @@ impl World {
         assert_eq!(self.flaw(), None, "{due:?}");
     }
 
-    /// Acts like `verbatim cluster elect` where a host has lost a log with which it may have been alone. A copy whose only replica is
-    /// damaged is deleted.
+    /// Acts like `verbatim cluster elect` where a host may have been alone with a log that it has lost, or that it has not yet marked as
+    /// complete. A copy whose only replica is damaged is deleted.
     fn elect_as_operator(&mut self) {
         for (id, partition) in self.shared.controller.partitions() {
             let controller = &mut self.shared.controller;
@@ -56,19 +56,22 @@ impl World {
             let is_damaged =
                 |node: &i32| self.hosts.get(node).is_some_and(|host| host.folder.damaged.contains(&id));
             let intact = recent.iter().filter(|node| !is_damaged(node));
-            let is_safe = intact.map(end).max() == partition.replicas.iter().map(end).max();
+            let is_empty = |host: &i32| partition.replicas.contains(host) && end(host) == 0;
+            let is_safe = intact.map(end).max() == partition.replicas.iter().map(end).max()
+                && !HOSTS.iter().all(is_empty);
+            let is_lost = HOSTS.iter().any(|host| self.lost.contains(&(id, *host)));
+            let is_new = self.hosts.values().any(|host| host.folder.incomplete.contains(&id));
             if partition.replicas.iter().all(is_damaged) {
                 controller.edit().remove_topic(id.topic);
                 self.shared.confirmed.remove(&id.topic);
-            } else if partition.leader < 0
-                && HOSTS.iter().any(|host| self.lost.contains(&(id, *host)))
-                && !is_safe
-            {
+            } else if partition.leader < 0 && (is_lost || is_new) && !is_safe {
                 let longest = partition.replicas.iter().copied().max_by_key(end).unwrap();
                 controller.offline.remove(&(id, longest));
                 controller
                     .change(id, Elect::Unclean, |one| one.replicas.sort_by_key(|node| *node != longest));
-                self.acknowledged.insert(id, end(&longest));
+                if is_lost {
+                    self.acknowledged.insert(id, end(&longest));
+                }
                 self.operator_elections += 1;
             }
         }

@@ -45,10 +45,8 @@ impl Host {
                 }
             }
             step => {
-                if let Step::Evict { to: Some(to), factor } = step
-                    && to.len() < *factor
-                {
-                    self.folder.reduced.entry(id).or_insert(*factor);
+                if let Some(factor) = facts.reduced_by(id.topic, step) {
+                    self.folder.reduced.entry(id).or_insert(factor);
                 }
                 let is_refused = shared.refused == Some(facts.name_of(id.topic));
                 if !(is_refused || shared.is_flaky && shared.random.one_in(8)) {
@@ -129,6 +127,8 @@ impl Host {
                 controller.offline.insert((id, node));
                 controller.expel(id, node);
             }
+            // The controller would elect another replica. No request can prevent this; see docs/limitations.md.
+            Step::ElectUnclean if !is_active(&controller.image, seen().replicas[0]) => return,
             Step::Lead | Step::Elect | Step::ElectUnclean => {
                 if *step == Step::Lead || seen().replicas[0] == node {
                     controller.offline.remove(&(id, node));

@@ -257,7 +257,7 @@ impl World {
         }
     }
 
-    fn stop(&mut self, node: i32, is_paused: bool) {
+    pub(super) fn stop(&mut self, node: i32, is_paused: bool) {
         self.shared.alive.remove(&node);
         let (_, was_paused) = self.stopped.entry(node).or_insert((self.shared.controller.now, is_paused));
         *was_paused &= is_paused;
