@@ -210,9 +210,12 @@ impl Trial {
         Ok(fs::write(folder.join(format!("{start:020}.log")), batches)?)
     }
 
+    /// Checks that no follower has failed to append an answer. Kafka's warning "marked as failed" does not show this: a follower also
+    /// logs it whenever its leader learns of a new leader epoch first, and continues with that epoch.
     fn is_never_given_up(&self, topic: &str) -> anyhow::Result<()> {
-        let text = format!("Partition {topic}-0 marked as failed");
-        ensure!(!self.kafka.log().contains(&text), "{text}");
+        let (log, text) = (self.kafka.log(), format!("while processing data for partition {topic}-0 "));
+        let failure: Vec<&str> = log.lines().skip_while(|line| !line.contains(&text)).take(5).collect();
+        ensure!(failure.is_empty(), "{}", failure.join("\n"));
         Ok(())
     }
 
