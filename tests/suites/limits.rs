@@ -43,6 +43,8 @@ const MARGIN: usize = 12 * MIB;
 /// include a varying amount of freed memory.
 const ONE_HEAP: (&str, &str) =
     ("GLIBC_TUNABLES", "glibc.malloc.arena_max=1:glibc.malloc.mmap_threshold=131072");
+/// The batches have old timestamps, so a slow run would lose them to retention.
+const FOREVER: &[(&str, &str)] = &[("retention.ms", "-1")];
 
 /// The number of connections in each flood. All floods and the correct client fit within the connection limit.
 const FLOOD_CONNECTIONS: usize = 50;
@@ -69,7 +71,7 @@ fn memory_used_by_clients_stays_within_the_limits() -> anyhow::Result<()> {
     let mut host = home.start()?;
     let mut good = Good { client: Client::connect(host.address())?, next: 0 };
     for topic in ["good", "wide"] {
-        good.client.create_topic(topic, 1, &[])?;
+        good.client.create_topic(topic, 1, FOREVER)?;
     }
     let large = batch(&random.bytes(BATCH_BYTES - KIB))?;
     for _ in 0..4 * FETCH_BUFFERED / BATCH_BYTES {

@@ -3,7 +3,7 @@
 //! included automatically. Memory stays within the documented sum, each request is answered or its connection is
 //! closed, and a correct client is served at the same time.
 
-use super::{Good, KIB, MIB, ONE_HEAP, documented};
+use super::{FOREVER, Good, KIB, MIB, ONE_HEAP, documented};
 use anyhow::{Context, ensure};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -60,7 +60,7 @@ fn the_largest_requests_of_every_api_stay_within_the_memory_limits() -> anyhow::
     let home = Home::new()?.arguments(&flags).environment(ONE_HEAP).address_space(ADDRESS_SPACE);
     let host = home.start()?;
     let mut good = Good { client: Client::connect(host.address())?, next: 0 };
-    good.client.create_topic("good", 1, &[])?;
+    good.client.create_topic("good", 1, FOREVER)?;
     good.client.create_topic(TOPIC, i32::try_from(PARTITIONS)?, &[])?;
     commit(&good.client)?;
     let id = topic_id(&good.client)?;

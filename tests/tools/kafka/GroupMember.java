@@ -31,6 +31,8 @@ public final class GroupMember {
             // Tests of clusters can pause the coordinator for longer than the default limits.
             "session.timeout.ms", exact ? "240000" : "45000",
             "default.api.timeout.ms", exact ? "240000" : "60000",
+            // While its only broker restarts, the client would forget the topic, and could rejoin without a commit.
+            "metadata.recovery.strategy", exact ? "rebootstrap" : "none",
             "enable.auto.commit", "false",
             "max.poll.records", exact ? "500" : "1");
         ByteArrayDeserializer bytes = new ByteArrayDeserializer();
