@@ -16,7 +16,7 @@ BENCH ?= *
 FUZZ_SECONDS ?= 60
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quick demo demo-kafka test check tools soak fuzz bench plot lint book package portable binary wheel deb image clean
+.PHONY: help setup build quick demo demo-kafka prepare test check tools soak fuzz bench plot lint book package portable binary wheel deb image clean
 
 help: ## list the commands
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
@@ -38,8 +38,10 @@ demo-kafka: quick ## migrate a topic between two Apache Kafka clusters on this m
 	@VERBATIM_BIN="$(CURDIR)/target/quick/verbatim" bash docs/examples/demo-kafka.sh
 
 # The tools are installed during the compilation, because their installation does not use all cores.
-test: setup ## run all tests except the long ones, including those with real clients
+prepare: setup ## compile the tests and install their tools, without running them
 	@$(MAKE) --no-print-directory tools & $(CARGO) test $(QUICK) --no-run; status=$$?; wait; exit $$status
+
+test: prepare ## run all tests except the long ones, including those with real clients
 	@RUST_TEST_THREADS=$(TEST_THREADS) sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast
 
 check: setup ## check formatting, run clippy and the fast tests; for use during development
