@@ -1,8 +1,8 @@
 //! Mirrors with lost responses, closed connections, killed processes, and slow or unreachable sources. In the end,
 //! the copy equals its source byte for byte and gives the same answers, without additional data.
 //!
-//! For each source, `make test` runs 10 rounds and 3 kills, `make soak` 200 and 50. `VERBATIM_SEED` reproduces the
-//! faults. The sources are a real Kafka broker, and a host with captured logs, which does not need Java.
+//! `make test` runs 10 rounds with a host and 3 kills with each source, `make soak` 200 and 50 with each. `VERBATIM_SEED`
+//! reproduces the faults. The sources are a real Kafka broker, and a host with captured logs, which does not need Java.
 
 mod copy;
 mod flow;
@@ -24,6 +24,9 @@ const PATIENCE: Duration = Duration::from_secs(240);
 
 #[test]
 fn copies_of_kafka_through_lost_answers_and_cut_connections_are_exact() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("these faults with Apache Kafka as the source") {
+        return Ok(());
+    }
     let mut random = Random::announced("copies_of_kafka_through_lost_answers_and_cut_connections_are_exact")?;
     let Some(source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     rounds(&source, &mut random)
@@ -158,6 +161,9 @@ fn one_kill(source: &Source, copy: &mut Copy, mut mirror: Mirror, which: u64) ->
 
 #[test]
 fn a_throttled_source_that_becomes_unreachable_is_copied_exactly() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("a source with a quota that is restarted") {
+        return Ok(());
+    }
     let mut random = Random::announced("a_throttled_source_that_becomes_unreachable_is_copied_exactly")?;
     let Some(mut source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     let Some(configs) = tools::find("kafka-configs")? else { return Ok(()) };

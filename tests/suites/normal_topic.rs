@@ -1,4 +1,4 @@
-//! Ordinary clients work unchanged with a normal topic. All checks are also run against Apache Kafka, to prove that
+//! Ordinary clients work unchanged with a normal topic. Long runs repeat all checks against Apache Kafka, to prove that
 //! they are correct.
 
 use anyhow::{Context, ensure};
@@ -75,6 +75,9 @@ fn a_transactional_producer_fails_immediately() -> anyhow::Result<()> {
 
 #[test]
 fn the_same_checks_pass_against_apache_kafka() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("the same checks with Apache Kafka") {
+        return Ok(());
+    }
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
     let broker = Broker { bootstrap: kafka.bootstrap(), data: kafka.data() };
     for (name, check) in CHECKS {

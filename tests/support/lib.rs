@@ -37,6 +37,14 @@ pub fn soak() -> bool {
     std::env::var_os("VERBATIM_SOAK").is_some()
 }
 
+/// Returns true unless this is a long run, and then announces that `what` is left to `make soak`.
+pub fn left_to_soak(what: &str) -> bool {
+    if !soak() {
+        not_run(&format!("{what}, which `make soak` covers"));
+    }
+    !soak()
+}
+
 /// Prints a line that is visible even if the test passes, because the test runner captures only the print macros.
 pub fn announce(line: &str) {
     // A single write keeps the line in one piece. A closed stderr is not a reason to fail a test.

@@ -9,7 +9,7 @@ use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{not_run, soak, tools, wait_for};
+use verbatim_tests::{left_to_soak, tools, wait_for};
 use verbatim_wire::messages::DescribeClusterRequest;
 
 /// The newest version, which all other tests use. `make soak` installs those between it and the oldest one.
@@ -23,19 +23,14 @@ fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
     let row = Regex::new(r"(?m)^\| (\d\S+) \| (required|optional) \|")?;
     let rows: Vec<[&str; 2]> = row.captures_iter(&page).map(|row| row.extract().1).collect();
     ensure!(rows.last() == Some(&[CURRENT, "optional"]), "{rows:?}");
-    let [oldest, between @ .., _] = &rows[..] else { anyhow::bail!("too few versions: {rows:?}") };
-    let check = |[version, controllers]: [&str; 2]| {
-        joins(version, controllers == "required").with_context(|| version.to_owned())
-    };
-    check(*oldest)?;
-    if !soak() {
-        let versions: Vec<&str> = between.iter().map(|[version, _]| *version).collect();
-        not_run(&format!("Kafka {}, which `make soak` covers", versions.join(", ")));
+    let [earlier @ .., _] = &rows[..] else { anyhow::bail!("no versions") };
+    if left_to_soak("failovers in clusters of earlier versions") {
         return Ok(());
     }
-    between
-        .iter()
-        .try_for_each(|row @ [version, _]| tools::for_part(&format!("Kafka {version}"), || check(*row)))
+    earlier.iter().try_for_each(|&[version, controllers]| {
+        let check = || joins(version, controllers == "required").with_context(|| version.to_owned());
+        tools::for_part(&format!("Kafka {version}"), check)
+    })
 }
 
 fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
@@ -88,14 +83,10 @@ impl Trial {
         self.copies_are_identical()
     }
 
-    /// Repeats moves in long runs, because the conditions for their end differ between versions.
+    /// Repeats moves, because the conditions for their end differ between versions.
     fn ordinary_topics_are_moved(&mut self, version: &str) -> anyhow::Result<()> {
         // From 4.3 on, the host refuses ordinary topics.
         if version >= "4.3" {
-            return Ok(());
-        }
-        if !soak() {
-            not_run(&format!("moves of ordinary topics with Kafka {version}, which `make soak` covers"));
             return Ok(());
         }
         self.ordinary_topics_do_not_wait_for_a_stopped_broker()?;
