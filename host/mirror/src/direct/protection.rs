@@ -191,13 +191,11 @@ pub(crate) fn added(claims: &Claims, topic: &str) -> Result<Vec<Acl>, ClusterErr
     Ok(recorded(claims, topic)?.denied.iter().map(|principal| denial(topic, principal)).collect())
 }
 
-/// Leaves these ACLs to the operator, because the source has them too. The promotion no longer removes them.
-pub(crate) async fn disown(claims: &Claims, acls: impl Iterator<Item = &Acl>) -> Result<(), ClusterError> {
-    for acl in acls {
-        for (number, mut addition) in claims.store.all::<Protection>(&owner(&acl.name))? {
-            if addition.denied.remove(&acl.principal) {
-                put(claims, &acl.name, number, Some(&addition)).await?;
-            }
+/// Leaves an added ACL to the operator, so that the promotion no longer removes it.
+pub(crate) async fn disown(claims: &Claims, acl: &Acl) -> Result<(), ClusterError> {
+    for (number, mut addition) in claims.store.all::<Protection>(&owner(&acl.name))? {
+        if addition.denied.remove(&acl.principal) {
+            put(claims, &acl.name, number, Some(&addition)).await?;
         }
     }
     Ok(())

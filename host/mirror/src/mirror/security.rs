@@ -21,7 +21,8 @@ use super::error::MirrorError;
 use super::links::Links;
 use super::topic::Topic;
 use super::trouble::Side;
-use crate::cluster::{Acl, Cluster, ClusterError, Quota, id_text};
+use crate::cluster::{Acl, Cluster, ClusterError, Quota, TopicSettings, id_text};
+use crate::direct::claims::Claims;
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Patterns, Selection};
 use report::{Failure, Findings};
@@ -37,6 +38,8 @@ struct Round<'a> {
     config: &'a MirrorConfig,
     source: &'a Cluster,
     target: &'a Cluster,
+    /// The state of direct copies, whose protection is not among the differences.
+    claims: Option<Claims>,
     /// True to change nothing.
     only_check: bool,
     selection: Selection,
@@ -49,6 +52,7 @@ impl<'a> Round<'a> {
             config,
             source,
             target,
+            claims: None,
             only_check,
             selection: config.selection(),
             groups: Patterns::new(&config.groups),
@@ -96,7 +100,9 @@ pub(super) async fn plan(
     (source, target): (&Cluster, &Cluster),
     topics: &Names,
 ) -> Planned {
-    let (round, mut planned) = (Round::new(config, (source, target), true), Planned::default());
+    let claims = config.target_config.direct().map(|_| Claims::new(&config.target));
+    let (round, mut planned) =
+        (Round { claims, ..Round::new(config, (source, target), true) }, Planned::default());
     for kind in requested(config) {
         let mut findings = Findings::default();
         let result = match kind {
@@ -128,7 +134,8 @@ impl Security {
     /// Copies the settings once and reports the results. A failure of one kind does not affect the others.
     pub(super) async fn copy(&mut self, links: &Links, topics: &[Arc<Topic>]) -> Result<(), MirrorError> {
         let Links { config, source, target, board, .. } = links;
-        let round = Round::new(config, (source, target), false);
+        let claims = links.admin.direct().map(|direct| direct.claims.clone());
+        let round = Round { claims, ..Round::new(config, (source, target), false) };
         let mut results = Vec::new();
         for kind in requested(config) {
             let mut findings = Findings::default();
@@ -149,7 +156,7 @@ impl Security {
         findings: &mut Findings,
     ) -> Result<(), Failure> {
         self.protected.clear();
-        let names = still_copies(round.target, topics).await.map_err(failed(
+        let names = still_copies(round, topics).await.map_err(failed(
             acls::OPTION,
             Side::Target,
             "DescribeConfigs",
@@ -168,8 +175,21 @@ impl Security {
 }
 
 /// Omits the topics whose copies were promoted, deleted or replaced. The source no longer decides about their ACLs.
-async fn still_copies(target: &Cluster, topics: &[Arc<Topic>]) -> Result<Names, ClusterError> {
-    let (exact, ids) = (target.property(EXACT).await?, target.property(SOURCE_TOPIC_ID).await?);
+async fn still_copies(round: &Round<'_>, topics: &[Arc<Topic>]) -> Result<Names, ClusterError> {
+    let (exact, ids) = match &round.claims {
+        None => (round.target.property(EXACT).await?, round.target.property(SOURCE_TOPIC_ID).await?),
+        Some(claims) => {
+            let names: Vec<&str> = topics.iter().map(|topic| topic.copy.as_str()).collect();
+            let all = claims.settings(&names).await?;
+            let property = |key| {
+                let value = |(name, found): (&String, &Result<TopicSettings, _>)| {
+                    Some((name.clone(), found.as_ref().ok()?.value(key)?.to_owned()))
+                };
+                all.iter().filter_map(value).collect()
+            };
+            (property(EXACT), property(SOURCE_TOPIC_ID))
+        }
+    };
     let unknown = id_text(uuid::Uuid::nil());
     let copies = topics.iter().filter(|topic| {
         let is_same = |id: &String| topic.id.is_nil() || *id == unknown || *id == id_text(topic.id);

@@ -10,7 +10,8 @@ use verbatim_wire::topic_properties::EXACT;
 
 use super::{CHANGES_MAX, Failure, Findings, Names, Round, SecurityAction, SecurityChange, failed};
 use crate::HOSTS_TOPIC;
-use crate::cluster::Acl;
+use crate::cluster::{Acl, ClusterError};
+use crate::direct::protection;
 use crate::groups::receipt_group;
 use crate::inventory::State;
 use crate::mirror::error::MirrorError;
@@ -51,7 +52,7 @@ pub(super) async fn copy(
     findings: &mut Findings,
 ) -> Result<Vec<(Acl, String)>, Failure> {
     let source = read_source(round, topics).await?;
-    let found = round.target.acls().await.map_err(failed(OPTION, Side::Target, "Alter"))?;
+    let mut found = round.target.acls().await.map_err(failed(OPTION, Side::Target, "Alter"))?;
     if round.only_check {
         round.target.check_may_change_acls().await.map_err(failed(OPTION, Side::Target, "Alter"))?;
     }
@@ -63,6 +64,11 @@ pub(super) async fn copy(
     // Their users still need them after the promotion of their topics.
     wanted.extend(own.intersection(&source).filter(|acl| acl.resource == Acl::TRANSACTIONAL_ID).cloned());
     add_transactional_ids(&source, &scope, &mut wanted, findings);
+    hide_protection(round, topics, &wanted, &mut found).await.map_err(failed(
+        OPTION,
+        Side::Target,
+        "Alter",
+    ))?;
     own.retain(|acl| found.contains(acl) || wanted.contains(acl));
     findings.same.extend(wanted.intersection(&found).map(ToString::to_string));
     let Steps { ordered, kept } = steps(&scope, &wanted, &found, own);
@@ -89,6 +95,27 @@ pub(super) async fn copy(
         }
     }
     Ok(refused)
+}
+
+/// Removes the ACLs that protect direct copies from those found. One that the source has too must outlast the promotion.
+async fn hide_protection(
+    round: &Round<'_>,
+    topics: &Names,
+    wanted: &BTreeSet<Acl>,
+    found: &mut BTreeSet<Acl>,
+) -> Result<(), ClusterError> {
+    let Some(claims) = &round.claims else { return Ok(()) };
+    claims.store.sync().await?;
+    for copy in topics.values() {
+        for acl in protection::added(claims, copy)? {
+            if !wanted.contains(&acl) {
+                found.remove(&acl);
+            } else if !round.only_check {
+                protection::disown(claims, &acl).await?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the source's ACLs, except for those with which its hosts protect their own copies.
