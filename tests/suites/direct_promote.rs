@@ -28,13 +28,14 @@ type Part = fn(&Scene<'_>) -> anyhow::Result<()>;
 #[test]
 fn direct_copies_are_protected_verified_and_promoted() -> anyhow::Result<()> {
     let Some(target) = Target::start(1, &[STEADY, TARGET].concat(), None)? else { return Ok(()) };
-    let parts: [(&str, Part); 7] = [
+    let parts: [(&str, Part); 8] = [
         ("differences", verification::each_difference_is_found),
         ("other topics", verification::any_topics_are_compared_by_records),
         ("fillers", verification::fillers_are_neither_equal_nor_promoted),
         ("super user", promotion::only_a_complete_copy_is_promoted),
         ("running mirror", promotion::a_running_mirror_stops_and_a_failed_promotion_continues),
         ("foreign record", promotion::a_foreign_record_must_be_accepted),
+        ("copied ACLs", promotion::copied_acls_outlast_the_protection),
         ("many topics", promotion::many_topics_are_promoted_despite_kills),
     ];
     let failed: Vec<String> = thread::scope(|scope| {
@@ -62,7 +63,7 @@ struct Scene<'a> {
 
 impl<'a> Scene<'a> {
     fn start(target: &'a Target) -> anyhow::Result<Self> {
-        let home = Home::new()?;
+        let home = Home::new()?.arguments(&["--authorizer", "--super-users", "User:ANONYMOUS"]);
         let host = home.start()?;
         Ok(Self { target, source: Client::connect(host.address())?, host, _home: home })
     }

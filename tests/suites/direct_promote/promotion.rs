@@ -2,7 +2,6 @@
 
 use super::{PATIENCE, Scene};
 use anyhow::{Context, ensure};
-use rustix::process::Signal;
 use std::thread;
 use std::time::{Duration, Instant};
 use verbatim_tests::kafka::operator::Operator;
@@ -19,15 +18,10 @@ pub(super) fn only_a_complete_copy_is_promoted(scene: &Scene<'_>) -> anyhow::Res
     scene.target.run("acl ALLOW limited WRITE TOPIC orders")?;
     script.add(2, 1, Some(2))?;
     script.send(&scene.source)?;
-    let mirror = scene.spawn(Admin, "mirror --direct --source SOURCE --topics orders")?;
-    scene.until_end("orders", 1_020).with_context(|| mirror.texts().concat())?;
+    scene.mirror(Admin, "orders")?;
     ensure!(scene.write(Limited, "orders")? == DENIED && scene.acls("orders")? == ["*", "limited"]);
-    mirror.end(Some(Signal::TERM))?;
     scene.verify("orders", ("behind", "a transaction is open at the source from offset 1020 on"))?;
-    scene.is_refused("orders --open-transactions abort", &["behind"]).or_else(|_| {
-        // A mirror that ends behind its source also reports this.
-        scene.is_refused("orders --open-transactions abort", &["incomplete"])
-    })?;
+    scene.is_refused("orders --open-transactions abort", &["behind"])?;
 
     script.end(2, true)?;
     script.send(&scene.source)?;
@@ -117,6 +111,24 @@ pub(super) fn a_foreign_record_must_be_accepted(scene: &Scene<'_>) -> anyhow::Re
     scene.is_refused("spoiled --allow-missing-records", &["diverged"])?;
     scene.expect(Admin, "promote spoiled --force", 0, &["promoted"])?;
     ensure!(scene.acls("spoiled")? == ["limited"] && scene.write(Limited, "spoiled")? == 0);
+    Ok(())
+}
+
+pub(super) fn copied_acls_outlast_the_protection(scene: &Scene<'_>) -> anyhow::Result<()> {
+    const COPY: &str = "limited.shared";
+    scene.topic(COPY, &[])?;
+    scene.target.run("acl ALLOW limited ALTER CLUSTER kafka-cluster")?;
+    let mut source = Operator::start(&scene.host.bootstrap())?;
+    source.run(&format!("acl ALLOW fixed WRITE TOPIC {COPY}\nacl ALLOW former WRITE TOPIC {COPY}"))?;
+    scene.mirror(Limited, &format!("{COPY} --acls"))?;
+    ensure!(
+        scene.acls(COPY)? == ["fixed", "fixed", "former", "former"] && scene.write(Fixed, COPY)? == DENIED
+    );
+    source.run(&format!("acl DENY former WRITE TOPIC {COPY}"))?;
+    let again = scene.mirror(Limited, &format!("{COPY} --acls"))?;
+    ensure!(!format!("{again}").contains("Deny Write for User:fixed"), "{again}");
+    scene.expect(Limited, &format!("promote {COPY}"), 0, &["promoted"])?;
+    ensure!(scene.acls(COPY)? == ["fixed", "former", "former"] && scene.write(Fixed, COPY)? == 0);
     Ok(())
 }
 

@@ -23,6 +23,8 @@ use super::select::{self, Selected};
 
 /// The interval between two looks at the state topic.
 const PAUSE: Duration = Duration::from_millis(250);
+/// The time that a change of the source may need to appear in a checkpoint.
+const CHECKPOINT_LAG: Duration = Duration::from_secs(3);
 /// The attempts of a request. They take 30 seconds, in which a failed leader is replaced.
 const ATTEMPTS: u32 = 20;
 
@@ -164,7 +166,11 @@ impl Watched {
             self.changed = Instant::now();
         }
         let activity = SourceActivity::new(self.changed.elapsed(), Duration::ZERO, Duration::ZERO);
-        growth::judge(copy.is_observed.then_some(activity), self.since.elapsed(), rules.quiet)
+        growth::judge(
+            copy.is_observed.then_some(activity),
+            self.since.elapsed().saturating_sub(CHECKPOINT_LAG),
+            rules.quiet,
+        )
     }
 }
 
