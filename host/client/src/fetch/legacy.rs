@@ -59,8 +59,9 @@ pub(super) fn converted(records: &Bytes, place: Place) -> Result<Whole, Unusable
             break;
         }
     }
-    if batches.is_empty() {
-        return whole(&records.slice(frames.framed_len()..), place);
+    if frames.end().is_some() {
+        // An incomplete message tells how much to fetch.
+        batches.extend_from_slice(records.get(frames.framed_len()..).unwrap_or_default());
     }
     batches.shrink_to_fit();
     whole(&batches.into(), place)
@@ -173,3 +174,7 @@ fn correct_lz4_checksum(frame: &mut [u8]) {
         [_, *checksum, _, _] = XxHash32::oneshot(0, descriptor).to_le_bytes();
     }
 }
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
+mod tests;
