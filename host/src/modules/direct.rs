@@ -43,7 +43,7 @@ pub struct DirectAdmission(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     modules: Arc<Modules>,
-    /// The topics that were judged, by name.
+    /// The mirror's copies by name.
     topics: Mutex<BTreeMap<String, Arc<Rules>>>,
     /// The judges that are not in use, by the name of their module. There are no more than threads that have used them.
     idle: Mutex<BTreeMap<String, Vec<Follower<RemoteLog>>>>,
@@ -69,9 +69,14 @@ impl Admission for DirectAdmission {
         rules.check_module(&self.0.modules, &judge)
     }
 
+    fn follow(&self, copy: &str, properties: &Arc<BTreeMap<String, String>>) {
+        // `check` has reported any error.
+        let _ = self.0.rules(copy, properties);
+    }
+
     fn judge<'a>(&'a self, remote: &'a Remote, batches: Bytes) -> BoxFuture<'a, Result<Bytes, Refusal>> {
         Box::pin(async move {
-            let rules = self.0.rules(remote).map_err(Refusal::Final)?;
+            let rules = self.0.rules(&remote.partition.topic, &remote.properties).map_err(Refusal::Final)?;
             if rules.module == DEFAULT_MODULE && !rules.validates && batches.len() <= INLINE_BYTES_MAX {
                 return self.0.judge(&rules, remote, batches);
             }
@@ -89,15 +94,13 @@ impl Admission for DirectAdmission {
 }
 
 impl Inner {
-    fn rules(&self, remote: &Remote) -> Result<Arc<Rules>, String> {
+    fn rules(&self, copy: &str, properties: &Arc<BTreeMap<String, String>>) -> Result<Arc<Rules>, String> {
         let mut topics = lock(&self.topics);
-        if let Some(known) =
-            topics.get(&remote.partition.topic).filter(|known| known.properties == remote.properties)
-        {
+        if let Some(known) = topics.get(copy).filter(|known| known.properties == *properties) {
             return Ok(Arc::clone(known));
         }
-        let rules = Arc::new(Rules::new(&remote.properties)?);
-        topics.insert(remote.partition.topic.clone(), Arc::clone(&rules));
+        let rules = Arc::new(Rules::new(properties)?);
+        topics.insert(copy.to_owned(), Arc::clone(&rules));
         Ok(rules)
     }
 

@@ -19,6 +19,9 @@ pub trait Admission: Debug + Send + Sync {
     /// The property that is unknown or invalid, with the remedy.
     fn check(&self, properties: &BTreeMap<String, String>) -> Result<(), String>;
 
+    /// Learns of a copy that the mirror continues, also if it gets no batches. By default, does nothing.
+    fn follow(&self, _copy: &str, _properties: &Arc<BTreeMap<String, String>>) {}
+
     /// Judges consecutive batches of the source, including markers and aborted ones. The first may begin below the end of the
     /// copy. Returns the batches to store, with the same offsets; their records may be changed or dropped.
     fn judge<'a>(&'a self, remote: &'a Remote, batches: Bytes) -> BoxFuture<'a, Result<Bytes, Refusal>>;

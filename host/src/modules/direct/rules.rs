@@ -6,11 +6,14 @@ use std::sync::{Arc, Mutex};
 
 use verbatim_broker::Judges as _;
 use verbatim_broker::properties::{DEFAULT_MODULE, Kind, MODULE, PROPERTIES, REWRITE, VALIDATION};
-use verbatim_engine::{Follower, Judge as _, MAX_KEY_LEN, Stamp};
+use verbatim_engine::{Failure, Follower, Judge as _, MAX_KEY_LEN, Misconfigured, Stamp};
 use verbatim_wire::topic_properties::PREFIX;
 
 use super::log::RemoteLog;
 use super::{Modules, lock};
+
+/// How often a check of keys is repeated after a missed deadline, which a busy machine may cause.
+const LATE_CHECKS_MAX: usize = 3;
 
 /// The source of the numbers by which modules recognize a changed configuration.
 static GENERATIONS: AtomicU64 = AtomicU64::new(0);
@@ -103,8 +106,14 @@ impl Rules {
             ));
         }
         if !read.is_empty() {
-            let refused = |error| format!("{module} refuses the topic's keys: {error}");
-            judge.check_configuration(&read).map_err(|error| super::printable(&refused(error)))?;
+            let mut checks = std::iter::repeat_with(|| judge.check_configuration(&read));
+            let is_late = |checked: &Result<_, _>| {
+                matches!(checked, Err(Misconfigured::Failed(Failure::Deadline { .. })))
+            };
+            let checked = checks.by_ref().take(LATE_CHECKS_MAX).find(|checked| !is_late(checked));
+            if let Some(Err(error)) = checked.or_else(|| checks.next()) {
+                return Err(super::printable(&format!("{module} refuses the topic's keys: {error}")));
+            }
         }
         *lock(&self.supported_by) = stamp;
         Ok(())

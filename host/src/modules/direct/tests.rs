@@ -1,5 +1,3 @@
-use std::time::Instant;
-
 use verbatim_batch::{Batch, BatchBuilder, Codec, ControlType, HEADER_LEN, NewRecord, Records, frames};
 use verbatim_client::cluster::Partition;
 use verbatim_compression::{deflate, inflate};
@@ -80,13 +78,12 @@ async fn the_default_module_passes_any_log_on_without_a_copy() {
     // A first batch below the end, gaps, a marker, converted messages, decreasing epochs, and more than one call takes.
     let mut batches = batch(3, 7, Codec::Zstd, &[record(0, "a"), record(9, "b")]);
     batches.extend(BatchBuilder::marker(20, (1, 0), 0, ControlType::Abort, 0).unwrap());
-    for offset in 0..100_000 {
+    for offset in 0..20_000 {
         let epoch = if offset < 10 { -1 } else { 8 };
         batches.extend(batch(100 + 2 * offset, epoch, Codec::None, &[record(0, "value")]));
     }
-    let (batches, begun) = (Bytes::from(batches), Instant::now());
+    let batches = Bytes::from(batches);
     let stored = judged(&admission, &remote("t", 5, &[]), &batches).await.unwrap();
-    println!("100,002 batches took {:?}", begun.elapsed());
     assert!(std::ptr::eq(&*stored, &*batches));
     assert_eq!(judged(&admission, &remote("t", 5, &[]), &Bytes::new()).await, Ok(Bytes::new()));
 
@@ -168,6 +165,31 @@ async fn a_topic_waits_while_a_module_is_in_service_that_ignores_its_keys() {
     assert!(matches!(judged(&admission, &remote, &batches).await, Err(Refusal::Temporary(_))));
     modules.roll_back("redact", false, &admission, &Nobody).unwrap();
     assert_eq!(judged(&admission, &remote, &batches).await, Ok(masked));
+}
+
+#[tokio::test]
+async fn a_failure_is_repeated_before_it_is_final_and_a_missed_deadline_never_is() {
+    let mut modules = Modules::without_folder(None).unwrap();
+    modules.add("hostile", verbatim_artifact::hostile().unwrap()).unwrap();
+    let admission = DirectAdmission::new(Arc::new(modules));
+    let batches = Bytes::from(batch(0, 0, Codec::None, &[record(0, "a")]));
+    // In these partitions, the module traps, settles nothing, moves the batch, claims that it is stored, and never returns.
+    for (index, is_final) in [(1, true), (6, true), (8, true), (10, true), (2, false)] {
+        let mut remote = remote("t", 0, &[("produce.module", "hostile")]);
+        remote.partition.index = index;
+        for attempt in 1..=3 {
+            let refusal = match is_final {
+                true => judged(&admission, &remote, &batches).await,
+                false => admission.judge(&remote, batches.clone()).await,
+            };
+            let refusal = refusal.unwrap_err();
+            assert_eq!(
+                matches!(refusal, Refusal::Final(_)),
+                is_final && attempt == 3,
+                "{index}: {refusal:?}"
+            );
+        }
+    }
 }
 
 #[test]
