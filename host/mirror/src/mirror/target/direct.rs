@@ -217,6 +217,7 @@ impl Direct {
             }
             let held = Held::new(claim, &settings, &real);
             self.check_properties(&held.properties)?;
+            self.config.admission().inspect(|admission| admission.follow(&topic.copy, &held.properties));
             topic.hold(Arc::new(held));
             Ok(())
         })

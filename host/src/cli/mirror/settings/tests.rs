@@ -81,16 +81,6 @@ fn errors_contain_the_value_and_the_expectation() {
                 "metrics-listen must be a loopback address, unless",
             ),
             (&format!("{good}name = 'x'"), "name must be omitted"),
-            (&format!("{good}module = {{ a = 'b' }}"), "--module requires --direct"),
-            (&format!("{good}data = 'd'"), "--data requires --direct"),
-            (
-                &format!("{good}direct = true\ncontrol-listen = '0.0.0.0:1'"),
-                "control-listen must be a loopback address",
-            ),
-            (
-                &format!("{good}direct = true\ncontrol-listen = '127.0.0.1:1'"),
-                "control-token-file is required",
-            ),
             (
                 &format!("{good}target-config = ['produce.module']"),
                 "target-config must be KEY=VALUE, target-config=`produce.module`",
@@ -133,5 +123,21 @@ fn a_mirror_inside_a_host_has_a_name_and_no_target() {
             ("name = 'e'\ntopics = ['a']", "[[serve.mirror]] `e`: source is required"),
         ],
         MirrorOptions::embedded,
+    );
+}
+
+#[test]
+fn options_for_modules_need_a_direct_copy_and_a_protected_address() {
+    let good = "source = 's:1'\ntopics = ['a']\n";
+    let control = format!("{good}direct = true\ncontrol-listen = ");
+    assert_refused(
+        "mirror: ",
+        &[
+            (&format!("{good}module = {{ a = 'b' }}"), "--module requires --direct"),
+            (&format!("{good}data = 'd'"), "--data requires --direct"),
+            (&format!("{control}'0.0.0.0:1'"), "control-listen must be a loopback address"),
+            (&format!("{control}'127.0.0.1:1'"), "control-token-file is required"),
+        ],
+        |options: MirrorOptions| options.settings((&Client::default(), Some("t:1"))),
     );
 }
