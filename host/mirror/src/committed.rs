@@ -9,7 +9,7 @@ use verbatim_batch::{HEADER_LEN, Header, Record, Records, TimestampType, frames}
 use verbatim_client::reader::visible_batches;
 use verbatim_compression::{DEFAULT_LIMIT_BYTES, inflate};
 
-use crate::cluster::{Cluster, Partition};
+use crate::cluster::{Cluster, ClusterError, Partition};
 use crate::fetch::{FetchOnce, Place, Stop};
 
 /// The sizes of the first answer of a scan and of the largest one. Most scans need only one batch.
@@ -198,4 +198,13 @@ impl<'a> Scan<'a> {
         self.bytes_max = self.bytes_max.saturating_mul(8).min(ANSWER_BYTES);
         Ok(())
     }
+}
+
+/// Describes the reason why a scan has ended early.
+pub(crate) fn failure(partition: &Partition, stop: Stop) -> ClusterError {
+    let last = match stop {
+        Stop::Failed(error) => return error,
+        stop => format!("{partition} has changed while it was read: {stop:?}"),
+    };
+    ClusterError::Unavailable { what: format!("Fetch of {partition}"), attempts: 1, last }
 }

@@ -40,13 +40,15 @@ pub struct DirectConfig {
     pub continues_existing: bool,
     /// The largest gap that is filled with transaction markers, in offsets. A larger one stops its partition.
     pub markers_max: u64,
+    /// False lets a dry run only compare both sides, for a user who may not write.
+    pub probes: bool,
     admission: Option<Shared>,
 }
 
 impl Default for DirectConfig {
     /// Returns the defaults: only new topics, gaps of up to ten million markers, and no modules.
     fn default() -> Self {
-        Self { continues_existing: false, markers_max: 10_000_000, admission: None }
+        Self { continues_existing: false, markers_max: 10_000_000, probes: true, admission: None }
     }
 }
 

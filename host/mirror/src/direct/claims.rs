@@ -35,23 +35,24 @@ impl Claims {
         &'a self,
         topics: &'a [&'a str],
     ) -> BoxFuture<'a, Result<BTreeMap<String, Claim>, ClusterError>> {
-        Box::pin(async move {
-            self.store.sync().await?;
-            let mut claims = BTreeMap::new();
-            for topic in topics {
-                let claim = self.store.claim(topic)?;
-                claims.extend(claim.map(|claim| ((*topic).to_owned(), claim)));
-            }
-            if claims.is_empty() {
-                return Ok(claims);
-            }
-            let names: Vec<String> = claims.keys().cloned().collect();
-            let listed = self.cluster.topics(Topics::Named(&names)).await?;
-            let current = listed.into_iter().filter_map(|topic| {
-                claims.remove_entry(&topic.name).filter(|(_, claim)| claim.topic_id == topic.id)
-            });
-            Ok(current.collect())
-        })
+        Box::pin(async move { Ok(self.look(topics).await?.0) })
+    }
+
+    /// Does the same, and also returns the claimed names that the cluster does not list.
+    async fn look(&self, topics: &[&str]) -> Result<(BTreeMap<String, Claim>, Vec<String>), ClusterError> {
+        self.store.sync().await?;
+        let mut claims = BTreeMap::new();
+        for topic in topics {
+            claims.extend(self.store.claim(topic)?.map(|claim| ((*topic).to_owned(), claim)));
+        }
+        if claims.is_empty() {
+            return Ok(Default::default());
+        }
+        let listed = self.cluster.topics(Topics::Named(&Vec::from_iter(claims.keys().cloned()))).await?;
+        let current = listed.into_iter().filter_map(|topic| {
+            claims.remove_entry(&topic.name).filter(|(_, claim)| claim.topic_id == topic.id)
+        });
+        Ok((current.collect(), claims.into_keys().collect()))
     }
 
     /// Returns the settings of topics. A direct copy has those that it will have after its promotion, and the properties of
@@ -61,8 +62,14 @@ impl Claims {
         topics: &'a [&'a str],
     ) -> BoxFuture<'a, Result<ByTopic, ClusterError>> {
         Box::pin(async move {
-            let claims = self.find(topics).await?;
+            let (claims, unlisted) = self.look(topics).await?;
             let mut all = self.cluster.settings(None, topics).await?;
+            // One broker may know a new copy that another does not. It must not look like an ordinary topic.
+            all.extend(
+                unlisted
+                    .into_iter()
+                    .map(|name| (name.clone(), Err(ClusterError::Unknown(format!("topic {name}"))))),
+            );
             for (name, claim) in &claims {
                 if let Some(Ok(real)) = all.get_mut(name) {
                     self.describe(claim, real)?;
@@ -81,14 +88,17 @@ impl Claims {
     fn describe(&self, claim: &Claim, real: &mut TopicSettings) -> Result<(), ClusterError> {
         let promotion = self.store.get::<Promotion>(claim, None)?;
         let replicas = self.cluster.replication_factor(&claim.topic).unwrap_or(1);
-        real.recorded = Some(RecordedCopy::new(claim.source_topic_id, replicas, promotion.is_some()));
+        // Until the ends are known, the promotion may still be refused.
+        let is_promoted = promotion.as_ref().is_some_and(|promotion| promotion.ends.is_some());
+        real.recorded = Some(RecordedCopy::new(claim.source_topic_id, replicas, is_promoted));
         if promotion.is_some_and(|promotion| promotion.is_complete) {
             return Ok(());
         }
         let Settings { overrides, defaults } = self.store.get(claim, None)?.unwrap_or_default();
         for (name, setting) in real.all.iter_mut().filter(|(name, _)| is_held(name)) {
-            let default = setting.default.as_deref().or(defaults.get(name).map(String::as_str));
-            *setting = Setting::new(None, default);
+            // A default that the target hides may have changed. Without it, the copy gets the source's value as an override.
+            *setting = Setting::new(None, setting.default.as_deref());
+            setting.value = setting.default.clone().or(defaults.get(name).cloned());
         }
         real.all.insert(REPORT.to_owned(), Setting::new(None, Some("")));
         let id = id_text(claim.source_topic_id);

@@ -62,6 +62,10 @@ pub(crate) fn is_held(name: &str) -> bool {
     names().any(|held| held == name)
 }
 
+pub(crate) fn is_about_timestamps(name: &str) -> bool {
+    TIMESTAMPS.iter().any(|(held, _)| *held == name)
+}
+
 impl Settings {
     /// Returns the effective value of a held setting after the promotion.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {

@@ -9,14 +9,16 @@ use super::STATE_TOPIC;
 use super::batcher::{Batcher, Failure, Led, Request};
 use super::transactions::Coordinators;
 use crate::cluster::{At, Cluster, ClusterError, Partition};
+use crate::committed::{self, Scan};
 
 /// The errors that tell a user that it may not, or that the target cannot: INVALID_REQUEST, POLICY_VIOLATION, and those for
 /// versions, topics, clusters and transactional ids.
 pub(crate) const FORBIDDEN: [i16; 6] = [42, 44, 35, 29, 31, 53];
 /// The size of a marker in a log.
 const MARKER_BYTES: u64 = 78;
-/// Number of attempts to measure a transaction, which another mirror can disturb.
-const MEASUREMENTS: usize = 3;
+/// Number of attempts of a probe, which a restart can disturb.
+const ATTEMPTS: usize = 3;
+const PAUSE: Duration = Duration::from_millis(500);
 /// The shortest round trip that estimates assume, because writes wait for replicas.
 const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
 
@@ -125,27 +127,50 @@ pub(crate) async fn probe(
         true => cluster.brokers().await?.first().map_or(-1, |broker| broker.id),
         false => cluster.partition(&scratch, true).await?.leader,
     };
-    // The broker checks the permission before it finds that there is no such partition.
-    let nowhere =
-        Led { partition: Arc::new(Partition { index: i32::MAX, ..scratch.clone() }), node, epoch: -1 };
-    let no_markers =
-        match batcher.send(&nowhere, Request::Markers { producer: 0, generation: 0, count: 1 }, None).await {
-            Err(Failure::Refused { code, .. }) if is_missing(code) => return Ok(Ok(Means::Markers)),
-            Err(refusal @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => refusal.to_string(),
-            Err(Failure::NotSent(ClusterError::Unsupported(_))) => "not supported".to_owned(),
-            Err(Failure::NotSent(error)) => return Err(error),
-            // Some services close the connection instead of answering.
-            other => other.map_or_else(|failure| failure.to_string(), |_| "an unexpected answer".to_owned()),
-        };
-    let no_transactions = match measure((cluster, coordinators), (&scratch, node), only_ask).await {
-        Ok(1) => return Ok(Ok(Means::Transactions)),
-        Ok(offsets) => format!("a transaction takes {offsets} offsets instead of 1"),
-        Err(error @ ClusterError::Refused { code, .. }) if FORBIDDEN.contains(&code) => error.to_string(),
-        Err(error) => return Err(error),
-    };
+    let Err(no_markers) = probe_markers(batcher, node).await? else { return Ok(Ok(Means::Markers)) };
+    let mut no_transactions = String::new();
+    for _ in 0..ATTEMPTS {
+        match measure((cluster, coordinators), (&scratch, node), only_ask).await {
+            Ok(1) => return Ok(Ok(Means::Transactions)),
+            Ok(offsets) => no_transactions = format!("a transaction takes {offsets} offsets instead of 1"),
+            Err(error @ ClusterError::Refused { code, .. }) if FORBIDDEN.contains(&code) => {
+                no_transactions = error.to_string()
+            }
+            Err(error) => return Err(error),
+        }
+    }
     Ok(Err(format!(
         "it refuses markers (WriteTxnMarkers: {no_markers}) and empty transactions ({no_transactions})"
     )))
+}
+
+/// Returns the reason if a broker refuses markers. It checks the permission before it finds that there is no such partition.
+async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), String>, ClusterError> {
+    let nowhere = Led {
+        partition: Arc::new(Partition { topic: STATE_TOPIC.to_owned(), index: i32::MAX }),
+        node,
+        epoch: -1,
+    };
+    let mut reason = String::new();
+    for _ in 0..ATTEMPTS {
+        reason = match batcher
+            .send(&nowhere, Request::Markers { producer: 0, generation: 0, count: 1 }, None)
+            .await
+        {
+            Err(Failure::Refused { code, .. }) if is_missing(code) => return Ok(Ok(())),
+            Err(refusal @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => {
+                return Ok(Err(refusal.to_string()));
+            }
+            Err(Failure::NotSent(ClusterError::Unsupported(_))) => {
+                return Ok(Err("not supported".to_owned()));
+            }
+            Err(Failure::NotSent(error)) => return Err(error),
+            // A broker may close the connection instead of refusing, but also because it restarts.
+            other => other.map_or_else(|failure| failure.to_string(), |_| "an unexpected answer".to_owned()),
+        };
+        tokio::time::sleep(PAUSE).await;
+    }
+    Ok(Err(reason))
 }
 
 /// Returns the number of offsets that an empty transaction takes.
@@ -160,15 +185,16 @@ async fn measure(
             cluster.list_offset(scratch, At::Latest, false).await?.map_or(0, |end| end.offset),
         )
     };
-    let mut taken = 1;
-    for _ in 0..if only_ask { 0 } else { MEASUREMENTS } {
-        let before = end().await?;
-        coordinators.mark(&transactor, scratch).await?;
-        taken = end().await?.saturating_sub(before);
-        if taken == 1 {
-            break;
-        }
-        tokio::time::sleep(crate::backoff::Backoff::default().fail().saturating_mul(5)).await;
+    if only_ask {
+        return Ok(1);
+    }
+    let before = end().await?;
+    coordinators.mark(&transactor, scratch).await?;
+    let after = end().await?;
+    // Other mirrors may measure at the same time.
+    let (mut scan, mut taken) = (Scan::new(cluster, scratch, before..after), after.saturating_sub(before));
+    while let Some(batch) = scan.next().await.map_err(|stop| committed::failure(scratch, stop))? {
+        taken = taken.saturating_sub((batch.header.producer_id != transactor.producer_id()).into());
     }
     Ok(taken)
 }

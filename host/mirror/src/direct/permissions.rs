@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_wire::client::{ClientError, Connection};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use verbatim_wire::messages::describe_producers_request::TopicRequest;
@@ -13,8 +14,9 @@ use verbatim_wire::messages::{
 use super::STATE_TOPIC;
 use super::claims::Claims;
 use super::held::CLEANUP_POLICY;
+use super::means::FORBIDDEN;
 use crate::cluster::{ClusterError, Partition};
-use crate::requests::{self, text};
+use crate::requests::{self, Denied, text};
 
 /// An operation on a topic, as ACLs name it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,68 +50,76 @@ pub(crate) async fn denied(
     topic: &str,
     to_create: bool,
 ) -> Result<Vec<Operation>, ClusterError> {
-    let (cluster, name) = (&claims.cluster, TopicName(text(topic)));
-    let nowhere = Partition { topic: topic.to_owned(), index: i32::MAX };
-    let batch = Bytes::from(BatchBuilder::new(0).record(NewRecord::new(0, 0)).build().unwrap_or_default());
+    let (cluster, nowhere) = (&claims.cluster, Partition { topic: topic.to_owned(), index: i32::MAX });
     let connection =
         cluster.connect_to(cluster.brokers().await?.first().map_or(-1, |broker| broker.id)).await?;
-    let version = requests::produce_version(&connection).map_err(ClusterError::Unsupported)?;
-    let write = connection.send(version, &requests::produce([(&nowhere, batch)])).await.unwrap_or_default();
-    let asked = TopicRequest::default().with_name(name.clone()).with_partition_indexes(vec![nowhere.index]);
-    let read = cluster
-        .call_any(
-            "DescribeProducers",
-            0,
-            &DescribeProducersRequest::default().with_topics(vec![asked]),
-            |_| 0,
-        )
-        .await;
-    let asked = vec![DeleteRecordsPartition::default().with_partition_index(nowhere.index)];
-    let asked = DeleteRecordsTopic::default().with_name(name).with_partitions(asked);
-    let delete = cluster
-        .call_any("DeleteRecords", 0, &DeleteRecordsRequest::default().with_topics(vec![asked]), |_| 0)
-        .await;
-    let alter = requests::create_partitions(topic, 1).with_validate_only(true);
-    let alter = cluster.call_controller("CreatePartitions", 0, &alter, |_| 0).await;
-    let create = claims.create(vec![requests::topic(topic, 1, None, [])], true).await;
-    let change = claims.alter(topic, &[(CLEANUP_POLICY.to_owned(), None)], true).await;
-    let is_denied = |code: i16| code == ErrorCode::TopicAuthorizationFailed.number();
-    let found = [
-        (
-            Operation::Create,
-            to_create && create.iter().any(|one| one.as_ref().is_err_and(|denied| denied.is_unauthorized())),
-        ),
-        (
-            Operation::Read,
-            read.iter()
-                .flat_map(|one| &one.topics)
-                .flat_map(|one| &one.partitions)
-                .any(|one| is_denied(one.error_code)),
-        ),
-        (
-            Operation::Write,
-            write
-                .responses
-                .iter()
-                .flat_map(|one| &one.partition_responses)
-                .any(|one| is_denied(one.error_code)),
-        ),
-        (
-            Operation::DescribeConfigs,
-            claims.real_settings(topic).await.is_err_and(|error| error.is_unauthorized()),
-        ),
-        (
-            Operation::Delete,
-            delete
-                .iter()
-                .flat_map(|one| &one.topics)
-                .flat_map(|one| &one.partitions)
-                .any(|one| is_denied(one.error_code)),
-        ),
-        (Operation::Alter, alter.iter().flat_map(|one| &one.results).any(|one| is_denied(one.error_code))),
-        (Operation::AlterConfigs, change.is_err_and(|denied| denied.is_unauthorized())),
-    ];
-    Ok(found.into_iter().filter_map(|(operation, is_denied)| is_denied.then_some(operation)).collect())
+    let change = [(CLEANUP_POLICY.to_owned(), Some("delete".to_owned()))];
+    let (codes, created, described, changed) = tokio::join!(
+        codes(&connection, &nowhere),
+        claims.create(vec![requests::topic(topic, 1, None, [])], true),
+        claims.real_settings(topic),
+        claims.alter(topic, &change, true),
+    );
+    let mut denied = Vec::new();
+    let may_not_create = created.iter().any(|one| one.as_ref().is_err_and(Denied::is_unauthorized));
+    denied.extend((to_create && may_not_create).then_some(Operation::Create));
+    denied.extend(
+        codes.into_iter().filter(|(_, code)| FORBIDDEN.contains(code)).map(|(operation, _)| operation),
+    );
+    denied
+        .extend(described.is_err_and(|error| error.is_unauthorized()).then_some(Operation::DescribeConfigs));
+    denied.extend(
+        changed.is_err_and(|denied| !matches!(denied, Denied::Passing(_))).then_some(Operation::AlterConfigs),
+    );
+    Ok(denied)
+}
+
+/// Returns the error codes of requests about a partition that does not exist.
+async fn codes(connection: &Connection, nowhere: &Partition) -> [(Operation, i16); 4] {
+    let (name, unsupported) = (TopicName(text(&nowhere.topic)), ErrorCode::UnsupportedVersion.number());
+    let batch = Bytes::from(BatchBuilder::new(0).record(NewRecord::new(0, 0)).build().unwrap_or_default());
+    let write = requests::produce([(nowhere, batch)]);
+    let read = TopicRequest::default().with_name(name.clone()).with_partition_indexes(vec![nowhere.index]);
+    let read = DescribeProducersRequest::default().with_topics(vec![read]);
+    let delete = vec![DeleteRecordsPartition::default().with_partition_index(nowhere.index)];
+    let delete = DeleteRecordsRequest::default()
+        .with_topics(vec![DeleteRecordsTopic::default().with_name(name).with_partitions(delete)]);
+    let alter = requests::create_partitions(&nowhere.topic, 1).with_validate_only(true);
+    let (read, write, delete, alter) = tokio::join!(
+        connection.call(&read),
+        async { connection.send(requests::produce_version(connection)?, &write).await },
+        connection.call(&delete),
+        connection.call(&alter),
+    );
+    let read = read
+        .iter()
+        .flat_map(|one| &one.topics)
+        .flat_map(|one| &one.partitions)
+        .map(|one| one.error_code)
+        .next();
+    let write = write
+        .iter()
+        .flat_map(|one| &one.responses)
+        .flat_map(|one| &one.partition_responses)
+        .map(|one| one.error_code)
+        .next();
+    let deleted = delete
+        .iter()
+        .flat_map(|one| &one.topics)
+        .flat_map(|one| &one.partitions)
+        .map(|one| one.error_code)
+        .next();
+    let lacks_delete = matches!(delete, Err(ClientError::NoVersion { .. }));
+    let alter = alter.iter().flat_map(|one| &one.results).map(|one| one.error_code).next();
+    let only_denial = |code: Option<i16>| {
+        code.filter(|code| *code == ErrorCode::TopicAuthorizationFailed.number()).unwrap_or(0)
+    };
+    [
+        (Operation::Read, only_denial(read)),
+        (Operation::Write, only_denial(write)),
+        (Operation::Delete, if lacks_delete { unsupported } else { deleted.unwrap_or(0) }),
+        (Operation::Alter, only_denial(alter)),
+    ]
 }
 
 /// Returns true if this user may not join the group of the mirrors.

@@ -95,6 +95,7 @@ impl Promoter {
                 };
                 let role = match claims.store.get::<Promotion>(claim, None)? {
                     None => Role::Copy(copy),
+                    Some(Promotion { ends: None, .. }) => Role::Copy(copy),
                     Some(Promotion { is_complete: false, .. }) => Role::Promoting,
                     Some(_) => Role::Promoted,
                 };

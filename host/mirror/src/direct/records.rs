@@ -40,6 +40,7 @@ pub(crate) struct Settings {
 
 /// The progress of a partition. Written by the mirror that owns it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Checkpoint {
     /// The producer ids of records and of markers.
     pub(crate) producer: i64,
@@ -53,12 +54,16 @@ pub(crate) struct Checkpoint {
     /// The offset up to which the copy is known to be right, and the producer's next sequence number there.
     pub(crate) end: i64,
     pub(crate) sequence: i32,
-    /// True once the copy has reached the source's log start offset. From then on, it must not miss a record.
+    /// True once the source has been read at the end of the copy. From then on, the copy must not miss a record.
     pub(crate) has_begun: bool,
     /// The offsets of the first and the last record of the source below `end`, and that of the last filler with a key.
     pub(crate) first_record: Option<i64>,
     pub(crate) last_record: Option<i64>,
     pub(crate) last_filler: Option<i64>,
+    /// The largest timestamp of the batch with which the active segment begins, unless the segment's size has begun another.
+    pub(crate) segment_ms: Option<i64>,
+    /// A difference from the source that does not stop the copy.
+    pub(crate) difference: Option<String>,
     /// The highest log start offset that the source has had.
     pub(crate) source_start: i64,
     /// A leader epoch of the source, and an offset at or below `end` that this epoch has reached.
@@ -119,5 +124,34 @@ mod text {
 
     pub(super) fn deserialize<'a, D: Deserializer<'a>>(deserializer: D) -> Result<Uuid, D::Error> {
         Uuid::parse_str(&String::deserialize(deserializer)?).map_err(de::Error::custom)
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    fn is_kept<T: Serialize + DeserializeOwned>(stored: &str) {
+        let read = serde_json::to_value(serde_json::from_str::<T>(stored).unwrap()).unwrap();
+        for (name, value) in serde_json::from_str::<serde_json::Map<_, _>>(stored).unwrap() {
+            assert_eq!(read.get(&name), Some(&value), "{name}");
+        }
+    }
+
+    #[test]
+    fn the_records_of_version_1_are_read_whole() {
+        let id = "00000000-0000-0000-0000-000000000001";
+        is_kept::<Claim>(&format!(
+            r#"{{"topic":"a","copy_id":"{id}","topic_id":"{id}","source_topic_id":"{id}"}}"#
+        ));
+        is_kept::<Settings>(r#"{"overrides":{"retention.ms":"5"},"defaults":{"segment.ms":"6"}}"#);
+        is_kept::<Fillers>(r#"{"stage":"cleaning"}"#);
+        is_kept::<Promotion>(r#"{"ends":[1,2],"is_complete":true}"#);
+        is_kept::<Checkpoint>(
+            r#"{"producer":1,"marker_producer":2,"generation":3,"is_open":true,"transactional_ids":4,"end":9,"sequence":5,
+            "has_begun":true,"first_record":1,"last_record":8,"last_filler":7,"segment_ms":6,"difference":"a","source_start":1,
+            "source_epoch":[2,9],"source_end":10,"source_seen_ms":11,"spoiled":"b"}"#,
+        );
     }
 }

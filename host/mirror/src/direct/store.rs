@@ -20,8 +20,7 @@ use verbatim_wire::messages::ProduceResponse;
 use super::STATE_TOPIC;
 use super::records::{Claim, Record};
 use crate::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition, PartitionInfo};
-use crate::committed::Scan;
-use crate::fetch::Stop;
+use crate::committed::{self, Scan};
 use crate::inventory::now_ms;
 use crate::requests::{self, NOT_ANSWERED};
 
@@ -107,7 +106,7 @@ impl Store {
         let is_new = id != position.0 || end < position.1;
         let mut scan = Scan::new(cluster, &partition, if is_new { 0 } else { position.1 }..end);
         let mut read = BTreeMap::new();
-        while let Some(batch) = scan.next().await.map_err(unreadable)? {
+        while let Some(batch) = scan.next().await.map_err(|stop| committed::failure(&partition, stop))? {
             for record in batch.records().map_err(damaged)? {
                 let record = record.map_err(damaged)?;
                 let key = String::from_utf8_lossy(record.key().unwrap_or_default()).into_owned();
@@ -292,13 +291,6 @@ fn encode(record: &impl Serialize) -> Result<Vec<u8>, ClusterError> {
 
 fn damaged(reason: impl std::fmt::Display) -> ClusterError {
     ClusterError::Contradictory(format!("topic {STATE_TOPIC}: {reason}"))
-}
-
-fn unreadable(stop: Stop) -> ClusterError {
-    match stop {
-        Stop::Failed(error) => error,
-        stop => unavailable(format!("it has changed while it was read: {stop:?}")),
-    }
 }
 
 fn unavailable(last: String) -> ClusterError {

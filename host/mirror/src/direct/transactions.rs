@@ -51,6 +51,12 @@ pub(crate) struct Transactor {
     epoch: i16,
 }
 
+impl Transactor {
+    pub(crate) const fn producer_id(&self) -> i64 {
+        self.producer.0
+    }
+}
+
 impl Coordinators {
     pub(crate) fn new(cluster: Cluster) -> Self {
         Self { cluster, connections: Mutex::default(), turn: AtomicUsize::new(0) }

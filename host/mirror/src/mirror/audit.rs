@@ -34,6 +34,8 @@ pub(super) struct Audited {
     pub(super) first_record: Option<i64>,
     pub(super) last_record: Option<i64>,
     pub(super) last_filler: Option<i64>,
+    /// The largest timestamp of the first batch.
+    pub(super) first_ms: Option<i64>,
     /// The sequence number after the last batch.
     pub(super) sequence: Option<i32>,
 }
@@ -101,6 +103,7 @@ impl Audit<'_> {
     }
 
     fn check_batch(&self, Batch { header, .. }: &Batch, found: &mut Audited) -> Option<String> {
+        found.first_ms.get_or_insert(header.max_timestamp);
         if header.attributes.is_control() {
             return None;
         } else if self.producer.is_some_and(|producer| producer != header.producer_id) {

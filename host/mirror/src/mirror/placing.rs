@@ -14,7 +14,7 @@ mod writer;
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use verbatim_client::membership::Interest;
 
@@ -39,6 +39,10 @@ pub(super) struct Memory {
     bytes_max: Option<usize>,
     /// True if the target has refused the sequence number that the last alignment found.
     doubts_sequence: bool,
+    /// The time since which the partition waits for the target's cleaner.
+    rolled_at: Option<Instant>,
+    /// The first and the last time at which other partitions were seen to begin segments without a pause.
+    rolls_seen: Option<(Instant, Instant)>,
 }
 
 /// The reason why a session ends.
@@ -87,6 +91,24 @@ pub(super) async fn attempt(
         }
         tries.again = true;
     }
+}
+
+/// Describes a source whose records from the end of the copy to its high watermark cannot be copied yet.
+fn open_transaction(end: i64, high_watermark: i64) -> Option<String> {
+    (high_watermark > end).then(|| {
+        format!("the source has an open transaction at offset {end}, so the records up to offset {high_watermark} are not copied yet")
+    })
+}
+
+/// Shows a difference that does not stop the copy, or that there is none.
+fn show_difference(Task { topic, partition, links, cell, .. }: &Task, difference: Option<String>) {
+    if topic.leave_out(partition, difference.clone()) {
+        links.board.forget_notes(&topic.name, &format!("partition {}: the ", partition.index));
+        difference
+            .iter()
+            .for_each(|text| links.board.note(&topic.name, format!("partition {}: {text}", partition.index)));
+    }
+    cell.differs(difference);
 }
 
 /// Describes a copy in which a record cannot get its offset.

@@ -21,6 +21,7 @@ use super::topic::Topic;
 use super::trouble::{Halt, Pass, Side, Trouble};
 use super::{left_out, lineage};
 use crate::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
+use crate::direct::permissions::Operation;
 use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
 use crate::settings;
 use direct::Allowed;
@@ -75,7 +76,7 @@ async fn compare(config: &MirrorConfig) -> Result<(Plan, Inventory, Option<Mirro
     );
     let first = names.first().map(|name| config.rename.target_name(name));
     let cluster = admin.defaults(first.as_deref()).await.map_err(MirrorError::Target)?;
-    let allowed = match admin.direct() {
+    let allowed = match admin.direct().filter(|direct| direct.config.probes) {
         Some(direct) => Some(Allowed::probe(direct).await),
         None => None,
     };
@@ -176,8 +177,7 @@ impl Planner<'_> {
         source: Option<Result<TopicSettings, ClusterError>>,
         planned: &mut PlannedTopic,
     ) -> Result<(), Trouble> {
-        let direct = self.admin.direct().zip(self.allowed.as_ref()).filter(|_| source.is_some());
-        let denied = match direct {
+        let denied = match self.admin.direct().zip(self.allowed.as_ref()).filter(|_| source.is_some()) {
             Some((direct, allowed)) => {
                 allowed.as_ref().map_err(Clone::clone)?.check_topic(direct, planned).await?
             }
@@ -209,17 +209,8 @@ impl Planner<'_> {
         self.config.check_destination(self.cluster.as_ref())?;
         partitions::check_readable(self.source, planned).await?;
         topic.learn(&source);
-        let mut is_claimed = true;
-        if let Some((direct, Ok(allowed))) = direct {
-            if let Some(found) = &found {
-                is_claimed = direct.claim(topic, (found, count(info)), true).await?.is_none();
-            }
-            allowed
-                .check_gaps((self.source, direct), planned, (settings::is_compacted(&source), &denied))
-                .await?;
-        } else {
-            partitions::check_epochs(self.source, planned, settings::is_copy(&source)).await?;
-        }
+        let is_claimed =
+            self.check_records((topic, &source), (info, found.as_ref()), planned, &denied).await?;
         let starts = partitions::starts(self.source, planned).await?;
         let source =
             settings::Topic { settings: &source, replicas: self.source.replication_factor(&info.name) };
@@ -238,9 +229,37 @@ impl Planner<'_> {
         };
         let mut ours = settings::Topic::copy(&copy, self.cluster.as_ref());
         ours.replicas = replicas.or(ours.replicas);
-        self.settings(planned, source, ours);
+        self.settings(planned, source, ours, &denied).await;
         self.records(planned, &copy, starts);
         Ok(())
+    }
+
+    /// Checks that the records of a topic can be copied. Returns false if an ordinary topic would become the copy.
+    async fn check_records(
+        &self,
+        (topic, source): (&Topic, &TopicSettings),
+        (info, found): (&TopicInfo, Option<&TopicInfo>),
+        planned: &mut PlannedTopic,
+        denied: &[Operation],
+    ) -> Result<bool, Trouble> {
+        let Some(direct) = self.admin.direct() else {
+            return partitions::check_epochs(self.source, planned, settings::is_copy(source))
+                .await
+                .map(|()| true);
+        };
+        let is_claimed = match found {
+            Some(found) => direct.claim(topic, (found, count(info)), true).await?.is_none(),
+            None => true,
+        };
+        if let Some(Ok(allowed)) = &self.allowed {
+            direct::check_spoiled(direct, planned)
+                .filter(|_| found.is_some() && is_claimed)
+                .map_or(Ok(()), Err)?;
+            allowed
+                .check_gaps((self.source, direct), planned, (settings::is_compacted(source), denied))
+                .await?;
+        }
+        Ok(is_claimed)
     }
 
     /// Returns the settings and the number of replicas that a new copy would have.
@@ -296,29 +315,29 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn settings(
+    async fn settings(
         &mut self,
         planned: &mut PlannedTopic,
         source: settings::Topic<'_>,
         copy: settings::Topic<'_>,
+        denied: &[Operation],
     ) {
         let cluster = self.admin.defaults_of(copy.settings, self.cluster.as_ref());
         let compared = settings::compare(source, copy, self.config.destination(cluster));
         let mut items = compared.differences;
         for change @ (name, value) in &compared.changes {
-            // The host lists every property that it has. Others would have to be keys of a module.
-            if !copy.settings.all.is_empty()
-                && !copy.settings.all.contains_key(name)
-                && !settings::shapes_records(name)
-            {
-                items.push(settings::refused(
-                    change,
-                    if self.allowed.is_some() {
-                        "it does not have this setting"
-                    } else {
-                        "a host does not have this setting"
-                    },
-                ));
+            // The target lists every property that it has. Others would have to be keys of a module.
+            let is_unknown = !copy.settings.all.is_empty() && !copy.settings.all.contains_key(name);
+            let refusal = match self.admin.direct() {
+                Some(direct) if self.allowed.is_some() => {
+                    direct::refusal(direct, planned, change, denied).await
+                }
+                Some(_) => None,
+                None => (is_unknown && !settings::shapes_records(name))
+                    .then(|| "a host does not have this setting".to_owned()),
+            };
+            if let Some(reason) = refusal {
+                items.push(settings::refused(change, &reason));
             } else {
                 items.push(settings::pending(change, source.settings, copy.settings, State::Planned));
                 planned.settings.insert(name.clone(), value.clone());

@@ -24,12 +24,19 @@ pub(super) struct Survey {
     /// An offset at which the next write would begin a segment at the target if `segment.ms` is 1: the first one after the
     /// cleaned part if there is any, otherwise the last one.
     pub(super) roll: Option<i64>,
+    has_records: bool,
+    /// No segment begins with a later timestamp.
     max_timestamp: Option<i64>,
 }
 
 impl Survey {
     pub(super) fn new(start: i64) -> Self {
         Self { end: start, records_end: start, ..Self::default() }
+    }
+
+    /// Considers that the copy's active segment begins with this timestamp.
+    pub(super) fn after(self, segment_ms: Option<i64>) -> Self {
+        Self { max_timestamp: segment_ms, ..self }
     }
 
     pub(super) fn add(&mut self, batch: &Batch) {
@@ -44,7 +51,7 @@ impl Survey {
         let is_later = !has_records
             || header.base_offset > self.end
             || self.max_timestamp.is_some_and(|before| header.max_timestamp > before.saturating_add(1));
-        if is_later && !self.has_roll() && self.records_end == self.end && self.max_timestamp.is_some() {
+        if is_later && !self.has_roll() && self.records_end == self.end && self.has_records {
             self.roll = Some(self.end);
         }
         if has_records {
@@ -53,6 +60,7 @@ impl Survey {
             self.gaps.count = self.gaps.count.saturating_add(inner);
             self.gaps.offsets = self.gaps.offsets.saturating_add(removed);
             self.max_timestamp = self.max_timestamp.max(Some(header.max_timestamp));
+            self.has_records = true;
         }
         // A gap ends only with the next record.
         let ends_gap = self.cleaned.is_some_and(|(cleaned, _)| cleaned > self.records_end);

@@ -35,8 +35,8 @@ pub(super) struct Topic {
     is_copy: AtomicBool,
     /// Locked by the partition that temporarily changes settings of the copy.
     pub(super) changing: Mutex<()>,
-    /// The last known state of a direct copy.
-    held: std::sync::Mutex<Option<Arc<Held>>>,
+    /// The last known state of a direct copy, and the time at which its settings were last held, unless they are in doubt.
+    held: std::sync::Mutex<(Option<Arc<Held>>, Option<Instant>)>,
     /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
     tombstones_ms: AtomicI64,
     end: watch::Sender<Option<End>>,
@@ -105,11 +105,19 @@ impl Topic {
     }
 
     pub(super) fn held(&self) -> Option<Arc<Held>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.held.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
     }
 
     pub(super) fn hold(&self, held: Arc<Held>) {
-        *self.held.lock().unwrap_or_else(PoisonError::into_inner) = Some(held);
+        *self.held.lock().unwrap_or_else(PoisonError::into_inner) = (Some(held), Some(Instant::now()));
+    }
+
+    pub(super) fn doubt_held(&self) {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner).1 = None;
+    }
+
+    pub(super) fn was_held_within(&self, age: Duration) -> bool {
+        self.held.lock().unwrap_or_else(PoisonError::into_inner).1.is_some_and(|at| at.elapsed() < age)
     }
 
     /// Returns true if this id belongs to another topic. An upgrade of the source gives a topic its first id.

@@ -11,14 +11,14 @@ pub(in super::super) struct StateFilter {
 }
 
 impl StateFilter {
-    /// Returns true if the state is worth reporting. It is not if it was reported last, if the partition is aligning, or
+    /// Returns true if the state is worth reporting. It is not if it was reported last, if the partition is aligning without a reason, or
     /// if copying continues after the partition had caught up, which happens all the time on a live topic. Problems
     /// are reported by their own events, once for all partitions.
     pub(in super::super) fn is_notable(&mut self, status: &PartitionStatus) -> bool {
         let partition = (status.topic.clone(), status.partition);
         let reported = self.reported.get(&partition).copied();
         let continues = status.state == State::Mirroring && reported == Some(State::CaughtUp);
-        let is_routine = status.state == State::Aligning || continues;
+        let is_routine = (status.state == State::Aligning && status.reason.is_none()) || continues;
         if is_routine || status.state.is_problem() || reported == Some(status.state) {
             return false;
         }

@@ -77,7 +77,9 @@ pub(super) async fn compare(
         );
     }
     let (mut exact, mut direct) = (config.clone(), config.clone());
-    direct.target_config.set_direct(DirectConfig::default());
+    let mut comparing = DirectConfig::default();
+    comparing.probes = false;
+    direct.target_config.set_direct(comparing);
     let mut sources = BTreeMap::new();
     for (copy, selected) in topics.iter().filter(|(_, selected)| selected.is_copy()) {
         let source = listed.iter().find(|topic| config.rename.target_name(&topic.name) == **copy);

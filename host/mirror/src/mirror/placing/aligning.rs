@@ -70,8 +70,8 @@ pub(super) async fn align(
         checkpoint = Checkpoint { end: start, last_record, source_epoch: None, ..checkpoint };
     }
     let compared = Instant::now();
-    let (source, epoch_before) = check_source(task, &checkpoint, end, again).await?;
-    checkpoint.source_end = offset(Side::Source, &task.links.source, &task.partition, At::Latest).await?;
+    checkpoint.source_end = high_watermark(task, end, again).await?;
+    let (source, epoch_before) = check_source(task, &checkpoint, end).await?;
     check_records((task, direct), lease, (&held, &mut checkpoint), (start..end, source)).await?;
     checkpoint.source_epoch = epoch_before.map(|epoch| (epoch, end));
     if std::mem::take(&mut memory.doubts_sequence) {
@@ -155,16 +155,29 @@ async fn settled_end(task: &Task, direct: &Direct, led: &Led) -> Result<i64, Tro
     }
 }
 
+/// Returns the source's high watermark, unless it is below the end of the copy for a moment. Before Kafka 2.2, a new leader
+/// reports such a one.
+async fn high_watermark(task: &Task, end: i64, again: bool) -> Result<i64, Trouble> {
+    let (source, epoch) = (&task.links.source, task.source_leader(again).await?.leader_epoch);
+    let high_watermark = offset(Side::Source, source, &task.partition, At::Latest).await?;
+    if high_watermark < end && source.epoch_end(&task.partition, epoch).await.is_ok_and(|log| log.end >= end)
+    {
+        return Err(Trouble::Pass(
+            "source: the leader has not confirmed the copied records yet".to_owned().into(),
+        ));
+    }
+    Ok(high_watermark)
+}
+
 /// Checks by its id and its leader epochs that the source still has what was copied. Returns its state, and its leader epoch
 /// just below `end`.
 async fn check_source(
     task: &Task,
     checkpoint: &Checkpoint,
     end: i64,
-    again: bool,
 ) -> Result<(SourcePosition, Option<i32>), Trouble> {
     let (source, partition) = (&task.links.source, &task.partition);
-    let info = task.source_leader(again).await?;
+    let info = task.source_leader(false).await?;
     let known = checkpoint.source_epoch.map(|(epoch, _)| epoch);
     // The history comes first. A later truncation then shows when the source is read under this leader epoch.
     let (epoch, entries) = match end > 0 && info.leader_epoch >= 0 {
@@ -243,6 +256,7 @@ async fn check_records(
     checkpoint.sequence = found.sequence.unwrap_or(checkpoint.sequence);
     checkpoint.first_record = checkpoint.first_record.or(found.first_record);
     checkpoint.last_record = found.last_record.or(checkpoint.last_record);
+    checkpoint.segment_ms = checkpoint.segment_ms.or(found.first_ms);
     checkpoint.last_filler = found.last_filler.or(checkpoint.last_filler);
     Ok(())
 }

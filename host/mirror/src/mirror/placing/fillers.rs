@@ -12,7 +12,7 @@ use verbatim_wire::messages::{FetchRequest, MetadataRequest, TopicName};
 
 use super::Break;
 use super::shape::Step;
-use super::writer::Writer;
+use super::writer::{Writer, now};
 use crate::committed::{self, Batch, Scan};
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
@@ -24,11 +24,11 @@ use crate::requests::text;
 /// The time within which the brokers apply a setting, and other mirrors learn of a stage.
 const SETTLING: Duration = Duration::from_millis(1_500);
 /// The time for which a partition waits while another one begins a segment, and its pause between two checks.
-const ROLLING_MAX: Duration = Duration::from_secs(10);
+const ROLLING_MAX: Duration = Duration::from_secs(30);
 const ROLLING_PAUSE: Duration = Duration::from_millis(100);
-/// The time after which the copy continues although its fillers remain, and the pause between two checks.
+/// The times after which the copy continues although its fillers remain, and after which it begins another segment.
 const CLEANING_MAX: Duration = Duration::from_secs(120);
-const CLEANING_PAUSE: Duration = Duration::from_secs(1);
+const ROLL_AGAIN: Duration = Duration::from_secs(300);
 /// The first version of Fetch that followers answer to consumers (KIP-392).
 const FETCH_FROM: i16 = 11;
 /// The first version of Metadata that can forbid the creation of topics.
@@ -37,12 +37,8 @@ const METADATA_FROM: i16 = 4;
 impl Writer<'_> {
     /// Enters a stage, and gives the topic its settings.
     pub(super) async fn enter(&mut self, fillers: Option<Fillers>) -> Result<(), Break> {
-        let reason = match fillers {
-            Some(Fillers::Writing) => "filling the gaps of a compacted topic",
-            _ => "waiting until the destination's cleaner has removed the fillers in the gaps",
-        };
-        if fillers.is_some() {
-            self.task.cell.enter(State::Aligning, Some(reason.to_owned()));
+        if fillers == Some(Fillers::Writing) {
+            self.task.cell.enter(State::Aligning, Some("filling the gaps of a compacted topic".to_owned()));
         }
         if fillers != self.fillers {
             self.set_fillers(fillers).await?;
@@ -53,37 +49,53 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes the beginning of a step into a new segment, and waits for the cleaner.
+    /// Returns true if the next write after the fillers must begin a segment.
+    pub(super) fn needs_roll(&mut self) -> bool {
+        self.fillers.is_some() && self.cleaning_time().is_none_or(|time| time >= ROLL_AGAIN)
+    }
+
+    /// Returns true if nothing is written because the cleaner is about to run.
+    pub(super) fn waits_for_cleaner(&mut self) -> bool {
+        self.cleaning_time().is_some_and(|time| time < CLEANING_MAX)
+    }
+
+    fn cleaning_time(&mut self) -> Option<Duration> {
+        let is_cleaning = self.fillers == Some(Fillers::Cleaning);
+        is_cleaning.then(|| self.memory.rolled_at.get_or_insert_with(Instant::now).elapsed())
+    }
+
+    /// Writes the beginning of a step into a new segment.
     pub(super) async fn roll(&mut self, step: &Step) -> Result<(), Break> {
-        self.save().await?;
         self.enter(Some(Fillers::Rolling)).await?;
         sleep(SETTLING).await;
         // Another mirror may have restored the setting at the same time.
         self.direct.hold(&self.task.topic).await?;
+        self.at.segment_ms = None;
         let written = match step {
             Step::Gap(_) => self.fill(self.at.end.saturating_add(1)).await,
             Step::Append(append) => self.append(append).await,
         };
-        self.enter(Some(Fillers::Cleaning)).await?;
-        written?;
-        let begun = Instant::now();
-        sleep(SETTLING).await;
-        while !self.check_cleaned().await? && begun.elapsed() < CLEANING_MAX {
-            sleep(CLEANING_PAUSE).await;
-            self.ready().await?;
+        self.memory.rolled_at = Some(Instant::now());
+        if written.is_err() {
+            self.at.segment_ms = Some(now());
+            self.set_fillers(Some(Fillers::Writing)).await?;
+            self.direct.hold(&self.task.topic).await?;
+            return written;
         }
-        Ok(())
+        self.enter(Some(Fillers::Cleaning)).await
     }
 
     /// Waits while another partition begins a segment. Each write would begin one here as well.
-    pub(super) async fn wait_for_rolls(&self) -> Result<(), Break> {
-        let (begun, mut last_seen) = (Instant::now(), None);
+    pub(super) async fn wait_for_rolls(&mut self) -> Result<(), Break> {
         loop {
             let stages = self.direct.claims.store.all::<Fillers>(&self.held.claim).map_err(of_target)?;
-            if stages.values().any(|stage| *stage == Fillers::Rolling) {
-                last_seen = Some(Instant::now());
-            }
-            if last_seen.is_none_or(|seen| seen.elapsed() >= SETTLING) || begun.elapsed() >= ROLLING_MAX {
+            let (is_rolling, now) = (stages.values().any(|stage| *stage == Fillers::Rolling), Instant::now());
+            let seen = &mut self.memory.rolls_seen;
+            *seen = match *seen {
+                _ if is_rolling => Some((seen.map_or(now, |(first, _)| first), now)),
+                seen => seen.filter(|(_, last)| last.elapsed() < SETTLING),
+            };
+            if seen.is_none_or(|(first, _)| first.elapsed() >= ROLLING_MAX) {
                 return Ok(());
             }
             sleep(ROLLING_PAUSE).await;
@@ -91,19 +103,24 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns true, and ends the stages, if no replica has a filler.
-    pub(super) async fn check_cleaned(&mut self) -> Result<bool, Break> {
+    /// Ends the stages if no replica has a filler.
+    pub(super) async fn check_cleaned(&mut self) -> Result<(), Break> {
         while let Some(last) = self.at.last_filler.filter(|last| *last >= self.start) {
             for node in self.replicas().await? {
-                if !self.is_cleaned_at(node, last).await? {
-                    return Ok(false);
+                let asked = self.task.stop.run_until_cancelled(self.is_cleaned_at(node, last)).await;
+                if !asked.ok_or(Break::Done)?? {
+                    let reason = format!(
+                        "waiting until broker {node} of the destination has cleaned the fillers in the gaps"
+                    );
+                    self.task.cell.enter(State::Aligning, Some(reason));
+                    return Ok(());
                 }
             }
             // The cleaner works in order, but keeps a filler whose record the source had replaced before it was copied.
             self.at.last_filler = self.find_filler(last).await?;
         }
-        self.enter(None).await?;
-        Ok(true)
+        self.memory.rolled_at = None;
+        self.enter(None).await
     }
 
     async fn replicas(&self) -> Result<Vec<i32>, Trouble> {
@@ -139,13 +156,11 @@ impl Writer<'_> {
         let request = FetchRequest::default()
             .with_max_bytes(1)
             .with_topics(vec![topic.with_partitions(vec![partition])]);
-        let answer = self
-            .task
-            .links
-            .target
-            .call_broker(node, "Fetch", FETCH_FROM, &request, |_| 0)
-            .await
-            .map_err(of_target)?;
+        let answer =
+            match self.task.links.target.call_broker(node, "Fetch", FETCH_FROM, &request, |_| 0).await {
+                Err(error) if error.is_temporary() => return Ok(false),
+                answer => answer.map_err(of_target)?,
+            };
         let mut partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
         let records =
             partitions.find(|one| one.error_code == 0).and_then(|one| one.records).unwrap_or_default();

@@ -11,7 +11,7 @@ use verbatim_wire::exact_producer::SourcePosition;
 use super::aligning::Aligned;
 use super::shape::{Limits, Shaper, Step};
 use super::writer::Writer;
-use super::{Break, Memory};
+use super::{Break, Memory, open_transaction, show_difference};
 use crate::committed::{self, Batch};
 use crate::direct::records::Fillers;
 use crate::fetch::{FetchOnce, Followed, Leader, Piece, Place, Stop};
@@ -71,7 +71,7 @@ impl<'a> Session<'a> {
     async fn copy(&mut self, compared: Instant) -> Result<Infallible, Break> {
         let (task, writer) = (self.task, &mut self.writer);
         writer.seen(self.source.start, self.source.end);
-        writer.at.has_begun |= writer.at.end >= self.source.start && writer.fillers.is_none();
+        writer.at.has_begun |= self.source.start == 0;
         writer.save().await?;
         writer.confirm().await?;
         writer.reach(self.source.start).await?;
@@ -100,6 +100,7 @@ impl<'a> Session<'a> {
             if self.tries.tombstones.is_due() {
                 return Err(Break::Again);
             }
+            let waits = self.writer.waits_for_cleaner();
             tokio::select! {
                 biased;
                 () = task.stop.cancelled() => return Err(Break::Done),
@@ -107,7 +108,7 @@ impl<'a> Session<'a> {
                     self.beat().await?;
                     due = self.next_beat();
                 }
-                piece = followed.next() => {
+                piece = followed.next(), if !waits => {
                     let piece = self.check(piece).await?;
                     Box::pin(self.take(piece, &mut followed)).await?;
                 }
@@ -126,10 +127,11 @@ impl<'a> Session<'a> {
         let (task, writer) = (self.task, &mut self.writer);
         writer.ready().await?;
         let start = writer.confirm().await?;
-        let difference = writer.follow_start(start, self.source.start).await?;
-        self.differs(difference);
-        let writer = &mut self.writer;
-        if writer.fillers.is_some() && writer.at.end >= self.source.end {
+        writer.at.difference = writer.follow_start(start, self.source.start).await?;
+        show_difference(task, writer.at.difference.clone());
+        if writer.fillers == Some(Fillers::Cleaning)
+            || (writer.fillers.is_some() && writer.at.end >= self.source.end)
+        {
             writer.enter(Some(Fillers::Cleaning)).await?;
             writer.check_cleaned().await?;
         }
@@ -140,25 +142,12 @@ impl<'a> Session<'a> {
         writer.save_if_due().await
     }
 
-    fn differs(&self, difference: Option<String>) {
-        let Task { topic, partition, links, cell, .. } = self.task;
-        if topic.leave_out(partition, difference.clone()) {
-            let beginning = format!("partition {}: the ", partition.index);
-            links.board.forget_notes(&topic.name, &beginning);
-            difference.iter().for_each(|text| {
-                links.board.note(&topic.name, format!("partition {}: {text}", partition.index))
-            });
-        }
-        cell.differs(difference);
-    }
-
     async fn complete(&mut self) -> Result<Infallible, Break> {
         self.beat().await?;
-        let (end, high_watermark) = (self.writer.at.end, self.writer.at.source_end);
-        if end >= self.source.end && high_watermark > end {
-            self.differs(Some(format!(
-                "the source has an open transaction at offset {end}, so the records up to offset {high_watermark} are not copied yet"
-            )));
+        let at = &mut self.writer.at;
+        at.has_begun = true;
+        if let Some(open) = open_transaction(at.end, at.source_end).filter(|_| at.end >= self.source.end) {
+            show_difference(self.task, Some(open));
         }
         self.task.cell.complete();
         Err(Break::Done)
@@ -181,6 +170,7 @@ impl<'a> Session<'a> {
         self.tries.damaged = 0;
         self.writer.seen(log_start, high_watermark);
         self.task.cell.source(self.source);
+        self.writer.begin().await?;
         Ok(piece)
     }
 
@@ -254,7 +244,8 @@ impl<'a> Session<'a> {
 
     /// Reads ahead to the end of the compacted part of the source, and chooses the means for its gaps.
     async fn survey(&mut self, followed: &mut Followed) -> Result<(), Break> {
-        let (mut survey, end) = (Survey::new(self.writer.at.end), self.source.end);
+        let (mut survey, end) =
+            (Survey::new(self.writer.at.end).after(self.writer.at.segment_ms), self.source.end);
         followed.resume(self.place, self.source.epoch);
         while survey.end < end && (survey.bytes_since < SURVEY_BYTES || !survey.has_roll()) {
             let piece = self.task.stop.run_until_cancelled(followed.next()).await.ok_or(Break::Done)?;
@@ -288,9 +279,10 @@ impl<'a> Session<'a> {
             };
             if matches!(&step, Step::Append(append) if append.last_filler.is_some()) {
                 writer.enter(Some(Fillers::Writing)).await?;
-            } else if is_after_fillers && writer.fillers.is_some() {
+            } else if is_after_fillers && writer.needs_roll() {
                 Box::pin(writer.roll(&step)).await?;
-                continue;
+                // Other partitions need the memory of this answer while the cleaner runs.
+                return Err(Break::Again);
             } else if is_after_fillers && is_compacted {
                 writer.wait_for_rolls().await?;
             }

@@ -250,8 +250,8 @@ impl Append {
     }
 
     /// Returns empty records for up to this number of offsets before the start of a log. They have an empty key, which a
-    /// compacted topic requires, and the current time, so that the broker keeps the state of their producer.
-    pub(super) fn before_start(offsets: u64, bytes_max: usize, now_ms: i64) -> Result<Self, String> {
+    /// compacted topic requires.
+    pub(super) fn before_start(offsets: u64, bytes_max: usize, timestamp: i64) -> Result<Self, String> {
         static FULL: OnceLock<Result<Append, String>> = OnceLock::new();
         let build = |count| {
             let (model, mut merged) = (encoded(NewRecord::new(0, 0).key(b""))?, Merged::new(0));
@@ -269,7 +269,7 @@ impl Append {
         } else {
             FULL.get_or_init(|| build(START_FILLERS)).clone()
         };
-        Ok(Self { base_timestamp: now_ms, max_timestamp: now_ms, ..fillers? })
+        Ok(Self { base_timestamp: timestamp, max_timestamp: timestamp, ..fillers? })
     }
 
     /// Returns the bytes of the batch.

@@ -6,8 +6,8 @@ use tokio::time::timeout;
 use verbatim_client::membership::{Interest, Lease, Ownership};
 use verbatim_wire::exact_producer::SourcePosition;
 
-use super::spoiled;
 use super::writer::check_not_promoted;
+use super::{open_transaction, show_difference, spoiled};
 use crate::cluster::Partition;
 use crate::direct::WRITE_LEASE;
 use crate::direct::batcher::{Batcher, Led, Request};
@@ -61,11 +61,12 @@ async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, Tro
     let (store, index) = (&direct.claims.store, Some(task.copy.index));
     let Some(held) = task.topic.held().filter(|_| store.is_newer_than(WRITE_LEASE)) else { return Ok(None) };
     check_not_promoted(store, &held.claim)?;
-    let checkpoint: Checkpoint = store.get(&held.claim, index).map_err(of_target)?.unwrap_or_default();
+    let Some(checkpoint) = store.get::<Checkpoint>(&held.claim, index).map_err(of_target)? else {
+        return Ok(None);
+    };
     if let Some(reason) = &checkpoint.spoiled {
         return Err(spoiled(reason, checkpoint.end));
-    } else if !checkpoint.has_begun || store.get::<Fillers>(&held.claim, index).map_err(of_target)?.is_some()
-    {
+    } else if store.get::<Fillers>(&held.claim, index).map_err(of_target)?.is_some() {
         return Ok(None);
     }
     // The copy is asked first, so that it cannot be ahead of the source.
@@ -73,7 +74,10 @@ async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, Tro
     let source = (&direct.source_batcher, &task.partition);
     let (start, end) =
         tokio::join!(ask(source.0, source.1, Request::Start), ask(source.0, source.1, Request::Stable));
-    let Some((start, end)) = start.zip(end).filter(|(_, end)| (checkpoint.end..=*end).contains(&ours)) else {
+    let Some((start, end)) = start
+        .zip(end)
+        .filter(|(start, end)| *start <= checkpoint.end && (checkpoint.end..=*end).contains(&ours))
+    else {
         return Ok(None);
     };
     let epoch =
@@ -84,6 +88,9 @@ async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, Tro
         task.cell.enter(State::Mirroring, None);
     }
     task.cell.source(SourcePosition { start, end, epoch });
+    let open = open_transaction(end, checkpoint.source_end)
+        .filter(|_| task.links.config.once && checkpoint.end == end);
+    show_difference(task, checkpoint.difference.or(open));
     task.cell.acknowledged(checkpoint.end, Amount::default());
     Ok(Some((checkpoint.end, end)))
 }

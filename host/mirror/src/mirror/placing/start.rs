@@ -2,10 +2,9 @@
 
 use super::Break;
 use super::shape::Append;
-use super::writer::Writer;
+use super::writer::{Writer, now};
 use crate::direct::means::Cost;
 use crate::direct::records::Fillers;
-use crate::inventory::now_ms;
 use crate::mirror::audit::unreadable;
 use crate::mirror::config::OnDataLost;
 use crate::mirror::state::State;
@@ -25,14 +24,16 @@ impl Writer<'_> {
             if allowed.is_ok() { self.fill_start(start).await? } else { self.fill(start).await? }
         }
         if self.fillers == Some(Fillers::Start) {
-            self.delete_fillers(start).await?;
+            // A new leader of the source may have a lower start.
+            self.delete_fillers(self.at.end).await?;
             self.set_fillers(None).await?;
         }
-        if !self.at.has_begun {
-            self.at.has_begun = true;
-            self.save().await?;
-        }
         Ok(())
+    }
+
+    /// Records that the source has the end of the copy. Until then, its start may move on while the copy follows.
+    pub(super) async fn begin(&mut self) -> Result<(), Break> {
+        if std::mem::replace(&mut self.at.has_begun, true) { Ok(()) } else { self.save().await }
     }
 
     async fn fill_start(&mut self, start: i64) -> Result<(), Break> {
@@ -47,7 +48,9 @@ impl Writer<'_> {
         }
         while self.at.end < start {
             let bytes_max = self.memory.bytes_max.unwrap_or(self.held.merge_max);
-            let now = i64::try_from(now_ms()).unwrap_or(i64::MAX);
+            // The broker keeps the state of a producer with current timestamps. But after them, no record of a compacted topic
+            // could begin a segment.
+            let now = if self.task.topic.tombstone_retention().is_some() { 0 } else { now() };
             self.append(
                 &Append::before_start(start.abs_diff(self.at.end), bytes_max, now).map_err(unreadable)?,
             )

@@ -154,6 +154,7 @@ impl<'a> Writer<'a> {
         self.at.sequence = self.at.sequence.wrapping_add(append.count) & SEQUENCES;
         self.at.first_record = self.at.first_record.or(append.real.map(|(first, _)| first));
         self.at.last_record = append.real.map(|(_, last)| last).or(self.at.last_record);
+        self.at.segment_ms.get_or_insert(append.max_timestamp);
         self.at.last_filler = append.last_filler.or(self.at.last_filler);
         let amount = Amount {
             batches: 1,
@@ -194,6 +195,7 @@ impl<'a> Writer<'a> {
     /// Uses up the offsets below `to` with markers.
     pub(super) async fn fill(&mut self, to: i64) -> Result<(), Break> {
         let means = self.means(to).await?;
+        self.at.segment_ms.get_or_insert_with(now);
         while self.at.end < to {
             let count =
                 usize::try_from(to.saturating_sub(self.at.end)).unwrap_or(usize::MAX).min(means.at_once());
@@ -298,7 +300,8 @@ impl<'a> Writer<'a> {
 
     pub(super) async fn save_if_due(&mut self) -> Result<(), Break> {
         let (saved, age) = (&self.saved.0, self.saved.1.elapsed());
-        let has_changed = (saved.end, saved.source_end) != (self.at.end, self.at.source_end);
+        let has_changed = (saved.end, saved.source_end, &saved.difference)
+            != (self.at.end, self.at.source_end, &self.at.difference);
         if age >= if has_changed { SAVE_INTERVAL } else { SAVE_IDLE_INTERVAL } {
             self.save().await
         } else {
@@ -348,15 +351,20 @@ impl<'a> Writer<'a> {
     }
 }
 
+/// Returns the timestamp that a broker would give a marker.
+pub(super) fn now() -> i64 {
+    i64::try_from(now_ms()).unwrap_or(i64::MAX)
+}
+
 /// Returns the part of a transactional id after the common prefix.
 pub(super) fn transactional_id(held: &Held, led: &Led, lane: u32) -> String {
     format!("{}.{}.{lane}", held.claim.copy_id, led.partition.index)
 }
 
-/// Returns a problem if the copy was promoted. The task then finds out that it has.
+/// Returns a problem if a promotion has begun. The task then finds out whether it has succeeded.
 pub(super) fn check_not_promoted(store: &Store, claim: &Claim) -> Result<(), Trouble> {
     match store.get::<Promotion>(claim, None).map_err(of_target)? {
-        Some(_) => Err(Trouble::Pass("the copy was promoted".to_owned().into())),
+        Some(_) => Err(Trouble::Pass("the copy is being promoted".to_owned().into())),
         None => Ok(()),
     }
 }

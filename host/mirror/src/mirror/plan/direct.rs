@@ -4,17 +4,20 @@ use std::ops::Range;
 
 use verbatim_client::BoxFuture;
 
-use super::types::{PlannedPartition, PlannedTopic};
+use super::types::{PlannedPartition, PlannedTopic, Step};
 use crate::cluster::{Cluster, Partition, Topics};
 use crate::committed::Scan;
 use crate::concurrently;
-use crate::direct::STATE_TOPIC;
 use crate::direct::means::{Cost, Gaps, Means};
 use crate::direct::permissions::{self, Operation};
+use crate::direct::records::Checkpoint;
+use crate::direct::{STATE_TOPIC, held};
 use crate::fetch::Stop;
 use crate::mirror::survey::{CLEANING, Survey, prefers_fillers};
 use crate::mirror::target::{Direct, of_target};
 use crate::mirror::trouble::{Halt, Side, Trouble};
+use crate::requests::Denied;
+use crate::settings::Change;
 
 /// Number of places at which a log is read, and the bytes at each one.
 const SAMPLES: i64 = 6;
@@ -73,7 +76,7 @@ impl Allowed {
             .is_empty();
         let denied = permissions::denied(claims, name, is_new).await.map_err(of_target)?;
         for (operation, consequence) in denied.iter().filter_map(|one| Some((one, one.consequence()?))) {
-            planned.notes.push(format!("this user lacks {operation:?} on the copy, so {consequence}"));
+            planned.notes.push(format!("the destination denies {operation:?} on the copy, so {consequence}"));
         }
         let missing: Vec<String> = required(&denied, name).into_iter().chain(self.missing.clone()).collect();
         if !missing.is_empty() {
@@ -133,6 +136,9 @@ impl Allowed {
                 filled.offsets
             ));
         }
+        if is_compacted && !notes.is_empty() && planned.step == Step::Create {
+            notes.push("these fillers need a change of cleanup.policy, which a policy of the destination may still refuse".to_owned());
+        }
         planned.notes.append(&mut notes);
         if marked.offsets > 0 {
             let what = format!("about {} offsets in gaps", marked.offsets);
@@ -147,6 +153,40 @@ impl Allowed {
         }
         Ok(())
     }
+}
+
+/// Returns the halt of a copy that has a spoiled partition.
+pub(super) fn check_spoiled(direct: &Direct, planned: &PlannedTopic) -> Option<Trouble> {
+    let store = &direct.claims.store;
+    let checkpoints = store.all::<Checkpoint>(&store.claim(&planned.target_topic).ok()??).ok()?;
+    let (index, reason) = checkpoints.into_iter().find_map(|(index, one)| Some((index, one.spoiled?)))?;
+    let remedy = "Delete the copy, so that the mirror creates it again.";
+    Some(Trouble::Halt(Halt {
+        remedy,
+        ..Halt::failed(format!("partition {index} has stopped for good: {reason}"))
+    }))
+}
+
+/// Returns the reason why a copy would not get a setting.
+pub(super) async fn refusal(
+    direct: &Direct,
+    planned: &PlannedTopic,
+    change: &Change,
+    denied: &[Operation],
+) -> Option<String> {
+    if planned.step != Step::Create {
+        let checked = direct.claims.alter(&planned.target_topic, std::slice::from_ref(change), true).await;
+        return checked
+            .err()
+            .filter(|denied| !matches!(denied, Denied::Passing(_)))
+            .map(|denied| denied.to_string());
+    } else if held::is_about_timestamps(&change.0) {
+        return denied
+            .contains(&Operation::AlterConfigs)
+            .then(|| "this user may not change it after the copy".to_owned());
+    }
+    // A new topic has all other settings that the target accepts.
+    change.1.as_ref().map(|_| "it does not create a topic with this value".to_owned())
 }
 
 /// Describes the operations without which a copy is not possible, if there are any.

@@ -196,6 +196,7 @@ impl Direct {
     pub(in crate::mirror) fn hold<'a>(&'a self, topic: &'a Topic) -> BoxFuture<'a, Result<(), Trouble>> {
         Box::pin(async move {
             let (claims, _turn) = (&self.claims, topic.changing.lock().await);
+            topic.doubt_held();
             let mut real = claims.real_settings(&topic.copy).await.map_err(of_target)?;
             let claim = claims.find(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
             let claim = claim
@@ -281,8 +282,10 @@ pub(in crate::mirror) fn of_target(error: ClusterError) -> Trouble {
                 ..format!("destination: {error}").into()
             })
         }
-        // The codes of coordinators and of fenced producers: the next attempt begins anew.
-        ClusterError::Refused { .. } => Trouble::Pass(format!("destination: {error}").into()),
+        // The next attempt finds the new coordinator, or a broker that knows the new topic.
+        ClusterError::Refused { .. } | ClusterError::Unknown(_) => {
+            Trouble::Pass(format!("destination: {error}").into())
+        }
         _ => Trouble::of_cluster(Side::Target, &error),
     }
 }

@@ -1,6 +1,7 @@
 //! Maintains topics at the destination: checks them before the first write, and updates their settings.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use tokio::sync::OnceCell;
 use uuid::Uuid;
@@ -15,6 +16,9 @@ use crate::mirror::topic::Topic;
 use crate::mirror::trouble::{Halt, Side, Trouble};
 use crate::requests::Denied;
 use crate::settings::{self, Change, is_copy, shapes_records, words};
+
+/// The interval at which a direct copy gets back the settings that someone else has changed.
+const HOLD_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Maintains topics at the destination.
 pub(in crate::mirror) struct Keeper<'a> {
@@ -48,6 +52,7 @@ impl Keeper<'_> {
     /// creation on.
     pub(in crate::mirror) async fn claim(&self, topic: &Topic, partitions: i32) -> Result<(), Trouble> {
         let Some(direct) = self.admin.direct() else { return Ok(()) };
+        topic.doubt_held();
         let found = self.find(topic).await?.ok_or_else(|| absent(topic))?;
         if direct.claim(topic, (&found, partitions), false).await? == Some(true) {
             self.board.done(&topic.name, "the existing topic is a prefix of the source, and is continued");
@@ -113,7 +118,9 @@ impl Keeper<'_> {
                 refused.extend(refusal.map(|denied| settings::refused(change, &denied.to_string())));
             }
         }
-        if let Some(direct) = self.admin.direct() {
+        if let Some(direct) =
+            self.admin.direct().filter(|_| !changes.is_empty() || !topic.was_held_within(HOLD_INTERVAL))
+        {
             direct.hold(topic).await?;
         }
         Ok(refused)

@@ -1,24 +1,23 @@
 //! Makes a topic of the target a direct copy: one that a mirror has created, or one with a prefix of the source's records.
 
-use std::sync::Arc;
-
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
+use verbatim_wire::topic_properties::REWRITE;
 
 use super::{Direct, of_target};
 use crate::cluster::{At, Partition, TopicInfo, TopicSettings};
 use crate::concurrently;
-use crate::direct::Remote;
 use crate::direct::held::is_held;
 use crate::direct::records::{Checkpoint, Claim, Promotion, Settings};
+use crate::inventory::now_ms;
 use crate::mirror::audit::{Audit, stable};
 use crate::mirror::config::OnDataLost;
 use crate::mirror::peek::offset;
 use crate::mirror::state::State;
-use crate::mirror::target::keeper::refused;
+use crate::mirror::target::keeper::{count, refused};
 use crate::mirror::topic::Topic;
 use crate::mirror::trouble::{Halt, Side, Trouble};
-use crate::settings::{is_compacted, is_copy};
+use crate::settings::is_copy;
 
 /// Number of partitions whose ends are requested at the same time, and of those that are compared completely.
 const ASKING_MAX: usize = 64;
@@ -42,7 +41,7 @@ impl Direct {
                 && self.is_empty(found).await?;
             let checkpoints = match is_new {
                 true => Ok(Vec::new()),
-                false => self.prefixes(topic, &real, partitions.min(super::super::count(found))).await,
+                false => self.prefixes(topic, &real, (count(found), partitions)).await,
             };
             // Another mirror may have claimed it meanwhile, and written to it.
             if self.is_claimed(topic, found).await? {
@@ -88,12 +87,12 @@ impl Direct {
         Ok(ends?.iter().all(|end| *end == 0))
     }
 
-    /// Compares an existing topic with the source, and returns the checkpoint of each partition.
+    /// Compares an existing topic with the source, given both numbers of partitions. Returns the checkpoint of each one.
     async fn prefixes(
         &self,
         topic: &Topic,
         real: &TopicSettings,
-        partitions: i32,
+        (ours, theirs): (i32, i32),
     ) -> Result<Vec<Checkpoint>, Trouble> {
         if is_copy(real) {
             let reason = format!("the destination's topic {} is an exact copy", topic.copy);
@@ -108,59 +107,65 @@ impl Direct {
                 format!("the destination already has a topic {}, which is not a direct copy", topic.copy);
             return Err(Trouble::Halt(Halt { remedy, ..Halt::not_exact(reason) }));
         }
-        let compared =
-            (0..partitions).map(|index| Box::pin(self.prefix(topic, real, index)) as BoxFuture<'_, _>);
-        concurrently(COMPARING_MAX, compared.collect()).await.into_iter().collect()
+        if ours > theirs {
+            return Err(no_prefix(&topic.copy, &format!("it has {ours} partitions, the source {theirs}")));
+        }
+        let compared = (0..ours).map(|index| Box::pin(self.prefix(topic, index)) as BoxFuture<'_, _>);
+        let compared: Result<Vec<(Checkpoint, bool)>, _> =
+            concurrently(COMPARING_MAX, compared.collect()).await.into_iter().collect();
+        let (checkpoints, matches): (Vec<_>, Vec<_>) = compared?.into_iter().unzip();
+        if checkpoints.iter().any(|one| one.first_record.is_some()) && !matches.contains(&true) {
+            return Err(no_prefix(&topic.copy, "they have no record in common"));
+        }
+        Ok(checkpoints)
     }
 
-    async fn prefix(&self, topic: &Topic, real: &TopicSettings, index: i32) -> Result<Checkpoint, Trouble> {
+    /// Returns the checkpoint of a partition, and whether it has a record of the source.
+    async fn prefix(&self, topic: &Topic, index: i32) -> Result<(Checkpoint, bool), Trouble> {
         let [partition, copy] =
             [&topic.name, &topic.copy].map(|name| Partition { topic: name.clone(), index });
         let (ours, target) = (stable(Side::Target, &self.claims.cluster, &copy).await?, &self.claims.cluster);
         let theirs = stable(Side::Source, &self.source, &partition).await?;
-        let refuse = |why: String| {
-            let remedy =
-                "Delete the topic or give the copy another name (--rename). The topic was not changed.";
-            let reason = format!("the destination's {copy} is not a prefix of the source: {why}");
-            Err(Trouble::Halt(Halt { state: State::Diverged, remedy, ..Halt::failed(reason) }))
-        };
+        let refuse = |why: &str| Err(no_prefix(&copy.to_string(), why));
         if offset(Side::Target, target, &copy, At::Latest).await? != ours.end {
             return Err(Trouble::Pass(
                 format!("destination: {copy} has an open transaction, or is still written to").into(),
             ));
         } else if ours.end > theirs.end {
-            return refuse(format!("it ends at {}, the source at {}", ours.end, theirs.end));
+            return refuse(&format!("it ends at {}, the source at {}", ours.end, theirs.end));
         } else if ours.start > theirs.start && self.on_data_lost == OnDataLost::Stop {
             let (ours, theirs) = (ours.start, theirs.start);
-            return refuse(format!(
+            return refuse(&format!(
                 "it begins at {ours}, the source at {theirs}, which only --on-data-lost skip accepts"
             ));
+        } else if !ours.is_empty() && self.wanted.get(REWRITE).is_some_and(|value| value == "allow") {
+            return refuse("its records have not passed the module");
         }
-        let properties = Arc::new(self.own_properties(real));
-        let is_compacted = is_compacted(real) || topic.tombstone_retention().is_some();
-        let remote = Remote { properties, is_compacted, ..Remote::new(copy.clone(), Uuid::nil()) };
-        let rewriting = self.config.rewriting(remote);
-        let (source, stable) = ((&self.source, &partition), theirs.clone());
-        let audit = Audit { source, copy: (target, &copy), stable, is_compacted, rewriting, producer: None };
+        let (source, is_compacted) = ((&self.source, &partition), topic.tombstone_retention().is_some());
+        let audit = Audit {
+            source,
+            copy: (target, &copy),
+            stable: theirs,
+            is_compacted,
+            rewriting: None,
+            producer: None,
+        };
         let found = audit.compare(ours.clone()).await?;
         if let Some((_, difference)) = found.difference {
-            return refuse(difference);
-        } else if !found.has_match
-            && (found.last_record.is_some()
-                || (!ours.is_empty() && theirs.start >= ours.end && !theirs.is_empty()))
-        {
-            return refuse("they have no record in common".to_owned());
+            return refuse(&difference);
+        } else if !found.has_match && found.last_record.is_some() {
+            return refuse("they have no record in common");
         }
-        let first_record = (!ours.is_empty()).then_some(ours.start);
-        let (end, last_record, source_start) = (ours.end, found.last_record, ours.start);
-        Ok(Checkpoint {
-            end,
+        let checkpoint = Checkpoint {
+            end: ours.end,
             has_begun: !ours.is_empty(),
-            first_record,
-            last_record,
-            source_start,
+            first_record: (!ours.is_empty()).then_some(ours.start),
+            last_record: found.last_record,
+            segment_ms: i64::try_from(now_ms()).ok().filter(|_| ours.end > 0),
+            source_start: ours.start,
             ..Checkpoint::default()
-        })
+        };
+        Ok((checkpoint, found.has_match))
     }
 
     /// Returns the record of a topic with these settings.
@@ -188,14 +193,17 @@ impl Direct {
         self.create_state_topic()
             .await
             .map_err(|denied| refused("the state of the copy cannot be stored", &denied))?;
-        let store = &self.claims.store;
+        let (store, (producer, marker_producer)) = (&self.claims.store, self.producers().await?);
+        if self.is_claimed(topic, found).await? {
+            return Ok(());
+        }
         // Two mirrors that claim a new topic at the same time write the same records.
         let was_copy =
             store.claim(&topic.copy).map_err(of_target)?.is_some_and(|claim| claim.topic_id == found.id);
         let copy_id = if found.id.is_nil() || was_copy { Uuid::new_v4() } else { found.id };
         let claim =
             Claim { topic: topic.copy.clone(), copy_id, topic_id: found.id, source_topic_id: topic.id };
-        let (producer, marker_producer) = self.producers().await?;
+
         let checkpoints: Vec<_> =
             checkpoints.into_iter().map(|one| Checkpoint { producer, marker_producer, ..one }).collect();
         let stored = (0..).zip(&checkpoints).map(|(index, one)| store.put(&claim, Some(index), Some(one)));
@@ -203,4 +211,10 @@ impl Direct {
         store.put(&claim, None, Some(&settings)).await.map_err(of_target)?;
         store.put_claim(&claim).await.map_err(of_target)
     }
+}
+
+fn no_prefix(name: &str, why: &str) -> Trouble {
+    let remedy = "Delete the topic or give the copy another name (--rename). The topic was not changed.";
+    let reason = format!("the destination's {name} is not a prefix of the source: {why}");
+    Trouble::Halt(Halt { state: State::Diverged, remedy, ..Halt::failed(reason) })
 }

@@ -8,6 +8,7 @@ use verbatim_wire::topic_properties::PREFIX;
 
 use super::Direct;
 use crate::cluster::{Setting, TopicSettings, Topics};
+use crate::concurrently;
 use crate::direct::STATE_TOPIC;
 use crate::direct::held::{self, CLEANUP_POLICY, SEGMENT_BYTES};
 use crate::mirror::target::admin::NewCopy;
@@ -19,6 +20,9 @@ use crate::settings::{self, Destination, is_compacted, shapes_records};
 const STATE_REPLICAS: i16 = 3;
 /// Each mirror reads the state topic's active segment at its start.
 const STATE_SEGMENT_BYTES: &str = "16777216";
+
+/// Number of topics whose settings are validated at the same time.
+const CHECKING_MAX: usize = 32;
 
 /// A topic to create.
 struct Planned<'a> {
@@ -43,19 +47,19 @@ impl Direct {
     async fn create(&self, new: &[NewCopy<'_>], only_check: bool) -> Result<Vec<Created>, Denied> {
         let brokers = self.brokers().await?;
         let plain = new.iter().map(|new| requests::topic(new.name, 1, new.replicas, [])).collect();
+        let planned = new.iter().zip(self.claims.create(plain, true).await).map(|(new, plain)| {
+            Box::pin(async move {
+                let Some(plain) = plain? else { return Ok(None) };
+                self.accepted(self.plan(new, plain, brokers)).await.map(Some)
+            }) as BoxFuture<'_, Result<Option<Planned<'_>>, Denied>>
+        });
         let (mut results, mut accepted) = (Vec::new(), Vec::new());
-        for (new, plain) in new.iter().zip(self.claims.create(plain, true).await) {
-            results.push(match plain {
-                Ok(Some((defaults, replicas))) => {
-                    let planned = self.accepted(self.plan(new, (defaults, replicas), brokers)).await;
-                    planned.map(|planned| {
-                        let result = Some((planned.settings(), planned.replicas));
-                        accepted.push((results.len(), planned));
-                        result
-                    })
-                }
-                other => other,
-            });
+        for (place, planned) in concurrently(CHECKING_MAX, planned.collect()).await.into_iter().enumerate() {
+            results.push(planned.map(|planned| {
+                let result = planned.as_ref().map(|planned| (planned.settings(), planned.replicas));
+                accepted.extend(planned.map(|planned| (place, planned)));
+                result
+            }));
         }
         if only_check || accepted.is_empty() {
             return Ok(results);
