@@ -4,7 +4,7 @@
 
 mod old_formats;
 
-use crate::inventory::{Running, check, last_json};
+use crate::inventory::{Running, check};
 use crate::metrics::get;
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
@@ -163,7 +163,6 @@ fn a_module_is_swapped_while_the_mirror_runs() -> anyhow::Result<()> {
         );
         Ok(())
     };
-    let generation = || anyhow::Ok(last_json(&module("status --output json")?)?["generation"].clone());
     copy(&mirror)?;
     check(output(&arguments)?, 1, &["each mirror needs its own"])?;
 
@@ -186,6 +185,8 @@ fn a_module_is_swapped_while_the_mirror_runs() -> anyhow::Result<()> {
     check(mirror.end(Some(Signal::TERM))?, 0, &[])?;
 
     let _mirror = Running::start(verbatim(&arguments)?)?;
-    ensure!(wait_for("status", PATIENCE, || Ok(generation().ok()))? == 4, "the choice survives a restart");
+    let status = wait_for("status", PATIENCE, || Ok(module("status --output json")?.success().ok()))?;
+    let status: serde_json::Value = serde_json::from_str(&status)?;
+    ensure!(status[1]["name"] == "redact" && status[1]["generation"] == 4, "after a restart: {status}");
     Ok(())
 }
