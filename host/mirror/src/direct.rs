@@ -2,7 +2,7 @@
 //!
 //! A broker assigns offsets one after the other. The only writer of a partition can therefore give each record its offset,
 //! if it uses up the offsets in between. [`TargetConfig::set_direct`](crate::mirror::TargetConfig::set_direct) lets a mirror
-//! do this. What a host would know about its copies is in the topic [`STATE_TOPIC`] of the target.
+//! do this. The state of the copies is in the topic [`STATE_TOPIC`] of the target.
 
 mod admission;
 pub(crate) mod batcher;

@@ -1,5 +1,6 @@
 //! Compares the records of a direct copy with those of its source, before the copy is continued.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use verbatim_batch::assemble;
@@ -47,6 +48,8 @@ struct Entries<'a> {
     scan: Scan<'a>,
     range: Range<i64>,
     open: Option<(Batch, Cursor)>,
+    /// The offsets in the open batch that the module keeps, once it was asked.
+    kept: Option<BTreeSet<i64>>,
     /// Records below this offset are not returned.
     from: i64,
 }
@@ -76,7 +79,7 @@ impl Audit<'_> {
                 if let Some(Entry::Batch(batch)) = &entry { batch.header.base_offset } else { reached };
             while let Some(lacking) = next.take_if(|next| next.offset < reached) {
                 let may_be_cleaned = self.is_compacted && !(is_taken && lacking.offset >= begins);
-                if !may_be_cleaned && !self.is_dropped(&theirs, lacking.offset).await? {
+                if !may_be_cleaned && !self.is_dropped(&mut theirs, lacking.offset).await? {
                     let text = format!(
                         "the source has a record at offset {}, which the copy has used up",
                         lacking.offset
@@ -148,20 +151,23 @@ impl Audit<'_> {
     }
 
     /// Returns true if the module drops the record at this offset, which is in the current batch of `theirs`.
-    async fn is_dropped(&self, theirs: &Entries<'_>, offset: i64) -> Result<bool, Trouble> {
+    async fn is_dropped(&self, theirs: &mut Entries<'_>, offset: i64) -> Result<bool, Trouble> {
         let (Some((admission, remote)), Some((batch, _))) = (&self.rewriting, &theirs.open) else {
             return Ok(false);
         };
-        let whole = assemble(&batch.header, &batch.payload).map_err(|error| unreadable(error.to_string()))?;
-        let remote = Remote { end: batch.header.base_offset, ..remote.clone() };
-        for judged in committed::batches(&admission.judge(&remote, whole.into()).await?, &[]) {
-            for record in judged.records().map_err(unreadable)? {
-                if record.map_err(unreadable)?.offset == offset {
-                    return Ok(false);
+        if theirs.kept.is_none() {
+            let whole =
+                assemble(&batch.header, &batch.payload).map_err(|error| unreadable(error.to_string()))?;
+            let (remote, mut kept) =
+                (Remote { end: batch.header.base_offset, ..remote.clone() }, BTreeSet::new());
+            for judged in committed::batches(&admission.judge(&remote, whole.into()).await?, &[]) {
+                for record in judged.records().map_err(unreadable)? {
+                    kept.insert(record.map_err(unreadable)?.offset);
                 }
             }
+            theirs.kept = Some(kept);
         }
-        Ok(true)
+        Ok(theirs.kept.as_ref().is_some_and(|kept| !kept.contains(&offset)))
     }
 }
 
@@ -172,7 +178,15 @@ impl<'a> Entries<'a> {
         range: Range<i64>,
         from: i64,
     ) -> Self {
-        Self { side, partition, scan: Scan::new(cluster, partition, range.clone()), range, open: None, from }
+        Self {
+            side,
+            partition,
+            scan: Scan::new(cluster, partition, range.clone()),
+            range,
+            open: None,
+            kept: None,
+            from,
+        }
     }
 
     async fn next(&mut self) -> Result<Option<Entry>, Trouble> {
@@ -185,6 +199,7 @@ impl<'a> Entries<'a> {
         let next =
             self.scan.next().await.map_err(|stop| Trouble::of_stop(self.side, self.partition, stop))?;
         let Some(batch) = next else { return Ok(None) };
+        self.kept = None;
         self.open = (batch.end() > self.from)
             .then(|| batch.records())
             .transpose()
