@@ -58,7 +58,7 @@ fn stock_brokers_need_the_option(scene: &Scene, source: &Kafka) -> anyhow::Resul
     bench::create_topic(&bench::client(source)?, topic, 1)?;
     let line = format!("mirror --source {} --topics {topic} --once", source.bootstrap());
     let output = run::run_within(&mut scene.target.verbatim(User::Admin, &line)?, b"", PATIENCE)?;
-    ensure!(output.status.code() == Some(1) && output.stderr.contains("--direct"), "{output}");
+    let output = check(output, 1, &["--direct"])?;
     ensure!(
         answers::leader(&scene.target.kafka.addresses(), (topic, 0)).is_err(),
         "a copy was created: {output}"

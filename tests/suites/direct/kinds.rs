@@ -71,7 +71,7 @@ pub(super) fn add_more(EveryKind { kafka, maker }: &mut EveryKind) -> anyhow::Re
     for user in [User::Admin, User::Limited, User::Fixed] {
         let group = user.name();
         operator.run(&format!(
-            "consume {group} codecs\ncommit {group} orders 1 31\ncommit {group} trimmed 0 150"
+            "consume {group} idempotent\ncommit {group} orders 1 31\ncommit {group} trimmed 0 150"
         ))?;
     }
     Ok(())

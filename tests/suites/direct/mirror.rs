@@ -84,7 +84,8 @@ impl Ended {
 
 impl std::fmt::Display for Ended {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(out, "{:?}\n{}", self.partitions, excerpt(&self.output.stdout, &self.output.stderr))
+        let others: Vec<_> = self.partitions.iter().filter(|status| !status.is(State::CaughtUp)).collect();
+        write!(out, "not caught up: {others:?}\n{}", excerpt(&self.output.stdout, &self.output.stderr))
     }
 }
 
@@ -189,10 +190,13 @@ impl Mirror {
     }
 }
 
-/// Returns the last events and the last lines of the log.
+/// Returns the last events that have a reason or a text, and the last lines of the log.
 fn excerpt(stdout: &str, stderr: &str) -> String {
     let last = |text: &str| {
-        let lines = text.lines().rev().filter(|line| !line.contains("\"inventory\":"));
+        let lines = text
+            .lines()
+            .rev()
+            .filter(|line| !line.contains("\"inventory\":") && !line.contains("\"reason\":null"));
         lines.take(30).fold(String::new(), |later, line| format!("{line:.700}\n{later}"))
     };
     format!("--- events\n{}--- log\n{}", last(stdout), last(stderr))

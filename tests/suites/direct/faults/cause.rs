@@ -109,9 +109,9 @@ impl Fault {
             Self::LoseAnswers | Self::ExpireProducers => {
                 growing(&mut jobs.logs, delay, || lose_answers(&scene.target))
             }
-            Self::MoveLeaders | Self::MoveCoordinators => {
-                growing(&mut jobs.logs, delay, || lead(victim).and_then(|()| lead(1)))
-            }
+            Self::MoveLeaders => growing(&mut jobs.logs, delay, || lead(victim)),
+            // One of the two brokers may be the coordinator already.
+            Self::MoveCoordinators => growing(&mut jobs.logs, delay, || lead(victim).and_then(|()| lead(1))),
             Self::FreezeLeader | Self::FreezeCoordinator => {
                 lead(victim)?;
                 growing(&mut jobs.logs, delay, || scene.target.kafka.freeze(victim, true))?;
