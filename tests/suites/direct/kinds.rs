@@ -62,10 +62,13 @@ pub(super) fn add_more(EveryKind { kafka, maker }: &mut EveryKind) -> anyhow::Re
     for index in 0..2 {
         maker.run_all(&format!("write sparse {index} 1 1 12 keys=12\nwrite sparse {index} 2 2 5 keys=3"))?;
     }
-    for index in 0..2 {
+    for (index, left) in [(0, 23), (1, 22)] {
         wait_for("compaction", PATIENCE, || {
-            let headers = segments::headers(&client.fetch_all(("sparse", index), 0)?)?;
-            Ok((headers.iter().map(|header| header.record_count).sum::<i32>() < 30).then_some(()))
+            // Until then, a fetch may end within a batch.
+            let headers = client.fetch_all(("sparse", index), 0).and_then(|log| segments::headers(&log));
+            let records =
+                headers.map(|headers| headers.iter().map(|header| header.record_count).sum::<i32>());
+            Ok(records.ok().filter(|records| *records == left))
         })?;
     }
     for user in [User::Admin, User::Limited, User::Fixed] {
