@@ -98,11 +98,15 @@ pub(super) fn any_topics_are_compared_by_records(scene: &Scene<'_>) -> anyhow::R
 pub(super) fn fillers_are_neither_equal_nor_promoted(scene: &Scene<'_>) -> anyhow::Result<()> {
     let scripts = Script::create(&scene.source, ("sparse", 1), 0, &[("cleanup.policy", "compact")])?;
     let mut script = scripts.into_iter().next().context("no partition")?;
-    script.add(2, 1, None)?;
-    script.skip(200_000);
-    script.add(2, 1, None)?;
+    // Only a later record can begin the segment after the fillers.
+    for (age_ms, gap) in [(2_000, 1_000), (1_000, 0), (0, 0)] {
+        script.age_ms = age_ms;
+        script.add(2, 1, None)?;
+        script.skip(gap);
+    }
     script.send(&scene.source)?;
-    let mirror = scene.spawn(User::Admin, "mirror --direct --source SOURCE --topics sparse")?;
+    let mirror =
+        scene.spawn(User::Admin, "mirror --direct --source SOURCE --topics sparse --markers-max 100")?;
     scene.until_end("sparse", script.range().1).with_context(|| mirror.texts().concat())?;
     scene.verify("sparse", ("behind", "consumers can see fillers from offset 2 on"))?;
     scene.is_refused("sparse --allow-missing-records", &["fillers"])?;
