@@ -2,11 +2,12 @@
 
 use super::{PATIENCE, Scene};
 use crate::inventory::has_items;
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use std::net::SocketAddr;
+use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_mirror::mirror::state::State;
 use verbatim_tests::client::Client;
-use verbatim_tests::exact::repeated;
+use verbatim_tests::exact::{TIMESTAMP_MS, batch, repeated};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::operator::Operator;
 use verbatim_tests::kafka::sources::{EveryKind, partitions};
@@ -43,32 +44,35 @@ pub(super) fn add_more(EveryKind { kafka, maker }: &mut EveryKind) -> anyhow::Re
          trim shortened 0 13
          alter shortened cleanup.policy=compact"
     ))?;
-    let fill = |name, key, batches| {
-        let batch = repeated(key, MANY)?;
+    let fill = |name, key, (batches, records)| {
+        let batch = repeated(key, records)?;
         (0..batches).try_for_each(|_| {
             let answer = client.produce(name, None, &batch)?;
             ensure!(answer.error_code == 0, "{answer:?}");
             Ok(())
         })
     };
-    fill(("far", 0), "far", batches)?;
+    fill(("far", 0), "far", (batches, MANY))?;
     maker.run_all(&format!("trim far 0 {}\nwrite far 0 1 2 10", batches * MANY - 7))?;
     // One gap follows a record and precedes a value, the other one begins the log and precedes a tombstone. The active
     // segments repeat keys, so that a copy must not be compacted further than its source.
-    let first = verbatim_tests::exact::batch(0, 0, &["first"])?;
+    let first = batch(0, 0, &["first"])?;
     ensure!(client.produce(("sparse", 0), None, &first)?.error_code == 0, "the first record was refused");
-    fill(("sparse", 0), "key-0", batches)?;
-    fill(("sparse", 1), "key-6", 1)?;
+    fill(("sparse", 0), "key-0", (batches, MANY))?;
+    fill(("sparse", 1), "gone", (1, 3_000))?;
+    let tombstone = BatchBuilder::new(0).record(NewRecord::new(0, TIMESTAMP_MS).key(b"gone")).build();
+    let answer = client.produce(("sparse", 1), None, &tombstone.map_err(|error| anyhow!("{error:?}"))?)?;
+    ensure!(answer.error_code == 0, "{answer:?}");
     for index in 0..2 {
         maker.run_all(&format!("write sparse {index} 1 1 12 keys=12\nwrite sparse {index} 2 2 5 keys=3"))?;
     }
-    for (index, left) in [(0, 23), (1, 22)] {
+    for index in 0..2 {
         wait_for("compaction", PATIENCE, || {
             // Until then, a fetch may end within a batch.
             let headers = client.fetch_all(("sparse", index), 0).and_then(|log| segments::headers(&log));
             let records =
                 headers.map(|headers| headers.iter().map(|header| header.record_count).sum::<i32>());
-            Ok(records.ok().filter(|records| *records == left))
+            Ok(records.ok().filter(|records| *records == 23))
         })?;
     }
     for user in [User::Admin, User::Limited, User::Fixed] {
