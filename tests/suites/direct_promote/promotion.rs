@@ -45,7 +45,7 @@ pub(super) fn only_a_complete_copy_is_promoted(scene: &Scene<'_>) -> anyhow::Res
     Ok(())
 }
 
-/// The mirror's user is no super user. The first promotion is that of a user who may not change settings.
+/// Mirrors without a super user. The first promotion is that of a user who may not change settings.
 pub(super) fn a_running_mirror_stops_and_a_failed_promotion_continues(
     scene: &Scene<'_>,
 ) -> anyhow::Result<()> {
