@@ -95,7 +95,7 @@ pub(super) fn a_running_mirror_stops_and_a_failed_promotion_continues(
     Ok(())
 }
 
-/// The copy is made a second time, so that it has the protection of a deleted one.
+/// Makes the copy a second time, so that it has the protection of a deleted one.
 pub(super) fn a_foreign_record_must_be_accepted(scene: &Scene<'_>) -> anyhow::Result<()> {
     let mut script = scene.topic("spoiled", &[])?;
     scene.target.run("acl ALLOW limited WRITE TOPIC spoiled")?;
@@ -132,7 +132,7 @@ pub(super) fn copied_acls_outlast_the_protection(scene: &Scene<'_>) -> anyhow::R
     Ok(())
 }
 
-/// Each promotion is killed later than the one before, until one succeeds.
+/// Kills each promotion later than the one before, until one succeeds.
 pub(super) fn many_topics_are_promoted_despite_kills(scene: &Scene<'_>) -> anyhow::Result<()> {
     let count = if soak() { 300 } else { 8 };
     scene.target.run("acl ALLOW limited WRITE TOPIC many-+")?;
