@@ -25,6 +25,9 @@ use verbatim_tests::{announce, not_run, soak, tools};
 /// The time limit for each step.
 const PATIENCE: Duration = Duration::from_secs(240);
 
+/// The parts of a short run.
+const SHORT: [&str; 4] = ["source", "admin", "existing", "faults"];
+
 /// The settings of the target, after [`LIVELY`]. Its brokers quickly forget producers whose records are old, and a busy
 /// machine rarely causes an election.
 const TARGET: &[&str] = &[
@@ -39,7 +42,7 @@ const TARGET: &[&str] = &[
 fn records_keep_their_offsets_in_the_newest_kafka() -> anyhow::Result<()> {
     if !soak() {
         not_run(
-            "the largest logs, most combinations of users and topics, and 190 faults, which `make soak` covers",
+            "the largest logs, users with fewer permissions, changes at the source, shared jobs and 190 faults, which `make soak` covers",
         );
     }
     run(&[], if soak() { 200 } else { 10 })
@@ -117,6 +120,8 @@ fn together(mut parts: Vec<Part<'_>>) -> anyhow::Result<()> {
             }
             is_selected
         });
+    } else if !soak() {
+        parts.retain(|(name, _)| SHORT.contains(name));
     }
     let failed = thread::scope(|scope| {
         let running: Vec<_> = parts.into_iter().map(|part| (part.0, scope.spawn(|| timed(part)))).collect();

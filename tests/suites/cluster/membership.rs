@@ -29,6 +29,9 @@ const DEFAULTS: [&str; 3] = ["default.replication.factor=2", "num.partitions=7",
 
 #[test]
 fn a_host_is_a_good_member() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("racks, features and broker defaults") {
+        return Ok(());
+    }
     let Some(mut kafka) = Kafka::start_with(2, &[LIVELY, &RACKS, &DEFAULTS, &[OLD_LEVEL]].concat())? else {
         return Ok(());
     };

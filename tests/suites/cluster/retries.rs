@@ -31,6 +31,9 @@ type Step = fn(&mut Site) -> anyhow::Result<()>;
 
 #[test]
 fn clients_continue_after_temporary_failures() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("failovers between two hosts") {
+        return Ok(());
+    }
     run(
         &[],
         &[

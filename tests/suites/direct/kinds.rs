@@ -115,8 +115,9 @@ pub(super) fn are_copied(scene: &Scene, source: &Kafka, user: User) -> anyhow::R
 
 /// Checks the topics that may be impossible to copy without changing settings.
 fn are_copied_or_refused_unwritten(scene: &Scene, source: &Kafka) -> anyhow::Result<()> {
-    let ended =
-        scene.once(User::Fixed, &source.bootstrap(), &format!("--topics {}", NEED_SETTINGS.join(",")))?;
+    // Transactions would need hours for the larger gap.
+    let options = format!("--topics {} --markers-max 10000", NEED_SETTINGS.join(","));
+    let ended = scene.once(User::Fixed, &source.bootstrap(), &options)?;
     for name @ (topic, index) in MORE.into_iter().filter(|(topic, _)| NEED_SETTINGS.contains(topic)) {
         let status = super::mirror::status(&ended.partitions, name).with_context(|| ended.to_string())?;
         if status.is(State::CaughtUp) {

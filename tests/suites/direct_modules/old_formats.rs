@@ -25,6 +25,9 @@ const LOG_APPEND_TIME: u8 = 8;
 
 #[test]
 fn old_formats_are_converted() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("old formats from a ZooKeeper cluster") {
+        return Ok(());
+    }
     let (Some(target), Some(java)) = (Kafka::shared()?, tools::find("java-read-records")?) else {
         return Ok(());
     };

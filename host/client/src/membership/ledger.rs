@@ -92,7 +92,7 @@ impl Ledger {
         Some(Arc::clone(&entry.is_revoked))
     }
 
-    /// Counts a dropped lease. Returns true if the partition is no longer in use, and somebody may be waiting for that.
+    /// Counts a dropped lease. Returns true if the partition is no longer in use, and a member may be waiting for that.
     pub(super) fn give_back(&mut self, partition: &Partition) -> bool {
         self.entries.get_mut(partition).is_some_and(|entry| {
             entry.loans = entry.loans.saturating_sub(1);
@@ -111,7 +111,7 @@ impl Ledger {
         }
     }
 
-    /// Returns the time from which on the group must be told about a change. A withdrawn partition that nobody else wants
+    /// Returns the time from which on the group must be told about a change. A withdrawn partition that no other member wants
     /// can wait for the next rebalance.
     pub(super) fn rebalance_due(&self, now: Instant) -> Option<Instant> {
         let due = |entry: &Entry| match entry.stage {

@@ -1,4 +1,4 @@
-//! What the coordinator has confirmed, and for how long the member therefore cannot be expelled.
+//! Tracks the confirmations of the coordinator, and for how long the member therefore cannot be expelled.
 //!
 //! The coordinator expels a member that sends no heartbeat for the session timeout, or that does not complete a rebalance
 //! within the rebalance timeout. Both times count from when a request was sent, because it was handled later.

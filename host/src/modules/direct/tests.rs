@@ -12,9 +12,9 @@ const REDACTED: [(&str, &str); 4] = [
     ("redact.drop.headers", "internal"),
 ];
 
-struct Nobody;
+struct Operator;
 
-impl Requester for Nobody {
+impl Requester for Operator {
     fn report(&self, _: String) {}
 
     fn is_disconnected(&self) -> bool {
@@ -159,11 +159,14 @@ async fn a_topic_waits_while_a_module_is_in_service_that_ignores_its_keys() {
     let module = verbatim_artifact::exact_mirroring().unwrap();
     let swap = Swap { name: "redact", module, kafka: false, shadow: None, dry_run: false, force: false };
     assert!(
-        modules.swap(&swap, &admission, &Nobody).unwrap_err().to_string().contains("redact.drop.headers")
+        modules.swap(&swap, &admission, &Operator).unwrap_err().to_string().contains("redact.drop.headers")
     );
-    assert_eq!(modules.swap(&Swap { force: true, ..swap }, &admission, &Nobody).unwrap().judges.exact, ["t"]);
+    assert_eq!(
+        modules.swap(&Swap { force: true, ..swap }, &admission, &Operator).unwrap().judges.exact,
+        ["t"]
+    );
     assert!(matches!(judged(&admission, &remote, &batches).await, Err(Refusal::Temporary(_))));
-    modules.roll_back("redact", false, &admission, &Nobody).unwrap();
+    modules.roll_back("redact", false, &admission, &Operator).unwrap();
     assert_eq!(judged(&admission, &remote, &batches).await, Ok(masked));
 }
 
@@ -198,6 +201,6 @@ fn modules_without_a_folder_are_not_swapped() {
     let module = verbatim_artifact::redact().unwrap();
     let swap =
         Swap { name: DEFAULT_MODULE, module, kafka: false, shadow: None, dry_run: false, force: false };
-    let error = admission.0.modules.swap(&swap, &admission, &Nobody).unwrap_err();
+    let error = admission.0.modules.swap(&swap, &admission, &Operator).unwrap_err();
     assert!(error.to_string().contains("no data folder"), "{error}");
 }

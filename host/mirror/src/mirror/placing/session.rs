@@ -21,6 +21,7 @@ use crate::mirror::survey::{Survey, prefers_fillers};
 use crate::mirror::target::Direct;
 use crate::mirror::task::Task;
 use crate::mirror::tries::Tries;
+use crate::mirror::trouble::{Halt, Trouble};
 
 /// The interval at which the copy's start and end are checked.
 const BEAT: Duration = Duration::from_secs(1);
@@ -259,12 +260,16 @@ impl<'a> Session<'a> {
         followed.resume(self.place, self.source.epoch);
         self.surveyed = survey.end.max(self.place.offset.saturating_add(1));
         let (direct, gaps) = (self.writer.direct, survey.cleaned.map(|(_, gaps)| gaps).unwrap_or_default());
-        let is_cheaper =
-            self.writer.fillers.is_some() || prefers_fillers(gaps, direct.means(false).await?.ok(), direct);
-        if let Some(roll) = survey.roll.filter(|_| is_cheaper)
-            && direct.may_clean(&self.writer.held.claim).await?
-        {
-            self.fillers_until = roll;
+        let means = direct.means(false).await?;
+        let is_cheaper = self.writer.fillers.is_some() || prefers_fillers(gaps, means.clone().ok(), direct);
+        match survey.roll.filter(|_| is_cheaper) {
+            Some(roll) if direct.may_clean(&self.writer.held.claim).await? => self.fillers_until = roll,
+            // A partition that cannot be completed stops before its first record.
+            _ if gaps.offsets > 0 => {
+                let what = format!("the {} offsets in the gaps of the compacted part", gaps.offsets);
+                Halt::check_gaps(&what, gaps, means, direct).map_err(Trouble::Halt)?;
+            }
+            _ => {}
         }
         Ok(())
     }

@@ -25,7 +25,7 @@ const SAMPLE_BYTES: usize = 100_000;
 /// Number of partitions that are read at the same time.
 const READING_MAX: usize = 16;
 
-/// What the target allows for all topics.
+/// The abilities of the target that apply to all topics.
 pub(super) struct Allowed {
     means: Result<Means, String>,
     /// The missing permissions without which nothing is copied.
