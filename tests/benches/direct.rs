@@ -37,7 +37,8 @@ const MEANS: [(&str, User, u32); 2] = [("markers", User::Admin, 3_000), ("transa
 fn main() -> anyhow::Result<()> {
     let Some(bench) = Comparison::start()? else { return Ok(()) };
     let mut cases = Vec::new();
-    for topic in TOPICS {
+    let is_compared = !std::env::var("VERBATIM_PARTS").is_ok_and(|parts| parts == "gaps");
+    for topic in TOPICS.into_iter().filter(|_| is_compared) {
         let mut seconds = Vec::new();
         let case = bench.compare(topic, |filled, name| {
             let (run, cost) = copy(&bench, filled, name)?;
@@ -100,11 +101,14 @@ impl Gaps {
     fn transactions(&self, means: &str, user: User, count: u32) -> anyhow::Result<Value> {
         let source = Client::connect(self.source.address())?;
         for mut script in Script::create(&source, (means, PARTITIONS), 0, &[])? {
-            for _ in 0..count {
+            for left in (0..count).rev() {
                 script.add(10, 1, Some(1))?;
                 script.end(1, true)?;
+                // A host limits the number of batches in a request.
+                if left % 1_000 == 0 {
+                    script.send(&source)?;
+                }
             }
-            script.send(&source)?;
         }
         let records = f64::from(count) * f64::from(PARTITIONS) * 10.0;
         let rate = records / self.seconds(user, (means, PARTITIONS), i64::from(count) * 11)?;
