@@ -46,6 +46,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_largest_requests_of_every_api_stay_within_the_memory_limits() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("the largest requests") {
+        return Ok(());
+    }
     let flags = [
         ("--connections-max", CONNECTIONS),
         ("--request-bytes-max", REQUEST_BYTES),

@@ -21,6 +21,9 @@ use super::{ALLOW, MODULE, home};
 
 #[test]
 fn clients_read_the_remaining_records_at_their_offsets() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("redacted copies read by each client") {
+        return Ok(());
+    }
     let mut random = Random::announced("clients_read_the_remaining_records_at_their_offsets")?;
     let Some(mut source) = Source::start(random.below(1 << 31))? else { return Ok(()) };
     let Some(clients) = Clients::find()? else { return Ok(()) };
