@@ -128,7 +128,10 @@ impl Scene {
             names.iter().map(|name| Range::of(source, *name, isolation)).collect()
         };
         let stable = ranges(COMMITTED)?;
-        let copies: Vec<Range> = stable.iter().map(|range| range.in_copy(user)).collect();
+        let mut copies: Vec<Range> = stable.iter().map(|range| range.in_copy(user)).collect();
+        // A topic that is only compacted refuses DeleteRecords, so that markers fill the offsets before its start.
+        let undeletable = User::Fixed.copy_of("shortened");
+        copies.iter_mut().filter(|copy| copy.topic == undeletable).for_each(|copy| copy.start = 0);
         copies.iter().try_for_each(|copy| copy.check_in(&target))?;
         let committed = read(java, source, COMMITTED, &stable)?;
         let written = read(java, source, UNCOMMITTED, &ranges(UNCOMMITTED)?)?;
