@@ -2,7 +2,8 @@
 //!
 //! This crate re-exports everything that an embedder needs: [`broker`] runs a host, [`engine`] judges requests inside
 //! another broker, [`wire`] talks to either, [`client`] sends requests to any Kafka cluster and reads its topics,
-//! [`mirror`] copies and compares them, [`log`] reads partition folders, [`batch`] describes the record format, and
+//! [`mirror`] copies and compares them, [`admin`] promotes and migrates them,
+//! [`log`] reads partition folders, [`batch`] describes the record format, and
 //! [`harness`] tests and measures modules.
 //! [`Modules`] holds compiled modules and provides a broker or a direct mirror with its judges.
 //!
@@ -25,6 +26,7 @@
 pub mod modules;
 
 pub use modules::{Modules, ModulesError};
+pub use verbatim_admin as admin;
 pub use verbatim_batch as batch;
 pub use verbatim_broker as broker;
 pub use verbatim_client as client;

@@ -42,6 +42,7 @@ const KNOWS: &[(&str, &[&str])] = &[
     (
         "host",
         &[
+            "verbatim-admin",
             "verbatim-artifact",
             "verbatim-batch",
             "verbatim-broker",
@@ -53,6 +54,10 @@ const KNOWS: &[(&str, &[&str])] = &[
             "verbatim-mirror",
             "verbatim-wire",
         ],
+    ),
+    (
+        "host/admin",
+        &["verbatim-batch", "verbatim-broker", "verbatim-client", "verbatim-mirror", "verbatim-wire"],
     ),
     (
         "host/broker",

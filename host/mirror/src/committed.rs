@@ -127,7 +127,7 @@ impl Iterator for Cursor {
 }
 
 impl Visible {
-    fn record(&self) -> Option<Record<'_>> {
+    pub(crate) fn record(&self) -> Option<Record<'_>> {
         Records::new(&self.encoded, 1).next()?.ok()
     }
 

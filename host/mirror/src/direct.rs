@@ -4,15 +4,18 @@
 //! if it uses up the offsets in between. [`TargetConfig::set_direct`](crate::mirror::TargetConfig::set_direct) lets a mirror
 //! do this. The state of the copies is in the topic [`STATE_TOPIC`] of the target.
 
+mod additions;
 mod admission;
 pub(crate) mod batcher;
 pub(crate) mod claims;
+mod copies;
 pub(crate) mod held;
 pub(crate) mod means;
 pub(crate) mod permissions;
 mod promotion;
 pub(crate) mod protection;
 pub(crate) mod records;
+mod state_topic;
 pub(crate) mod store;
 pub(crate) mod transactions;
 
@@ -22,7 +25,9 @@ use std::time::Duration;
 
 use verbatim_wire::topic_properties::REWRITE;
 
+pub use additions::Additions;
 pub use admission::{Admission, Refusal, Remote};
+pub use copies::{Copies, Described};
 pub use promotion::{DirectCopy, NotPromoted, Promoted, Promoter, PromotionOptions, Promotions, Role};
 
 /// The compacted topic with the state of all direct copies in a cluster. The consumer group of the mirrors has the same name,

@@ -2,6 +2,7 @@
 //!
 //! - [`mirror`]: copies topics into a Verbatim host, byte for byte.
 //! - [`direct`]: lets a mirror keep the offsets in any Kafka cluster, as an ordinary client.
+//! - [`fence`]: denies producers to write to the source.
 //! - [`inventory`]: the state of everything that was requested.
 //! - [`selection`]: selects topics by patterns.
 //! - [`rename`]: renames topics at the target of a mirror.
@@ -10,6 +11,7 @@
 mod backoff;
 mod committed;
 pub mod direct;
+pub mod fence;
 mod former;
 mod groups;
 mod identity;

@@ -54,14 +54,17 @@ mod left_out;
 mod lineage;
 mod links;
 mod monitor;
+mod overlap;
 mod partition;
 mod peek;
 mod placing;
 mod plan;
 mod promoted;
+mod rounds;
 mod security;
 pub mod state;
 mod status;
+pub mod stranded;
 mod supervisor;
 mod survey;
 mod target;
@@ -80,7 +83,9 @@ use tokio_util::sync::CancellationToken;
 
 pub use config::{MirrorConfig, OnDataLost, OnDivergence, TargetConfig, TargetConfigError};
 pub use error::MirrorError;
-pub use plan::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Step, dry_run, plan};
+pub use plan::{
+    OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step, dry_run, plan, preview,
+};
 pub use security::{SecurityAction, SecurityChange};
 
 use crate::inventory::Inventory;
@@ -124,6 +129,20 @@ impl Mirror {
     /// and copies what it finds, for at most eight seconds.
     pub fn finish(&self) {
         if self.links.config.once { self.stop.cancel() } else { self.finish.cancel() }
+    }
+
+    /// Lets a running mirror look at the source and copy the committed offsets now, and waits until it has. The
+    /// [inventory](Mirror::inventory) then shows the result. It does not wait for records. Cancel safe.
+    pub fn refresh(&self) -> verbatim_client::BoxFuture<'_, ()> {
+        Box::pin(async {
+            let Links { looks, commits, config, .. } = &*self.links;
+            let committed = async {
+                if !config.groups.is_empty() {
+                    commits.next().await;
+                }
+            };
+            self.stop.run_until_cancelled(async { tokio::join!(looks.next(), committed) }).await;
+        })
     }
 
     /// Returns the current state of all topics and partitions.

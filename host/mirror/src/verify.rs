@@ -53,6 +53,7 @@ mod error;
 mod facts;
 mod feed;
 mod groups;
+mod incremental;
 mod logs;
 mod noted;
 mod options;
@@ -88,6 +89,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub(crate) use compare::certain_difference;
 pub use digest::Digest;
 pub use error::VerifyError;
+pub use incremental::Incremental;
 pub use options::{Options, Sample, whole_name};
 pub use report::{
     BatchHeader, Both, Bounds, Committed, Compacted, Count, Difference, GroupReport, PartitionReport, Range,
@@ -329,7 +331,7 @@ impl Verifier {
                     let Both { source, target } = entry.bounds();
                     (stood.source.bounds, stood.target.bounds) = (source, target);
                     let (partition, permits) = (planned.partition, planned.permits);
-                    jobs.push(Job { partition, stood, permits, saved: entry.saved });
+                    jobs.push(Job { partition, stood, permits, saved: entry.saved, from: None });
                 }
             }
         }

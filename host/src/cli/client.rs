@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use serde::Deserialize;
-use verbatim::mirror::mirror::MirrorError;
+use verbatim::admin::connect::{Bootstrap, Side};
 use verbatim::wire::client::{self as library, Security};
 use verbatim::wire::server::Protocol;
 
@@ -15,57 +15,6 @@ use super::values::{address, path};
 
 /// The broker to connect to if none is specified.
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
-
-/// One of the clusters of a command, with the options that configure its connections.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Side {
-    name: &'static str,
-    address: &'static str,
-    properties: &'static str,
-}
-
-impl Side {
-    pub(super) const CLUSTER: Self = Self::new("cluster", "bootstrap-server", "command-config");
-    pub(super) const SOURCE: Self = Self::new("source", "source", "source-command-config");
-    pub(super) const TARGET: Self = Self::new("target", "target", "command-config");
-    pub(super) const HOST: Self = Self::new("host", "listen", "command-config");
-    pub(super) const JOINED: Self = Self::new("cluster to join", "join", "join-config");
-    pub(super) const CONTROLLERS: Self = Self::new("controllers", "controllers", "controllers-config");
-
-    const fn new(name: &'static str, address: &'static str, properties: &'static str) -> Self {
-        Self { name, address, properties }
-    }
-
-    /// Adds the side and its options to the description of a failed connection.
-    pub(super) fn explain(self, failure: impl fmt::Display) -> String {
-        let Self { name, address, properties } = self;
-        format!("{failure} (the connection to the {name} uses --{address} and --{properties})")
-    }
-
-    /// Describes the error of a mirror, with the options of the side that caused it.
-    pub(super) fn explain_mirror(error: &MirrorError) -> String {
-        match error {
-            MirrorError::Source(_) => Self::SOURCE.explain(error),
-            MirrorError::Target(_) => Self::TARGET.explain(error),
-            _ => error.to_string(),
-        }
-    }
-}
-
-/// The addresses of a cluster and the security settings for connecting to it.
-#[derive(Clone, Debug)]
-pub(super) struct Bootstrap {
-    /// HOST:PORT, or several separated by commas.
-    pub(super) address: String,
-    pub(super) security: Security,
-    pub(super) side: Side,
-}
-
-impl Bootstrap {
-    pub(super) fn addresses(&self) -> Vec<String> {
-        self.address.split(',').map(ToOwned::to_owned).collect()
-    }
-}
 
 /// The contents of client properties. By default, connections are neither encrypted nor authenticated.
 #[derive(Clone, Debug, Default)]
@@ -138,7 +87,7 @@ impl Client {
         if given.is_none() {
             tracing::info!(option, address, "using bootstrap.servers of the client properties");
         }
-        Ok(Some(Bootstrap { address, security: self.security.clone(), side }))
+        Ok(Some(Bootstrap::new(address, self.security.clone(), side)))
     }
 
     /// Does the same as [`Self::bootstrap`], but has a host on this machine as the default.
@@ -148,8 +97,7 @@ impl Client {
         side: Side,
         given: Option<&str>,
     ) -> Result<Bootstrap, Usage> {
-        let local =
-            || Bootstrap { address: DEFAULT_BOOTSTRAP.to_owned(), security: self.security.clone(), side };
+        let local = || Bootstrap::new(DEFAULT_BOOTSTRAP, self.security.clone(), side);
         Ok(self.bootstrap(place, side, given)?.unwrap_or_else(local))
     }
 }

@@ -1,28 +1,22 @@
 //! `verbatim cluster`: shows the state of copies in a Kafka cluster, elects leaders for them, and takes a host out of it.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use serde_json::Value;
+use verbatim::admin::connect::Bootstrap;
 
-use super::client::{Bootstrap, ClientProperties};
-use super::connect;
+use super::block_on;
+use super::client::ClientProperties;
 use super::control::Operation;
 use super::control::client::{HostAddress, print_progress};
 use super::output::Output;
-use super::patience::patiently;
 use super::serve::ServeOptions;
-
-/// The topic in which hosts record their copies.
-pub(super) const RECORDS: &str = "__verbatim";
+use super::terminal::print_message;
 
 mod elect;
-mod logs;
-mod ranking;
 mod status;
-mod survey;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Cluster {
@@ -46,16 +40,6 @@ pub(super) enum Cluster {
 pub(super) struct Leave {
     #[command(flatten)]
     host: HostAddress,
-}
-
-/// Returns the reason for each partition of these copies that has too few in-sync replicas.
-pub(super) async fn missing_replicas(
-    bootstrap: &Bootstrap,
-    topics: &BTreeSet<&str>,
-) -> anyhow::Result<Vec<String>> {
-    Ok(survey::survey(bootstrap, &connect::connect(bootstrap).await?)
-        .await?
-        .problems_of(|topic| topics.contains(topic)))
 }
 
 /// Returns the options with which another command reads the same files as this one.
@@ -88,16 +72,15 @@ impl Cluster {
     ) -> anyhow::Result<ExitCode> {
         match self {
             Self::Status => {
-                let survey = patiently(bootstrap, async |first| survey::survey(bootstrap, first).await);
-                let mut status = connect::block_on(survey)?;
+                let mut status = block_on(verbatim::admin::status::status(bootstrap, &print_message))?;
                 status.advise(&format!(
                     "verbatim cluster elect --bootstrap-server {}{files}",
                     quoted(&bootstrap.address)
                 ));
-                output.write("cluster", &status, || status.lines())?;
+                output.write("cluster", &status, || status::lines(&status))?;
                 Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
             }
-            Self::Elect(elect) => connect::block_on(elect.run(bootstrap, output)).map(|()| ExitCode::SUCCESS),
+            Self::Elect(elect) => block_on(elect.run(bootstrap, output)).map(|()| ExitCode::SUCCESS),
             Self::Leave(Leave { host }) => {
                 let done = host.request(file, Operation::Leave, &[], print_progress(output))?;
                 let node = done.get("node").and_then(Value::as_i64).unwrap_or_default();

@@ -9,11 +9,10 @@ use clap::Args;
 use serde::Serialize;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
+use verbatim::admin::connect::{Bootstrap, CONNECT_MAX, Side, connect};
 use verbatim::wire::client::Security;
 
 use super::Usage;
-use super::client::{Bootstrap, Side};
-use super::connect::{self, CONNECT_MAX};
 use super::output::Output;
 use super::serve::{ServeOptions, parse_listeners};
 use super::values::address::listening;
@@ -65,7 +64,7 @@ impl Health {
         let path = if self.ready { "/readyz" } else { "/healthz" };
         let address = metrics.or(kafka).context("the host has no address")?;
         let has_tls = self.metrics_config.is_some() || file.metrics_config.is_some();
-        let found = connect::block_on(async {
+        let found = super::block_on(async {
             match metrics {
                 // Certificates are rarely issued for the loopback address.
                 Some(address) if has_tls => asked(address, path, &security.unverified()?).await,
@@ -119,8 +118,8 @@ async fn asked(address: SocketAddr, path: &str, security: &Security) -> anyhow::
 
 /// Connects to a host like a Kafka client.
 async fn connected(address: SocketAddr, security: &Security) -> anyhow::Result<(bool, String)> {
-    let bootstrap = Bootstrap { address: address.to_string(), security: security.clone(), side: Side::HOST };
-    connect::connect(&bootstrap).await?;
+    let bootstrap = Bootstrap::new(address.to_string(), security.clone(), Side::HOST);
+    connect(&bootstrap).await?;
     Ok((true, "accepts Kafka clients".to_owned()))
 }
 

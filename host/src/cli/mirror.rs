@@ -9,14 +9,15 @@ use anyhow::Context as _;
 use clap::Args;
 use tokio::time::{Interval, MissedTickBehavior, timeout};
 use verbatim::Modules;
-use verbatim::broker::metrics::Endpoint;
+use verbatim::admin::connect::{Bootstrap, Side};
+use verbatim::broker::metrics::{Endpoint, More};
 use verbatim::mirror::inventory::Inventory;
 use verbatim::mirror::mirror as library;
 use verbatim::mirror::mirror::MirrorError;
 use verbatim::mirror::mirror::state::{Event, Snapshot};
 use verbatim::wire::server::Protection;
 
-use super::client::{Bootstrap, Client, Side};
+use super::client::Client;
 use super::output::Output;
 use super::signals::Signals;
 use super::terminal;
@@ -34,13 +35,13 @@ mod result;
 mod settings;
 mod status;
 
+pub(super) use figures::{Meter, Totals};
 pub(super) use filter::StateFilter;
-pub(super) use lines::counts;
+pub(super) use lines::{counted, counts};
 pub(super) use metrics::{Figures, Place};
 use modules::Measured;
-pub(super) use result::describe;
 use settings::Settings;
-pub(super) use settings::{EmbeddedMirror, MirrorOptions, cluster, cluster_at};
+pub(super) use settings::{EmbeddedMirror, MirrorOptions};
 
 /// The interval between updates of the metrics.
 pub(super) const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
@@ -105,17 +106,17 @@ async fn copy(settings: Settings, modules: Option<Arc<Modules>>, output: Output)
     let figures = Arc::<Figures>::default();
     let endpoint = match settings.metrics_listen {
         Some(address) => Some(
-            serve_metrics(address, settings.metrics_protection, Measured(Arc::clone(&figures), modules))
-                .await?,
+            serve_metrics(
+                address,
+                settings.metrics_protection,
+                Arc::new(Measured(Arc::clone(&figures), modules)),
+            )
+            .await?,
         ),
         None => None,
     };
     let (once, is_direct) = (settings.config.once, settings.config.target_config.direct().is_some());
-    let target = Bootstrap {
-        address: settings.config.target.bootstrap.join(","),
-        security: settings.config.target.client.security.clone(),
-        side: Side::TARGET,
-    };
+    let target = Bootstrap::of(&settings.config.target, Side::TARGET);
     let mut mirror = library::Mirror::start(settings.config);
     let measured = endpoint.is_some().then_some(&*figures);
     let is_interrupted = follow(&mut mirror, &mut *view, (interval, measured), &mut signals).await?;
@@ -182,7 +183,7 @@ async fn follow(
 }
 
 /// Returns the next deliberate signal. Some programs send the first one twice.
-async fn another(signals: &mut Signals) -> &'static str {
+pub(super) async fn another(signals: &mut Signals) -> &'static str {
     let begun = Instant::now();
     loop {
         let name = signals.next().await;
@@ -192,12 +193,12 @@ async fn another(signals: &mut Signals) -> &'static str {
     }
 }
 
-async fn serve_metrics(
+pub(super) async fn serve_metrics(
     address: SocketAddr,
     protection: Protection,
-    measured: Measured,
+    measured: Arc<dyn More>,
 ) -> anyhow::Result<Endpoint> {
-    let endpoint = Endpoint::bind(address, protection, Arc::new(measured)).await;
+    let endpoint = Endpoint::bind(address, protection, measured).await;
     let endpoint = endpoint
         .with_context(|| format!("cannot listen on the metrics address, metrics-listen=`{address}`"))?;
     tracing::info!(address = %endpoint.address(), "serving metrics");

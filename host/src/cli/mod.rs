@@ -6,7 +6,6 @@
 
 mod client;
 mod cluster;
-mod connect;
 mod control;
 mod demo;
 mod exposure;
@@ -16,12 +15,13 @@ mod health;
 mod log_dump;
 mod log_repair;
 mod logging;
+mod migrate;
 mod mirror;
 mod module;
 mod output;
-mod patience;
 mod produce;
 mod promote;
+mod replay;
 mod serve;
 mod signals;
 mod terminal;
@@ -33,9 +33,12 @@ mod verify;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context as _;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use verbatim::admin::Usage;
+use verbatim::admin::connect::Side;
 
-use client::{Client, ClientProperties, Side};
+use client::{Client, ClientProperties};
 use file::Settings;
 use logging::LogFormat;
 use output::Output;
@@ -56,11 +59,11 @@ struct Cli {
     /// Format of the results on stdout [default: text]
     #[arg(long, global = true, env = "VERBATIM_OUTPUT", value_enum, help_heading = GENERAL)]
     output: Option<Output>,
-    /// Broker that `topic`, `cluster`, `promote` and `produce` connect to, and the default target of `mirror` and `verify`
+    /// Broker that `topic`, `cluster`, `promote`, `produce` and `replay` connect to, and the default target of other commands
     /// [default: bootstrap.servers in --command-config, or 127.0.0.1:9092]
     #[arg(long, alias = "bootstrap-servers", global = true, env = "VERBATIM_BOOTSTRAP_SERVER", value_name = "HOST:PORT,..", help_heading = GENERAL)]
     bootstrap_server: Option<String>,
-    /// File with Kafka client properties for that broker and for the target of `mirror` and `verify`
+    /// File with Kafka client properties for that broker and for the target of `migrate`, `mirror` and `verify`
     #[arg(long, global = true, env = "VERBATIM_COMMAND_CONFIG", value_name = "FILE", help_heading = GENERAL)]
     command_config: Option<ClientProperties>,
     #[command(subcommand)]
@@ -74,6 +77,13 @@ enum Command {
     /// The demo mirrors a topic, moves a consumer to the copy, and compares both sides. It uses temporary data and
     /// leaves no files behind.
     Demo(demo::Demo),
+    /// Move topics and consumer groups to another Kafka cluster with the same offsets, or back
+    ///
+    /// The command checks both clusters, copies and verifies, waits for your confirmation, and cuts over. If it is
+    /// interrupted, the same command continues. The exit code is 0 only if nothing is missing.
+    Migrate(Box<migrate::Migrate>),
+    /// Produce the records in a file of `migrate --save-stranded`
+    Replay(replay::Replay),
     /// Run a host
     Serve(Box<serve::Serve>),
     /// Check that a host on this machine works
@@ -87,7 +97,7 @@ enum Command {
     /// Show the state of copies in a Kafka cluster, elect leaders for them, or take a host out of the cluster
     #[command(subcommand)]
     Cluster(cluster::Cluster),
-    /// Copy topics from any Kafka cluster into a host, byte for byte
+    /// Copy topics with the same offsets: into any Kafka cluster, or byte for byte into a host
     Mirror(Box<mirror::Mirror>),
     /// Compare topics of two clusters batch by batch
     ///
@@ -109,11 +119,6 @@ enum Command {
     Man(generate::Man),
 }
 
-/// An error in the arguments or configuration, as opposed to a failure of the command.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Usage(String);
-
 /// Runs the command and returns its exit code.
 pub(crate) fn run() -> ExitCode {
     let matches = values::path::expand_arguments(Cli::command()).get_matches();
@@ -131,8 +136,13 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
     let settings = Settings::read(cli.config_file.as_deref())?;
     let output = cli.output.or(settings.output).unwrap_or_default();
     let log_format = cli.log_format.or(settings.log_format).unwrap_or_default();
-    // The logs of the demo's hosts are of no interest to its user.
-    logging::start(log_format, if matches!(cli.command, Command::Demo(_)) { "error" } else { "info" })?;
+    // The logs of hosts that a command runs for itself are of little interest to its user.
+    let level = match cli.command {
+        Command::Demo(_) => "error",
+        Command::Migrate(_) => "warn",
+        _ => "info",
+    };
+    logging::start(log_format, level)?;
     let address = cli.bootstrap_server.or(settings.bootstrap_server);
     let files = cluster::file_options(cli.config_file.as_deref(), cli.command_config.as_ref());
     let properties = cli.command_config.or(settings.command_config);
@@ -150,13 +160,21 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Man(man) => man.run(Cli::command()),
         Command::Serve(serve) => serve.run(settings.serve, &client.security, output),
         Command::Mirror(mirror) => mirror.run(settings.mirror, target, output),
-        Command::Topic(topic) => connect::block_on(topic.run(&bootstrap("topic")?, output)),
-        Command::Promote(promote) => connect::block_on(promote.run(&bootstrap("promote")?, output)),
-        Command::Produce(produce) => connect::block_on(produce.run(&bootstrap("produce")?, output)),
+        Command::Migrate(migrate) => migrate.run(target, output),
+        Command::Replay(replay) => block_on(replay.run(&bootstrap("replay")?, output)),
+        Command::Topic(topic) => block_on(topic.run(&bootstrap("topic")?, output)),
+        Command::Promote(promote) => block_on(promote.run(&bootstrap("promote")?, output)),
+        Command::Produce(produce) => block_on(produce.run(&bootstrap("produce")?, output)),
         Command::Log(log) => log.run(output),
         Command::Module(module) => module.run(&settings.serve, output),
     };
     done.map(|()| ExitCode::SUCCESS)
+}
+
+/// Runs the future of a client command to completion.
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context("cannot start the runtime")?.block_on(work)
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::Context as _;
 use clap::Args;
 use serde::Serialize;
+use verbatim::admin::connect::{Bootstrap, check, connect};
 use verbatim::batch::{BatchBuilder, NewRecord};
 use verbatim::wire::ApiKey;
 use verbatim::wire::client::Connection;
@@ -21,8 +22,6 @@ use verbatim::wire::protocol::StrBytes;
 use verbatim::wire::tag::{self, AnswerTag, RequestTag};
 
 use super::Usage;
-use super::client::Bootstrap;
-use super::connect::{check, connect};
 use super::output::Output;
 use super::topic::check_topic;
 

@@ -1,36 +1,20 @@
 //! `verbatim promote`: converts copies into normal topics.
 
-mod direct;
-mod growth;
-mod hosts;
-mod progress;
 mod report;
-mod request;
-mod select;
-mod source;
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use anyhow::Context as _;
-use clap::{Args, ValueEnum};
-use verbatim::mirror::inventory::Note;
+use clap::{ArgGroup, Args, ValueEnum};
+use verbatim::admin::connect::{Bootstrap, Side};
+use verbatim::admin::promotion::{PromoteOptions, promote};
+use verbatim::mirror::mirror::MirrorConfig;
 use verbatim::mirror::selection::Selection;
-use verbatim::wire::names::first_of;
 
-use super::client::Bootstrap;
-use super::connect::connect;
-use super::mirror::describe;
+use super::Usage;
+use super::client::{Client, ClientProperties};
 use super::output::Output;
 use super::terminal::print_message;
-use super::values::{Millis, missing, patterns};
-use direct::Direct;
-use hosts::Hosts;
-use progress::{Progress, Rules};
-use request::{ALLOW_MISSING, Accepted, Outcome, Refusal};
-use select::Selected;
-use source::SourceOptions;
+use super::values::{Millis, missing, patterns, renames};
 
-const UNANSWERED: &str = "the host does not answer; it completes promotions that have begun when it runs again. Repeat this command then";
+const PLACE: &str = "promote";
 
 /// The treatment of transactions that are open in a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -88,101 +72,57 @@ impl Promote {
             !given.is_empty(),
             missing("promote", "topics", "patterns of the topics to promote, such as `orders`")
         );
-        let selection = Selection::new(&given, &patterns("promote", "exclude", &self.exclude)?);
-        let source = self.source.config(bootstrap)?;
-        let first = connect(bootstrap).await?;
-        let mut direct = Direct::find((&first, bootstrap), &selection).await?;
-        let mut hosts = None;
-        let (mut topics, unmatched) = match direct.as_mut().and_then(|direct| direct.selected.take()) {
-            Some(selected) => (BTreeMap::new(), select::print_left_out(selected)),
-            None => select::select(hosts.insert(Hosts::connect(first, bootstrap).await?), &selection).await?,
-        };
-        topics.extend(direct.iter().flat_map(|direct| direct.topics.clone()));
-        let has_source = source.is_some();
-        let grown = match source {
-            Some(config) => {
-                source::compare(config, &selection, &mut topics, self.quiet_ms.duration()).await?
-            }
-            None => BTreeSet::new(),
-        };
-        let rules = Rules {
-            accepted: self.accepted(),
-            dry_run: self.dry_run,
-            waits: self.open_transactions == OpenTransactions::Wait && !self.dry_run,
-            quiet: self.quiet_ms.duration(),
-        };
-        let mut progress = Progress::new(rules, &topics, self.refusals(&topics, &grown));
-        let mut ended = Ok(());
-        if let Some(direct) = &direct {
-            ended = direct.promote(rules, &mut progress.outcomes, &mut progress.unobserved).await;
-        }
-        if let Some(hosts) = &mut hosts {
-            ended = ended.and(progress.run(hosts).await.context(UNANSWERED));
-        }
-        let Progress { outcomes, unobserved, .. } = progress;
-        if !unobserved.is_empty() && !has_source {
-            print_message(&format!(
-                "note: no running mirror confirms that nothing has reached the source of {} since its last report; --source checks this",
-                first_of(&unobserved, unobserved.len())
-            ));
-        }
+        let mut options =
+            PromoteOptions::new(Selection::new(&given, &patterns(PLACE, "exclude", &self.exclude)?));
+        options.source = self.source.config(bootstrap)?;
+        (options.dry_run, options.quiet) = (self.dry_run, self.quiet_ms.duration());
+        options.waits = self.open_transactions == OpenTransactions::Wait;
+        options.accepted.aborts = self.open_transactions == OpenTransactions::Abort;
+        options.accepted.missing_records = self.force || self.allow_missing_records;
+        options.accepted.wrong_records = self.force || self.allow_wrong_records;
+        options.accepted.unresponsive_brokers = self.force || self.allow_unresponsive_brokers;
+        let promotions = promote(bootstrap, &options, &print_message).await?;
         // Report the completed promotions even if the connection was lost.
-        let metadata = match &mut hosts {
-            Some(hosts) => hosts.metadata().await,
-            None => direct::metadata(bootstrap).await,
-        };
-        let reported = report::report(metadata.ok(), &topics, &outcomes, output);
-        ended?;
-        reported?;
-        anyhow::ensure!(unmatched.is_empty(), "no topic matches {}", unmatched.join(", "));
-        anyhow::ensure!(!topics.is_empty(), "all matching topics are excluded");
-        anyhow::ensure!(
-            outcomes.values().all(|outcome| matches!(outcome, Outcome::Done(_))),
-            "not all copies were promoted"
-        );
-        Ok(())
+        let reported = report::report(&promotions.partitions, output);
+        promotions.into_result().and(reported)
     }
+}
 
-    fn accepted(&self) -> Accepted {
-        Accepted {
-            aborts: self.open_transactions == OpenTransactions::Abort,
-            missing_records: self.force || self.allow_missing_records,
-            wrong_records: self.force || self.allow_wrong_records,
-            unresponsive_brokers: self.force || self.allow_unresponsive_brokers,
-        }
-    }
+#[derive(Debug, Args)]
+#[command(group = ArgGroup::new("any_source").args(["source", "source_command_config"]).multiple(true))]
+struct SourceOptions {
+    /// Bootstrap servers of the source, to check that the copies lack nothing now [default: rely on the mirror's reports]
+    #[arg(long, value_name = "HOST:PORT,..")]
+    source: Option<String>,
+    /// File with Kafka client properties for the source [default: none]
+    #[arg(long, value_name = "FILE")]
+    source_command_config: Option<ClientProperties>,
+    /// Consumer groups whose committed offsets must be copied, as in `mirror --groups` [default: none]
+    #[arg(long, alias = "group", value_name = "PATTERN,..", requires = "any_source")]
+    groups: Vec<String>,
+    /// Rule by which copies were renamed, as in `mirror --rename`; can be repeated [default: none]
+    #[arg(long, value_name = "REGEX=REPLACEMENT", requires = "any_source")]
+    rename: Vec<String>,
+}
 
-    /// Prints the differences that the operator accepts, and refuses the copies that have others.
-    fn refusals(
-        &self,
-        topics: &BTreeMap<String, Selected>,
-        grown: &BTreeSet<String>,
-    ) -> BTreeMap<String, Outcome> {
-        let is_forced = self.accepted().missing_records;
-        let accepted = topics
-            .values()
-            .flat_map(|selected| &selected.differences)
-            .filter(|item| is_forced || item.state.is_success());
-        Note::all(accepted).iter().for_each(|note| print_message(&format!("note: {note}")));
-        let refusal = |(topic, selected): (&String, &Selected)| {
-            let refusal = if grown.contains(topic) {
-                growth::refusal(topic)
-            } else {
-                let lacks = describe(selected.differences.iter().filter(|item| !item.state.is_success()))?;
-                let text = format!(
-                    "the topic cannot be promoted while its copy is incomplete: {}; let the mirror complete it, or accept this with \
-                     {ALLOW_MISSING}, topic=`{topic}`",
-                    lacks.trim_end_matches('.')
-                );
-                Refusal { text, tokens: vec!["incomplete"], may_pass: false }
-            };
-            Some((topic.clone(), Outcome::Refused(refusal)))
+impl SourceOptions {
+    /// Returns the configuration of a mirror without topics, if a source is given.
+    fn config(&self, bootstrap: &Bootstrap) -> Result<Option<MirrorConfig>, Usage> {
+        let client = Client::read(self.source_command_config.as_ref(), "promote: source-command-config")?;
+        let source = match client.bootstrap(PLACE, Side::SOURCE, self.source.as_deref())? {
+            Some(source) => source,
+            None if self.source_command_config.is_none() => return Ok(None),
+            None => {
+                return Err(missing(
+                    PLACE,
+                    "source",
+                    "HOST:PORT of the cluster that source-command-config applies to",
+                ));
+            }
         };
-        let undescribed = topics.iter().filter_map(|(topic, selected)| {
-            let refusal =
-                Refusal { text: selected.undescribed.clone()?, tokens: Vec::new(), may_pass: false };
-            Some((topic.clone(), Outcome::Refused(refusal)))
-        });
-        topics.iter().filter(|_| !is_forced).filter_map(refusal).chain(undescribed).collect()
+        let mut config = MirrorConfig::new(source.cluster(), bootstrap.cluster());
+        (config.groups, config.rename) =
+            (patterns(PLACE, "groups", &self.groups)?, renames(PLACE, &self.rename)?);
+        Ok(Some(config))
     }
 }

@@ -36,8 +36,10 @@ mod open_files;
 mod options;
 mod ready;
 
+pub(super) use access::authorizer;
 pub(super) use listeners::parse_listeners;
 use mirrors::Mirrors;
+pub(super) use open_files::raise as raise_open_files;
 pub(super) use options::ServeOptions;
 
 /// The time limit for stopping threads that are reading from the disk.

@@ -118,6 +118,11 @@ pub(super) fn shows_results() -> bool {
     io::stdout().is_terminal()
 }
 
+/// Returns the available columns if stdout is a terminal.
+pub(super) fn columns() -> Option<usize> {
+    shows_results().then(|| usize::from(Term::stdout().size().1).saturating_sub(1))
+}
+
 /// Returns true if stderr is a terminal.
 pub(super) fn shows_messages() -> bool {
     io::stderr().is_terminal()

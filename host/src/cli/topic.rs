@@ -5,31 +5,24 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use verbatim::admin::connect::{Bootstrap, check, is_host, own_properties};
+use verbatim::admin::patience::patiently;
 use verbatim::broker::format_topic_id;
 use verbatim::wire::client::Connection;
 use verbatim::wire::error::ErrorCode;
 use verbatim::wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use verbatim::wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim::wire::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim::wire::messages::metadata_request::MetadataRequestTopic;
 use verbatim::wire::messages::metadata_response::MetadataResponseTopic;
-use verbatim::wire::messages::{
-    CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest, MetadataRequest, TopicName,
-};
+use verbatim::wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName};
 use verbatim::wire::protocol::StrBytes;
 
-use super::client::Bootstrap;
-use super::connect::{check, is_host};
 use super::output::{Output, table};
-use super::patience::patiently;
+use super::terminal::print_message;
 use super::values;
 
 /// The time limit for the broker, as sent in requests.
 const TIMEOUT_MS: i32 = 30_000;
-/// The resource type of topics in Kafka's configuration requests, and the source of a topic's own properties in
-/// DescribeConfigs.
-pub(super) const TOPIC_RESOURCE: i8 = 2;
-const FROM_TOPIC: i8 = 1;
 /// The property that allows a module to rewrite records.
 const REWRITE: &str = "produce.at.offset.rewrite";
 /// Requests the default number of replicas.
@@ -91,7 +84,7 @@ impl Name {
 impl Topic {
     pub(super) async fn run(self, bootstrap: &Bootstrap, output: Output) -> anyhow::Result<()> {
         let mut attempts = 0_u32;
-        let done = patiently(bootstrap, async |broker| {
+        let done = patiently(bootstrap, &print_message, async |broker| {
             attempts = attempts.saturating_add(1);
             self.attempt(broker, output).await
         });
@@ -249,36 +242,6 @@ pub(super) fn check_topic(code: i16, name: &str) -> anyhow::Result<()> {
         anyhow::bail!("the topic does not exist; `verbatim topic list` shows all topics, topic=`{name}`");
     }
     check(code, None).with_context(|| format!("topic `{name}`"))
-}
-
-/// The properties that are set for a topic itself, as opposed to defaults.
-pub(super) type Properties = BTreeMap<String, String>;
-
-/// Returns the properties of these topics in order, with one request.
-pub(super) async fn own_properties(
-    broker: &Connection,
-    names: &[&str],
-) -> anyhow::Result<Vec<anyhow::Result<Properties>>> {
-    let resource = |name: &&str| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(StrBytes::from_string((*name).to_owned()))
-            .with_configuration_keys(None)
-    };
-    let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-    let answer = broker.call(&request).await?;
-    let properties = |name: &&str| {
-        let result = answer.results.iter().find(|result| result.resource_name.as_str() == *name);
-        let result = result.context("the broker's response contains no topic")?;
-        check(result.error_code, result.error_message.as_ref())?;
-        let own = result.configs.iter().filter(|row| row.config_source == FROM_TOPIC);
-        Ok(own
-            .map(|row| {
-                (row.name.to_string(), row.value.as_ref().map(ToString::to_string).unwrap_or_default())
-            })
-            .collect())
-    };
-    Ok(names.iter().map(properties).collect())
 }
 
 fn partitions(topic: &MetadataResponseTopic) -> Vec<DescribedPartition> {

@@ -6,11 +6,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use regex::Regex;
+use verbatim::admin::connect::{Side, reach};
 use verbatim::mirror::verify::{Options, Verification, Verifier};
 use verbatim::wire::messages::MetadataRequest;
 
-use super::client::{Client, Side};
-use super::connect::reach;
+use super::client::Client;
 use super::output::{Output, print_error};
 use super::terminal::{self, Drawing};
 use super::text;

@@ -55,6 +55,11 @@ pub trait More: Send + Sync {
     fn section(&self) -> Option<Section> {
         None
     }
+
+    /// Returns all sections of the status page. By default, this is the one of [`Self::section`].
+    fn sections(&self) -> Vec<Section> {
+        self.section().into_iter().collect()
+    }
 }
 
 /// Returns all metrics of a host. Does not wait for append threads, but reads some files in `/proc`.

@@ -99,13 +99,13 @@ fn sections_with_problems(
 ) -> serde_json::Result<Vec<Section>> {
     let running = &*monitor.host;
     let mut sections = vec![host::section(running, partitions)?, partitions::section(running, partitions)?];
-    sections.extend(monitor.more().iter().filter_map(|more| more.section()));
+    sections.extend(monitor.more().iter().flat_map(|more| more.sections()));
     Ok(sections)
 }
 
 /// Returns the status of a program without a host.
 pub(super) fn of_program(more: &Arc<dyn More>) -> serde_json::Result<Vec<u8>> {
-    encode(more.section().into_iter().collect())
+    encode(more.sections())
 }
 
 fn encode(sections: Vec<Section>) -> serde_json::Result<Vec<u8>> {

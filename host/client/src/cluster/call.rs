@@ -119,6 +119,20 @@ impl Cluster {
         .await
     }
 
+    /// Returns the version of an API in which requests are sent to a broker.
+    ///
+    /// # Errors
+    /// As [`Cluster::call_broker`].
+    pub fn version_of(&self, node: i32, api: ApiKey) -> crate::BoxFuture<'_, Result<i16, ClusterError>> {
+        Box::pin(self.repeat(format!("versions of broker {node}"), move |refresh| async move {
+            if self.known().node(node).is_err() || refresh {
+                self.ask_topics(Topics::Named(&[])).await?;
+            }
+            let link = self.known().node(node)?;
+            Ok(link.connection(&self.inner).await?.version_of(api)?)
+        }))
+    }
+
     /// Repeats a request until it succeeds or fails with an error that is not retriable. After a failure,
     /// `ask` receives true, because outdated metadata may be the cause.
     pub(super) async fn repeat<T, A: Future<Output = Result<T, Fault>>>(

@@ -7,6 +7,7 @@ use verbatim_wire::in_cluster::RecordedCopy;
 use verbatim_wire::messages::{CreatePartitionsResponse, IncrementalAlterConfigsResponse};
 use verbatim_wire::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
+use super::STATE_TOPIC;
 use super::held::is_held;
 use super::records::{Claim, Promotion, Settings};
 use super::store::Store;
@@ -26,7 +27,7 @@ pub(crate) struct Claims {
 
 impl Claims {
     pub(crate) fn new(config: &ClusterConfig) -> Self {
-        let cluster = Cluster::new(ClusterConfig { only_bootstrap: false, ..config.clone() });
+        let cluster = Cluster::converting(ClusterConfig { only_bootstrap: false, ..config.clone() });
         Self { store: Store::new(config), cluster }
     }
 
@@ -79,6 +80,12 @@ impl Claims {
         })
     }
 
+    /// Returns false if it is certain that no mirror makes direct copies in this cluster.
+    pub(crate) async fn has_mirror(&self) -> bool {
+        let Ok(coordinator) = self.cluster.coordinator(STATE_TOPIC).await else { return true };
+        self.cluster.has_members(coordinator, STATE_TOPIC).await.unwrap_or(true)
+    }
+
     /// Returns the settings that a topic has now.
     pub(crate) async fn real_settings(&self, topic: &str) -> Result<TopicSettings, ClusterError> {
         let found = self.cluster.settings(None, &[topic]).await?.remove(topic);
@@ -91,10 +98,16 @@ impl Claims {
         // Until the ends are known, the promotion may still be refused.
         let is_promoted = promotion.as_ref().is_some_and(|promotion| promotion.ends.is_some());
         real.recorded = Some(RecordedCopy::new(claim.source_topic_id, replicas, is_promoted));
+        let settings: Settings = self.store.get(claim, None)?.unwrap_or_default();
         if promotion.is_some_and(|promotion| promotion.is_complete) {
+            // They explain the records that a module has changed.
+            let properties = settings.properties();
+            real.all.extend(
+                properties.iter().map(|(name, value)| (name.clone(), Setting::new(Some(value), None))),
+            );
             return Ok(());
         }
-        let Settings { overrides, defaults } = self.store.get(claim, None)?.unwrap_or_default();
+        let Settings { overrides, defaults } = settings;
         for (name, setting) in real.all.iter_mut().filter(|(name, _)| is_held(name)) {
             // A default that the target hides may have changed. Without it, the copy gets the source's value as an override.
             *setting = Setting::new(None, setting.default.as_deref());

@@ -16,6 +16,7 @@ use super::claims::Claims;
 use super::held::CLEANUP_POLICY;
 use super::means::FORBIDDEN;
 use crate::cluster::{ClusterError, Partition};
+use crate::fence;
 use crate::requests::{self, Denied, text};
 
 /// An operation on a topic, as ACLs name it.
@@ -71,6 +72,13 @@ pub(crate) async fn denied(
     denied.extend(
         changed.is_err_and(|denied| !matches!(denied, Denied::Passing(_))).then_some(Operation::AlterConfigs),
     );
+    // The mirror would replace a fence by its own protection.
+    if denied.contains(&Operation::Write)
+        && fence::fenced(cluster).await.is_ok_and(|fenced| fenced.contains(topic))
+        && cluster.check_may_change_acls().await.is_ok()
+    {
+        denied.retain(|operation| *operation != Operation::Write);
+    }
     Ok(denied)
 }
 

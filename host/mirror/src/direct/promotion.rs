@@ -50,7 +50,7 @@ pub type Promotions = BTreeMap<String, Result<Promoted, NotPromoted>>;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Promoter {
-    claims: Claims,
+    pub(super) claims: Claims,
 }
 
 /// A copy whose promotion is not complete.
@@ -85,7 +85,7 @@ impl Promoter {
         Box::pin(async move {
             let (claims, mut roles) = (&self.claims, BTreeMap::new());
             let copies = claims.find(topics).await?;
-            let has_mirror = has_mirror(claims).await;
+            let has_mirror = claims.has_mirror().await;
             for (name, claim) in &copies {
                 let checkpoints = claims.store.all::<Checkpoint>(claim)?;
                 let copy = DirectCopy {
@@ -200,7 +200,7 @@ impl Run<'_> {
             !checkpoints.is_ok_and(|all| all.values().all(|one| !one.is_open))
         };
         let stopping: Vec<&Open> = self.open.iter().filter(|open| open.ends().is_none()).collect();
-        if !stopping.is_empty() && (stopping.into_iter().any(is_written) || has_mirror(self.claims).await) {
+        if !stopping.is_empty() && (stopping.into_iter().any(is_written) || self.claims.has_mirror().await) {
             tokio::time::sleep(WRITE_LEASE + TRANSIT).await;
         }
     }
@@ -260,10 +260,4 @@ impl Open {
 fn report(claims: &Claims, claim: &Claim) -> Result<String, ClusterError> {
     let stored = claims.store.get::<Settings>(claim, None)?;
     Ok(stored.and_then(|mut stored| stored.overrides.remove(REPORT)).unwrap_or_default())
-}
-
-/// Returns false if it is certain that no mirror makes direct copies in this cluster.
-async fn has_mirror(claims: &Claims) -> bool {
-    let Ok(coordinator) = claims.cluster.coordinator(STATE_TOPIC).await else { return true };
-    claims.cluster.has_members(coordinator, STATE_TOPIC).await.unwrap_or(true)
 }

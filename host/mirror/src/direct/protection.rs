@@ -4,7 +4,7 @@
 //! denies it to each user whom an ACL allows to write, except its own. A topic without ACLs gets none, because the first one
 //! would close it for readers too where `allow.everyone.if.no.acl.found` is set.
 
-mod probe;
+pub(crate) mod probe;
 #[cfg(test)]
 mod tests;
 
@@ -18,9 +18,9 @@ use verbatim_wire::error::ErrorCode;
 use super::claims::Claims;
 use super::records::{Claim, Promotion, Record};
 use crate::cluster::{Acl, Cluster, ClusterError};
-use crate::concurrently;
+use crate::{concurrently, fence};
 
-const EVERYONE: &str = "User:*";
+pub(crate) const EVERYONE: &str = "User:*";
 /// The name of all resources, and the address of all clients.
 const ANY: &str = "*";
 /// The operation that includes all others.
@@ -74,6 +74,7 @@ fn adjust<'a>(
         let cluster = &claims.cluster;
         let found = cluster.acls().await?;
         change(cluster, false, &probe::abandoned(&found)).await?;
+        adopt_fences(claims, copies, &found).await?;
         let mut all = guarded(claims, copies, &found)?;
         let closed = all.iter().filter(|one| one.present().next().is_some()).map(|one| one.topic);
         let unwritable = probe::unwritable(cluster, closed.collect()).await?;
@@ -106,6 +107,18 @@ fn adjust<'a>(
             .filter_map(|one| Some((one.topic.to_owned(), one.gap(may_be_open)?.to_owned())))
             .collect())
     })
+}
+
+/// Makes a fence a part of the protection. It then gives way to this mirror, and ends with the promotion.
+async fn adopt_fences(claims: &Claims, copies: &[&Claim], found: &BTreeSet<Acl>) -> Result<(), ClusterError> {
+    let addition = Protection { denied: [EVERYONE.to_owned()].into(), ..Protection::default() };
+    let mut writes = Vec::new();
+    for Claim { topic, .. } in copies.iter().filter(|copy| found.contains(&fence::marker(&copy.topic))) {
+        if !recorded(claims, topic)?.denied.contains(EVERYONE) {
+            writes.push(put(claims, topic, new_number(), Some(&addition)));
+        }
+    }
+    concurrently(CHANGES_MAX, writes).await.into_iter().collect()
 }
 
 fn guarded<'a>(
@@ -207,6 +220,7 @@ pub(crate) async fn remove(claims: &Claims, topics: &[&str]) -> Result<(), Clust
     for topic in topics {
         for (number, addition) in claims.store.all::<Protection>(&owner(topic))? {
             acls.extend(addition.denied.iter().map(|principal| denial(topic, principal)));
+            acls.extend(addition.denied.contains(EVERYONE).then(|| fence::marker(topic)));
             removals.push(put(claims, topic, number, None));
         }
     }
@@ -218,7 +232,7 @@ pub(crate) async fn remove(claims: &Claims, topics: &[&str]) -> Result<(), Clust
             _ => return Err(error),
         }
     }
-    probe::await_deletion(&claims.cluster, &acls).await;
+    probe::await_change(&claims.cluster, &acls, false).await;
     concurrently(CHANGES_MAX, removals).await.into_iter().collect()
 }
 
@@ -239,8 +253,7 @@ fn put<'a>(
 
 /// Returns the owner of a topic's records. ACLs outlive a deleted topic, so they belong to its name and not to one copy.
 fn owner(topic: &str) -> Claim {
-    let nil = Uuid::nil();
-    Claim { topic: format!("{topic}:acls"), copy_id: nil, topic_id: nil, source_topic_id: nil }
+    Claim::owner(format!("{topic}:acls"))
 }
 
 fn new_number() -> i32 {
@@ -251,7 +264,7 @@ fn is_promoted(claims: &Claims, copy: &Claim) -> bool {
     !matches!(claims.store.get::<Promotion>(copy, None), Ok(None))
 }
 
-fn denial(topic: &str, principal: &str) -> Acl {
+pub(crate) fn denial(topic: &str, principal: &str) -> Acl {
     Acl {
         resource: Acl::TOPIC,
         name: topic.to_owned(),
@@ -264,7 +277,7 @@ fn denial(topic: &str, principal: &str) -> Acl {
 }
 
 /// Creates or deletes ACLs.
-async fn change(cluster: &Cluster, creates: bool, acls: &[Acl]) -> Result<(), ClusterError> {
+pub(crate) async fn change(cluster: &Cluster, creates: bool, acls: &[Acl]) -> Result<(), ClusterError> {
     for part in acls.chunks(CHANGES_MAX) {
         let outcomes =
             if creates { cluster.create_acls(part).await } else { cluster.delete_acls(part).await };

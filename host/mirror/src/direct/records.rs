@@ -29,6 +29,14 @@ pub(crate) struct Claim {
     pub(crate) source_topic_id: Uuid,
 }
 
+impl Claim {
+    /// Returns the owner of records that belong to no copy. The name must not be that of a topic.
+    pub(crate) fn owner(name: String) -> Self {
+        let nil = Uuid::nil();
+        Self { topic: name, copy_id: nil, topic_id: nil, source_topic_id: nil }
+    }
+}
+
 /// The properties of a copy that its topic does not have. Written by mirrors.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Settings {
@@ -98,6 +106,30 @@ pub(crate) struct Promotion {
     pub(crate) is_complete: bool,
 }
 
+/// The state of a topic before it became a copy. Written by the mirror that continues it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Origin {
+    /// The log end offsets by partition.
+    pub(crate) ends: Vec<i64>,
+    pub(crate) overrides: BTreeMap<String, String>,
+    /// The number of times that source and copy have swapped their roles.
+    pub(crate) reversals: u32,
+}
+
+/// The offsets up to which the partitions were compared with the source. Written by a migration.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Verified {
+    pub(crate) ends: BTreeMap<i32, i64>,
+}
+
+impl Record for Origin {
+    const KIND: &'static str = "origin";
+}
+
+impl Record for Verified {
+    const KIND: &'static str = "verified";
+}
+
 impl Record for Settings {
     const KIND: &'static str = "settings";
 }
@@ -146,6 +178,8 @@ mod tests {
             r#"{{"topic":"a","copy_id":"{id}","topic_id":"{id}","source_topic_id":"{id}"}}"#
         ));
         is_kept::<Settings>(r#"{"overrides":{"retention.ms":"5"},"defaults":{"segment.ms":"6"}}"#);
+        is_kept::<Origin>(r#"{"ends":[1,2],"overrides":{"retention.ms":"5"},"reversals":1}"#);
+        is_kept::<Verified>(r#"{"ends":{"0":1,"1":2}}"#);
         is_kept::<Fillers>(r#"{"stage":"cleaning"}"#);
         is_kept::<Promotion>(r#"{"ends":[1,2],"is_complete":true}"#);
         is_kept::<Checkpoint>(

@@ -168,6 +168,18 @@ impl Store {
         self.write([(own, Some(encode(claim)?))].into_iter().chain(removed).collect()).await
     }
 
+    /// Removes all records with this name.
+    pub(crate) async fn forget(&self, name: &str) -> Result<(), ClusterError> {
+        // Without its claim, the other records of a topic have no effect.
+        let mut keys = self.keys(&format!("{name}/"));
+        keys.sort_by_key(|key| !key.ends_with("/claim"));
+        self.write(keys.into_iter().map(|key| (key, None)).collect()).await
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.0.table).values.is_empty()
+    }
+
     /// Returns a record of a copy, or of one of its partitions.
     pub(crate) fn get<R: Record>(&self, copy: &Claim, index: Option<i32>) -> Result<Option<R>, ClusterError> {
         self.value(&key::<R>(copy, index))

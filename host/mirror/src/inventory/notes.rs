@@ -8,6 +8,8 @@ use super::{ALL, Item, Kind, State};
 /// The maximum number of names in a sentence, and of sentences for each kind.
 const NAMED_MAX: usize = 20;
 const NOTES_MAX: usize = 200;
+/// The maximum number of sentences in an error.
+const WORST_MAX: usize = 5;
 
 /// A sentence about one or more items.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,6 +39,19 @@ impl Note {
             kinds.entry(kind).or_default().extend(Self::of(&items));
         }
         kinds.into_iter().flat_map(|(kind, notes)| Self::limited(kind, notes)).collect()
+    }
+
+    /// Describes the worst of these items in one text, or returns `None` if there are none.
+    pub fn worst<'a>(items: impl IntoIterator<Item = &'a Item>) -> Option<String> {
+        let mut notes = Self::all(items);
+        notes.sort_by_key(|note| std::cmp::Reverse(note.state));
+        let more = notes.len().saturating_sub(WORST_MAX);
+        let texts = notes
+            .iter()
+            .take(WORST_MAX)
+            .map(ToString::to_string)
+            .chain((more > 0).then(|| format!("and {more} more")));
+        texts.reduce(|all, text| format!("{}; {text}", all.trim_end_matches('.')))
     }
 
     fn of(items: &[&Item]) -> Option<Self> {

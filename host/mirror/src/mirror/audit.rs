@@ -105,6 +105,31 @@ impl Audit<'_> {
         }
     }
 
+    /// Passes on the records in a range of the copy that the source does not have at their offsets.
+    pub(super) async fn only_in_copy(
+        &self,
+        range: Range<i64>,
+        each: &mut (dyn FnMut(Visible) -> Result<(), String> + Send),
+    ) -> Result<(), Trouble> {
+        let common = range.start.max(self.stable.start)..range.end.min(self.stable.end);
+        let mut theirs = Entries::new(Side::Source, self.source, common.clone(), common.start);
+        let mut ours = Entries::new(Side::Target, self.copy, range.clone(), range.start);
+        let mut next = theirs.record().await?;
+        while let Some(record) = ours.record().await? {
+            while next.as_ref().is_some_and(|next| next.offset < record.offset) {
+                next = theirs.record().await?;
+            }
+            let is_same = |next: &Visible| {
+                (next.offset, next.timestamp) == (record.offset, record.timestamp)
+                    && next.has_contents_of(&record)
+            };
+            if !next.as_ref().is_some_and(is_same) {
+                each(record).map_err(|reason| Trouble::Halt(Halt::failed(reason)))?;
+            }
+        }
+        Ok(())
+    }
+
     fn check_batch(&self, Batch { header, .. }: &Batch, found: &mut Audited) -> Option<String> {
         found.first_ms.get_or_insert(header.max_timestamp);
         if header.attributes.is_control() {

@@ -70,7 +70,7 @@ impl MirrorConfig {
     /// Returns clients for source and destination.
     pub(super) fn clusters(&self) -> (Cluster, Cluster) {
         match self.target_config.direct {
-            Some(_) => (Cluster::converting(self.source.clone()), Cluster::new(self.target.clone())),
+            Some(_) => (Cluster::converting(self.source.clone()), Cluster::converting(self.target.clone())),
             None => (Cluster::new(self.source.clone()), Cluster::new(self.hosts())),
         }
     }

@@ -6,6 +6,7 @@ use super::config::MirrorConfig;
 use super::error::MirrorError;
 use super::target::Target;
 use crate::cluster::{Cluster, TopicInfo, Topics};
+use crate::direct::{Copies, STATE_TOPIC};
 use crate::identity;
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Selection, unmatched};
@@ -14,6 +15,10 @@ use crate::verify::Side;
 
 /// The beginning of a note about a pattern without a topic.
 const NO_TOPIC: &str = "no topic of the source matches";
+/// The reason and the remedy for a source that has held settings, and may have fillers.
+const IS_COPY: &str =
+    "at the source, it is a direct copy that is not promoted, and a mirror to its origin would close a loop";
+const PROMOTE: &str = "Promote it first, or mirror its origin instead.";
 
 /// The topics of the source.
 #[derive(Debug)]
@@ -32,7 +37,7 @@ pub(super) async fn discover(
     config: &MirrorConfig,
     selection: &Selection,
     (source, target, admin): (&Cluster, &Cluster, &Target),
-    is_known: impl Fn(&str) -> bool,
+    (at_source, is_known): (&Copies, impl Fn(&str) -> bool),
 ) -> Result<Discovered, MirrorError> {
     let all = source.topics(Topics::All).await.map_err(MirrorError::Source)?;
     let selected = selection.select(all.iter().map(|topic| (topic.name.as_str(), topic.internal)));
@@ -41,9 +46,19 @@ pub(super) async fn discover(
     items.extend(unmatched(Kind::Topic, &selected.unmatched, &items, NO_TOPIC));
     items.extend(selected.excluded.items.into_iter().filter(|item| !is_known(&item.name)));
     items.extend(selected.paused.iter().map(|name| Item::topic(name, State::Paused)));
-    let (wanted, mut paused): (Vec<_>, Vec<_>) =
+    let (mut wanted, mut paused): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|topic| selected.topics.contains(&topic.name) || is_known(&topic.name));
     paused.retain(|topic| selected.paused.contains(&topic.name));
+    if names.contains(STATE_TOPIC) {
+        let new: Vec<&str> =
+            wanted.iter().map(|topic| topic.name.as_str()).filter(|name| !is_known(name)).collect();
+        let mut copies = at_source.describe(&new).await.map_err(MirrorError::Source)?;
+        copies.retain(|_, copy| !copy.is_promoted);
+        wanted.retain(|topic| !copies.contains_key(&topic.name));
+        items.extend(
+            copies.keys().map(|name| Item::topic(name, State::Failed).because(IS_COPY).remedy(PROMOTE)),
+        );
+    }
     Ok(Discovered { wanted, paused, names, items, warnings: selected.warnings })
 }
 

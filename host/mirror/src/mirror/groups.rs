@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::config::MirrorConfig;
@@ -67,15 +67,18 @@ impl Carrier {
     pub(super) async fn run(mut self, stop: CancellationToken) -> Self {
         let rounds = async {
             let mut backoff = Backoff::default();
-            sleep(if self.links.config.once { INTERVAL } else { FIRST_PAUSE }).await;
+            let mut pause = if self.links.config.once { INTERVAL } else { FIRST_PAUSE };
             while !self.groups.patterns.is_empty() {
+                let _ = timeout(pause, self.links.commits.requested()).await;
+                let begun = Instant::now();
                 self.read().await;
-                if self.write().await {
+                pause = if self.write().await {
                     backoff.succeed();
-                    sleep(INTERVAL).await;
+                    INTERVAL
                 } else {
-                    sleep(backoff.fail().clamp(FIRST_PAUSE, INTERVAL)).await;
-                }
+                    backoff.fail().clamp(FIRST_PAUSE, INTERVAL)
+                };
+                self.links.commits.complete(begun);
             }
         };
         stop.run_until_cancelled(rounds).await;

@@ -7,9 +7,11 @@ use tokio::time::Instant;
 use verbatim_wire::exact_producer::Config;
 
 use super::config::MirrorConfig;
+use super::rounds::Rounds;
 use super::status::Board;
 use super::target::{Copies, Keeper, Target, Writers};
 use crate::cluster::Cluster;
+use crate::direct;
 use crate::fetch::{FetchConfig, Fetcher};
 
 /// The time for which the source may wait for data.
@@ -42,8 +44,11 @@ pub(super) struct Links {
     pub(super) begun: Instant,
     /// Notifies tasks that wait for their next attempt that a broker answers again.
     pub(super) answers_again: Notify,
-    /// Notifies the supervisor that the destination has changed.
-    pub(super) look_now: Notify,
+    /// The looks of the supervisor, and the copying of committed offsets.
+    pub(super) looks: Rounds,
+    pub(super) commits: Rounds,
+    /// The direct copies of the source.
+    pub(super) at_source: direct::Copies,
 }
 
 impl Links {
@@ -79,7 +84,9 @@ impl Links {
             aligning: Semaphore::new(ALIGNING_MAX),
             begun: Instant::now(),
             answers_again: Notify::new(),
-            look_now: Notify::new(),
+            looks: Rounds::default(),
+            commits: Rounds::default(),
+            at_source: direct::Copies::new(&config.source),
             comparing: Semaphore::new(COMPARING_MAX),
             source,
             target,

@@ -51,7 +51,7 @@ impl Task {
                     self.topic.halted(self.partition.index);
                 }
                 if state == State::TargetNotExact {
-                    self.links.look_now.notify_one();
+                    self.links.looks.request();
                 }
             }
         }
@@ -98,7 +98,7 @@ impl Task {
         let asked = self.stop.run_until_cancelled(timeout(PROMOTION_MAX, keeper.configs(&self.topic))).await;
         if matches!(asked, Some(Ok(Ok(copy))) if is_promoted(&self.topic, &copy)) {
             self.topic.end(End::Promoted);
-            self.links.look_now.notify_one();
+            self.links.looks.request();
         }
         self.topic.is_promoted()
     }
@@ -179,7 +179,7 @@ impl Task {
             _ => {}
         }
         if !self.topic.doubt(true) && is_new {
-            self.links.look_now.notify_one();
+            self.links.looks.request();
         }
         Trouble::Pass(halt.reason.into())
     }

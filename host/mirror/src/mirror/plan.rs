@@ -6,8 +6,9 @@ mod types;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::time::Duration;
 
-pub use types::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Step};
+pub use types::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step};
 
 use super::config::{MirrorConfig, OnDataLost};
 use super::discover::{Discovered, check_clusters, discover};
@@ -21,6 +22,7 @@ use super::topic::Topic;
 use super::trouble::{Halt, Pass, Side, Trouble};
 use super::{left_out, lineage};
 use crate::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
+use crate::direct::DirectConfig;
 use crate::direct::permissions::Operation;
 use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
 use crate::settings;
@@ -37,7 +39,7 @@ type Planning<'a, T> = Pin<Box<dyn Future<Output = Result<T, MirrorError>> + Sen
 #[inline(never)]
 pub fn plan(config: &MirrorConfig) -> Planning<'_, Plan> {
     Box::pin(async {
-        let (plan, _, error) = compare(config).await?;
+        let (Preview { plan, .. }, error) = compare(config, None).await?;
         error.map_or(Ok(plan), Err)
     })
 }
@@ -49,16 +51,44 @@ pub fn plan(config: &MirrorConfig) -> Planning<'_, Plan> {
 /// One of the clusters does not answer, or no topic matches.
 #[inline(never)]
 pub fn dry_run(config: &MirrorConfig) -> Planning<'_, (Plan, Inventory)> {
-    Box::pin(async { compare(config).await.map(|(plan, inventory, _)| (plan, inventory)) })
+    Box::pin(async { compare(config, None).await.map(|(preview, _)| (preview.plan, preview.inventory)) })
 }
 
-/// Returns the plan, the inventory, and the first error about security settings.
-async fn compare(config: &MirrorConfig) -> Result<(Plan, Inventory, Option<MirrorError>), MirrorError> {
+/// Does the same as [`dry_run`], with more results. If `will_join` is true, the target is a Kafka cluster without these topics
+/// that a host is going to join.
+///
+/// # Errors
+/// As [`dry_run`].
+#[inline(never)]
+pub fn preview(config: &MirrorConfig, will_join: bool) -> Planning<'_, Preview> {
+    Box::pin(async move {
+        // Such a cluster treats the settings of a direct copy like those of an exact one after its promotion.
+        let (mut config, mut comparing) = (config.clone(), DirectConfig::default());
+        comparing.probes = false;
+        if will_join {
+            config.target_config.set_direct(comparing);
+        }
+        Ok(compare(&config, will_join.then(|| Cluster::new(config.source.clone()))).await?.0)
+    })
+}
+
+/// Returns the results, and the first error about security settings. `exact` is the source of a host that is going to join.
+async fn compare(
+    config: &MirrorConfig,
+    exact: Option<Cluster>,
+) -> Result<(Preview, Option<MirrorError>), MirrorError> {
     let ((source, target), selection) = (config.clusters(), config.selection());
+    let (is_exact, source) =
+        (exact.is_some() || config.target_config.direct().is_none(), exact.unwrap_or(source));
     check_clusters(&source, &target).await?;
     let (admin, board) = (Target::new(config, (&source, &target)), Board::new().0);
-    let Discovered { wanted, paused, mut items, warnings, .. } =
-        discover(config, &selection, (&source, &target, &admin), |_| false).await?;
+    let Discovered { wanted, paused, mut items, warnings, .. } = discover(
+        config,
+        &selection,
+        (&source, &target, &admin),
+        (&crate::direct::Copies::new(&config.source), |_| false),
+    )
+    .await?;
     if let Some(why) = source.topics_left_out() {
         tracing::warn!("{why}");
     }
@@ -83,6 +113,8 @@ async fn compare(config: &MirrorConfig) -> Result<(Plan, Inventory, Option<Mirro
     notes.extend(allowed.iter().flatten().map(Allowed::note));
     let mut planner = Planner {
         allowed,
+        is_exact,
+        filling: Duration::ZERO,
         source: &source,
         target: &target,
         config,
@@ -110,7 +142,9 @@ async fn compare(config: &MirrorConfig) -> Result<(Plan, Inventory, Option<Mirro
     let unlisted = security.items.iter().filter(|item| item.state == State::Excluded || item.name == ALL);
     notes.extend(Note::all(unlisted).iter().map(ToString::to_string));
     items.extend([planner.items, of_groups, security.items].concat());
-    Ok((Plan { topics, groups, security: security.changes, notes }, Inventory::new(items), security.error))
+    let (plan, inventory) =
+        (Plan { topics, groups, security: security.changes, notes }, Inventory::new(items));
+    Ok((Preview { plan, inventory, filling: planner.filling, additions: security.additions }, security.error))
 }
 
 /// Both clusters, the resources that a `Keeper` needs, and the results so far.
@@ -121,6 +155,9 @@ struct Planner<'a> {
     admin: Target,
     /// The abilities of a destination of direct copies.
     allowed: Option<Result<Allowed, Trouble>>,
+    is_exact: bool,
+    /// The estimated time for all gaps.
+    filling: Duration,
     board: Board,
     copies: Copies,
     /// The defaults of the destination, if it has joined a cluster.
@@ -236,13 +273,13 @@ impl Planner<'_> {
 
     /// Checks that the records of a topic can be copied. Returns false if an ordinary topic would become the copy.
     async fn check_records(
-        &self,
+        &mut self,
         (topic, source): (&Topic, &TopicSettings),
         (info, found): (&TopicInfo, Option<&TopicInfo>),
         planned: &mut PlannedTopic,
         denied: &[Operation],
     ) -> Result<bool, Trouble> {
-        let Some(direct) = self.admin.direct() else {
+        let Some(direct) = self.admin.direct().filter(|_| !self.is_exact) else {
             return partitions::check_epochs(self.source, planned, settings::is_copy(source))
                 .await
                 .map(|()| true);
@@ -255,9 +292,10 @@ impl Planner<'_> {
             direct::check_spoiled(direct, planned)
                 .filter(|_| found.is_some() && is_claimed)
                 .map_or(Ok(()), Err)?;
-            allowed
+            let time = allowed
                 .check_gaps((self.source, direct), planned, (settings::is_compacted(source), denied))
                 .await?;
+            self.filling = self.filling.saturating_add(time);
         }
         Ok(is_claimed)
     }

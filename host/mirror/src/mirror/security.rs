@@ -22,6 +22,7 @@ use super::links::Links;
 use super::topic::Topic;
 use super::trouble::Side;
 use crate::cluster::{Acl, Cluster, ClusterError, Quota, TopicSettings, id_text};
+use crate::direct::Additions;
 use crate::direct::claims::Claims;
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Patterns, Selection};
@@ -76,6 +77,7 @@ pub(super) struct Security {
 pub(super) struct Planned {
     pub(super) changes: Vec<SecurityChange>,
     pub(super) items: Vec<Item>,
+    pub(super) additions: Additions,
     /// The first error that prevents a whole kind.
     pub(super) error: Option<MirrorError>,
 }
@@ -103,11 +105,14 @@ pub(super) async fn plan(
     let claims = config.target_config.direct().map(|_| Claims::new(&config.target));
     let (round, mut planned) =
         (Round { claims, ..Round::new(config, (source, target), true) }, Planned::default());
+    let mut own_quotas = BTreeMap::new();
     for kind in requested(config) {
         let mut findings = Findings::default();
         let result = match kind {
-            Kind::Acl => acls::copy(&round, topics, &mut BTreeSet::new(), &mut findings).await.map(drop),
-            Kind::Quota => quotas::copy(&round, &mut BTreeMap::new(), &mut findings).await,
+            Kind::Acl => {
+                acls::copy(&round, topics, &mut planned.additions.acls, &mut findings).await.map(drop)
+            }
+            Kind::Quota => quotas::copy(&round, &mut own_quotas, &mut findings).await,
             _ => users::compare(&round, &mut findings).await,
         };
         planned.items.extend(findings.items(kind, true));
@@ -117,6 +122,7 @@ pub(super) async fn plan(
             planned.error.get_or_insert(failure.error);
         }
     }
+    planned.additions.quotas = own_quotas.into_keys().collect();
     planned
 }
 

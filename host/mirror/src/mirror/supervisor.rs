@@ -122,7 +122,9 @@ impl Supervisor {
         let once = self.links.config.once;
         let (mut backoff, mut failed) = (Backoff::default(), 0_u32);
         loop {
+            let begun = Instant::now();
             failed = if self.look().await? { 0 } else { failed.saturating_add(1) };
+            self.links.looks.complete(begun);
             if self.groups.is_none() && self.looker.has_reached() && !self.stop_groups.is_cancelled() {
                 self.groups =
                     Some(tokio::spawn(Carrier::new(Arc::clone(&self.links)).run(self.stop_groups.clone())));
@@ -178,7 +180,7 @@ impl Supervisor {
             tokio::select! {
                 () = self.looker.topics.next_ended() => {}
                 () = self.links.answers_again.notified(), if !self.looker.has_reached() => return true,
-                () = self.links.look_now.notified() => return true,
+                () = self.links.looks.requested() => return true,
                 () = &mut next, if pause.is_some() => return true,
                 () = tokio::time::sleep_until(reported + REPORT_INTERVAL) => {
                     self.looker.topics.report(false).await;

@@ -93,9 +93,13 @@ impl Tombstones {
         // The semaphore is closed only when the whole mirror is dropped.
         let _turn = links.comparing.acquire().await;
         let clusters = (&links.source, &links.target);
-        let report =
-            compare_partition(clusters, &links.config.rename, &task.partition, links.config.bytes_per_second)
-                .await;
+        let report = compare_partition(
+            clusters,
+            (&links.config.rename, false),
+            &task.partition,
+            links.config.bytes_per_second,
+        )
+        .await;
         let report = report.map_err(|error| {
             Trouble::Pass(format!("the keys cannot be compared: {}", error.cause()).into())
         })?;

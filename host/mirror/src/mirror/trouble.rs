@@ -297,7 +297,7 @@ impl Halt {
             "the destination's topic {topic} {has}, expected {key}={wanted}; nothing is copied into it"
         );
         Self {
-            remedy: "Set the property at the destination (kafka-configs.sh --alter --add-config), which only \
+            remedy: "Set the property at the host of an exact copy (kafka-configs.sh --alter --add-config), which only \
                 affects records that are copied from then on; or delete the copy to start again, if earlier \
                 records must not remain; or change --target-config.",
             ..Self::failed(reason)

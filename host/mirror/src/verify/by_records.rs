@@ -21,6 +21,8 @@ pub(super) struct Position {
     open: Both<Option<Open>>,
     /// The first offset at which the target has a filler.
     pub(super) filler: Option<i64>,
+    /// Below this offset, the target was the origin of the source, and may have aborted records that were never copied.
+    pub(super) continued_at: i64,
 }
 
 /// A batch of which a part is compared.
@@ -149,6 +151,9 @@ impl Comparison {
         let offset = record.offset;
         if self.rules.may_compact && is_filler(record) {
             self.position.filler.get_or_insert(offset);
+            return Ok(());
+        }
+        if target.aborted && offset < self.position.continued_at {
             return Ok(());
         }
         let is_marker = |header: &Header| header.attributes.is_control() && header.base_offset <= offset;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::report::{Both, Difference, PartitionReport, Verdict};
 use super::shared::Shared;
-use crate::cluster::{Cluster, ClusterError, Partition, Topics};
+use crate::cluster::{Cluster, ClusterError, Partition};
 use crate::direct::STATE_TOPIC;
 use crate::direct::claims::Claims;
 use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
@@ -45,11 +45,8 @@ impl ByRecords {
             copies: BTreeMap::new(),
             note: None,
         };
-        match target.topics(Topics::Named(&[STATE_TOPIC.to_owned()])).await {
-            Ok(listed) if !listed.is_empty() => {}
-            // A cluster answers like this whether or not the topic exists.
-            Err(error) if !error.is_unauthorized() => return Err(error),
-            _ => return Ok(found),
+        if !found.claims.has_state_topic().await? {
+            return Ok(found);
         }
         match found.claims.find(topics).await {
             Err(error) if error.is_unauthorized() => {

@@ -31,9 +31,15 @@ pub(super) struct Job {
     pub(super) permits: Permits,
     /// The progress of an earlier run.
     pub(super) saved: Option<Saved>,
+    /// The first offset to compare, instead of that in the options.
+    pub(super) from: Option<i64>,
 }
 
 impl Job {
+    fn span(&self, bounds: Both<Bounds>, options: &Options) -> Result<Span, String> {
+        Span::of(bounds, (self.from.or(options.from_offset), options.to_offset))
+    }
+
     fn bounds(&self) -> Both<Bounds> {
         Both { source: self.stood.source.bounds, target: self.stood.target.bounds }
     }
@@ -90,7 +96,7 @@ async fn changed<L: Logs>(
             () => None,
         }
     };
-    let differ = |bounds| Span::of(bounds, options).is_ok_and(|span| !span.differences.is_empty());
+    let differ = |bounds| job.span(bounds, options).is_ok_and(|span| !span.differences.is_empty());
     let bounds = Both { source: source.bounds, target: target.bounds };
     let ends = || {
         let moved = differ(job.bounds()) && !differ(bounds);
@@ -134,7 +140,7 @@ async fn once<L: Logs>(shared: &Shared, logs: &L, job: &Job) -> PartitionReport 
     if let Some(report) = recorded.before_start(&report) {
         return report;
     }
-    let (report, filler) = match Span::of(bounds, &shared.options) {
+    let (report, filler) = match job.span(bounds, &shared.options) {
         Ok(span) if job.permits.by_records => within(shared, logs, job, span.stable(bounds), report).await,
         Ok(span) => within(shared, logs, job, span, report).await,
         Err(why) => (report.with_verdict(Verdict::Undecided, why), None),
@@ -350,7 +356,9 @@ impl<'a, L: Logs> Work<'a, L> {
     ) -> Result<Walked, (Side, ReadError)> {
         let Both { source, target } = self.job.bounds();
         let stable = Both { source: source.last_stable_offset, target: target.last_stable_offset };
+        let continued_at = self.job.permits.continued_at.get(&self.job.partition.index).copied().unwrap_or(0);
         loop {
+            comparison.position.continued_at = continued_at;
             let course = Course { range: Range { from: at, to: range.to }, stable };
             let mut noted = Noted::new(self.shared, &self.job.partition, *range, at);
             let passed =

@@ -17,6 +17,7 @@ use super::redaction::REWRITE;
 use super::report::{Both, Bounds, PartitionReport, Side, Verdict};
 use super::shared::Shared;
 use crate::cluster::{Cluster, Partition, TopicConfig, TopicInfo, Topics, id_text};
+use crate::direct::records::Origin;
 use crate::selection::{Selected, Selection};
 
 /// Number of partitions whose bounds are requested at the same time.
@@ -56,6 +57,8 @@ pub(super) struct Permits {
     pub(super) copy_of: Option<String>,
     /// True if batches may differ, and only their records must be equal.
     pub(super) by_records: bool,
+    /// The ends of the target's partitions before they became direct copies.
+    pub(super) continued_at: BTreeMap<i32, i64>,
 }
 
 /// The work to be done, and the results that are already known.
@@ -194,7 +197,12 @@ impl Permits {
         };
         let (source, target) = tokio::join!(source.topic_configs(topic), of_target);
         let permits = Self::of(&source.unwrap_or_default(), &target.unwrap_or_default());
-        Self { by_records: by_records.includes(copy), ..permits }
+        let origin = by_records
+            .copies
+            .get(copy)
+            .and_then(|claim| by_records.claims.store.get::<Origin>(claim, None).ok()?);
+        let continued_at = (0..).zip(origin.unwrap_or_default().ends).collect();
+        Self { by_records: by_records.includes(copy), continued_at, ..permits }
     }
 
     fn of(source: &Settings, target: &Settings) -> Self {
@@ -219,7 +227,7 @@ impl Permits {
             rewriting_by: (value(target, REWRITE.0) == Some(REWRITE.1))
                 .then(|| module.unwrap_or("unknown").to_owned()),
             copy_of: value(target, SOURCE_TOPIC_ID).filter(|id| *id != nothing).map(str::to_owned),
-            by_records: false,
+            ..Self::default()
         }
     }
 }

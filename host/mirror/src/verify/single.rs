@@ -17,9 +17,10 @@ use crate::fetch::Pace;
 use crate::rename::Renames;
 
 /// Compares a partition of the source with its copy, and accepts redacted records. Fillers are no difference.
+/// `is_ordinary` is true if the copy is an ordinary topic that a direct mirror would continue.
 pub(crate) async fn compare_partition(
     (source, target): (&Cluster, &Cluster),
-    rename: &Renames,
+    (rename, is_ordinary): (&Renames, bool),
     partition: &Partition,
     bytes_per_second: Option<NonZeroU64>,
 ) -> Result<PartitionReport, ClusterError> {
@@ -34,11 +35,18 @@ pub(crate) async fn compare_partition(
         progress: Counters::default(),
     };
     let copy = rename.target_name(&partition.topic);
-    let by_records = ByRecords::find((&shared, target), &[&copy], false).await?;
+    let by_records = ByRecords::find((&shared, target), &[&copy], is_ordinary).await?;
     let pair = Pair::new(&shared, target, partition).among(&by_records);
-    let permits = Permits::ask((source, &partition.topic), (target, &copy), &by_records).await;
+    let mut permits = Permits::ask((source, &partition.topic), (target, &copy), &by_records).await;
+    if is_ordinary {
+        permits.continued_at.insert(partition.index, i64::MAX);
+    }
     let of_target = Standing::of(&pair, Side::Target).await?;
     let stood = Both { source: Standing::of(&pair, Side::Source).await?, target: of_target };
-    Ok(partition::compare(&shared, &pair, Job { partition: partition.clone(), stood, permits, saved: None })
-        .await)
+    Ok(partition::compare(
+        &shared,
+        &pair,
+        Job { partition: partition.clone(), stood, permits, saved: None, from: None },
+    )
+    .await)
 }

@@ -1,7 +1,9 @@
 //! Determines the comparable part of two logs, and the differences that their bounds reveal.
 
-use super::options::Options;
 use super::report::{Both, Bounds, Difference, Range, Side};
+
+/// The first requested offset, and that after the last one.
+type Asked = (Option<i64>, Option<i64>);
 
 /// The common part of two logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,9 +25,9 @@ impl Span {
     ///
     /// # Errors
     /// The reason why there is nothing to compare although a log has data.
-    pub(super) fn of(bounds: Both<Bounds>, options: &Options) -> Result<Self, String> {
-        let low = |offset: i64| options.from_offset.map_or(offset, |from| offset.max(from));
-        let high = |offset: i64| options.to_offset.map_or(offset, |to| offset.min(to));
+    pub(super) fn of(bounds: Both<Bounds>, asked: Asked) -> Result<Self, String> {
+        let low = |offset: i64| asked.0.map_or(offset, |from| offset.max(from));
+        let high = |offset: i64| asked.1.map_or(offset, |to| offset.min(to));
         let Both { source: s, target: t } = bounds;
         let (s_start, t_start) = (low(s.start), low(t.start));
         let (s_end, t_end) = (high(s.end).max(s_start), high(t.end).max(t_start));
@@ -75,7 +77,7 @@ impl Span {
                 s.end,
                 t.start,
                 t.end,
-                asked_text(options)
+                asked_text(asked)
             ));
         }
         Ok(span)
@@ -97,9 +99,9 @@ impl Span {
     }
 }
 
-fn asked_text(options: &Options) -> String {
-    let from = options.from_offset.map(|from| format!(", from-offset=`{from}`"));
-    let to = options.to_offset.map(|to| format!(", to-offset=`{to}`"));
+fn asked_text(asked: Asked) -> String {
+    let from = asked.0.map(|from| format!(", from-offset=`{from}`"));
+    let to = asked.1.map(|to| format!(", to-offset=`{to}`"));
     [from, to].into_iter().flatten().collect()
 }
 
@@ -107,7 +109,6 @@ fn asked_text(options: &Options) -> String {
 #[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::cluster::ClusterConfig;
 
     fn span(
         source: (i64, i64),
@@ -115,10 +116,7 @@ mod tests {
         asked: (Option<i64>, Option<i64>),
     ) -> Result<Span, String> {
         let log = |(start, end)| Bounds { start, end, last_stable_offset: end };
-        let cluster = ClusterConfig::new(["a:1"]);
-        let mut options = Options::new(cluster.clone(), cluster, Vec::new());
-        (options.from_offset, options.to_offset) = asked;
-        Span::of(Both { source: log(source), target: log(target) }, &options)
+        Span::of(Both { source: log(source), target: log(target) }, asked)
     }
 
     #[test]

@@ -14,7 +14,7 @@ const WINDOW: Duration = Duration::from_secs(10);
 
 /// The totals of several partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(super) struct Totals {
+pub(in super::super) struct Totals {
     /// The number of partitions.
     pub(super) partitions: u64,
     /// The number of partitions in each state.
@@ -33,7 +33,7 @@ pub(super) struct Totals {
     pub(super) records_per_second: u64,
     pub(super) bytes_per_second: u64,
     /// The progress; 100 only if everything is copied, `None` if unknown.
-    pub(super) percent: Option<u64>,
+    pub(in super::super) percent: Option<u64>,
     /// The bytes in the copies, including those copied by earlier runs.
     pub(super) copied_bytes: u64,
     /// An estimate of the bytes that remain to be copied; `None` if unknown.
@@ -88,7 +88,7 @@ struct Offsets {
 
 impl Totals {
     /// Computes the totals of these partitions, without rates.
-    pub(super) fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionStatus>) -> Self {
+    pub(in super::super) fn of<'a>(partitions: impl IntoIterator<Item = &'a PartitionStatus>) -> Self {
         let mut all = Self { remaining_bytes: Some(0), going_bytes: Some(0), ..Self::default() };
         let mut offsets = Offsets::default();
         for one in partitions {
@@ -179,7 +179,7 @@ impl Totals {
 
     /// Formats the copied bytes, as in `1.2 GB of ~1.9 GB`, where the tilde marks an estimate; `1.9 GB` if nothing
     /// remains.
-    pub(super) fn amount_text(&self) -> String {
+    pub(in super::super) fn amount_text(&self) -> String {
         let copied = text::bytes(self.copied_bytes);
         if self.percent.is_none() && self.copied_bytes == 0 {
             return String::new();
@@ -195,7 +195,7 @@ impl Totals {
     }
 
     /// Formats the remaining time, as in `2m 5s left`; `None` if nothing remains or nothing is being copied.
-    pub(super) fn time_text(&self) -> Option<String> {
+    pub(in super::super) fn time_text(&self) -> Option<String> {
         let left = Duration::from_secs(self.remaining_seconds?);
         Some(format!("{} left", text::time(left)))
     }
@@ -212,18 +212,18 @@ impl Offsets {
 
 /// Measures rates over the last seconds.
 #[derive(Debug)]
-pub(super) struct Meter {
+pub(in super::super) struct Meter {
     /// The earlier measurements with their time, records and bytes, oldest first.
     samples: VecDeque<(Instant, u64, u64)>,
 }
 
 impl Meter {
-    pub(super) fn new(at: Instant) -> Self {
+    pub(in super::super) fn new(at: Instant) -> Self {
         Self { samples: VecDeque::from([(at, 0, 0)]) }
     }
 
     /// Adds the rates and the remaining time to the totals.
-    pub(super) fn measure(&mut self, totals: &mut Totals, now: Instant) {
+    pub(in super::super) fn measure(&mut self, totals: &mut Totals, now: Instant) {
         let is_old = |sample: &(Instant, u64, u64)| now.saturating_duration_since(sample.0) >= WINDOW;
         while self.samples.get(1).is_some_and(is_old) {
             self.samples.pop_front();

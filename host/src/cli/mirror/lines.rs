@@ -146,7 +146,7 @@ pub(in super::super) fn counts<'a>(items: impl Iterator<Item = &'a Item>) -> Str
 }
 
 /// Formats a count, as in `1 partition` or `2 partitions`.
-pub(super) fn counted(count: u64, what: &str) -> String {
+pub(in super::super) fn counted(count: u64, what: &str) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {what}{plural}")
 }

@@ -142,10 +142,11 @@ impl Figures {
 
     /// Replaces the state of a mirror.
     pub(in super::super) fn set(&self, mirror: &str, running: &library::Mirror) {
-        let (now, mut latest) = (
-            Instant::now(),
-            Mirrored { inventory: running.inventory(), ..Mirrored::new(running.snapshot()) },
-        );
+        self.set_state(mirror, running.snapshot(), running.inventory());
+    }
+
+    pub(in super::super) fn set_state(&self, mirror: &str, snapshot: Snapshot, inventory: Inventory) {
+        let (now, mut latest) = (Instant::now(), Mirrored { inventory, ..Mirrored::new(snapshot) });
         let mut all = self.lock();
         let entry = all.entry(mirror.to_owned()).or_default();
         entry.meter.get_or_insert_with(|| Meter::new(now)).measure(&mut latest.totals, now);

@@ -1,16 +1,14 @@
 //! `verbatim mirror --dry-run`: shows what would be created and copied, and with which settings.
 
 use serde::Serialize;
-use verbatim::mirror::inventory::{Inventory, Kind, State};
+use verbatim::admin::connect::{Side, reach};
+use verbatim::mirror::inventory::{Inventory, Kind, Note, State};
 
 use verbatim::mirror::mirror::state::GroupStatus;
 use verbatim::mirror::mirror::{MirrorConfig, Plan, PlannedTopic, SecurityChange, Step, dry_run};
 
-use super::super::client::Side;
-use super::super::connect::reach;
 use super::super::output::{Output, table};
 use super::lines::{counts, groups, print};
-use super::result::describe;
 
 /// The maximum number of open transactions to list for each topic in text output.
 const TRANSACTIONS_MAX: usize = 10;
@@ -30,7 +28,8 @@ pub(super) async fn show(config: &MirrorConfig, output: Output) -> anyhow::Resul
         .then(|| format!("{} of {} topics cannot be mirrored", stopped.len(), planned.topics.len()));
     // A mirror without --once waits for topics and groups that do not exist yet.
     let others = inventory.missing().filter(|item| config.once || item.state != State::Unmatched);
-    let others = describe(others.filter(|item| item.kind != Kind::Topic || !stopped.contains(&&item.name)));
+    let others =
+        Note::worst(others.filter(|item| item.kind != Kind::Topic || !stopped.contains(&&item.name)));
     let texts: Vec<String> = of_topics.into_iter().chain(others).collect();
     anyhow::ensure!(texts.is_empty(), "{}", texts.join("; "));
     Ok(())

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use tokio::time::sleep;
+use verbatim::admin::connect::Bootstrap;
+use verbatim::admin::status::status_now;
 use verbatim::mirror::mirror::state::Snapshot;
 
 use super::super::Usage;
-use super::super::client::Bootstrap;
-use super::super::cluster::missing_replicas;
 
 /// The pause between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -28,8 +28,8 @@ pub(super) async fn in_sync(target: &Bootstrap, snapshot: &Snapshot) -> anyhow::
     let (mut before, mut progressed) = (Vec::new(), Instant::now());
     let mut shown: Option<(String, Instant)> = None;
     loop {
-        let missing = match missing_replicas(target, &topics).await {
-            Ok(missing) => missing,
+        let missing = match status_now(target).await {
+            Ok(status) => status.problems_of(|topic| topics.contains(topic)),
             Err(error) if error.is::<Usage>() => anyhow::bail!("everything is copied, but {error}"),
             Err(error) => vec![format!("cannot check the replicas: {error:#}")],
         };

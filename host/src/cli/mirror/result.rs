@@ -6,9 +6,6 @@ use verbatim::mirror::mirror::state::Snapshot;
 use super::super::terminal::print_message;
 use super::lines;
 
-/// The maximum number of sentences in an error.
-const NOTES_MAX: usize = 5;
-
 /// Returns an error if an item requires an operator. If everything was to be copied, also returns an error if anything
 /// is missing.
 pub(super) fn judge(snapshot: &Snapshot, inventory: &Inventory, is_whole: bool) -> anyhow::Result<()> {
@@ -34,7 +31,7 @@ pub(super) fn judge(snapshot: &Snapshot, inventory: &Inventory, is_whole: bool) 
     };
     let texts: Vec<String> = of_partitions
         .into_iter()
-        .chain(describe(others.into_iter().filter(|item| !is_repeated(item))))
+        .chain(Note::worst(others.into_iter().filter(|item| !is_repeated(item))))
         .collect();
     anyhow::ensure!(texts.is_empty(), "{}", texts.join("; "));
     if !inventory.is_complete() {
@@ -44,19 +41,6 @@ pub(super) fn judge(snapshot: &Snapshot, inventory: &Inventory, is_whole: bool) 
         ));
     }
     Ok(())
-}
-
-/// Describes the worst of these items, or returns `None` if there are none.
-pub(in super::super) fn describe<'a>(items: impl IntoIterator<Item = &'a Item>) -> Option<String> {
-    let mut notes = Note::all(items);
-    notes.sort_by_key(|note| std::cmp::Reverse(note.state));
-    let more = notes.len().saturating_sub(NOTES_MAX);
-    let texts = notes
-        .iter()
-        .take(NOTES_MAX)
-        .map(ToString::to_string)
-        .chain((more > 0).then(|| format!("and {more} more")));
-    texts.reduce(|all, text| format!("{}; {text}", all.trim_end_matches('.')))
 }
 
 #[cfg(test)]

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use clap::Args;
 use serde::Deserialize;
+use verbatim::admin::connect::{Bootstrap, Side};
 use verbatim::client::cluster::ClusterConfig;
 use verbatim::mirror::mirror::{MirrorConfig, OnDataLost, OnDivergence};
+use verbatim::wire::client::Security;
 use verbatim::wire::server::Protection;
 
 use super::super::Usage;
-use super::super::client::{Bootstrap, Client, ClientProperties, Side};
-use super::super::connect::CONNECT_MAX;
+use super::super::client::{Client, ClientProperties};
 use super::super::exposure::{metrics_protection, warn_of_allow_plaintext};
 use super::super::values::address::listening;
 use super::super::values::{
@@ -30,8 +31,6 @@ const BUFFERED_BYTES_MIN: usize = 1_048_576;
 const CONNECTIONS_MAX: usize = 1_000;
 /// The maximum length of a name inside a host, where it is a label of metrics.
 const NAME_CHARS_MAX: usize = 100;
-/// The client id, which the quotas and logs of both clusters refer to.
-const CLIENT_ID: &str = "verbatim-mirror";
 
 /// The options of `verbatim mirror`, which are also the fields of the tables `[mirror]` and `[[serve.mirror]]`.
 #[derive(Args, Clone, Debug, Default, Deserialize)]
@@ -117,7 +116,7 @@ pub(in super::super) struct MirrorOptions {
     #[arg(long, env = "VERBATIM_MIRROR_TARGET_CONFIG", value_delimiter = '\n', value_name = "KEY=VALUE")]
     #[serde(deserialize_with = "texts")]
     target_config: Vec<String>,
-    /// Number of replicas of new copies on stock brokers if the target has joined a cluster [default: that of
+    /// Number of replicas of new copies on the brokers of a Kafka cluster [default: that of
     /// the source, at least the cluster's default.replication.factor]
     #[arg(long, env = "VERBATIM_MIRROR_REPLICATION_FACTOR", value_name = "N")]
     replication_factor: Option<i16>,
@@ -247,7 +246,7 @@ impl MirrorOptions {
         let metrics_listen = listening(place, "metrics-listen", self.metrics_listen.as_deref())?;
         let metrics_protection =
             metrics_protection(place, metrics_listen, self.metrics_config.as_deref(), self.allow_plaintext)?;
-        let config = self.config(place, cluster_at(&target))?;
+        let config = self.config(place, target.cluster())?;
         let (dry_run, modules) = (self.dry_run, self.modules(place)?);
         Ok(Settings { config, report_interval, metrics_listen, metrics_protection, dry_run, modules })
     }
@@ -285,7 +284,7 @@ impl MirrorOptions {
             }
         }
         self.modules(&place)?;
-        let config = self.config(&place, cluster(Vec::new()))?;
+        let config = self.config(&place, Bootstrap::new("", Security::default(), Side::HOST).cluster())?;
         Ok(EmbeddedMirror { name, config })
     }
 
@@ -297,9 +296,9 @@ impl MirrorOptions {
             Side::SOURCE,
             self.source.as_deref().filter(|source| !source.is_empty()),
         )?;
-        let source = cluster_at(
-            &source.ok_or_else(|| missing(place, "source", "HOST:PORT of the cluster to copy from"))?,
-        );
+        let source = source
+            .ok_or_else(|| missing(place, "source", "HOST:PORT of the cluster to copy from"))?
+            .cluster();
         if let Some(same) = source.bootstrap.iter().find(|address| target.bootstrap.contains(address)) {
             return Err(wrong(place, "source", same, "a different cluster than the target"));
         }
@@ -350,21 +349,6 @@ impl MirrorOptions {
         }
         Ok(config)
     }
-}
-
-/// Returns the connection settings for a cluster with these addresses.
-pub(in super::super) fn cluster(addresses: Vec<String>) -> ClusterConfig {
-    let mut cluster = ClusterConfig::new(addresses);
-    CLIENT_ID.clone_into(&mut cluster.client.client_id);
-    cluster.client.connect_max = CONNECT_MAX;
-    cluster
-}
-
-/// Returns the same with the security settings.
-pub(in super::super) fn cluster_at(bootstrap: &Bootstrap) -> ClusterConfig {
-    let mut cluster = cluster(bootstrap.addresses());
-    cluster.client.security = bootstrap.security.clone();
-    cluster
 }
 
 #[cfg(test)]

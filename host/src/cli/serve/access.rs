@@ -10,7 +10,7 @@ use super::super::Usage;
 const USER: &str = "User:";
 
 /// Returns the settings of the authorizer if it is enabled.
-pub(super) fn authorizer(
+pub(in super::super) fn authorizer(
     is_enabled: bool,
     super_users: &[String],
     allows_everyone: bool,

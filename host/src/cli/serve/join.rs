@@ -1,9 +1,10 @@
 //! The options with which a host joins a cluster.
 
+use verbatim::admin::connect::Side;
 use verbatim::broker::Join;
 
 use super::super::Usage;
-use super::super::client::{Client, ClientProperties, Side};
+use super::super::client::{Client, ClientProperties};
 
 /// Returns the cluster to join, if one is configured.
 pub(super) fn joined(

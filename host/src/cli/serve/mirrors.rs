@@ -8,15 +8,15 @@ use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use verbatim::admin::connect::Side;
 use verbatim::broker::Broker;
 use verbatim::mirror::mirror::state::{Event, PartitionStatus, Problem};
 use verbatim::mirror::mirror::{Mirror, MirrorConfig, MirrorError};
 use verbatim::wire::client::Security;
 
 use super::super::Usage;
-use super::super::client::Side;
 use super::super::mirror::{
-    EmbeddedMirror, Figures, MEASURE_INTERVAL, MirrorOptions, Place, StateFilter, cluster, every,
+    EmbeddedMirror, Figures, MEASURE_INTERVAL, MirrorOptions, Place, StateFilter, every,
 };
 
 /// The initial and the maximum delay before a mirror that ended is restarted.
@@ -83,9 +83,7 @@ impl Mirrors {
             });
         }
         for EmbeddedMirror { name, mut config } in mirrors {
-            let security = std::mem::take(&mut config.target.client.security);
-            config.target = cluster(vec![reachable(host.local_addr()).to_string()]);
-            config.target.client.security = security;
+            config.target.bootstrap = vec![reachable(host.local_addr()).to_string()];
             config.target.client.client_id.push_str(&format!("-{name}"));
             config.waits_for_clusters = true;
             let keeper = Keeper {

@@ -9,7 +9,7 @@ const OTHERS: u64 = 600;
 const EACH_PARTITION: u64 = 2;
 
 /// Raises the soft limit to the hard limit.
-pub(super) fn raise() {
+pub(in super::super) fn raise() {
     let before = getrlimit(Resource::Nofile);
     let wanted = Rlimit { current: before.maximum, maximum: before.maximum };
     if let Err(error) = setrlimit(Resource::Nofile, wanted) {

@@ -6,12 +6,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::Args;
 use regex::Regex;
 use serde::Deserialize;
+use verbatim::admin::connect::{Bootstrap, CONNECT_MAX, Side};
 use verbatim::client::cluster::ClusterConfig;
 use verbatim::mirror::verify::{Options, Sample, whole_name};
 
 use super::super::Usage;
-use super::super::client::{Bootstrap, Client, ClientProperties, Side};
-use super::super::connect::CONNECT_MAX;
+use super::super::client::{Client, ClientProperties};
 use super::super::values::{Fraction, Rate, Size, joined, missing, path, patterns, renames, texts, wrong};
 
 /// The client id, which the quotas and logs of both clusters refer to.

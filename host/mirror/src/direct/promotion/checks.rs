@@ -1,6 +1,7 @@
 //! Refuses the copies whose promotion would lose or falsify records, and determines the ends of the others.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -117,16 +118,19 @@ impl Run<'_> {
             .flat_map(|open| (0..open.partitions).map(|index| (&open.claim, partition(&open.claim, index))))
             .collect();
         let ends = partitions.iter().map(|(_, partition)| {
-            Box::pin(async move { end(&claims.cluster, partition, is_final.then_some(deadline)).await })
-                as BoxFuture<'_, _>
+            Box::pin(async move {
+                let (start, deadline) =
+                    (offset(&claims.cluster, partition, At::Earliest, false), is_final.then_some(deadline));
+                tokio::try_join!(start, end(&claims.cluster, partition, deadline))
+            }) as BoxFuture<'_, _>
         });
         let ends = concurrently(ASKED_MAX, ends.collect()).await;
         // The records are read after the ends, so that they cover all writes below them.
         let synced = &claims.store.sync().await;
         let found = partitions.iter().zip(ends).map(|((claim, partition), end)| {
             Box::pin(async move {
-                let end = synced.clone().and(end)?;
-                Ok((end, reasons(claims, (claim, partition), end).await?))
+                let (start, end) = synced.clone().and(end)?;
+                Ok((end, reasons(claims, (claim, partition), start..end).await?))
             }) as BoxFuture<'_, Result<_, ClusterError>>
         });
         let mut found = concurrently(ASKED_MAX, found.collect()).await.into_iter();
@@ -228,11 +232,11 @@ async fn offset(
         .ok_or_else(|| ClusterError::Contradictory(format!("{partition} has no offsets")))
 }
 
-/// Returns the reasons against the promotion of a partition with this end.
+/// Returns the reasons against the promotion of a partition with these offsets.
 async fn reasons(
     claims: &Claims,
     (claim, partition): (&Claim, &Partition),
-    end: i64,
+    Range { start, end }: Range<i64>,
 ) -> Result<Found, ClusterError> {
     let (index, mut found) = (partition.index, Found::new());
     let checkpoint = claims.store.get::<Checkpoint>(claim, Some(index))?;
@@ -257,6 +261,17 @@ async fn reasons(
         let fact =
             format!("partition {index} ends at offset {end}, and its source at {}", checkpoint.source_end);
         found.insert(Reason::Behind, fact);
+    }
+    // A mirror records a difference that it accepts.
+    if start > checkpoint.source_start
+        && checkpoint.difference.is_none()
+        && !found.contains_key(&Reason::Fillers)
+    {
+        let fact = format!(
+            "partition {index} begins at offset {start}, and its source at {}",
+            checkpoint.source_start
+        );
+        found.insert(Reason::Incomplete, fact);
     }
     let wrong = match &checkpoint.spoiled {
         None if end > checkpoint.end => foreign(&claims.cluster, partition, &checkpoint, end).await?,

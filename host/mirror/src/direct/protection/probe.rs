@@ -98,7 +98,7 @@ pub(super) async fn unwritable(
 
 /// Returns false if only super users can access a topic without ACLs. Kafka lists the setting only if it is set, and hides
 /// its value.
-pub(super) async fn may_be_open(cluster: &Cluster) -> Result<bool, ClusterError> {
+pub(crate) async fn may_be_open(cluster: &Cluster) -> Result<bool, ClusterError> {
     let node = any_broker(cluster).await?;
     let resource = DescribeConfigsResource::default()
         .with_resource_type(BROKER_RESOURCE)
@@ -112,11 +112,11 @@ pub(super) async fn may_be_open(cluster: &Cluster) -> Result<bool, ClusterError>
     }))
 }
 
-/// Waits until no broker has these ACLs, because producers do not retry a denied write. It skips brokers that do not answer.
-pub(super) async fn await_deletion(cluster: &Cluster, acls: &[Acl]) {
+/// Waits until all brokers have these ACLs, or none. Producers do not retry a denied write. It skips brokers that do not answer.
+pub(crate) async fn await_change(cluster: &Cluster, acls: &[Acl], exist: bool) {
     if !acls.is_empty() {
         let brokers = cluster.brokers().await.unwrap_or_default();
-        futures_util::future::join_all(brokers.iter().map(|one| spread(cluster, one.id, acls, false))).await;
+        futures_util::future::join_all(brokers.iter().map(|one| spread(cluster, one.id, acls, exist))).await;
     }
 }
 

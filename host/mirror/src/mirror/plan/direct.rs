@@ -1,6 +1,7 @@
 //! The part of a dry run that only direct copies need: what the target allows, and what the gaps of each topic cost.
 
 use std::ops::Range;
+use std::time::Duration;
 
 use verbatim_client::BoxFuture;
 
@@ -47,7 +48,7 @@ impl Allowed {
         let mut missing = Vec::from_iter(required(&denied, STATE_TOPIC));
         let is_denied = permissions::is_group_denied(claims).await.map_err(of_target)?;
         missing.extend(is_denied.then(|| format!("Read on the group {STATE_TOPIC}")));
-        let refusal = direct.prepare_state_topic(true).await.err().map(|denied| denied.to_string());
+        let refusal = claims.prepare_state_topic(true).await.err().map(|denied| denied.to_string());
         Ok(Self { means: direct.means(true).await?, missing, refusal })
     }
 
@@ -92,13 +93,13 @@ impl Allowed {
             .map_or(Ok(denied), |refusal| Err(Trouble::Halt(Halt::failed(format!("destination: {refusal}")))))
     }
 
-    /// Notes the cost of a topic's gaps, or returns the reason why they cannot be filled.
+    /// Notes the cost of a topic's gaps and returns their time, or the reason why they cannot be filled.
     pub(super) async fn check_gaps(
         &self,
         (source, direct): (&Cluster, &Direct),
         planned: &mut PlannedTopic,
         (is_compacted, denied): (bool, &[Operation]),
-    ) -> Result<(), Trouble> {
+    ) -> Result<Duration, Trouble> {
         let may_change = !denied.contains(&Operation::AlterConfigs);
         let may_delete = !denied.contains(&Operation::Delete) && (may_change || !is_compacted);
         let sampled = planned
@@ -121,9 +122,10 @@ impl Allowed {
                 && prefers_fillers(gaps, self.means.clone().ok(), direct);
             if has_fillers { filled.merge(gaps, 1) } else { marked.merge(gaps, 1) }
         }
-        let (round_trip, mut notes) = (direct.batcher.round_trip(), Vec::new());
+        let (round_trip, mut notes, mut time) = (direct.batcher.round_trip(), Vec::new(), Duration::ZERO);
         if before_start > 0 {
             let cost = Cost::of_fillers(before_start, false, round_trip);
+            time = cost.time;
             notes.push(format!(
                 "{before_start} offsets before the start get fillers, which are deleted at once: {cost}"
             ));
@@ -131,6 +133,7 @@ impl Allowed {
         if filled.offsets > 0 {
             let mut cost = Cost::of_fillers(filled.offsets, true, round_trip);
             cost.time = cost.time.saturating_add(CLEANING);
+            time = time.saturating_add(cost.time);
             notes.push(format!(
                 "about {} offsets in gaps get fillers, which the destination's cleaner removes: {cost}",
                 filled.offsets
@@ -143,15 +146,13 @@ impl Allowed {
         if marked.offsets > 0 {
             let what = format!("about {} offsets in gaps", marked.offsets);
             let means = Halt::check_gaps(&what, marked, self.means.clone(), direct).map_err(Trouble::Halt)?;
-            planned.notes.push(format!(
-                "{what} are filled with {}: {}",
-                means.name(),
-                means.cost(marked, round_trip)
-            ));
+            let cost = means.cost(marked, round_trip);
+            time = time.saturating_add(cost.time);
+            planned.notes.push(format!("{what} are filled with {}: {cost}", means.name()));
         } else if before_start == 0 && filled.offsets == 0 {
             planned.notes.push("no gaps were found".to_owned());
         }
-        Ok(())
+        Ok(time)
     }
 }
 

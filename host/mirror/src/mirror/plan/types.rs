@@ -1,9 +1,12 @@
 //! The results of a dry run.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::direct::Additions;
+use crate::inventory::Inventory;
 use crate::mirror::security::SecurityChange;
 use crate::mirror::state::GroupStatus;
 
@@ -19,6 +22,20 @@ pub struct Plan {
     pub security: Vec<SecurityChange>,
     /// Patterns without a match, and groups that cannot be queried or have no committed offsets.
     pub notes: Vec<String>,
+}
+
+/// All results of a dry run.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Preview {
+    /// The actions.
+    pub plan: Plan,
+    /// The state that each item would get.
+    pub inventory: Inventory,
+    /// The estimated time for the gaps of direct copies, if they are filled one after the other.
+    pub filling: Duration,
+    /// The ACLs and quotas that would be created.
+    pub additions: Additions,
 }
 
 /// The first action for a topic.

@@ -12,6 +12,7 @@ use super::{CHANGES_MAX, Failure, Findings, Names, Round, SecurityAction, Securi
 use crate::HOSTS_TOPIC;
 use crate::cluster::{Acl, ClusterError};
 use crate::direct::protection;
+use crate::fence;
 use crate::groups::receipt_group;
 use crate::inventory::State;
 use crate::mirror::error::MirrorError;
@@ -53,6 +54,7 @@ pub(super) async fn copy(
 ) -> Result<Vec<(Acl, String)>, Failure> {
     let source = read_source(round, topics).await?;
     let mut found = round.target.acls().await.map_err(failed(OPTION, Side::Target, "Alter"))?;
+    fence::hide(&mut found);
     if round.only_check {
         round.target.check_may_change_acls().await.map_err(failed(OPTION, Side::Target, "Alter"))?;
     }
@@ -118,9 +120,10 @@ async fn hide_protection(
     Ok(())
 }
 
-/// Returns the source's ACLs, except for those with which its hosts protect their own copies.
+/// Returns the source's ACLs, except for fences and those with which its hosts protect their own copies.
 async fn read_source(round: &Round<'_>, topics: &Names) -> Result<BTreeSet<Acl>, Failure> {
     let mut acls = round.source.acls().await.map_err(failed(OPTION, Side::Source, "Describe"))?;
+    fence::hide(&mut acls);
     let protected = acls.iter().filter(|acl| is_protection(acl) && topics.contains_key(&acl.name));
     let protected: Vec<&str> = protected.map(|acl| acl.name.as_str()).collect();
     let copies = round.source.enabled_at_any_broker(&protected, EXACT).await.map_err(failed(

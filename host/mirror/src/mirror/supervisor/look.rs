@@ -79,10 +79,14 @@ impl Looker {
         self.is_current = false;
         self.check_clusters().await?;
         let links = Arc::clone(&self.links);
-        let Links { config, source, target, admin, board, .. } = &*links;
-        let found =
-            discover(config, &self.selection, (source, target, admin), |name| self.topics.knows(name))
-                .await?;
+        let Links { config, source, target, admin, board, at_source, .. } = &*links;
+        let found = discover(
+            config,
+            &self.selection,
+            (source, target, admin),
+            (at_source, |name| self.topics.knows(name)),
+        )
+        .await?;
         let Discovered { wanted, paused, names, items, warnings } = found;
         board.replace_note(LEFT_OUT, source.topics_left_out());
         board.note_all(WARNING, warnings);

@@ -21,10 +21,11 @@ use crate::direct::means::{self, FORBIDDEN, Means};
 use crate::direct::records::{Claim, Fillers, Promotion, Settings};
 use crate::direct::store::Store;
 use crate::direct::transactions::Coordinators;
-use crate::direct::{DirectConfig, STATE_TOPIC};
+use crate::direct::{Copies, DirectConfig, STATE_TOPIC};
 use crate::mirror::config::{MirrorConfig, OnDataLost};
 use crate::mirror::topic::Topic;
 use crate::mirror::trouble::{Halt, Pass, Side, Trouble};
+use crate::rename::Renames;
 use crate::requests::Denied;
 use crate::settings::{Change, is_same};
 
@@ -43,6 +44,9 @@ pub(in crate::mirror) struct Direct {
     pub(in crate::mirror) coordinators: Coordinators,
     pub(in crate::mirror) membership: Membership,
     source: Cluster,
+    /// The direct copies of the source.
+    at_source: Copies,
+    rename: Renames,
     /// The properties that the user has chosen.
     wanted: BTreeMap<String, String>,
     on_data_lost: OnDataLost,
@@ -65,6 +69,8 @@ impl Direct {
             coordinators: Coordinators::new(target.clone()),
             membership: Membership::new(target.config().clone(), STATE_TOPIC),
             source: source.clone(),
+            at_source: Copies::new(&mirror.source),
+            rename: mirror.rename.clone(),
             wanted: mirror
                 .target_config
                 .iter()

@@ -366,7 +366,7 @@ fn verified(state: State) -> PartitionReport {
         let target = Standing::of(&logs, Side::Target).await.unwrap();
         let source = Standing::of(&logs, Side::Source).await.unwrap();
         let partition = Partition { topic: "t".to_owned(), index: 0 };
-        let job = Job { partition, stood: Both { source, target }, permits, saved: None };
+        let job = Job { partition, stood: Both { source, target }, permits, saved: None, from: None };
         compare(&shared, &logs, job).await
     })
 }

@@ -8,11 +8,12 @@ use super::{Direct, of_target};
 use crate::cluster::{At, Partition, TopicInfo, TopicSettings};
 use crate::concurrently;
 use crate::direct::held::is_held;
-use crate::direct::records::{Checkpoint, Claim, Promotion, Settings};
+use crate::direct::records::{Checkpoint, Claim, Origin, Promotion, Settings};
+use crate::direct::{Copies, Described};
 use crate::inventory::now_ms;
-use crate::mirror::audit::{Audit, stable};
 use crate::mirror::config::OnDataLost;
-use crate::mirror::peek::offset;
+use crate::mirror::overlap::{Candidate, Overlap};
+use crate::mirror::peek::{offset, question};
 use crate::mirror::state::State;
 use crate::mirror::target::keeper::{count, refused};
 use crate::mirror::topic::Topic;
@@ -21,7 +22,10 @@ use crate::settings::is_copy;
 
 /// Number of partitions whose ends are requested at the same time, and of those that are compared completely.
 const ASKING_MAX: usize = 64;
-const COMPARING_MAX: usize = 4;
+const COMPARING_MAX: usize = 8;
+
+/// An existing topic with the checkpoint of each partition.
+type Continued = (Origin, Vec<Checkpoint>);
 
 impl Direct {
     /// Claims the topic `found` for a source with this number of partitions, unless it is claimed. Returns whether it
@@ -39,24 +43,24 @@ impl Direct {
             let real = self.claims.real_settings(&topic.copy).await.map_err(of_target)?;
             let is_new = self.claims.store.intent(&topic.copy).map_err(of_target)? == Some(topic.id)
                 && self.is_empty(found).await?;
-            let checkpoints = match is_new {
-                true => Ok(Vec::new()),
-                false => self.prefixes(topic, &real, (count(found), partitions)).await,
+            let continued = match is_new {
+                true => Ok(None),
+                false => self.prefixes(topic, (found, &real), partitions).await.map(Some),
             };
             // Another mirror may have claimed it meanwhile, and written to it.
             if self.is_claimed(topic, found).await? {
                 return Ok(None);
             }
-            let checkpoints = checkpoints?;
+            let continued = continued?;
             self.check_properties(&self.own_properties(&real))?;
             if !is_dry {
-                self.store_claim(topic, found, self.settings_of(&real, is_new), checkpoints).await?;
+                self.store_claim(topic, found, self.settings_of(&real, is_new), continued).await?;
             }
             Ok(Some(!is_new))
         })
     }
 
-    /// Returns true unless the topic is an ordinary one, or was promoted and is to be continued from another source.
+    /// Returns true unless the topic is an ordinary one, or was promoted and is to be continued from a source that has replaced it.
     async fn is_claimed(&self, topic: &Topic, found: &TopicInfo) -> Result<bool, Trouble> {
         let store = &self.claims.store;
         store.sync().await.map_err(of_target)?;
@@ -67,7 +71,19 @@ impl Direct {
         };
         let is_promoted =
             store.get::<Promotion>(&claim, None).map_err(of_target)?.is_some_and(|one| one.is_complete);
-        Ok(!(is_promoted && self.config.continues_existing && claim.source_topic_id != topic.id))
+        if !(is_promoted && self.config.continues_existing) {
+            return Ok(true);
+        }
+        Ok(claim.source_topic_id == topic.id && self.successor(topic, found).await?.is_none())
+    }
+
+    /// Describes the source if it was a copy of the topic `found`, and has replaced it.
+    async fn successor(&self, topic: &Topic, found: &TopicInfo) -> Result<Option<Described>, Trouble> {
+        let source =
+            question(Side::Source, self.at_source.describe(&[&topic.name])).await?.remove(&topic.name);
+        let former =
+            Copies::of(&self.claims).describe(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
+        Ok(source.filter(|source| source.replaces(topic.id, (found.id, former.as_ref()))))
     }
 
     async fn is_empty(&self, found: &TopicInfo) -> Result<bool, Trouble> {
@@ -87,13 +103,13 @@ impl Direct {
         Ok(ends?.iter().all(|end| *end == 0))
     }
 
-    /// Compares an existing topic with the source, given both numbers of partitions. Returns the checkpoint of each one.
+    /// Compares an existing topic with a source that has this number of partitions.
     async fn prefixes(
         &self,
         topic: &Topic,
-        real: &TopicSettings,
-        (ours, theirs): (i32, i32),
-    ) -> Result<Vec<Checkpoint>, Trouble> {
+        (found, real): (&TopicInfo, &TopicSettings),
+        theirs: i32,
+    ) -> Result<Continued, Trouble> {
         if is_copy(real) {
             let reason = format!("the destination's topic {} is an exact copy", topic.copy);
             return Err(Trouble::Halt(Halt {
@@ -107,65 +123,79 @@ impl Direct {
                 format!("the destination already has a topic {}, which is not a direct copy", topic.copy);
             return Err(Trouble::Halt(Halt { remedy, ..Halt::not_exact(reason) }));
         }
-        if ours > theirs {
-            return Err(no_prefix(&topic.copy, &format!("it has {ours} partitions, the source {theirs}")));
+        if topic.is_copy() {
+            let reason = format!(
+                "the source's topic {} is a copy itself, so continuing {} could close a loop of mirrors",
+                topic.name, topic.copy
+            );
+            return Err(Trouble::Halt(Halt {
+                remedy: "Promote the source's topic first.",
+                ..Halt::failed(reason)
+            }));
+        } else if count(found) > theirs {
+            return Err(no_prefix(
+                &topic.copy,
+                &format!("it has {} partitions, the source {theirs}", count(found)),
+            ));
         }
-        let compared = (0..ours).map(|index| Box::pin(self.prefix(topic, index)) as BoxFuture<'_, _>);
-        let compared: Result<Vec<(Checkpoint, bool)>, _> =
+        let successor = self.successor(topic, found).await?;
+        let ends = successor.as_ref().and_then(|source| source.promoted_at.as_deref());
+        let compared = found.partitions.iter().enumerate().map(|(place, info)| {
+            let candidate = Candidate {
+                clusters: (&self.source, &self.claims.cluster),
+                rename: &self.rename,
+                partition: Partition { topic: topic.name.clone(), index: info.index },
+                is_compacted: topic.tombstone_retention().is_some(),
+                promoted_at: ends.map(|ends| ends.get(place).copied().unwrap_or(0)),
+            };
+            Box::pin(async move { candidate.compare().await }) as BoxFuture<'_, _>
+        });
+        let compared: Result<Vec<Overlap>, _> =
             concurrently(COMPARING_MAX, compared.collect()).await.into_iter().collect();
-        let (checkpoints, matches): (Vec<_>, Vec<_>) = compared?.into_iter().unzip();
-        if checkpoints.iter().any(|one| one.first_record.is_some()) && !matches.contains(&true) {
+        let checkpoints = self.checkpoints(topic, &compared?)?;
+        let overrides = real.all.iter().filter(|(_, one)| one.is_override);
+        let origin = Origin {
+            ends: checkpoints.iter().map(|one| one.end).collect(),
+            overrides: overrides.filter_map(|(name, one)| Some((name.clone(), one.value.clone()?))).collect(),
+            reversals: successor.map_or(0, |source| source.reversals).saturating_add(1),
+        };
+        Ok((origin, checkpoints))
+    }
+
+    /// Returns the checkpoint of each partition, unless one is no prefix.
+    fn checkpoints(&self, topic: &Topic, compared: &[Overlap]) -> Result<Vec<Checkpoint>, Trouble> {
+        let was_source = compared.iter().any(|one| one.was_source);
+        let mut checkpoints = Vec::new();
+        for (index, Overlap { ours, theirs, difference, last_record, .. }) in compared.iter().enumerate() {
+            let refuse = |why: &str| Err(no_prefix(&format!("{}-{index}", topic.copy), why));
+            // Retention removes records from a former source and from its copy at different times.
+            if ours.start > theirs.start && self.on_data_lost == OnDataLost::Stop && !was_source {
+                let (ours, theirs) = (ours.start, theirs.start);
+                return refuse(&format!(
+                    "it begins at {ours}, the source at {theirs}, which only --on-data-lost skip accepts"
+                ));
+            } else if let Some((_, difference)) = difference {
+                return refuse(difference);
+            } else if !ours.is_empty() && self.wanted.get(REWRITE).is_some_and(|value| value == "allow") {
+                return refuse("its records have not passed the module");
+            }
+            checkpoints.push(Checkpoint {
+                end: ours.end,
+                has_begun: !ours.is_empty(),
+                first_record: (!ours.is_empty()).then_some(ours.start),
+                last_record: *last_record,
+                segment_ms: i64::try_from(now_ms()).ok().filter(|_| ours.end > 0),
+                source_start: ours.start,
+                ..Checkpoint::default()
+            });
+        }
+        if compared.iter().any(|one| !one.ours.is_empty())
+            && !was_source
+            && !compared.iter().any(|one| one.has_match)
+        {
             return Err(no_prefix(&topic.copy, "they have no record in common"));
         }
         Ok(checkpoints)
-    }
-
-    /// Returns the checkpoint of a partition, and whether it has a record of the source.
-    async fn prefix(&self, topic: &Topic, index: i32) -> Result<(Checkpoint, bool), Trouble> {
-        let [partition, copy] =
-            [&topic.name, &topic.copy].map(|name| Partition { topic: name.clone(), index });
-        let (ours, target) = (stable(Side::Target, &self.claims.cluster, &copy).await?, &self.claims.cluster);
-        let theirs = stable(Side::Source, &self.source, &partition).await?;
-        let refuse = |why: &str| Err(no_prefix(&copy.to_string(), why));
-        if offset(Side::Target, target, &copy, At::Latest).await? != ours.end {
-            return Err(Trouble::Pass(
-                format!("destination: {copy} has an open transaction, or is still written to").into(),
-            ));
-        } else if ours.end > theirs.end {
-            return refuse(&format!("it ends at {}, the source at {}", ours.end, theirs.end));
-        } else if ours.start > theirs.start && self.on_data_lost == OnDataLost::Stop {
-            let (ours, theirs) = (ours.start, theirs.start);
-            return refuse(&format!(
-                "it begins at {ours}, the source at {theirs}, which only --on-data-lost skip accepts"
-            ));
-        } else if !ours.is_empty() && self.wanted.get(REWRITE).is_some_and(|value| value == "allow") {
-            return refuse("its records have not passed the module");
-        }
-        let (source, is_compacted) = ((&self.source, &partition), topic.tombstone_retention().is_some());
-        let audit = Audit {
-            source,
-            copy: (target, &copy),
-            stable: theirs,
-            is_compacted,
-            rewriting: None,
-            producer: None,
-        };
-        let found = audit.compare(ours.clone()).await?;
-        if let Some((_, difference)) = found.difference {
-            return refuse(&difference);
-        } else if !found.has_match && found.last_record.is_some() {
-            return refuse("they have no record in common");
-        }
-        let checkpoint = Checkpoint {
-            end: ours.end,
-            has_begun: !ours.is_empty(),
-            first_record: (!ours.is_empty()).then_some(ours.start),
-            last_record: found.last_record,
-            segment_ms: i64::try_from(now_ms()).ok().filter(|_| ours.end > 0),
-            source_start: ours.start,
-            ..Checkpoint::default()
-        };
-        Ok((checkpoint, found.has_match))
     }
 
     /// Returns the record of a topic with these settings.
@@ -188,7 +218,7 @@ impl Direct {
         topic: &Topic,
         found: &TopicInfo,
         settings: Settings,
-        checkpoints: Vec<Checkpoint>,
+        continued: Option<Continued>,
     ) -> Result<(), Trouble> {
         self.create_state_topic()
             .await
@@ -203,12 +233,19 @@ impl Direct {
         let copy_id = if found.id.is_nil() || was_copy { Uuid::new_v4() } else { found.id };
         let claim =
             Claim { topic: topic.copy.clone(), copy_id, topic_id: found.id, source_topic_id: topic.id };
-
-        let checkpoints: Vec<_> =
-            checkpoints.into_iter().map(|one| Checkpoint { producer, marker_producer, ..one }).collect();
+        let (origin, checkpoints) = continued.unzip();
+        let checkpoints: Vec<_> = checkpoints
+            .into_iter()
+            .flatten()
+            .map(|one| Checkpoint { producer, marker_producer, ..one })
+            .collect();
         let stored = (0..).zip(&checkpoints).map(|(index, one)| store.put(&claim, Some(index), Some(one)));
         futures_util::future::try_join_all(stored).await.map_err(of_target)?;
-        store.put(&claim, None, Some(&settings)).await.map_err(of_target)?;
+        let records = tokio::try_join!(
+            store.put(&claim, None, Some(&settings)),
+            store.put(&claim, None, origin.as_ref())
+        );
+        records.map_err(of_target)?;
         store.put_claim(&claim).await.map_err(of_target)
     }
 }

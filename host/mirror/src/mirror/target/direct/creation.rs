@@ -7,19 +7,13 @@ use verbatim_wire::messages::create_topics_request::CreatableTopic;
 use verbatim_wire::topic_properties::PREFIX;
 
 use super::Direct;
-use crate::cluster::{Setting, TopicSettings, Topics};
+use crate::cluster::{Setting, TopicSettings};
 use crate::concurrently;
-use crate::direct::STATE_TOPIC;
-use crate::direct::held::{self, CLEANUP_POLICY, SEGMENT_BYTES};
+use crate::direct::held;
 use crate::mirror::target::admin::NewCopy;
 use crate::mirror::trouble::Trouble;
 use crate::requests::{self, Created, Denied, incomplete};
-use crate::settings::{self, Destination, is_compacted, shapes_records};
-
-/// The replicas of the state topic, if the cluster has that many brokers.
-const STATE_REPLICAS: i16 = 3;
-/// Each mirror reads the state topic's active segment at its start.
-const STATE_SEGMENT_BYTES: &str = "16777216";
+use crate::settings::{self, Destination, shapes_records};
 
 /// Number of topics whose settings are validated at the same time.
 const CHECKING_MAX: usize = 32;
@@ -45,7 +39,7 @@ impl Direct {
     }
 
     async fn create(&self, new: &[NewCopy<'_>], only_check: bool) -> Result<Vec<Created>, Denied> {
-        let brokers = self.brokers().await?;
+        let brokers = self.claims.brokers().await?;
         let plain = new.iter().map(|new| requests::topic(new.name, 1, new.replicas, [])).collect();
         let planned = new.iter().zip(self.claims.create(plain, true).await).map(|(new, plain)| {
             Box::pin(async move {
@@ -56,7 +50,8 @@ impl Direct {
         let (mut results, mut accepted) = (Vec::new(), Vec::new());
         for (place, planned) in concurrently(CHECKING_MAX, planned.collect()).await.into_iter().enumerate() {
             results.push(planned.map(|planned| {
-                let result = planned.as_ref().map(|planned| (planned.settings(), planned.replicas));
+                let result =
+                    planned.as_ref().map(|planned| (self.with_own(planned.settings()), planned.replicas));
                 accepted.extend(planned.map(|planned| (place, planned)));
                 result
             }));
@@ -134,41 +129,15 @@ impl Direct {
         self.wanted.clone().into_iter().filter(|(name, _)| is_own(name, topic)).collect()
     }
 
+    fn with_own(&self, mut topic: TopicSettings) -> TopicSettings {
+        let own = self.own_properties(&topic).into_iter();
+        topic.all.extend(own.map(|(name, value)| (name, Setting::new(Some(&value), None))));
+        topic
+    }
+
     /// Creates the state topic unless it exists.
     pub(super) async fn create_state_topic(&self) -> Result<(), Denied> {
-        self.has_state_topic.get_or_try_init(|| self.prepare_state_topic(false)).await.copied()
-    }
-
-    /// Checks the state topic, or else creates it or checks whether that is possible.
-    pub(in crate::mirror) async fn prepare_state_topic(&self, only_check: bool) -> Result<(), Denied> {
-        let found = self.claims.cluster.topics(Topics::Named(&[STATE_TOPIC.to_owned()])).await?.pop();
-        if let Some(found) = found {
-            let is_usable = found.partitions.len() >= 2 && {
-                let real = self.claims.real_settings(STATE_TOPIC).await?;
-                is_compacted(&real)
-                    && !real.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("delete"))
-            };
-            let text = format!("the topic {STATE_TOPIC} needs two partitions and cleanup.policy=compact");
-            return if is_usable { Ok(()) } else { Err(Denied::Unsupported(text)) };
-        }
-        let (compact, replicas) = ((CLEANUP_POLICY, "compact"), self.brokers().await?.min(STATE_REPLICAS));
-        let mut last = incomplete();
-        for topic in [
-            requests::topic(STATE_TOPIC, 2, Some(replicas), [compact, (SEGMENT_BYTES, STATE_SEGMENT_BYTES)]),
-            requests::topic(STATE_TOPIC, 2, None, [compact]),
-        ] {
-            match self.claims.create(vec![topic], only_check).await.pop().ok_or_else(incomplete)? {
-                Err(Denied::Refused { code, text }) => {
-                    last = Denied::Refused { code, text: format!("topic {STATE_TOPIC}: {text}") }
-                }
-                created => return created.map(drop),
-            }
-        }
-        Err(last)
-    }
-
-    async fn brokers(&self) -> Result<i16, Denied> {
-        Ok(i16::try_from(self.claims.cluster.brokers().await?.len()).unwrap_or(i16::MAX).max(1))
+        self.has_state_topic.get_or_try_init(|| self.claims.prepare_state_topic(false)).await.copied()
     }
 }
 

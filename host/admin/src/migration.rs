@@ -1,0 +1,112 @@
+//! Moves topics and their consumer groups to another cluster with the same offsets, and back.
+//!
+//! A migration keeps no state of its own. It finds out from the clusters how far an earlier one has come, so that it can be
+//! killed at any time and continued on any machine.
+//!
+//! ```no_run
+//! use verbatim_admin::migration::{Migration, MigrationConfig};
+//! use verbatim_client::cluster::ClusterConfig;
+//! use verbatim_mirror::direct::DirectConfig;
+//! use verbatim_mirror::mirror::MirrorConfig;
+//!
+//! # async fn run() -> anyhow::Result<()> {
+//! let mut mirror = MirrorConfig::new(ClusterConfig::new(["old:9092"]), ClusterConfig::new(["new:9092"]));
+//! mirror.topics = vec![regex::Regex::new("orders.*")?];
+//! mirror.target_config.set_direct(DirectConfig::default());
+//! let migration = Migration::new(MigrationConfig::new(mirror));
+//! let plan = migration.check().await;
+//! migration.confirm();
+//! for task in migration.run(plan).await?.tasks {
+//!     println!("{task}");
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+mod abort;
+mod check;
+mod clusters;
+mod config;
+mod cut_over;
+mod estimate;
+mod finish;
+mod groups;
+mod host;
+mod plan;
+mod positions;
+mod readiness;
+mod report;
+mod rhythm;
+mod roles;
+mod run;
+mod source;
+mod status;
+mod target;
+mod verification;
+
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use verbatim_client::BoxFuture;
+
+pub use config::{HostOptions, MigrationConfig};
+pub use plan::{Plan, PlannedHost, PlannedTopic, Step};
+pub use report::{MovedTopic, Report, Stopped};
+pub use status::{Phase, Replicas, Status};
+
+use clusters::Clusters;
+
+/// A migration in one direction.
+#[derive(Debug)]
+pub struct Migration {
+    config: MigrationConfig,
+    clusters: Clusters,
+    status: watch::Sender<Status>,
+    confirmed: CancellationToken,
+    stop: CancellationToken,
+}
+
+impl Migration {
+    /// Creates it without connecting yet.
+    pub fn new(config: MigrationConfig) -> Self {
+        let config = config.in_its_direction();
+        let clusters = Clusters::new(&config);
+        let status = watch::Sender::new(Status::new(&clusters));
+        Self { config, clusters, status, confirmed: CancellationToken::new(), stop: CancellationToken::new() }
+    }
+
+    /// Checks everything that the migration needs, and returns all [problems](Plan::problems). Changes neither cluster.
+    pub fn check(&self) -> BoxFuture<'_, Plan> {
+        Box::pin(check::check(&self.config, &self.clusters))
+    }
+
+    /// Copies and verifies the topics, cuts over once this is [confirmed](Self::confirm), and cleans up.
+    ///
+    /// # Errors
+    /// The plan has problems, the migration was [`Stopped`], or an operator must act. A new migration continues it.
+    pub fn run(&self, plan: Plan) -> BoxFuture<'_, anyhow::Result<Report>> {
+        Box::pin(run::run(self, plan))
+    }
+
+    /// Undoes an interrupted migration. Topics that existed before keep the records that were copied into them.
+    ///
+    /// # Errors
+    /// A topic was promoted, the migration still runs, or a cluster refuses a change. It can be repeated.
+    pub fn abort(&self) -> BoxFuture<'_, anyhow::Result<Report>> {
+        Box::pin(abort::abort(&self.config, &self.clusters))
+    }
+
+    /// Allows the cut-over, now or as soon as the copies are ready.
+    pub fn confirm(&self) {
+        self.confirmed.cancel();
+    }
+
+    /// Lets [`Self::run`] end soon, and lift its fence. A promotion that has begun is completed first.
+    pub fn stop(&self) {
+        self.stop.cancel();
+    }
+
+    /// Returns a receiver of the current status.
+    pub fn status(&self) -> watch::Receiver<Status> {
+        self.status.subscribe()
+    }
+}

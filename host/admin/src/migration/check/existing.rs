@@ -1,0 +1,153 @@
+//! Decides about each topic, above all about those that the target has already.
+
+use std::collections::BTreeMap;
+
+use anyhow::anyhow;
+use futures_util::StreamExt as _;
+use futures_util::stream::iter;
+use verbatim_client::BoxFuture;
+use verbatim_mirror::mirror::stranded::{Finder, Stranded};
+use verbatim_mirror::selection::Selection;
+
+use crate::migration::clusters::{Clusters, named};
+use crate::migration::config::MigrationConfig;
+use crate::migration::plan::{Plan, Step};
+use crate::migration::roles::{Role, Roles, Topic};
+use crate::stranded::save;
+
+/// Number of topics that are compared at the same time.
+const COMPARING_MAX: usize = 8;
+
+/// The decision about a topic.
+enum Decision {
+    Step(Step),
+    /// The end of a sentence about the topic.
+    Problem(String),
+    Stranded(Vec<Stranded>),
+}
+
+/// Returns the step of each topic, and adds the problems and the stranded records to the plan.
+pub(super) async fn steps(
+    config: &MigrationConfig,
+    clusters: &Clusters,
+    roles: &Roles,
+    plan: &mut Plan,
+) -> Vec<Step> {
+    let (source, target) = (clusters.source.cluster.config(), clusters.target.cluster.config());
+    let (back, forward) = (Finder::new(target, source), Finder::new(source, target));
+    let mut deciding: Vec<BoxFuture<'_, Decision>> = Vec::new();
+    for topic in &roles.topics {
+        deciding.push(Box::pin(decide(config, clusters, (&back, &forward), topic)));
+    }
+    let (mut decided, mut names) =
+        (iter(deciding).buffered(COMPARING_MAX), roles.topics.iter().map(|topic| topic.source.name.as_str()));
+    let replaced =
+        Selection::new(&config.replace, &[]).select(names.clone().map(|name| (name, false))).topics;
+    let (mut steps, mut problems, mut kept) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new(), Vec::new());
+    while let Some((decision, name)) = decided.next().await.zip(names.next()) {
+        steps.push(match decision {
+            Decision::Step(step) => step,
+            Decision::Problem(text) => {
+                problems.entry(text).or_default().push(name);
+                Step::Refuse
+            }
+            Decision::Stranded(stranded) => {
+                plan.stranded.extend(stranded);
+                kept.extend((!replaced.contains(name)).then_some(name));
+                if replaced.contains(name) { Step::Replace } else { Step::Refuse }
+            }
+        });
+    }
+    plan.problems.extend(problems.iter().map(|(text, names)| format!("{}: {text}", named(names))));
+    if let Err(error) = save(&back, &mut plan.stranded, config.stranded_file.as_deref()).await {
+        plan.problems.push(format!("{error:#}"));
+    }
+    explain(config, &kept, plan);
+    steps
+}
+
+/// Describes what the operator must decide about stranded records. `kept` contains the topics that may not be replaced.
+fn explain(config: &MigrationConfig, kept: &[&str], plan: &mut Plan) {
+    let is_unsaved = config.stranded_file.is_none() && plan.stranded.iter().any(|one| one.records != Some(0));
+    let save = if is_unsaved { "save the records with --save-stranded FILE, and " } else { "" };
+    if !kept.is_empty() {
+        plan.problems.push(format!(
+            "{}: {} has offsets that {} never got, and cannot be continued; {save}add --replace {} to delete and copy again",
+            named(kept),
+            plan.target,
+            plan.source,
+            if kept.len() > 3 { "PATTERN".to_owned() } else { kept.join(",") }
+        ));
+    } else if is_unsaved {
+        plan.problems.push(
+            "--replace would delete records that exist nowhere else; save them with --save-stranded FILE"
+                .to_owned(),
+        );
+    }
+    if let Some(file) =
+        config.stranded_file.as_ref().filter(|_| plan.stranded.iter().any(|one| one.records > Some(0)))
+    {
+        plan.notes.push(format!(
+            "the stranded records are saved in {}; `verbatim replay` produces them again",
+            file.display()
+        ));
+    }
+}
+
+async fn decide(
+    config: &MigrationConfig,
+    Clusters { source, target }: &Clusters,
+    (back, forward): (&Finder, &Finder),
+    topic: &Topic,
+) -> Decision {
+    let (from, to) = (source.address(), target.address());
+    let continues = config.direct().is_some_and(|direct| direct.continues_existing);
+    let decided = match &topic.role {
+        Role::Absent => Ok(Decision::Step(Step::Create)),
+        Role::ExactCopy | Role::DirectCopy(_) => Ok(Decision::Step(Step::Resume)),
+        Role::Promoting { .. } => Ok(Decision::Step(Step::Promote)),
+        Role::Promoted(_) => Ok(Decision::Step(Step::Done)),
+        Role::SourceIsCopy(true) if config.accepts_standby => Ok(Decision::Step(Step::Done)),
+        Role::SourceIsCopy(true) => Err(anyhow!(
+            "{from} has a copy from {to}, so this would close the loop {to} -> {from} -> {to}; complete or --abort the migration in the other direction"
+        )),
+        Role::SourceIsCopy(false) => Err(anyhow!(
+            "{from} has a copy that is not promoted, so this could close a loop of mirrors; complete or --abort its migration, or promote it"
+        )),
+        Role::OtherCopy => {
+            Err(anyhow!("{to} has a copy of another topic with this name; delete it, or exclude the topic"))
+        }
+        Role::Replaced(ends) => continued(back, topic, Some(ends)).await,
+        Role::Unrecorded if config.is_back || continues => continued(back, topic, None).await,
+        Role::Unrecorded => moved(forward, topic, to).await,
+    };
+    decided.unwrap_or_else(|error| Decision::Problem(format!("{error:#}")))
+}
+
+/// Decides about a topic of the target that should have a prefix of the source's records.
+async fn continued(back: &Finder, topic: &Topic, promoted_at: Option<&[i64]>) -> anyhow::Result<Decision> {
+    let former = topic.target.as_ref().unwrap_or(&topic.source);
+    let compared = back.compare((former, &topic.source), promoted_at).await.map_err(anyhow::Error::msg)?;
+    Ok(if compared.stranded.is_empty() {
+        Decision::Step(Step::Continue)
+    } else {
+        Decision::Stranded(compared.stranded)
+    })
+}
+
+/// Decides about an ordinary topic of the target, which may be a promoted exact copy.
+async fn moved(forward: &Finder, topic: &Topic, to: &str) -> anyhow::Result<Decision> {
+    let current = topic.target.as_ref().unwrap_or(&topic.source);
+    let remedy = "delete it there, or add --direct --continue-existing if it has only the first records";
+    let compared = forward.compare((&topic.source, current), None).await;
+    let compared = compared.map_err(|error| {
+        anyhow!("{to} has a topic with this name, which cannot be compared: {error}; {remedy}")
+    })?;
+    match (compared.is_related, compared.stranded.is_empty()) {
+        (true, true) => Ok(Decision::Step(Step::Done)),
+        (true, false) => Err(anyhow!(
+            "{to} has this topic, but lacks its last records; if it was promoted, --back --dry-run shows them; otherwise, {remedy}"
+        )),
+        (false, _) => Err(anyhow!("{to} has a topic with this name already; {remedy}")),
+    }
+}

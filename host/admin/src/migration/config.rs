@@ -1,0 +1,131 @@
+//! The configuration of a migration.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use regex::Regex;
+use verbatim_broker::{Authorizer, Judges};
+use verbatim_mirror::direct::DirectConfig;
+use verbatim_mirror::mirror::MirrorConfig;
+use verbatim_wire::client::Security;
+use verbatim_wire::server::ListenerProperties;
+
+use crate::connect::Bootstrap;
+
+/// The clusters, the topics and groups, and the choices of the operator.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct MigrationConfig {
+    /// The mirror from the old cluster to the new one. It must neither rename nor pause topics, nor have modules.
+    pub mirror: MirrorConfig,
+    /// True to migrate from the mirror's target to its source, as direct copies.
+    pub is_back: bool,
+    /// True to deny writes at the source when the cut-over begins.
+    pub fences: bool,
+    /// The time for which nothing must reach a topic of the source. `None` derives it from the intervals between its writes.
+    pub quiet: Option<Duration>,
+    /// The time limit for the cut-over until the promotion.
+    pub timeout: Option<Duration>,
+    /// True to accept groups that also read other topics.
+    pub allows_split_groups: bool,
+    /// True if the source's topics may have become copies of the promoted ones.
+    pub accepts_standby: bool,
+    /// The file for the records that the target's topics have and the source's lack.
+    pub stranded_file: Option<PathBuf>,
+    /// The topics of the target that may be deleted because of such records, once they are saved.
+    pub replace: Vec<Regex>,
+    /// The host that joins the target for exact copies, unless the target is a host.
+    pub host: Option<HostOptions>,
+}
+
+impl MigrationConfig {
+    /// Returns the defaults: no fence, no time limit, and no host.
+    pub fn new(mirror: MirrorConfig) -> Self {
+        Self {
+            mirror,
+            is_back: false,
+            fences: false,
+            quiet: None,
+            timeout: None,
+            allows_split_groups: false,
+            accepts_standby: false,
+            stranded_file: None,
+            replace: Vec::new(),
+            host: None,
+        }
+    }
+
+    /// Gives the mirror the direction in which records flow.
+    pub(super) fn in_its_direction(mut self) -> Self {
+        if self.is_back {
+            let mirror = &mut self.mirror;
+            std::mem::swap(&mut mirror.source, &mut mirror.target);
+            // The other choices describe the new cluster.
+            let direct = mirror.target_config.direct().cloned().unwrap_or_default();
+            (mirror.target_config, mirror.replication_factor) = Default::default();
+            mirror.target_config.set_direct(direct);
+        }
+        self
+    }
+
+    pub(super) fn direct(&self) -> Option<&DirectConfig> {
+        self.mirror.target_config.direct()
+    }
+}
+
+/// The facts about a host that the cluster does not reveal.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct HostOptions {
+    /// Its modules.
+    pub judges: Arc<dyn Judges>,
+    /// The folder in which its data folder is created, and removed at the end.
+    pub folder: PathBuf,
+    /// Its node id. The default depends only on the ids of both clusters.
+    pub node_id: Option<i32>,
+    /// The name at which brokers and clients reach it. The default is its IP address in their network.
+    pub advertise: Option<String>,
+    /// The port of its first listener; the others follow. By default, it takes free ones.
+    pub port: Option<u16>,
+    /// The certificates and users of secured listeners.
+    pub listeners: Option<ListenerProperties>,
+    /// The settings of the brokers' authorizer.
+    pub authorizer: Option<Authorizer>,
+    /// The brokers and its login there. The default is the mirror's target.
+    pub join: Option<Bootstrap>,
+    /// The addresses of the controllers, if no broker reveals them.
+    pub controllers: Vec<String>,
+    /// Its login there. The default is that at the brokers, or none for a listener without security.
+    pub controller_security: Option<Security>,
+}
+
+impl HostOptions {
+    /// Returns the options for a cluster without security.
+    pub fn new(judges: Arc<dyn Judges>, folder: PathBuf) -> Self {
+        let (node_id, advertise, port, listeners, authorizer, join, controllers, controller_security) =
+            Default::default();
+        Self {
+            judges,
+            folder,
+            node_id,
+            advertise,
+            port,
+            listeners,
+            authorizer,
+            join,
+            controllers,
+            controller_security,
+        }
+    }
+}
+
+impl fmt::Debug for HostOptions {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("HostOptions")
+            .field("folder", &self.folder)
+            .field("node_id", &self.node_id)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,121 @@
+//! The result of the checks.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use verbatim_mirror::direct::Additions;
+use verbatim_mirror::mirror::MirrorConfig;
+use verbatim_mirror::mirror::stranded::Stranded;
+
+use super::clusters::patterns;
+use super::config::MigrationConfig;
+use super::host::Derived;
+
+/// The actions of a migration.
+#[derive(Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The addresses of the cluster that is copied.
+    pub source: String,
+    /// The addresses of the cluster with the copies.
+    pub target: String,
+    /// True for direct copies, and false for exact ones.
+    pub is_direct: bool,
+    /// The host that joins the target.
+    pub host: Option<PlannedHost>,
+    /// The selected topics.
+    pub topics: Vec<PlannedTopic>,
+    /// The selected groups that have offsets for them.
+    pub groups: Vec<String>,
+    /// The estimated size of the records that remain to be copied.
+    pub bytes: u64,
+    /// The estimated time until the cut-over can begin.
+    pub seconds: u64,
+    /// The records that the target's topics have and the source's lack.
+    pub stranded: Vec<Stranded>,
+    /// Differences and omissions that do not prevent the migration.
+    pub notes: Vec<String>,
+    /// Everything that prevents it, each with its remedy.
+    pub problems: Vec<String>,
+    #[serde(skip)]
+    pub(super) derived: Option<Derived>,
+    #[serde(skip)]
+    pub(super) additions: Additions,
+    /// The groups that read the topics, but are not selected.
+    #[serde(skip)]
+    pub(super) other_groups: Vec<String>,
+}
+
+/// The host of exact copies.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct PlannedHost {
+    /// Its node id.
+    pub node_id: i32,
+    /// Its listeners, as NAME://HOST:PORT.
+    pub listeners: Vec<String>,
+    /// Its data folder.
+    pub data: String,
+}
+
+/// A topic of the source.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct PlannedTopic {
+    /// Its name.
+    pub topic: String,
+    /// Its number of partitions.
+    pub partitions: usize,
+    /// The next action.
+    pub step: Step,
+}
+
+/// The next action for a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Step {
+    /// Create its copy.
+    Create,
+    /// Resume its copy.
+    Resume,
+    /// Append the new records to the target's topic.
+    Continue,
+    /// Delete the target's topic, and copy all records.
+    Replace,
+    /// Complete its promotion.
+    Promote,
+    /// None, because it has moved.
+    Done,
+    /// None, because it has a problem.
+    Refuse,
+}
+
+impl Plan {
+    /// Returns the topics with one of these steps.
+    pub fn with(&self, steps: &[Step]) -> Vec<&str> {
+        self.topics.iter().filter(|one| steps.contains(&one.step)).map(|one| one.topic.as_str()).collect()
+    }
+
+    /// Returns the topics that a mirror must copy.
+    pub fn pending(&self) -> Vec<&str> {
+        self.with(&[Step::Create, Step::Resume, Step::Continue, Step::Replace])
+    }
+
+    /// Returns the configuration of a mirror that leaves out the topics with these steps.
+    pub(super) fn mirror(&self, config: &MigrationConfig, left_out: &[Step]) -> MirrorConfig {
+        let mut mirror = config.mirror.clone();
+        mirror.once = false;
+        mirror.exclude.extend(patterns(self.with(left_out)));
+        if self.is_direct {
+            let mut direct = config.direct().cloned().unwrap_or_default();
+            direct.continues_existing |= !self.with(&[Step::Continue]).is_empty();
+            mirror.target_config.set_direct(direct);
+        }
+        mirror
+    }
+
+    pub(super) fn names(&self) -> BTreeSet<&str> {
+        self.topics.iter().map(|one| one.topic.as_str()).collect()
+    }
+}

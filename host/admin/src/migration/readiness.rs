@@ -1,0 +1,177 @@
+//! Decides from the last observations whether the cut-over can begin, and whether the copies can be promoted. Makes no request.
+
+use std::collections::BTreeMap;
+
+use tokio::time::Instant;
+use verbatim_client::cluster::Partition;
+use verbatim_mirror::inventory::{Inventory, Note, State};
+use verbatim_mirror::mirror::state::{self, Snapshot};
+
+use super::clusters::named;
+use super::groups::{Group, Groups};
+use super::rhythm::Rule;
+use super::source::Seen;
+use super::target::Standing;
+use super::verification::{Verified, place};
+use crate::offsets::Ends;
+
+/// The last observations.
+pub(super) struct Facts<'a> {
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) inventory: &'a Inventory,
+    pub(super) topics: &'a Seen<Ends>,
+    pub(super) groups: &'a Seen<Groups>,
+    pub(super) verified: &'a Verified,
+    pub(super) target: &'a Standing,
+    pub(super) rule: Rule,
+}
+
+/// The reason why the next step is not possible.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Obstacle {
+    pub(super) text: String,
+    /// True if it lasts until an operator acts.
+    pub(super) is_lasting: bool,
+}
+
+impl<T: Into<String>> From<T> for Obstacle {
+    fn from(text: T) -> Self {
+        Self { text: text.into(), is_lasting: false }
+    }
+}
+
+fn lasting(text: String) -> Obstacle {
+    Obstacle { text, is_lasting: true }
+}
+
+fn unless<T: Into<Obstacle>>(obstacle: Option<T>) -> Result<(), Obstacle> {
+    obstacle.map_or(Ok(()), |obstacle| Err(obstacle.into()))
+}
+
+impl Facts<'_> {
+    /// Checks that nothing has failed.
+    pub(super) fn are_healthy(&self) -> Result<(), Obstacle> {
+        let mut problems = self.snapshot.problems();
+        problems.sort_by_key(|problem| !problem.state.is_stopped());
+        unless(
+            problems.first().map(|problem| Obstacle {
+                text: problem.to_string(),
+                is_lasting: problem.state.is_stopped(),
+            }),
+        )?;
+        let failed = self
+            .inventory
+            .missing()
+            .filter(|item| item.state.needs_operator() || item.state == State::Unmatched);
+        unless(Note::worst(failed).map(lasting))?;
+        let differs = self.verified.failures.iter().find(|(_, (differs, _))| *differs);
+        unless(differs.map(|(partition, (_, reason))| {
+            lasting(format!("{partition} differs from its source: {reason}; --abort deletes the copies"))
+        }))?;
+        unless(self.topics.failure.clone().or(self.groups.failure.clone()))
+    }
+
+    /// Checks that only the last records remain.
+    pub(super) fn are_ready(&self) -> Result<(), Obstacle> {
+        self.are_healthy()?;
+        let all = &self.snapshot.partitions;
+        let behind = all.iter().filter(|one| one.state != state::State::CaughtUp).count();
+        unless(all.is_empty().then_some("the copies are being created"))?;
+        unless((behind > 0).then(|| format!("{behind} of {} partitions are still being copied", all.len())))?;
+        unless(Note::worst(self.inventory.missing().filter(|item| item.state == State::Unknown)))?;
+        self.are_comparable()?;
+        unless((!self.verified.is_current).then_some("the copies are being verified"))?;
+        self.are_replicated()
+    }
+
+    fn are_comparable(&self) -> Result<(), Obstacle> {
+        unless(
+            self.verified
+                .failures
+                .iter()
+                .next()
+                .map(|(partition, (_, reason))| format!("{partition} cannot be verified: {reason}")),
+        )
+    }
+
+    fn are_replicated(&self) -> Result<(), Obstacle> {
+        unless(self.target.obstacle.clone())?;
+        let is_unchecked =
+            self.snapshot.partitions.iter().any(|one| !self.target.topics.contains(&one.topic));
+        unless(is_unchecked.then_some("the replicas are being checked"))
+    }
+
+    /// Returns the topics that are still written to.
+    pub(super) fn written(&self, now: Instant) -> Vec<String> {
+        self.topics.active(self.rule, now).cloned().collect()
+    }
+
+    /// Returns the groups that have members or still commit.
+    pub(super) fn active_groups(&self, now: Instant) -> Vec<String> {
+        let with_members = self.groups.last.iter().filter(|(_, group)| group.has_members).map(|(id, _)| id);
+        let mut all: Vec<String> = with_members.chain(self.groups.active(self.rule, now)).cloned().collect();
+        all.sort_unstable();
+        all.dedup();
+        all
+    }
+
+    /// Checks that the source will be quiet at this time if nothing changes, and that the copies have all its records.
+    pub(super) fn are_quiet(&self, at: Instant) -> Result<(), Obstacle> {
+        self.are_healthy()?;
+        let (written, groups) = (self.written(at), self.active_groups(at));
+        let active = [
+            (!written.is_empty()).then(|| format!("producers still write to {}", named(&written))),
+            (!groups.is_empty()).then(|| format!("consumers are still active in {}", named(&groups))),
+        ];
+        unless(active.into_iter().flatten().reduce(|one, other| format!("{one}, and {other}")))?;
+        let is_new = self.topics.at.is_none()
+            || self.groups.at.is_none()
+            || self.topics.rhythms.values().any(|one| one.quiet_at(self.rule) > at);
+        unless(is_new.then_some("the source has not been quiet for long enough"))?;
+        let open = self.topics.last.iter().find(|(_, end)| end.stable < end.written);
+        unless(open.map(|(partition, end)| {
+            format!(
+                "{partition} has an open transaction or records that are not replicated, from offset {} on",
+                end.stable
+            )
+        }))?;
+        self.are_copied(&self.topics.last)
+    }
+
+    fn are_copied(&self, ends: &Ends) -> Result<(), Obstacle> {
+        let caught_up = self.snapshot.partitions.iter().filter(|one| one.state == state::State::CaughtUp);
+        let copied: BTreeMap<Partition, i64> = caught_up.map(|one| (place(one), one.end)).collect();
+        let behind = ends.iter().find(|(partition, end)| copied.get(partition) != Some(&end.written));
+        unless(behind.map(|(partition, _)| format!("{partition} is still being copied")))?;
+        let gone = self.snapshot.partitions.iter().map(place).find(|partition| !ends.contains_key(partition));
+        unless(gone.map(|partition| format!("the source does not report {partition}")))
+    }
+
+    /// Returns true if all records up to these ends were compared.
+    pub(super) fn are_verified(&self, ends: &Ends) -> bool {
+        ends.iter().all(|(partition, end)| self.verified.ends.get(partition) == Some(&end.written))
+    }
+
+    /// Checks that the target has everything of a source with these ends and groups.
+    pub(super) fn are_complete(&self, ends: &Ends, groups: &Groups) -> Result<(), Obstacle> {
+        self.are_healthy()?;
+        self.are_copied(ends)?;
+        self.are_comparable()?;
+        unless((!self.are_verified(ends)).then_some("the last records are being verified"))?;
+        unless(Note::worst(self.inventory.missing()))?;
+        self.are_replicated()?;
+        let copied = self
+            .snapshot
+            .groups
+            .iter()
+            .map(|one| ((&one.group, &one.topic, one.partition), one.source_offset));
+        let copied: BTreeMap<_, _> = copied.collect();
+        let is_changed = |(id, group): &(&String, &Group)| {
+            group.has_members
+                || group.offsets.iter().any(|one| {
+                    copied.get(&(*id, &one.partition.topic, one.partition.index)) != Some(&one.offset)
+                })
+        };
+        unless(groups.iter().find(is_changed).map(|(id, _)| format!("consumers are still active in {id}")))
+    }
+}

@@ -1,0 +1,147 @@
+//! Finds out from the clusters how far each selected topic has moved.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, ensure};
+use verbatim_client::cluster::{TopicInfo, Topics, id_text};
+use verbatim_mirror::direct::Described;
+use verbatim_mirror::selection::Selection;
+use verbatim_wire::messages::MetadataRequest;
+use verbatim_wire::topic_properties::EXACT;
+
+use super::clusters::{Client, Clusters};
+use super::config::MigrationConfig;
+use crate::connect::{connect, is_host};
+use crate::status::survey::promoting;
+
+/// The setting with which hosts protect a copy at stock brokers.
+const PROTECTION: (&str, &str) = ("max.message.bytes", "78");
+
+/// The relation between a topic of the source and that of the target.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The target lacks the topic.
+    Absent,
+    ExactCopy,
+    /// The target has a direct copy. The flag is true if its topic existed before.
+    DirectCopy(bool),
+    /// The target has a copy of another topic.
+    OtherCopy,
+    /// The promotion of an exact or a direct copy has begun, and cannot be undone.
+    Promoting {
+        is_direct: bool,
+    },
+    /// The target's topic has replaced the source's, with these ends.
+    Promoted(Vec<i64>),
+    /// The source's topic has replaced the target's, with these ends.
+    Replaced(Vec<i64>),
+    /// Only the records can show the relation.
+    Unrecorded,
+    /// The source's topic is a copy. The flag is true if it is known to be one of the target's topic.
+    SourceIsCopy(bool),
+}
+
+/// A selected topic.
+#[derive(Debug, Clone)]
+pub(super) struct Topic {
+    pub(super) source: TopicInfo,
+    pub(super) target: Option<TopicInfo>,
+    pub(super) role: Role,
+}
+
+/// The selected topics, and the hosts at the target.
+#[derive(Debug)]
+pub(super) struct Roles {
+    pub(super) topics: Vec<Topic>,
+    /// The patterns that match no topic.
+    pub(super) unmatched: Vec<String>,
+    /// True if the target's address is that of a host, and if a host has joined its cluster and not left.
+    pub(super) is_host: bool,
+    pub(super) has_records: bool,
+}
+
+/// The copies in one cluster.
+struct Copies {
+    direct: BTreeMap<String, Described>,
+    exact: BTreeSet<String>,
+}
+
+pub(super) async fn find(
+    config: &MigrationConfig,
+    Clusters { source, target }: &Clusters,
+) -> anyhow::Result<Roles> {
+    let all = source.asked(source.cluster.topics(Topics::All).await)?;
+    let there = target.asked(target.cluster.topics(Topics::All).await)?;
+    let selection = Selection::new(&config.mirror.topics, &config.mirror.exclude);
+    let selected = selection.select(all.iter().map(|topic| (topic.name.as_str(), topic.internal)));
+    let mut there: BTreeMap<String, TopicInfo> = there
+        .into_iter()
+        .filter(|topic| selected.topics.contains(&topic.name))
+        .map(|topic| (topic.name.clone(), topic))
+        .collect();
+    let (ours, theirs) = (copies(source, selected.topics.iter()).await?, copies(target, there.keys()).await?);
+    let first = connect(&target.bootstrap).await?;
+    let controller =
+        first.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await?.controller_id.0;
+    let begun = match config.direct() {
+        Some(_) => None,
+        None => promoting(&target.bootstrap, &first)
+            .await
+            .context("exact copies need a super user at the target, or else --direct")?,
+    };
+    let mut topics = Vec::new();
+    for info in all.into_iter().filter(|topic| selected.topics.contains(&topic.name)) {
+        let found = there.remove(&info.name);
+        let mut role = role(&info, found.as_ref(), (&ours, &theirs));
+        if let Some(found) = &found {
+            ensure!(
+                found.id.is_nil() || found.id != info.id,
+                "source and target are the same cluster: topic {} has the same id at both; name two clusters",
+                info.name
+            );
+            if begun.iter().any(|begun| begun.contains(&id_text(found.id))) {
+                role = Role::Promoting { is_direct: false };
+            } else if role == Role::Unrecorded
+                && target.asked(target.copies.is_unfinished(found, info.id).await)?
+            {
+                role = Role::DirectCopy(false);
+            }
+        }
+        topics.push(Topic { source: info, target: found, role });
+    }
+    topics.sort_by(|one, other| one.source.name.cmp(&other.source.name));
+    let is_host = is_host(&first, controller).await? == Some(true);
+    Ok(Roles { topics, unmatched: selected.unmatched, is_host, has_records: begun.is_some() })
+}
+
+async fn copies(client: &Client, names: impl Iterator<Item = &String>) -> anyhow::Result<Copies> {
+    let names: Vec<&str> = names.map(String::as_str).collect();
+    let direct = client.asked(client.copies.describe(&names).await)?;
+    let settings = client.asked(client.cluster.settings(None, &names).await)?.into_iter();
+    let exact = settings.filter_map(|(name, found)| {
+        let found = found.ok()?;
+        (found.value(EXACT) == Some("true") || found.value(PROTECTION.0) == Some(PROTECTION.1))
+            .then_some(name)
+    });
+    Ok(Copies { direct, exact: exact.collect() })
+}
+
+fn role(source: &TopicInfo, target: Option<&TopicInfo>, (ours, theirs): (&Copies, &Copies)) -> Role {
+    let (own, other) = (ours.direct.get(&source.name), theirs.direct.get(&source.name));
+    if let Some(own) = own.filter(|own| !own.is_promoted) {
+        return Role::SourceIsCopy(target.is_some_and(|target| target.id == own.source_topic_id));
+    } else if ours.exact.contains(&source.name) {
+        return Role::SourceIsCopy(false);
+    }
+    let Some(target) = target else { return Role::Absent };
+    let ends = |copy: &Described| copy.promoted_at.clone().unwrap_or_default();
+    match (own, other) {
+        _ if theirs.exact.contains(&source.name) => Role::ExactCopy,
+        (_, Some(copy)) if !copy.is_promoted && copy.source_topic_id != source.id => Role::OtherCopy,
+        (_, Some(copy)) if copy.promoted_at.is_none() => Role::DirectCopy(copy.continued_at.is_some()),
+        (_, Some(copy)) if !copy.is_promoted => Role::Promoting { is_direct: true },
+        (Some(own), _) if own.replaces(source.id, (target.id, other)) => Role::Replaced(ends(own)),
+        (_, Some(copy)) if copy.source_topic_id == source.id => Role::Promoted(ends(copy)),
+        _ => Role::Unrecorded,
+    }
+}

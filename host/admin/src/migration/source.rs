@@ -1,0 +1,155 @@
+//! Watches the source: which topics are written to, and which groups are active.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use regex::Regex;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+use verbatim_client::cluster::{ClusterError, Topics};
+use verbatim_mirror::selection::Selection;
+
+use super::clusters::Client;
+use super::groups::{self, Groups};
+use super::rhythm::{Rhythm, Rule};
+use super::status::{Phase, Status};
+use crate::offsets::{Ends, ends};
+
+/// The intervals between two looks at topics and at groups, before the cut-over and during it.
+const TOPIC_INTERVALS: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(50)];
+const GROUP_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(200)];
+/// The interval is at least this multiple of the time that a look takes.
+const INTERVAL_FACTOR: u32 = 3;
+
+/// The last answers of the source about topics or groups, and the times at which each has changed.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Seen<T> {
+    pub(super) last: T,
+    pub(super) rhythms: BTreeMap<String, Rhythm>,
+    /// The time at which the last successful look began.
+    pub(super) at: Option<Instant>,
+    pub(super) failure: Option<String>,
+}
+
+/// The source, and the patterns of a mirror.
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    pub(super) client: Client,
+    pub(super) topics: Selection,
+    pub(super) groups: Vec<Regex>,
+}
+
+impl<T> Seen<T> {
+    /// Returns the topics or groups that have changed, and are not quiet at this time.
+    pub(super) fn active(&self, rule: Rule, now: Instant) -> impl Iterator<Item = &String> {
+        let active =
+            self.rhythms.iter().filter(move |(_, rhythm)| rhythm.has_changed && rhythm.quiet_at(rule) > now);
+        active.map(|(name, _)| name)
+    }
+
+    fn record(&mut self, begun: Instant, names: BTreeSet<&String>, changed: &BTreeSet<&String>) {
+        let now = Instant::now();
+        self.rhythms.retain(|name, _| names.contains(name));
+        for name in names {
+            match self.rhythms.get_mut(name) {
+                Some(rhythm) if changed.contains(name) => rhythm.change(now),
+                Some(_) => {}
+                None => _ = self.rhythms.insert(name.clone(), Rhythm::new(now)),
+            }
+        }
+        (self.at, self.failure) = (Some(begun), None);
+    }
+}
+
+impl Source {
+    /// Returns the ends of the selected topics among these.
+    pub(super) async fn ends(&self, among: Topics<'_>) -> Result<Ends, ClusterError> {
+        let mut topics = self.client.cluster.topics(among).await?;
+        if matches!(among, Topics::All) {
+            let selected =
+                self.topics.select(topics.iter().map(|topic| (topic.name.as_str(), topic.internal))).topics;
+            topics.retain(|topic| selected.contains(&topic.name));
+        }
+        ends(&self.client.cluster, &topics).await
+    }
+
+    /// Returns the selected groups that read these topics, and those that are named and have no offsets yet.
+    pub(super) async fn groups(&self, topics: &BTreeSet<String>) -> Result<Groups, ClusterError> {
+        let mut all = groups::read(&self.client.cluster, &self.groups, false).await?;
+        let named: BTreeSet<String> = Selection::new(&self.groups, &[]).names().collect();
+        all.retain(|id, group| {
+            let is_named = group.offsets.is_empty() && named.contains(id);
+            group.offsets.retain(|one| topics.contains(&one.partition.topic));
+            group.offsets.sort_by(|one, other| one.partition.cmp(&other.partition));
+            is_named || !group.offsets.is_empty()
+        });
+        Ok(all)
+    }
+
+    /// Looks at the mirrored topics, and at these, until it is dropped.
+    pub(super) async fn watch_topics(
+        &self,
+        first: &[&str],
+        status: watch::Receiver<Status>,
+        seen: &watch::Sender<Seen<Ends>>,
+    ) {
+        loop {
+            let (begun, names) = (Instant::now(), Vec::from_iter(mirrored(first, &status)));
+            let found = self.client.asked(self.ends(Topics::Named(&names)).await);
+            seen.send_modify(|seen| match found {
+                Ok(ends) => {
+                    let changed = ends
+                        .iter()
+                        .filter(|(of, end)| seen.last.get(of).map(|last| last.written) != Some(end.written));
+                    let changed = changed.map(|(of, _)| &of.topic).collect();
+                    seen.record(begun, ends.keys().map(|of| &of.topic).collect(), &changed);
+                    seen.last = ends;
+                }
+                Err(error) => seen.failure = Some(format!("{error:#}")),
+            });
+            pause(begun, TOPIC_INTERVALS, &status).await;
+        }
+    }
+
+    /// Does the same for their groups.
+    pub(super) async fn watch_groups(
+        &self,
+        first: &[&str],
+        status: watch::Receiver<Status>,
+        seen: &watch::Sender<Seen<Groups>>,
+    ) {
+        loop {
+            let (begun, names) = (Instant::now(), mirrored(first, &status));
+            let found = self.client.asked(self.groups(&names).await);
+            seen.send_modify(|seen| match found {
+                Ok(groups) => {
+                    // The end of a group with members is known without waiting.
+                    let is_lone = |id: &String| seen.last.get(id).is_some_and(|last| !last.has_members);
+                    let changed = groups.iter().filter(|(id, group)| {
+                        is_lone(id) && !group.has_members && seen.last.get(*id) != Some(group)
+                    });
+                    let changed = changed.map(|(id, _)| id).collect();
+                    seen.record(begun, groups.keys().collect(), &changed);
+                    seen.last = groups;
+                }
+                Err(error) => seen.failure = Some(format!("{error:#}")),
+            });
+            pause(begun, GROUP_INTERVALS, &status).await;
+        }
+    }
+}
+
+fn mirrored(first: &[&str], status: &watch::Receiver<Status>) -> BTreeSet<String> {
+    let snapshot = status.borrow().snapshot.clone();
+    let names: BTreeSet<&str> =
+        snapshot.partitions.iter().map(|one| one.topic.as_str()).chain(first.iter().copied()).collect();
+    names.into_iter().map(str::to_owned).collect()
+}
+
+async fn pause(begun: Instant, [slow, fast]: [Duration; 2], status: &watch::Receiver<Status>) {
+    let interval = if status.borrow().phase == Phase::CuttingOver { fast } else { slow };
+    sleep_until(
+        begun + interval.max(begun.elapsed().saturating_mul(INTERVAL_FACTOR).min(slow.saturating_mul(10))),
+    )
+    .await;
+}

@@ -1,0 +1,155 @@
+//! Produces the records of a file as an idempotent producer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use anyhow::{Context as _, anyhow, ensure};
+use bytes::Bytes;
+use serde::Serialize;
+use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, PartitionInfo, Topics};
+use verbatim_mirror::direct::Copies;
+use verbatim_wire::error::ErrorCode;
+use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_wire::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse, TopicName};
+
+use super::line::{self, Data, Line};
+use crate::connect::{Bootstrap, check, connect};
+
+/// The size up to which records share a batch, which is the default of Kafka's producer, and an allowance for each record.
+const BATCH_BYTES: usize = 16 * 1024;
+const RECORD_BYTES: usize = 16;
+const TIMEOUT_MS: i32 = 20_000;
+
+/// The records that a partition has got.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Replayed {
+    /// The topic.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: i32,
+    /// The number of records.
+    pub records: i32,
+}
+
+/// Appends the records of a file to their partitions, with their keys, values, headers and timestamps. They get new offsets.
+///
+/// # Errors
+/// Nothing was written if the file is invalid, or a partition is missing or a copy. Other errors name the last written line.
+pub async fn replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Replayed>> {
+    let lines = line::read(file)?;
+    ensure!(!lines.is_empty(), "the file has no records, file=`{}`", file.display());
+    connect(bootstrap).await?;
+    let cluster = Cluster::new(bootstrap.cluster());
+    check_partitions(&cluster, &lines).await?;
+    let request = InitProducerIdRequest::default().with_transactional_id(None);
+    let producer = cluster.call_any("InitProducerId", 0, &request, |answer| answer.error_code).await?;
+    check(producer.error_code, None).context("the cluster assigns no producer id")?;
+    let (mut written, mut rest) = (BTreeMap::<Partition, i32>::new(), lines.as_slice());
+    while let Some((number, first)) = rest.first() {
+        let (partition, mut bytes) = (place(first), 0_usize);
+        let fitting = rest.iter().take_while(|(_, line)| {
+            bytes = bytes.saturating_add(size(line));
+            (&line.topic, line.partition) == (&first.topic, first.partition) && bytes <= BATCH_BYTES
+        });
+        let batch;
+        (batch, rest) = rest.split_at(fitting.count().max(1));
+        let sequence = written.entry(partition.clone()).or_default();
+        let builder =
+            BatchBuilder::new(0).producer(producer.producer_id.0, producer.producer_epoch, *sequence);
+        let built = (0..)
+            .zip(batch)
+            .fold(builder, |builder, (delta, (_, line))| builder.record(record(delta, line)))
+            .build()?;
+        produce(&cluster, &partition, built.into()).await.map_err(|error| {
+            anyhow!(
+                "{}; the lines before line {number} were written, so remove them before you repeat this",
+                error.cause()
+            )
+        })?;
+        *sequence = sequence.saturating_add(i32::try_from(batch.len())?);
+    }
+    Ok(written
+        .into_iter()
+        .map(|(Partition { topic, index }, records)| Replayed { topic, partition: index, records })
+        .collect())
+}
+
+async fn check_partitions(cluster: &Cluster, lines: &[(usize, Line)]) -> anyhow::Result<()> {
+    let names = Vec::from_iter(lines.iter().map(|(_, line)| line.topic.as_str()).collect::<BTreeSet<_>>());
+    let listed = cluster.topics(Topics::All).await?;
+    let counts: BTreeMap<&str, usize> =
+        listed.iter().map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();
+    for (number, line) in lines {
+        let exists = usize::try_from(line.partition)
+            .ok()
+            .zip(counts.get(&*line.topic))
+            .is_some_and(|(index, count)| index < *count);
+        ensure!(
+            exists,
+            "nothing was written: there is no partition {:.300}; create it, or correct line {number}",
+            place(line).to_string()
+        );
+    }
+    let copies = Copies::new(cluster.config()).describe(&names).await?;
+    let copy = copies.iter().find(|(_, copy)| !copy.is_promoted);
+    copy.map_or(Ok(()), |(topic, _)| {
+        Err(anyhow!(
+            "nothing was written: {topic} is a copy; write to its source, or complete its migration first"
+        ))
+    })
+}
+
+fn place(line: &Line) -> Partition {
+    Partition { topic: line.topic.clone(), index: line.partition }
+}
+
+fn bytes(data: Option<&Data>) -> Option<&[u8]> {
+    data.map(|data| data.0.as_slice())
+}
+
+fn size(line: &Line) -> usize {
+    let headers = line.headers.iter().flat_map(|header| [Some(&header.key), header.value.as_ref()]);
+    let all = headers.chain([line.key.as_ref(), line.value.as_ref()]);
+    all.map(|data| bytes(data).map_or(0, <[u8]>::len).saturating_add(RECORD_BYTES))
+        .fold(0, usize::saturating_add)
+}
+
+fn record(delta: i32, line: &Line) -> NewRecord<'_> {
+    let record = NewRecord {
+        key: bytes(line.key.as_ref()),
+        value: bytes(line.value.as_ref()),
+        ..NewRecord::new(delta, line.timestamp)
+    };
+    line.headers
+        .iter()
+        .fold(record, |record, header| record.header(&header.key.0, bytes(header.value.as_ref())))
+}
+
+async fn produce(cluster: &Cluster, partition: &Partition, batch: Bytes) -> Result<(), ClusterError> {
+    let build = |leader: &PartitionInfo, _| {
+        let data =
+            PartitionProduceData::default().with_index(partition.index).with_records(Some(batch.clone()));
+        let topic = TopicProduceData::default()
+            .with_name(TopicName(partition.topic.clone().into()))
+            .with_topic_id(leader.topic_id);
+        ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(TIMEOUT_MS)
+            .with_topic_data(vec![topic.with_partition_data(vec![data])])
+    };
+    let read = |answer: ProduceResponse| {
+        let code = answer
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+            .map(|one| one.error_code)
+            .next();
+        match code.unwrap_or(ErrorCode::RequestTimedOut.number()) {
+            0 => Ok(()),
+            code => Err(code),
+        }
+    };
+    cluster.call_leader(&format!("Produce to {partition}"), partition, 3, build, read).await
+}

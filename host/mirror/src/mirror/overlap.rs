@@ -1,0 +1,154 @@
+//! Finds out whether an existing partition has a prefix of its source's records, and where they differ.
+//!
+//! If the source was once a copy of this partition, they are the same up to its promotion, and only the end is compared.
+
+use std::ops::Range;
+
+use super::audit::{Audit, Audited, stable};
+use super::peek::{batch_at, offset};
+use super::trouble::{Side, Trouble};
+use crate::cluster::{At, Cluster, Partition};
+use crate::rename::Renames;
+use crate::verify::{Verdict, compare_partition};
+
+/// The number of offsets that are compared before a promotion.
+const LAST: i64 = 1_000;
+
+/// A partition of the source, and the existing one that could become its copy.
+pub(super) struct Candidate<'a> {
+    pub(super) clusters: (&'a Cluster, &'a Cluster),
+    pub(super) rename: &'a Renames,
+    pub(super) partition: Partition,
+    pub(super) is_compacted: bool,
+    /// The end of the source at its promotion, if it was a direct copy of the existing partition.
+    pub(super) promoted_at: Option<i64>,
+}
+
+/// The result of a comparison.
+#[derive(Debug)]
+pub(super) struct Overlap {
+    /// The offsets of the existing partition and of the source.
+    pub(super) ours: Range<i64>,
+    pub(super) theirs: Range<i64>,
+    /// The first offset that is not the source's, with a description.
+    pub(super) difference: Option<(i64, String)>,
+    /// True if the source is known to have been a copy of the existing partition.
+    pub(super) was_source: bool,
+    /// True if both have a record in common.
+    pub(super) has_match: bool,
+    pub(super) last_record: Option<i64>,
+}
+
+impl Candidate<'_> {
+    pub(super) async fn compare(&self) -> Result<Overlap, Trouble> {
+        let ((source, target), copy) = (self.clusters, self.rename.target(&self.partition));
+        let ours = stable(Side::Target, target, &copy).await?;
+        let theirs = stable(Side::Source, source, &self.partition).await?;
+        if offset(Side::Target, target, &copy, At::Latest).await? != ours.end {
+            return Err(Trouble::Pass(
+                format!("{copy} has an open transaction, or is still written to").into(),
+            ));
+        }
+        let common_end = match self.promoted_at {
+            Some(end) => Some(end.clamp(ours.start, ours.end)),
+            None => self.is_exact_copy(&copy, (&ours, &theirs)).await?.then_some(ours.end),
+        };
+        let near = common_end.map_or(ours.start, |end| end.saturating_sub(LAST).max(ours.start));
+        let mut found = self.audit(&copy, &theirs, (near..ours.end, common_end)).await?;
+        if found.difference.is_some() && near > ours.start {
+            found = self.audit(&copy, &theirs, (ours.start..ours.end, common_end)).await?;
+        }
+        let beyond = || (theirs.end, format!("it ends at {}, the source at {}", ours.end, theirs.end));
+        let mut difference = found
+            .difference
+            .filter(|(offset, _)| *offset < theirs.end)
+            .or_else(|| (ours.end > theirs.end).then(beyond));
+        if difference.is_none() && common_end.is_none() && self.is_compacted && !ours.is_empty() {
+            difference = self.other_keys(ours.start).await?;
+        }
+        // Markers may fill the compared offsets.
+        let last_record = found.last_record.or((near > ours.start).then(|| ours.end.saturating_sub(1)));
+        Ok(Overlap {
+            ours,
+            theirs,
+            difference,
+            was_source: common_end.is_some(),
+            has_match: found.has_match,
+            last_record,
+        })
+    }
+
+    /// Compares a range of offsets. Compaction excuses no difference after the promotion.
+    async fn audit(
+        &self,
+        copy: &Partition,
+        theirs: &Range<i64>,
+        (range, promoted_at): (Range<i64>, Option<i64>),
+    ) -> Result<Audited, Trouble> {
+        let (source, copy) = ((self.clusters.0, &self.partition), (self.clusters.1, copy));
+        let mut audit = Audit {
+            source,
+            copy,
+            stable: theirs.clone(),
+            is_compacted: self.is_compacted,
+            rewriting: None,
+            producer: None,
+        };
+        let promoted_at = promoted_at.unwrap_or(range.end);
+        let before = audit.compare(range.start..promoted_at).await?;
+        if before.difference.is_some() || promoted_at == range.end {
+            return Ok(before);
+        } else if promoted_at < theirs.start {
+            let text = format!(
+                "the source has deleted the offsets from {promoted_at} on, which it got after its promotion"
+            );
+            return Ok(Audited { difference: Some((promoted_at, text)), ..before });
+        }
+        audit.is_compacted = false;
+        let after = audit.compare(promoted_at..range.end).await?;
+        Ok(Audited {
+            has_match: before.has_match || after.has_match,
+            last_record: after.last_record.or(before.last_record),
+            ..after
+        })
+    }
+
+    /// Returns true if the source has the same last batch, and this cannot be a coincidence.
+    async fn is_exact_copy(
+        &self,
+        copy: &Partition,
+        (ours, theirs): (&Range<i64>, &Range<i64>),
+    ) -> Result<bool, Trouble> {
+        let ((source, target), last) = (self.clusters, ours.end.saturating_sub(1));
+        if !ours.contains(&last) || !theirs.contains(&last) {
+            return Ok(false);
+        }
+        let Some(batch) = batch_at(Side::Target, target, copy, last).await? else { return Ok(false) };
+        if batch.leader_epoch < 0
+            || batch_at(Side::Source, source, &self.partition, last).await? != Some(batch)
+        {
+            return Ok(false);
+        }
+        // A promotion ends the leader epoch.
+        let ended = source.epoch_end(&self.partition, batch.leader_epoch).await;
+        let current = source.partition(&self.partition, false).await;
+        let has_ended = ended.is_ok_and(|ended| ended.end == ours.end)
+            && current.is_ok_and(|info| info.leader_epoch > batch.leader_epoch);
+        Ok(batch.has_producer() || has_ended)
+    }
+
+    /// Returns the first record that only one side has, although no later one replaces it.
+    async fn other_keys(&self, start: i64) -> Result<Option<(i64, String)>, Trouble> {
+        let undecided = |why: String| Trouble::Pass(format!("the keys cannot be compared: {why}").into());
+        let compared = compare_partition(self.clusters, (self.rename, true), &self.partition, None).await;
+        let report = compared.map_err(|error| undecided(error.cause()))?;
+        match report.verdict {
+            Verdict::Diverged => {
+                let offset = report.difference.and_then(|difference| difference.offset).unwrap_or(start);
+                Ok(Some((offset.max(start), report.reason)))
+            }
+            Verdict::Undecided => Err(undecided(report.reason)),
+            _ => Ok(None),
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Finds the records of a former source that its promoted copy lacks, for example after a disaster.
+
+use verbatim_client::BoxFuture;
+
+use super::audit::{Audit, stable};
+use super::overlap::Candidate;
+use super::peek::question;
+use super::trouble::{Side, Trouble};
+use crate::cluster::{Cluster, ClusterConfig, ClusterError, Partition, TopicInfo};
+use crate::committed::Visible;
+use crate::concurrently;
+use crate::rename::Renames;
+
+/// Number of partitions that are compared at the same time.
+const COMPARING_MAX: usize = 16;
+
+/// Two clusters with topics of the same names.
+#[derive(Debug, Clone)]
+pub struct Finder {
+    former: Cluster,
+    current: Cluster,
+}
+
+/// The result for a topic.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Compared {
+    /// True if both topics are known to have a common history, or if the former one is empty.
+    pub is_related: bool,
+    /// The partitions of the former topic that are no prefix of the current one.
+    pub stranded: Vec<Stranded>,
+}
+
+/// The end of a partition that the current topic does not have.
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
+#[non_exhaustive]
+pub struct Stranded {
+    /// The topic.
+    pub topic: String,
+    /// The partition's index.
+    pub partition: i32,
+    /// The first offset that differs.
+    pub from: i64,
+    /// The log end offset.
+    pub to: i64,
+    /// The number of committed records, once [`Finder::read`] has counted them.
+    pub records: Option<u64>,
+}
+
+/// A record as a consumer sees it.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct StrandedRecord<'a> {
+    /// Its offset.
+    pub offset: i64,
+    /// Its time in milliseconds since 1970.
+    pub timestamp: i64,
+    /// Its key, value and headers.
+    pub record: verbatim_batch::Record<'a>,
+}
+
+/// A receiver of records. Its error ends the reading.
+pub type Receiver<'a> = &'a mut (dyn FnMut(StrandedRecord<'_>) -> Result<(), String> + Send);
+
+impl Finder {
+    /// Creates the clients. It does not connect yet.
+    pub fn new(former: &ClusterConfig, current: &ClusterConfig) -> Self {
+        Self { former: Cluster::converting(former.clone()), current: Cluster::converting(current.clone()) }
+    }
+
+    /// Compares the former topic with the current one. `promoted_at` contains the ends at the promotion of a direct copy.
+    ///
+    /// # Errors
+    /// A cluster does not answer, or the former topic is still written to.
+    pub fn compare<'a>(
+        &'a self,
+        (former, current): (&'a TopicInfo, &'a TopicInfo),
+        promoted_at: Option<&'a [i64]>,
+    ) -> BoxFuture<'a, Result<Compared, String>> {
+        Box::pin(async move {
+            let settings =
+                question(Side::Source, self.current.topic_configs(&current.name)).await.map_err(reason)?;
+            let policy = settings.get("cleanup.policy").and_then(|policy| policy.value.as_deref());
+            let (is_compacted, rename) =
+                (policy.is_some_and(|policy| policy.contains("compact")), &Renames::default());
+            let compared = former.partitions.iter().enumerate().map(|(place, info)| {
+                let partition = Partition { topic: former.name.clone(), index: info.index };
+                let promoted_at = promoted_at.map(|ends| ends.get(place).copied().unwrap_or(0));
+                let clusters = (&self.current, &self.former);
+                let candidate = Candidate { clusters, rename, partition, is_compacted, promoted_at };
+                Box::pin(self.compare_one(candidate, place < current.partitions.len()))
+                    as BoxFuture<'_, Result<(_, bool, bool), Trouble>>
+            });
+            let (mut all, mut is_empty) = (Compared::default(), true);
+            for one in concurrently(COMPARING_MAX, compared.collect()).await {
+                let (stranded, is_related, has_offsets) = one.map_err(reason)?;
+                all.stranded.extend(stranded);
+                all.is_related |= is_related;
+                is_empty &= !has_offsets;
+            }
+            Ok(Compared { is_related: all.is_related || is_empty, ..all })
+        })
+    }
+
+    /// Also returns whether the partitions are related, and whether the former one has any offsets.
+    async fn compare_one(
+        &self,
+        candidate: Candidate<'_>,
+        exists: bool,
+    ) -> Result<(Option<Stranded>, bool, bool), Trouble> {
+        let Partition { topic, index } = candidate.partition.clone();
+        let stranded = |from, to| Stranded { topic, partition: index, from, to, records: None };
+        if !exists {
+            let ours = stable(Side::Target, &self.former, &candidate.partition).await?;
+            return Ok((Some(stranded(ours.start, ours.end)), false, !ours.is_empty()));
+        }
+        let found = candidate.compare().await?;
+        let stranded = found.difference.map(|(from, _)| stranded(from.max(found.ours.start), found.ours.end));
+        Ok((stranded, found.has_match || found.was_source, !found.ours.is_empty()))
+    }
+
+    /// Passes on the committed records that the current topic lacks at their offsets, and counts them.
+    ///
+    /// # Errors
+    /// A cluster does not answer, or the error of the receiver.
+    pub fn read<'a>(
+        &'a self,
+        stranded: &'a mut Stranded,
+        receiver: Receiver<'a>,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let partition = Partition { topic: stranded.topic.clone(), index: stranded.partition };
+            let stable = match self.current.partition(&partition, true).await {
+                Err(ClusterError::Unknown(_)) => 0..0,
+                _ => stable(Side::Source, &self.current, &partition).await.map_err(reason)?,
+            };
+            let (source, copy) = ((&self.current, &partition), (&self.former, &partition));
+            let audit = Audit { source, copy, stable, is_compacted: false, rewriting: None, producer: None };
+            let mut records = 0_u64;
+            let mut each = |one: Visible| {
+                records = records.saturating_add(1);
+                let record = one.record().ok_or("a record cannot be read")?;
+                receiver(StrandedRecord { offset: one.offset, timestamp: one.timestamp, record })
+            };
+            audit.only_in_copy(stranded.from..stranded.to, &mut each).await.map_err(reason)?;
+            stranded.records = Some(records);
+            Ok(())
+        })
+    }
+}
+
+fn reason(trouble: Trouble) -> String {
+    match trouble {
+        Trouble::Halt(halt) => halt.reason,
+        Trouble::Pass(pass) => pass.reason,
+        Trouble::Realign(reason) => reason,
+    }
+}

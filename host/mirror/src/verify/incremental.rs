@@ -1,0 +1,129 @@
+//! Verifies partitions again and again while they grow, each from an offset of its own.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use verbatim_client::BoxFuture;
+
+use super::direct::ByRecords;
+use super::error::VerifyError;
+use super::logs::Standing;
+use super::pair::Pair;
+use super::partition::{self, Job};
+use super::plan::Permits;
+use super::report::{Both, PartitionReport, Side, Verdict};
+use super::{Options, Verifier};
+use crate::cluster::{ClusterError, Partition};
+use crate::concurrently;
+
+/// Number of topics whose settings are requested at the same time.
+const ASKED_MAX: usize = 32;
+
+/// A verification of single partitions. It keeps its connections, and what it has learnt about their topics.
+#[derive(Debug)]
+pub struct Incremental {
+    verifier: Verifier,
+    by_records: Option<Arc<ByRecords>>,
+    permits: BTreeMap<String, Permits>,
+}
+
+impl Incremental {
+    /// Creates it without connecting yet. The topics and groups of the options have no effect.
+    ///
+    /// # Errors
+    /// As [`Verifier::new`].
+    pub fn new(options: Options) -> Result<Self, VerifyError> {
+        Ok(Self { verifier: Verifier::new(options)?, by_records: None, permits: BTreeMap::new() })
+    }
+
+    /// Returns a handle for the [progress](Verifier::progress) of all calls together.
+    pub fn verifier(&self) -> Verifier {
+        self.verifier.clone()
+    }
+
+    /// Compares these partitions of the source with their copies, each from its offset or else from its start.
+    ///
+    /// # Errors
+    /// The target does not answer.
+    pub fn verify(
+        &mut self,
+        from: BTreeMap<Partition, Option<i64>>,
+    ) -> BoxFuture<'_, Result<Vec<PartitionReport>, ClusterError>> {
+        Box::pin(async move {
+            let Some(target) = self.verifier.shared.target.clone() else { return Ok(Vec::new()) };
+            let by_records = self.learn(from.keys()).await?;
+            let work = from.into_iter().map(|(partition, from)| {
+                let (shared, target, by_records) =
+                    (Arc::clone(&self.verifier.shared), target.clone(), by_records.clone());
+                let permits = self.permits.get(&partition.topic).cloned().unwrap_or_default();
+                (partition.clone(), async move {
+                    let pair = Pair::new(&shared, &target, &partition);
+                    let pair = match &by_records {
+                        Some(by_records) => pair.among(by_records),
+                        None => pair,
+                    };
+                    // The target is asked first, because it follows the source.
+                    let stood = async {
+                        let target = Standing::of(&pair, Side::Target).await?;
+                        Ok::<_, ClusterError>(Both {
+                            source: Standing::of(&pair, Side::Source).await?,
+                            target,
+                        })
+                    };
+                    match stood.await {
+                        Ok(stood) => {
+                            partition::compare(
+                                &shared,
+                                &pair,
+                                Job { partition, stood, permits, saved: None, from },
+                            )
+                            .await
+                        }
+                        Err(error) => PartitionReport::new(&partition.topic, partition.index)
+                            .with_verdict(Verdict::Undecided, error.cause()),
+                    }
+                })
+            });
+            let reports = self.verifier.all(work.collect::<Vec<_>>().into_iter()).await;
+            // Their settings may have changed.
+            for report in reports
+                .iter()
+                .filter(|report| matches!(report.verdict, Verdict::Diverged | Verdict::Undecided))
+            {
+                self.permits.remove(&report.topic);
+            }
+            Ok(reports)
+        })
+    }
+
+    /// Requests the facts about topics that are new.
+    async fn learn(
+        &mut self,
+        partitions: impl Iterator<Item = &Partition>,
+    ) -> Result<Option<Arc<ByRecords>>, ClusterError> {
+        let mut new: Vec<String> = partitions
+            .map(|one| one.topic.clone())
+            .filter(|topic| !self.permits.contains_key(topic))
+            .collect();
+        new.dedup();
+        let shared = &self.verifier.shared;
+        if let Some(target) = shared.target.as_ref().filter(|_| !new.is_empty()) {
+            let copy_of = |topic: &String| shared.options.rename.target_name(topic).into_owned();
+            let copies: Vec<String> = self.permits.keys().chain(&new).map(copy_of).collect();
+            let by_records =
+                ByRecords::find((shared, target), &Vec::from_iter(copies.iter().map(String::as_str)), false)
+                    .await?;
+            let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
+            for topic in &new {
+                let (copy, by_records) = (copy_of(topic), &by_records);
+                asked.push(Box::pin(async move {
+                    Permits::ask((&shared.source, topic), (target, &copy), by_records).await
+                }));
+            }
+            let permits = concurrently(ASKED_MAX, asked).await;
+            self.permits.extend(new.into_iter().zip(permits));
+            self.by_records = Some(Arc::new(by_records));
+        }
+        Ok(self.by_records.clone())
+    }
+}
