@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Migrates a topic from one Apache Kafka cluster to another one, on this machine and with temporary data.
+# Migrates a topic from one Apache Kafka cluster to another one and back, on this machine and with temporary data.
 # Run it with `make demo-kafka`. VERBATIM_BIN selects the program.
 set -euo pipefail
 
@@ -31,8 +31,8 @@ await() {
 }
 
 ports=()
-for ((port = 19092; ${#ports[@]} < 7; port++)); do listens $port || ports+=("$port"); done
-old=127.0.0.1:${ports[0]} new=127.0.0.1:${ports[1]} host=127.0.0.1:${ports[4]}
+for ((port = 19092; ${#ports[@]} < 6; port++)); do listens $port || ports+=("$port"); done
+old=127.0.0.1:${ports[0]} new=127.0.0.1:${ports[1]}
 
 # broker FOLDER CLUSTER-ID NODE-ID PORT CONTROLLER-PORT REPLICAS: starts a broker. Node 1 is also the controller.
 broker() {
@@ -46,71 +46,55 @@ broker() {
     kafka-server "$1.properties" >>"$1.log" 2>&1 &
 }
 
-serve() {
-    : >host.log
-    "$program" serve --data host --join "$new" --node-id 100 --listen "$host" >>host.log 2>&1 &
-    serving=$!
-    await grep -q 'serves on' host.log
-}
-
 # produce SERVER FIRST LAST: writes these numbers with Kafka's own producer.
 produce() { seq "$2" "$3" | kafka-console-producer --bootstrap-server "$1" --topic orders >>producer.log 2>&1; }
 
-has_read() { [ "$(wc -l <consumed)" -ge "$1" ]; }
-is_copied() { "$program" verify --source "$old" --target "$new" --topics orders; }
-is_in_sync() { "$program" cluster status --bootstrap-server "$new"; }
+# consume SERVER COUNT: reads the next records of the group with Kafka's own consumer.
+consume() {
+    kafka-console-consumer --bootstrap-server "$1" --topic orders --group billing --from-beginning \
+        --max-messages "$2" --timeout-ms 120000 >>consumed 2>>consumer.log
+}
+
+migrate=("$program" migrate --source "$old" --target "$new" --topics orders --groups billing)
 
 echo "1. Two Apache Kafka clusters: the old one with one broker, the new one with three"
-broker old b2xkLWNsdXN0ZXItZGVtbw 1 "${ports[0]}" "${ports[5]}" 1
-for node in 1 2 3; do broker "new-$node" bmV3LWNsdXN0ZXItZGVtbw $node "${ports[node]}" "${ports[6]}" 3; done
+broker old b2xkLWNsdXN0ZXItZGVtbw 1 "${ports[0]}" "${ports[4]}" 1
+for node in 1 2 3; do broker "new-$node" bmV3LWNsdXN0ZXItZGVtbw $node "${ports[node]}" "${ports[5]}" 3; done
 for node in 0 1 2 3; do await listens "${ports[node]}"; done
 kafka-topics --bootstrap-server "$old" --create --topic orders >topics.log 2>&1
 produce "$old" 0 999
-echo "the topic orders of the old cluster has 1000 records"
+consume "$old" 400
+echo "the topic orders of the old cluster has 1000 records, and the group billing has read 400"
 
-echo -e "\n2. A host joins the new cluster, and a mirror copies the topic"
-serve
-"$program" mirror --source "$old" --target "$host" --topics orders >mirror.log 2>&1 &
-mirroring=$!
-await is_copied
-await is_in_sync
-cat await.log
-
-echo -e "\n3. A consumer of the new cluster keeps reading while the host is killed"
-kafka-console-consumer --bootstrap-server "$new" --topic orders --group billing --from-beginning >consumed 2>consumer.log &
-consuming=$!
-await has_read 1000
-# The consumer falls behind, so that it must get the next records without the host.
-kill -STOP $consuming
-sleep 1
+echo -e "\n2. The migration copies the topic, and is killed while it waits for the confirmation"
+echo "\$ verbatim ${migrate[*]:1}"
+"${migrate[@]}" >migrate.log 2>&1 </dev/null &
+migrating=$!
+await grep -q 'The cut-over can begin' migrate.log
+kill -9 $migrating
+wait $migrating 2>/dev/null || true
+sed '/The cut-over can begin/q' migrate.log
 produce "$old" 1000 1999
-await is_copied
-kill -9 $serving
-wait $serving 2>/dev/null || true
-kill -CONT $consuming
-await has_read 2000
-echo "without the host, the consumer has read up to record $(tail -n 1 consumed)"
-produce "$old" 2000 2999
-serve
-await has_read 3000
-echo "the host is back, the mirror continues, and the consumer has read up to record $(tail -n 1 consumed)"
+echo "the old cluster gets another 1000 records"
 
-echo -e "\n4. The copy becomes an ordinary topic, and the host leaves"
-kill $mirroring
-"$program" promote orders --bootstrap-server "$host" 2>promote.log
-"$program" cluster leave --data host 2>leave.log
+echo -e "\n3. The same command continues, and cuts over"
+"${migrate[@]}" --yes --quiet-ms 1000
 
-echo -e "\n5. An ordinary producer continues in the new cluster"
-produce "$new" 3000 3999
-await has_read 4000
-seq 0 3999 | cmp - consumed
-echo "the consumer has read 4000 records in order: none lost, none duplicated"
-
-echo -e "\n6. The SHA-256 of the log files, up to the end of the old one"
+echo -e "\n4. The SHA-256 of the log files"
 log=orders-0/00000000000000000000.log
-size=$(wc -c <"old/$log")
 for folder in old new-1 new-2 new-3; do
-    printf '%-6s %s\n' $folder "$(head -c "$size" "$folder/$log" | sha256sum | cut -d ' ' -f 1)"
-    cmp -n "$size" "old/$log" "$folder/$log"
+    printf '%-6s %s\n' $folder "$(sha256sum <"$folder/$log" | cut -d ' ' -f 1)"
+    cmp "old/$log" "$folder/$log"
 done
 echo "all replicas are identical to the source"
+
+echo -e "\n5. The applications continue in the new cluster"
+produce "$new" 2000 2999
+consume "$new" 2100
+echo "the topic has 3000 records, and the group has read $(wc -l <consumed)"
+
+echo -e "\n6. The way back copies only the new records"
+"${migrate[@]}" --yes --quiet-ms 1000 --back
+consume "$old" 500
+seq 0 2999 | cmp - consumed
+echo "the group has read 3000 records in order: none lost, none duplicated"

@@ -12,15 +12,16 @@ mod mirror;
 mod sharing;
 mod streams;
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::Context;
 use compare::Consumers;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use verbatim_tests::kafka::sources::EveryKind;
 use verbatim_tests::kafka::target::{Target, User};
 use verbatim_tests::kafka::{Kafka, LIVELY};
+use verbatim_tests::parts::{self, Part};
 use verbatim_tests::random::Random;
-use verbatim_tests::{announce, not_run, soak, tools};
+use verbatim_tests::{not_run, soak, tools};
 
 /// The time limit for each step.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -62,9 +63,6 @@ struct Scene {
     target: Target,
     consumers: Consumers,
 }
-
-/// A part of a test with its name.
-type Part<'a> = (&'a str, Box<dyn FnOnce() -> anyhow::Result<()> + Send + 'a>);
 
 fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
     let mut random = Random::announced(thread::current().name().unwrap_or("direct"))?;
@@ -110,36 +108,8 @@ fn from_kafka(scene: &Scene, seed: u64, application: Option<&tools::Tool>) -> an
     )]))
 }
 
-/// Runs parts at the same time, and prints the result of each. `VERBATIM_PARTS` selects some of them.
+/// Runs parts at the same time. A short run leaves out most of them.
 fn together(mut parts: Vec<Part<'_>>) -> anyhow::Result<()> {
-    if let Ok(selected) = std::env::var("VERBATIM_PARTS") {
-        parts.retain(|(name, _)| {
-            let is_selected = selected.split(',').any(|one| one == *name);
-            if !is_selected {
-                announce(&format!("NOT RUN direct: the part {name}, which is not in VERBATIM_PARTS"));
-            }
-            is_selected
-        });
-    } else if !soak() {
-        parts.retain(|(name, _)| SHORT.contains(name));
-    }
-    let failed = thread::scope(|scope| {
-        let running: Vec<_> = parts.into_iter().map(|part| (part.0, scope.spawn(|| timed(part)))).collect();
-        let failure = |(name, part): (&str, thread::ScopedJoinHandle<'_, anyhow::Result<()>>)| {
-            let error = part.join().unwrap_or_else(|_| Err(anyhow!("a panic"))).err()?;
-            Some(format!("{name}: {error:#}"))
-        };
-        running.into_iter().filter_map(failure).collect::<Vec<_>>()
-    });
-    ensure!(failed.is_empty(), "{}", failed.join("\n\n"));
-    Ok(())
-}
-
-fn timed((name, work): Part<'_>) -> anyhow::Result<()> {
-    let (began, result) = (Instant::now(), work());
-    let outcome = result
-        .as_ref()
-        .map_or_else(|error| format!("failed: {:.2000}", format!("{error:#}")), |()| "passed".to_owned());
-    announce(&format!("direct: after {} s, the part {name} {outcome}", began.elapsed().as_secs()));
-    result
+    parts.retain(|(name, _)| soak() || parts::selection().is_some() || SHORT.contains(name));
+    parts::together("direct", parts)
 }

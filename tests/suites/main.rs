@@ -30,6 +30,7 @@ mod kerberos;
 mod limits;
 mod membership;
 mod metrics;
+mod migrate;
 mod mirror_basic;
 mod mirror_clients;
 mod mirror_command;

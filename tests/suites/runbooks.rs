@@ -1,4 +1,4 @@
-//! Executes the commands in `docs/runbooks`, and compares their output and exit codes with the pages.
+//! Executes the commands in `docs/runbooks` and in the guides to migrations, and compares their output and exit codes with the pages.
 
 mod transcript;
 
@@ -45,13 +45,13 @@ fn the_demo_with_kafka_prints_the_transcript() -> anyhow::Result<()> {
     let mut demo = Command::new("bash");
     demo.arg(workspace().join("docs/examples/demo-kafka.sh")).env("VERBATIM_BIN", programs::verbatim()?);
     let printed = run::run_within(&mut demo, b"", PATIENCE * 3)?;
-    let steps = steps(&page("migration")?)?;
+    let steps = steps(&page("migrate/cluster")?)?;
     let step = steps.iter().find(|step| step.command == DEMO).context("no transcript")?;
     step.check(printed.status.code(), &printed.stdout).with_context(|| printed.to_string())
 }
 
 fn page(name: &str) -> anyhow::Result<String> {
-    Ok(fs::read_to_string(workspace().join(format!("docs/runbooks/{name}.md")))?)
+    Ok(fs::read_to_string(workspace().join(format!("docs/{name}.md")))?)
 }
 
 /// Two clusters and a host.
@@ -69,27 +69,27 @@ impl Site {
             maker.run_all(&format!("create {topic} 1 1 retention.ms=-1\n write {topic} 0 1 5 20 {WHOLE}"))?;
         }
         self.run("kafka-consumer-groups.sh --bootstrap-server old:9092 --group billing --topic orders --reset-offsets --to-offset 40 --execute")?.success()?;
-        self.follow("migration")?;
+        self.follow("migrate/cluster")?;
+        self.follow("migrate/back")?;
 
-        self.lose_host()?;
         self.serve()?;
         self.copy_payments()?;
         self.lose_host()?;
-        self.follow("lost-host")?;
+        self.follow("runbooks/lost-host")?;
 
         maker.run_all("delete payments\n create payments 1 1 retention.ms=-1")?;
         maker.run(&format!("write payments 0 2 3 20 client.id=new {WHOLE}"))?;
-        self.follow("stopped-partition")?;
+        self.follow("runbooks/stopped-partition")?;
 
         maker.run("transact payments 0 3 5 begin open")?;
         self.copy_payments()?;
         self.old.kill(1)?;
-        self.follow("disaster")
+        self.follow("runbooks/disaster")
     }
 
     fn follow(&mut self, name: &str) -> anyhow::Result<()> {
         let steps = steps(&page(name)?)?;
-        ensure!(steps.len() >= 3, "{name} has too few commands");
+        ensure!(!steps.is_empty(), "{name} has no commands");
         for step in steps.iter().filter(|step| step.command != DEMO) {
             // Commands that only show a state are repeated until the cluster has reached it.
             let is_repeated = step.command.contains("cluster status") || step.command.contains("--describe");

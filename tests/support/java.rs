@@ -64,7 +64,11 @@ pub(crate) struct Dialogue {
 
 impl Dialogue {
     pub(crate) fn start(command: &mut Command) -> anyhow::Result<Self> {
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+        Self::start_with(command, Stdio::null())
+    }
+
+    pub(crate) fn start_with(command: &mut Command, stderr: Stdio) -> anyhow::Result<Self> {
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(stderr);
         let mut child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         let input = child.stdin.take().context("no standard input")?;
         let output = BufReader::new(child.stdout.take().context("no standard output")?);
@@ -77,7 +81,12 @@ impl Dialogue {
     pub(crate) fn ask(&mut self, line: &str) -> anyhow::Result<String> {
         writeln!(self.input, "{line}")?;
         self.input.flush()?;
-        self.answers.recv_timeout(PATIENCE).with_context(|| format!("no answer to {line}"))
+        self.answer().with_context(|| format!("no answer to {line}"))
+    }
+
+    /// Returns the next line of the program.
+    pub(crate) fn answer(&mut self) -> anyhow::Result<String> {
+        Ok(self.answers.recv_timeout(PATIENCE)?)
     }
 }
 

@@ -13,6 +13,8 @@ pub mod host;
 mod java;
 pub mod kafka;
 pub mod load;
+pub mod migration;
+pub mod parts;
 pub mod programs;
 pub mod proxy;
 pub mod random;

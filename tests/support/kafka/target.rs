@@ -9,6 +9,7 @@ use crate::proxy::{Faults, Proxy};
 use crate::{programs, wait_for};
 use std::fs;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use tempfile::TempDir;
@@ -91,8 +92,24 @@ impl Target {
         let bootstrap = addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",");
         let operator = Mutex::new(Operator::start(&kafka.bootstrap())?);
         let target = Self { kafka, proxies, bootstrap, operator, folder: TempDir::new()? };
+        fs::write(target.server_properties(), own_settings(&[]))?;
         target.add_users()?;
         Ok(Some(target))
+    }
+
+    /// Returns the addresses for the users.
+    pub fn bootstrap(&self) -> &str {
+        &self.bootstrap
+    }
+
+    /// Returns the file with a user's client properties.
+    pub fn properties(&self, user: User) -> PathBuf {
+        self.folder.path().join(user.name())
+    }
+
+    /// Returns the file with the brokers' settings for listeners, users and the authorizer.
+    pub fn server_properties(&self) -> PathBuf {
+        self.folder.path().join("server.properties")
     }
 
     /// Returns a command of `verbatim` that connects as this user. Spaces separate the arguments.
@@ -102,7 +119,7 @@ impl Target {
     pub fn verbatim(&self, user: User, line: &str) -> anyhow::Result<Command> {
         let mut command = Command::new(programs::verbatim()?);
         command.args(line.split_whitespace()).args(["--bootstrap-server", &self.bootstrap]);
-        command.arg("--command-config").arg(self.folder.path().join(user.name()));
+        command.arg("--command-config").arg(self.properties(user));
         Ok(command)
     }
 
@@ -134,7 +151,7 @@ impl Target {
             let name = user.name();
             let login = format!("sasl.jaas.config={LOGIN} username=\"{name}\" password=\"{PASSWORD}\";");
             let properties = format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n{login}\n");
-            fs::write(self.folder.path().join(name), properties)?;
+            fs::write(self.properties(user), properties)?;
             for operation in operations {
                 self.run(&format!(
                     "acl ALLOW {name} {operation} TOPIC {name}+\nacl ALLOW {name} {operation} TOPIC {OWN}"

@@ -1,0 +1,77 @@
+//! Migrations that are stopped or killed, and then continued or undone.
+
+use super::journeys::no_host_remains;
+use anyhow::ensure;
+use rustix::process::Signal;
+use verbatim_tests::kafka::target::Target;
+use verbatim_tests::migration::{Applications, Clusters, Ledger, Mode};
+
+pub(super) fn a_kill_in_every_phase_loses_nothing(
+    clusters: &Clusters,
+    mode: Mode,
+    topic: &str,
+) -> anyhow::Result<()> {
+    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    old.run(&format!("create {topic} 3 1"))?;
+    for (name, cluster, option) in [("first", old, ""), ("second", new, "--back")] {
+        let applications = Applications::start(cluster, topic, name, Applications::ALL)?;
+        // Each folder stands for another machine.
+        let start = |phase: &str, confirmation: &str| {
+            let data = if mode == Mode::Exact { format!("--data {topic}/{phase}") } else { String::new() };
+            clusters.migrate(mode, topic, &format!("{option} {confirmation} {data}"))
+        };
+        for phase in ["preparing", "copying", "waiting"] {
+            start(phase, "")?.reaches(phase)?;
+        }
+        start("waiting", "--yes")?.reaches("cutting-over")?;
+        applications.stop(&mut ledger)?;
+        for phase in ["promoting", "finishing"] {
+            start(phase, "--yes")?
+                .until(phase, |status| status["phase"] == phase || status["phase"] == "finishing")?;
+        }
+        start("end", "--yes")?.end(0)?;
+        no_host_remains(clusters)?;
+    }
+    Applications::start(old, topic, "third", Applications::ALL)?.drain(&mut ledger)?;
+    ledger.check()
+}
+
+pub(super) fn an_abort_undoes_everything(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
+    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    old.run(&format!("create {topic} 2 1\n acl ALLOW reader READ TOPIC {topic}"))?;
+    let applications = Applications::start(old, topic, "first", "idempotent classic")?;
+    let before = [traces(old, topic)?, traces(new, topic)?];
+    let mut migration = clusters.migrate(mode, topic, "--acls --fence --yes")?;
+    migration.until("fence", |status| status["is_fenced"] == true)?;
+    drop(migration);
+    ensure!(traces(old, topic)? != before[0] && traces(new, topic)?.len() >= 3, "nothing was changed");
+
+    clusters.migrate(mode, topic, "--acls --abort")?.end(0)?;
+    let after = [traces(old, topic)?, traces(new, topic)?];
+    ensure!(after == before, "{before:?} has become {after:?}");
+    no_host_remains(clusters)?;
+    applications.stop(&mut ledger)?;
+
+    let mut migration = clusters.migrate(mode, topic, "")?;
+    migration.reaches("waiting")?;
+    migration.signal(Signal::INT)?;
+    migration.end(1)?.says(&["the same command continues"])?;
+    clusters.migrate(mode, topic, "--yes --quiet-ms 1000")?.end(0)?;
+    clusters.migrate(mode, topic, "--abort")?.end(1)?.says(&["cannot be undone"])?;
+    Applications::start(new, topic, "second", "idempotent classic")?.drain(&mut ledger)?;
+    ledger.check()
+}
+
+/// Lists the topic if it exists, and the ACLs and groups with its name.
+pub(super) fn traces(cluster: &Target, topic: &str) -> anyhow::Result<Vec<String>> {
+    let listed = [cluster.run("acls")?, cluster.run("groups")?].join(",");
+    let mut found: Vec<String> = listed
+        .split([',', ';', '[', ']'])
+        .filter(|one| one.contains(topic))
+        .map(|one| one.trim().to_owned())
+        .collect();
+    found.sort_unstable();
+    let exists = verbatim_tests::answers::leader(&cluster.kafka.addresses(), (topic, 0)).is_ok();
+    found.extend(exists.then(|| topic.to_owned()));
+    Ok(found)
+}

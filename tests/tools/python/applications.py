@@ -1,0 +1,134 @@
+"""Applications that a migration moves: BOOTSTRAP TOPIC NAME ROLE...
+
+The roles are the producers `idempotent` and `transactional`, and the consumers `classic` and `consumer`, whose groups are
+named after the topic and their protocol. All log in as the user `limited`. A producer ends when it is denied.
+
+Prints "ready" when each producer has written, and each consumer has its partitions. At the next line of its input it
+stops, and prints the acknowledged and the read records as JSON. The consumers stop first, so that records remain for
+them, unless this line is "drain".
+"""
+
+import json
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
+
+BOOTSTRAP, TOPIC, NAME, *ROLES = sys.argv[1:]
+LOGIN = {
+    "bootstrap.servers": BOOTSTRAP,
+    "security.protocol": "SASL_PLAINTEXT",
+    "sasl.mechanism": "PLAIN",
+    "sasl.username": "limited",
+    "sasl.password": "secret",
+}
+PATIENCE_S = 90
+PAUSE_S = 0.02
+stop_reading, stop_writing, drain = threading.Event(), threading.Event(), threading.Event()
+
+
+def place(message):
+    return [message.partition(), message.offset(), message.value().decode()]
+
+
+def send(producer, values):
+    """Returns the acknowledged records."""
+    results = []
+    for value in values:
+        producer.produce(TOPIC, value, key=value, on_delivery=lambda *result: results.append(result))
+    producer.flush(PATIENCE_S)
+    return [place(message) for error, message in results if error is None]
+
+
+def write(role, ready):
+    is_transactional = role == "transactional"
+    own = {"transactional.id": f"{TOPIC}-writer"} if is_transactional else {}
+    producer, acknowledged = Producer({**LOGIN, **own, "enable.idempotence": True}), []
+    if is_transactional:
+        producer.init_transactions(PATIENCE_S)
+    for number in count():
+        values = [f"{NAME}-{role}-{number}-{index}" for index in range(3)]
+        try:
+            if is_transactional:
+                producer.begin_transaction()
+            records = send(producer, values)
+        except KafkaException as error:
+            if error.args[0].code() not in (KafkaError.TOPIC_AUTHORIZATION_FAILED, KafkaError._STATE):
+                raise
+            records = []
+        is_denied = len(records) < len(values)
+        if is_transactional and (is_denied or number % 4 == 1):
+            producer.abort_transaction(PATIENCE_S)
+            records = []
+        elif is_transactional:
+            producer.commit_transaction(PATIENCE_S)
+        acknowledged += records
+        if number > 1:
+            ready.set()
+        if is_denied or stop_writing.wait(PAUSE_S):
+            return acknowledged
+
+
+def read(protocol, ready):
+    consumer = Consumer(
+        {
+            **LOGIN,
+            "group.id": f"{TOPIC}-{protocol}",
+            "group.protocol": protocol,
+            "auto.offset.reset": "earliest",
+            "auto.commit.interval.ms": 200,
+            "enable.partition.eof": True,
+            "fetch.wait.max.ms": 100,
+        }
+    )
+    consumer.subscribe([TOPIC], on_assign=lambda _, partitions: partitions and ready.set())
+    records, ends = [], {}
+    while not stop_reading.is_set() or (drain.is_set() and not has_all(consumer, ends)):
+        message = consumer.poll(0.1)
+        if message is None:
+            continue
+        if message.error() is None:
+            records.append(place(message))
+        elif message.error().code() == KafkaError._PARTITION_EOF:
+            ends[message.partition()] = message.offset()
+        elif not message.error().retriable():
+            raise KafkaException(message.error())
+    consumer.close()
+    return records
+
+
+def has_all(consumer, ends):
+    partitions = consumer.assignment()
+    return all(ends.get(one.partition) == consumer.get_watermark_offsets(one)[1] for one in partitions)
+
+
+def main():
+    pool, running = ThreadPoolExecutor(len(ROLES)), {}
+    writers = [role for role in ROLES if role in ("idempotent", "transactional")]
+    events = {role: threading.Event() for role in ROLES}
+    try:
+        for role in ROLES:
+            running[role] = pool.submit(write if role in writers else read, role, events[role])
+        for role, ready in events.items():
+            while not ready.wait(0.1):
+                if running[role].done():
+                    sys.exit(f"{role} has ended: {running[role].result()}")
+        print("ready", flush=True)
+        if sys.stdin.readline().strip() == "drain":
+            drain.set()
+        else:
+            stop_reading.set()
+            time.sleep(0.3)
+        stop_writing.set()
+        acknowledged = [record for role in writers for record in running.pop(role).result()]
+    finally:
+        stop_writing.set()
+        stop_reading.set()
+    records = {role: reader.result() for role, reader in running.items()}
+    print(json.dumps({"acknowledged": acknowledged, "read": records}), flush=True)
+
+
+main()
