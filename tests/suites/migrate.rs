@@ -43,7 +43,11 @@ fn migrations_into_three_brokers_survive_mishaps() -> anyhow::Result<()> {
         return Ok(());
     }
     let all = [&[ROUND_TRIP, PROBLEMS, ABORT, FENCE, DISASTER][..], &OTHERS].concat();
-    run((3, &["default.replication.factor=3", "min.insync.replicas=2"]), &all, &all)
+    run(
+        (3, &["default.replication.factor=3", "min.insync.replicas=2", "broker.session.timeout.ms=9000"]),
+        &all,
+        &all,
+    )
 }
 
 /// Runs the scenarios. `VERBATIM_PARTS` selects some of them, such as `exact-kills`.

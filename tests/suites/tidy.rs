@@ -93,7 +93,19 @@ const AT_HOME: &[(&str, &[&str])] = &[
     ("wit-parser", &["host"]),
     ("kafka-protocol", &["host/broker", "host/wire"]),
     ("clap", &["host"]),
-    ("tokio", &["host", "host/broker", "host/client", "host/metadata", "host/mirror", "host/wire", "tests"]),
+    (
+        "tokio",
+        &[
+            "host",
+            "host/admin",
+            "host/broker",
+            "host/client",
+            "host/metadata",
+            "host/mirror",
+            "host/wire",
+            "tests",
+        ],
+    ),
     ("zstd", &["host/compression", "tests"]),
 ];
 

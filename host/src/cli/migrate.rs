@@ -173,7 +173,11 @@ impl Terminal {
             let current = status.borrow().clone();
             phase = current.phase;
             self.page.set(&current, role);
-            progress.show(&current)?;
+            if let Err(error) = progress.show(&current) {
+                // The migration must still lift its fence.
+                migration.stop();
+                return run.await.and(Err(error));
+            }
         }
     }
 }

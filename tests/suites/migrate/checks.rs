@@ -18,6 +18,11 @@ pub(super) fn all_problems_are_reported_at_once(
         old.run(&format!("create {topic} 1 1\n write {topic} 0 10\n commit {prefix}-group {topic} 0 5"))?;
     }
     new.run(&format!("create {taken} 1 1\n put {taken} key value"))?;
+    let empty = format!("{prefix}-empty");
+    for cluster in [old, new] {
+        cluster.run(&format!("create {empty} 1 1"))?;
+    }
+    clusters.migrate(mode, &empty, "--yes")?.end(1)?.says(&["with this name already"])?;
     let before = traces(new, prefix)?;
     let options =
         format!("--topics {good},{taken},missing --groups {prefix}-group --replication-factor 5 --yes");

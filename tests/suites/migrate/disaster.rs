@@ -21,7 +21,7 @@ pub(super) fn stranded_records_are_saved_and_replayed(
     migrate("", 0)?;
     let stranded = Applications::start(old, topic, "late", "idempotent transactional")?.stop(&mut late)?;
     Applications::start(new, topic, "second", "idempotent transactional classic")?.stop(&mut ledger)?;
-    migrate("", 1)?.says(&["exist only there"])?;
+    migrate("", 1)?.says(&["--back --dry-run"])?;
 
     let (file, ended) = (format!("{topic}.jsonl"), migrate("--back", 1)?);
     let shown = ended.says(&["--save-stranded", "--replace"])?.last("migration-plan")?["stranded"].as_array();

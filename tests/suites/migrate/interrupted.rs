@@ -58,6 +58,16 @@ pub(super) fn an_abort_undoes_everything(clusters: &Clusters, mode: Mode, topic:
     migration.end(1)?.says(&["the same command continues"])?;
     clusters.migrate(mode, topic, "--yes --quiet-ms 1000")?.end(0)?;
     clusters.migrate(mode, topic, "--abort")?.end(1)?.says(&["cannot be undone"])?;
+    // A repetition keeps a reset at the target.
+    let (group, again) = (format!("{topic}-classic"), "--yes --quiet-ms 1000");
+    old.run(&format!("commit {topic}-idle {topic} 0 2"))?;
+    clusters.migrate(mode, topic, again)?.end(0)?;
+    ensure!(new.run(&format!("offset {topic}-idle {topic} 0"))? == "2", "a late commit was not moved");
+    let copied = new.run(&format!("offset {group} {topic} 0"))?;
+    new.run(&format!("commit {group} {topic} 0 0"))?;
+    clusters.migrate(mode, topic, again)?.end(0)?;
+    ensure!(new.run(&format!("offset {group} {topic} 0"))? == "0", "a reset was undone");
+    new.run(&format!("commit {group} {topic} 0 {copied}"))?;
     Applications::start(new, topic, "second", "idempotent classic")?.drain(&mut ledger)?;
     ledger.check()
 }

@@ -13,6 +13,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from itertools import count
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
@@ -60,7 +61,12 @@ def write(role, ready):
                 raise
             records = []
         is_denied = len(records) < len(values)
-        if is_transactional and (is_denied or number % 4 == 1):
+        if is_transactional and is_denied:
+            # The broker refuses to end a transaction that has no partitions.
+            with suppress(KafkaException):
+                producer.abort_transaction(PATIENCE_S)
+            records = []
+        elif is_transactional and number % 4 == 1:
             producer.abort_transaction(PATIENCE_S)
             records = []
         elif is_transactional:
@@ -80,18 +86,25 @@ def read(protocol, ready):
             "group.protocol": protocol,
             "auto.offset.reset": "earliest",
             "auto.commit.interval.ms": 200,
+            # While it closes, librdkafka would store the offset of a marker after records that it discards.
+            "enable.auto.offset.store": False,
             "enable.partition.eof": True,
             "fetch.wait.max.ms": 100,
         }
     )
     consumer.subscribe([TOPIC], on_assign=lambda _, partitions: partitions and ready.set())
     records, ends = [], {}
-    while not stop_reading.is_set() or (drain.is_set() and not has_all(consumer, ends)):
+    # The end of a read_committed consumer is too low until the last marker is written.
+    observer = Consumer({**LOGIN, "group.id": f"{TOPIC}-unused", "isolation.level": "read_uncommitted"})
+    while not stop_reading.is_set() or (
+        drain.is_set() and not has_all(consumer.assignment(), observer, ends)
+    ):
         message = consumer.poll(0.1)
         if message is None:
             continue
         if message.error() is None:
             records.append(place(message))
+            consumer.store_offsets(message)
         elif message.error().code() == KafkaError._PARTITION_EOF:
             ends[message.partition()] = message.offset()
         elif not message.error().retriable():
@@ -100,9 +113,8 @@ def read(protocol, ready):
     return records
 
 
-def has_all(consumer, ends):
-    partitions = consumer.assignment()
-    return all(ends.get(one.partition) == consumer.get_watermark_offsets(one)[1] for one in partitions)
+def has_all(partitions, observer, ends):
+    return all(ends.get(one.partition) == observer.get_watermark_offsets(one)[1] for one in partitions)
 
 
 def main():

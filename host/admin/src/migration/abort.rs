@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
+use regex::Regex;
 use tokio::time::{Instant, sleep};
 use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError, Outcome, id_text};
 use verbatim_mirror::direct::Role as DirectRole;
 use verbatim_mirror::fence;
+use verbatim_mirror::mirror::stranded::Finder;
 use verbatim_wire::topic_properties::SOURCE_TOPIC_ID;
 
 use super::clusters::{Client, Clusters, named};
@@ -29,7 +31,18 @@ pub(super) async fn abort(config: &MigrationConfig, clusters: &Clusters) -> anyh
         "nothing was changed: no topic matches {}",
         roles.unmatched.join(", ")
     );
-    let promoted = having(&roles, |role| matches!(role, Role::Promoting { .. } | Role::Promoted(_)));
+    let mut promoted = having(&roles, |role| {
+        matches!(role, Role::Promoting { .. } | Role::Promoted(_) | Role::SourceIsCopy(true))
+    });
+    // No record shows the promotion of an exact copy.
+    let finder = Finder::new(&config.mirror.source, &config.mirror.target);
+    for topic in roles.topics.iter().filter(|topic| topic.role == Role::Unrecorded) {
+        let compared =
+            finder.compare((&topic.source, topic.target.as_ref().unwrap_or(&topic.source)), None).await;
+        let is_unrelated =
+            compared.is_ok_and(|one| !one.is_promoted && (one.stranded.is_empty() || !one.is_related));
+        promoted.extend((!is_unrelated && !config.is_back).then_some(topic.source.name.as_str()));
+    }
     ensure!(
         promoted.is_empty(),
         "nothing was changed: the promotion of {} cannot be undone; complete the migration and return with --back, or exclude these topics",
@@ -107,7 +120,14 @@ async fn undo(
         ));
     }
     target.asked(target.copies.forget(&unmoved).await)?;
-    delete_additions(target, &finish::name(config, clusters).await?).await?;
+    // Excluded topics may have been promoted, and need them.
+    if config.mirror.exclude.is_empty() {
+        delete_additions(target, &finish::name(config, clusters).await?).await?;
+    } else if config.mirror.acls || config.mirror.quotas {
+        report
+            .notes
+            .push(format!("{} keeps the copied ACLs and quotas, because of --exclude", target.address()));
+    }
     if let Err(error) = finish::remove_state(config, clusters).await {
         report.notes.push(format!("{error:#}"));
     }
@@ -168,7 +188,13 @@ async fn delete_groups(
     let copies: BTreeSet<&str> = copies.iter().copied().collect();
     let mut all = target.asked(groups::read(&target.cluster, &config.mirror.groups, true).await)?;
     all.retain(|_, group| group.reads(|topic| copies.contains(topic)));
-    let active: Vec<&String> = all.iter().filter(|(_, group)| group.has_members).map(|(id, _)| id).collect();
+    // Groups that are not selected may be hidden from this user.
+    let others = groups::read(&target.cluster, &[Regex::new(".*")?], false).await.unwrap_or_default();
+    let readers = others
+        .iter()
+        .filter(|(id, group)| !all.contains_key(*id) && group.reads(|topic| copies.contains(topic)));
+    let active: Vec<&String> =
+        all.iter().chain(readers).filter(|(_, group)| group.has_members).map(|(id, _)| id).collect();
     ensure!(
         active.is_empty(),
         "nothing was changed: consumers of {} read the copies; stop them first",

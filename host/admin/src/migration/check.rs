@@ -131,9 +131,12 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
             Err(MirrorError::NoTopic { .. }) => return,
             Err(error) => return plan.problems.push(error.to_string()),
         };
-    // A copy reaches the offsets of a running group later. Patterns are checked for all topics.
+    // A copy reaches the offsets of a running group later. Patterns are checked for all topics. The cluster may still list a
+    // host that was killed, and the mirror asks again once it is back.
     let missing = inventory.missing().filter(|item| {
-        item.state != State::Pending && (item.kind, item.state) != (Kind::Topic, State::Unmatched)
+        item.state != State::Pending
+            && (item.kind, item.state) != (Kind::Topic, State::Unmatched)
+            && !(item.state == State::Unknown && will_join && roles.has_records)
     });
     plan.problems.extend(Note::all(missing).iter().map(ToString::to_string));
     plan.notes.extend(
@@ -224,7 +227,7 @@ async fn check_fence(
     Clusters { source, .. }: &Clusters,
     plan: &Plan,
 ) -> anyhow::Result<()> {
-    let (pending, address) = (plan.pending(), source.address());
+    let (pending, address) = (Vec::from_iter(plan.names()), source.address());
     if !config.fences || pending.is_empty() {
         return Ok(());
     }

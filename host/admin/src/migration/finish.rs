@@ -8,7 +8,9 @@ use verbatim_client::cluster::{GroupOffset, TopicInfo, Topics};
 use verbatim_mirror::direct::STATE_TOPIC;
 use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Kind, Note, State};
+use verbatim_mirror::mirror::state::Snapshot;
 use verbatim_mirror::mirror::stranded::Finder;
+use verbatim_wire::names::RECEIPT_PREFIX;
 
 use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;
@@ -52,8 +54,9 @@ pub(super) async fn finish(
         topics.extend(reached.ends.keys().map(|partition| partition.topic.clone()));
         report.pause_ms =
             reached.last_write.and_then(|last| at.duration_since(last).as_millis().try_into().ok());
-        let is_notable =
-            |state, kind| state == State::Different || (state, kind) == (State::Excluded, Kind::Acl);
+        let is_notable = |state, kind| {
+            matches!(state, State::Different | State::Moved) || (state, kind) == (State::Excluded, Kind::Acl)
+        };
         let differences =
             Note::all(reached.inventory.items.iter().filter(|item| is_notable(item.state, item.kind)));
         report.notes.extend(differences.iter().map(ToString::to_string));
@@ -63,7 +66,8 @@ pub(super) async fn finish(
     let checked = async {
         let ends =
             check_source(clusters, (&topics, config.accepts_standby), promoted.as_ref(), &mut report).await?;
-        move_late_groups(config, clusters, &ends, &mut report).await
+        let copied = promoted.as_ref().map(|promoted| &promoted.reached.snapshot);
+        move_late_groups(config, clusters, (&ends, copied), &mut report).await
     };
     if let Err(error) = checked.await {
         report.problems.push(format!("the topics are promoted, but it is unknown whether the source has changed since: {error:#}; repeat the command"));
@@ -174,13 +178,16 @@ async fn find_stranded(
 async fn move_late_groups(
     config: &MigrationConfig,
     Clusters { source, target }: &Clusters,
-    ends: &Ends,
+    (ends, copied): (&Ends, Option<&Snapshot>),
     report: &mut Report,
 ) -> anyhow::Result<()> {
+    let copied = copied.iter().flat_map(|snapshot| &snapshot.groups);
+    let copied: BTreeMap<_, _> =
+        copied.map(|one| ((&one.group, &one.topic, one.partition), one.source_offset)).collect();
     let patterns = &config.mirror.groups;
     let (ours, theirs) = (
         source.asked(groups::read(&source.cluster, patterns, false).await)?,
-        target.asked(groups::read(&target.cluster, patterns, false).await)?,
+        target.asked(groups::read(&target.cluster, patterns, true).await)?,
     );
     let (mut active, mut behind) = (Vec::new(), Vec::new());
     for (id, group) in &ours {
@@ -188,9 +195,16 @@ async fn move_late_groups(
             group.offsets.iter().filter(|one| ends.contains_key(&one.partition)).collect();
         let there = theirs.get(id).cloned().unwrap_or_default();
         let present: BTreeMap<_, _> = there.offsets.iter().map(|one| (&one.partition, one.offset)).collect();
-        let late = offsets
-            .iter()
-            .filter(|one| present.get(&one.partition).is_none_or(|offset| *offset < one.offset));
+        let receipts =
+            theirs.get(&format!("{RECEIPT_PREFIX}{id}")).into_iter().flat_map(|group| &group.offsets);
+        let receipts: BTreeMap<_, _> = receipts.map(|one| (&one.partition, one.offset)).collect();
+        let late = offsets.iter().filter(|one| {
+            let at_cut_over = copied.get(&(id, &one.partition.topic, one.partition.index));
+            // If the offset was copied, a lower one at the target is a reset.
+            let is_lacking = present.get(&one.partition).is_none_or(|offset| *offset < one.offset);
+            at_cut_over.is_some_and(|offset| *offset < one.offset)
+                || is_lacking && receipts.get(&one.partition) != Some(&one.offset)
+        });
         let late: Vec<GroupOffset> =
             late.map(|one| GroupOffset { leader_epoch: -1, ..(*one).clone() }).collect();
         if offsets.is_empty() {
@@ -217,7 +231,7 @@ async fn move_late_groups(
         )
     }));
     report.problems.extend((!behind.is_empty()).then(|| {
-        format!("{} has read further at {from} than at {to}, and would read records again; set its offsets with kafka-consumer-groups.sh", named(&behind))
+        format!("{} has read on at {from} after the cut-over, so records are read twice; check its offsets at {to} with kafka-consumer-groups.sh", named(&behind))
     }));
     Ok(())
 }

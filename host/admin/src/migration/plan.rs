@@ -10,6 +10,7 @@ use verbatim_mirror::mirror::stranded::Stranded;
 use super::clusters::patterns;
 use super::config::MigrationConfig;
 use super::host::Derived;
+use crate::offsets::Ends;
 
 /// The actions of a migration.
 #[derive(Debug, Default, Serialize)]
@@ -41,6 +42,9 @@ pub struct Plan {
     pub(super) derived: Option<Derived>,
     #[serde(skip)]
     pub(super) additions: Additions,
+    /// The ends of the target's topics before their stranded records were saved.
+    #[serde(skip)]
+    pub(super) saved_ends: Ends,
     /// The groups that read the topics, but are not selected.
     #[serde(skip)]
     pub(super) other_groups: Vec<String>,

@@ -9,7 +9,7 @@ use verbatim_mirror::selection::Selection;
 use verbatim_wire::messages::MetadataRequest;
 use verbatim_wire::topic_properties::EXACT;
 
-use super::clusters::{Client, Clusters};
+use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;
 use crate::connect::{connect, is_host};
 use crate::status::survey::promoting;
@@ -64,6 +64,8 @@ pub(super) struct Roles {
 struct Copies {
     direct: BTreeMap<String, Described>,
     exact: BTreeSet<String>,
+    /// The topics whose settings are unknown.
+    hidden: Vec<String>,
 }
 
 pub(super) async fn find(
@@ -80,6 +82,12 @@ pub(super) async fn find(
         .map(|topic| (topic.name.clone(), topic))
         .collect();
     let (ours, theirs) = (copies(source, selected.topics.iter()).await?, copies(target, there.keys()).await?);
+    ensure!(
+        theirs.hidden.is_empty(),
+        "{} does not show the settings of {}; this user needs DescribeConfigs on them",
+        target.address(),
+        named(&theirs.hidden)
+    );
     let first = connect(&target.bootstrap).await?;
     let controller =
         first.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await?.controller_id.0;
@@ -118,12 +126,14 @@ async fn copies(client: &Client, names: impl Iterator<Item = &String>) -> anyhow
     let names: Vec<&str> = names.map(String::as_str).collect();
     let direct = client.asked(client.copies.describe(&names).await)?;
     let settings = client.asked(client.cluster.settings(None, &names).await)?.into_iter();
-    let exact = settings.filter_map(|(name, found)| {
+    let settings: Vec<_> = settings.collect();
+    let hidden = settings.iter().filter(|(_, found)| found.is_err()).map(|(name, _)| name.clone()).collect();
+    let exact = settings.into_iter().filter_map(|(name, found)| {
         let found = found.ok()?;
         (found.value(EXACT) == Some("true") || found.value(PROTECTION.0) == Some(PROTECTION.1))
             .then_some(name)
     });
-    Ok(Copies { direct, exact: exact.collect() })
+    Ok(Copies { direct, exact: exact.collect(), hidden })
 }
 
 fn role(source: &TopicInfo, target: Option<&TopicInfo>, (ours, theirs): (&Copies, &Copies)) -> Role {

@@ -17,6 +17,7 @@ use super::source::Source;
 use super::status::Phase;
 use super::target::Target;
 use crate::connect::Bootstrap;
+use crate::offsets::ends;
 
 /// The steps of topics that no mirror copies.
 const MOVED: [Step; 2] = [Step::Promote, Step::Done];
@@ -27,7 +28,11 @@ pub(super) async fn run(migration: &Migration, plan: Plan) -> anyhow::Result<Rep
         Phase::Preparing,
         Some(if plan.host.is_some() { "the host joins the cluster" } else { "the target is being prepared" }),
     );
-    let host = migration.stop.run_until_cancelled(prepare(migration, &plan)).await.ok_or(Stopped)??;
+    let prepared = migration.stop.run_until_cancelled(prepare(migration, &plan)).await;
+    let host = match prepared.unwrap_or_else(|| Err(Stopped.into())) {
+        Ok(host) => host,
+        Err(error) => return Err(lift_fence(migration, &plan, error).await),
+    };
     let failed = async {
         match &host {
             Some(host) => host.failed().await,
@@ -53,7 +58,7 @@ pub(super) async fn run(migration: &Migration, plan: Plan) -> anyhow::Result<Rep
     }
 }
 
-/// Removes what would stop the mirror, and starts the host.
+/// Starts the host, removes what would stop the mirror, and fences the topics that have moved.
 async fn prepare(
     Migration { config, clusters, .. }: &Migration,
     plan: &Plan,
@@ -65,7 +70,22 @@ async fn prepare(
     };
     let name = finish::name(config, clusters).await?;
     target.asked(target.copies.record_additions(&name, plan.additions.clone()).await)?;
-    target.delete(&replaced).await?;
+    if !replaced.is_empty() {
+        let names = Vec::from_iter(replaced.iter().map(|name| (*name).to_owned()));
+        let listed = target.asked(target.cluster.topics(Topics::Named(&names)).await)?;
+        for (partition, end) in target.asked(ends(&target.cluster, &listed).await)? {
+            ensure!(
+                plan.saved_ends.get(&partition) == Some(&end),
+                "nothing was deleted: {partition} is still written to at {}; stop its producers, and repeat the command",
+                target.address()
+            );
+        }
+        target.delete(&replaced).await?;
+    }
+    let moved = plan.with(&MOVED);
+    if config.fences && !config.accepts_standby && !moved.is_empty() {
+        clusters.source.asked(fence::set(&clusters.source.cluster, &moved).await)?;
+    }
     if plan.is_direct && !plan.with(&[Step::Resume]).is_empty() {
         target.asked(target.copies.withdraw_promotions(&plan.with(&[Step::Resume])).await)?;
     }

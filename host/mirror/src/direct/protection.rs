@@ -109,7 +109,7 @@ fn adjust<'a>(
     })
 }
 
-/// Makes a fence a part of the protection. It then gives way to this mirror, and ends with the promotion.
+/// Makes a fence a part of the protection. This mirror can then write despite it, and the promotion removes it.
 async fn adopt_fences(claims: &Claims, copies: &[&Claim], found: &BTreeSet<Acl>) -> Result<(), ClusterError> {
     let addition = Protection { denied: [EVERYONE.to_owned()].into(), ..Protection::default() };
     let mut writes = Vec::new();

@@ -31,6 +31,7 @@ pub(super) struct Audited {
     pub(super) difference: Option<(i64, String)>,
     /// True if both sides have a record at the same offset, and it is the same.
     pub(super) has_match: bool,
+    pub(super) last_match: Option<i64>,
     /// The offsets of the first and the last record of the source that the copy has.
     pub(super) first_record: Option<i64>,
     pub(super) last_record: Option<i64>,
@@ -156,6 +157,7 @@ impl Audit<'_> {
                 if ours.timestamp == theirs.timestamp
                     && (self.rewriting.is_some() || ours.has_contents_of(theirs)) =>
             {
+                found.last_match = Some(offset);
                 found.has_match = true;
             }
             Some(_) => return Some(format!("source and copy have different records at offset {offset}")),

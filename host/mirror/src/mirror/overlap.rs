@@ -63,8 +63,13 @@ impl Candidate<'_> {
             .difference
             .filter(|(offset, _)| *offset < theirs.end)
             .or_else(|| (ours.end > theirs.end).then(beyond));
-        if difference.is_none() && common_end.is_none() && self.is_compacted && !ours.is_empty() {
-            difference = self.other_keys(ours.start).await?;
+        if common_end.is_none() && self.is_compacted && !ours.is_empty() {
+            // The source may have compacted away its own records at the first offsets that differ.
+            let unmatched = found.last_match.map_or(ours.start, |last| last.saturating_add(1));
+            difference = match difference {
+                Some((offset, text)) => Some((offset.min(unmatched), text)),
+                None => self.other_keys(ours.start).await?,
+            };
         }
         // Markers may fill the compared offsets.
         let last_record = found.last_record.or((near > ours.start).then(|| ours.end.saturating_sub(1)));

@@ -95,10 +95,7 @@ async fn compare(
     if wanted.is_empty() && paused.is_empty() && items.iter().all(|item| item.state <= State::Unmatched) {
         return Err(MirrorError::NoTopic { patterns: selection.patterns() });
     }
-    let mut notes: Vec<String> = Note::all(items.iter().filter(|item| item.state != State::Paused))
-        .iter()
-        .map(ToString::to_string)
-        .collect();
+    let mut notes = described(items.iter().filter(|item| item.state != State::Paused));
     let names: Vec<&str> = wanted.iter().map(|topic| topic.name.as_str()).collect();
     let (refused, mut sources) = (
         config.rename.refused(names.iter().copied()),
@@ -134,17 +131,21 @@ async fn compare(
     let is_notable = |item: &&Item| !matches!(item.state, State::Copied | State::Planned | State::Paused);
     let different =
         planner.items.iter().filter(|item| item.kind == Kind::Setting && item.state != State::Unknown);
-    notes.extend(Note::all(different.chain(&of_groups).filter(is_notable)).iter().map(ToString::to_string));
+    notes.extend(described(different.chain(&of_groups).filter(is_notable)));
     notes.extend(warnings.into_iter().chain(more_warnings));
     let copied = topics.iter().filter(|topic| matches!(topic.step, Step::Create | Step::GoOn));
     let names = copied.map(|topic| (topic.topic.clone(), topic.target_topic.clone())).collect();
     let security = security::plan(config, (&source, &target), &names).await;
     let unlisted = security.items.iter().filter(|item| item.state == State::Excluded || item.name == ALL);
-    notes.extend(Note::all(unlisted).iter().map(ToString::to_string));
+    notes.extend(described(unlisted));
     items.extend([planner.items, of_groups, security.items].concat());
     let (plan, inventory) =
         (Plan { topics, groups, security: security.changes, notes }, Inventory::new(items));
     Ok((Preview { plan, inventory, filling: planner.filling, additions: security.additions }, security.error))
+}
+
+fn described<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
+    Note::all(items).iter().map(ToString::to_string).collect()
 }
 
 /// Both clusters, the resources that a `Keeper` needs, and the results so far.
@@ -239,7 +240,13 @@ impl Planner<'_> {
             return Ok(());
         };
         if copy.as_ref().is_some_and(|copy| is_promoted(topic, copy)) {
-            return self.promoted(planned).await;
+            let is_continued = match self.admin.direct().zip(found.as_ref()) {
+                Some((direct, found)) => !direct.is_claimed(topic, found).await?,
+                None => false,
+            };
+            if !is_continued {
+                return self.promoted(planned).await;
+            }
         }
         planned.step = if copy.is_some() { Step::GoOn } else { Step::Create };
         let source = source.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;

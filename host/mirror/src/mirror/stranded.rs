@@ -27,8 +27,11 @@ pub struct Finder {
 pub struct Compared {
     /// True if both topics are known to have a common history, or if the former one is empty.
     pub is_related: bool,
+    /// True if the current topic is known to be a promoted copy: by its last batches or, for an empty one, by its leader epochs.
+    pub is_promoted: bool,
     /// The partitions of the former topic that are no prefix of the current one.
     pub stranded: Vec<Stranded>,
+    has_offsets: bool,
 }
 
 /// The end of a partition that the current topic does not have.
@@ -89,34 +92,39 @@ impl Finder {
                 let clusters = (&self.current, &self.former);
                 let candidate = Candidate { clusters, rename, partition, is_compacted, promoted_at };
                 Box::pin(self.compare_one(candidate, place < current.partitions.len()))
-                    as BoxFuture<'_, Result<(_, bool, bool), Trouble>>
+                    as BoxFuture<'_, Result<Compared, Trouble>>
             });
-            let (mut all, mut is_empty) = (Compared::default(), true);
+            let mut all = Compared::default();
             for one in concurrently(COMPARING_MAX, compared.collect()).await {
-                let (stranded, is_related, has_offsets) = one.map_err(reason)?;
-                all.stranded.extend(stranded);
-                all.is_related |= is_related;
-                is_empty &= !has_offsets;
+                let one = one.map_err(reason)?;
+                all.stranded.extend(one.stranded);
+                all.is_related |= one.is_related;
+                all.is_promoted |= one.is_promoted;
+                all.has_offsets |= one.has_offsets;
             }
-            Ok(Compared { is_related: all.is_related || is_empty, ..all })
+            let mut pairs = former.partitions.iter().zip(&current.partitions);
+            all.is_promoted |=
+                !all.has_offsets && pairs.all(|(old, new)| new.leader_epoch > old.leader_epoch);
+            Ok(Compared { is_related: all.is_related || !all.has_offsets, ..all })
         })
     }
 
-    /// Also returns whether the partitions are related, and whether the former one has any offsets.
-    async fn compare_one(
-        &self,
-        candidate: Candidate<'_>,
-        exists: bool,
-    ) -> Result<(Option<Stranded>, bool, bool), Trouble> {
+    async fn compare_one(&self, candidate: Candidate<'_>, exists: bool) -> Result<Compared, Trouble> {
         let Partition { topic, index } = candidate.partition.clone();
         let stranded = |from, to| Stranded { topic, partition: index, from, to, records: None };
         if !exists {
             let ours = stable(Side::Target, &self.former, &candidate.partition).await?;
-            return Ok((Some(stranded(ours.start, ours.end)), false, !ours.is_empty()));
+            let (stranded, has_offsets) = (vec![stranded(ours.start, ours.end)], !ours.is_empty());
+            return Ok(Compared { stranded, has_offsets, ..Compared::default() });
         }
         let found = candidate.compare().await?;
         let stranded = found.difference.map(|(from, _)| stranded(from.max(found.ours.start), found.ours.end));
-        Ok((stranded, found.has_match || found.was_source, !found.ours.is_empty()))
+        Ok(Compared {
+            is_related: found.has_match || found.was_source,
+            is_promoted: found.was_source,
+            stranded: stranded.into_iter().collect(),
+            has_offsets: !found.ours.is_empty(),
+        })
     }
 
     /// Passes on the committed records that the current topic lacks at their offsets, and counts them.

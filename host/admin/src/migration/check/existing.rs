@@ -13,6 +13,7 @@ use crate::migration::clusters::{Clusters, named};
 use crate::migration::config::MigrationConfig;
 use crate::migration::plan::{Plan, Step};
 use crate::migration::roles::{Role, Roles, Topic};
+use crate::offsets::ends;
 use crate::stranded::save;
 
 /// Number of topics that are compared at the same time.
@@ -35,6 +36,10 @@ pub(super) async fn steps(
 ) -> Vec<Step> {
     let (source, target) = (clusters.source.cluster.config(), clusters.target.cluster.config());
     let (back, forward) = (Finder::new(target, source), Finder::new(source, target));
+    if !config.replace.is_empty() {
+        let existing: Vec<_> = roles.topics.iter().filter_map(|topic| topic.target.clone()).collect();
+        plan.saved_ends = ends(&clusters.target.cluster, &existing).await.unwrap_or_default();
+    }
     let mut deciding: Vec<BoxFuture<'_, Decision>> = Vec::new();
     for topic in &roles.topics {
         deciding.push(Box::pin(decide(config, clusters, (&back, &forward), topic)));
@@ -144,10 +149,10 @@ async fn moved(forward: &Finder, topic: &Topic, to: &str) -> anyhow::Result<Deci
         anyhow!("{to} has a topic with this name, which cannot be compared: {error}; {remedy}")
     })?;
     match (compared.is_related, compared.stranded.is_empty()) {
-        (true, true) => Ok(Decision::Step(Step::Done)),
+        (true, true) if compared.is_promoted => Ok(Decision::Step(Step::Done)),
         (true, false) => Err(anyhow!(
             "{to} has this topic, but lacks its last records; if it was promoted, --back --dry-run shows them; otherwise, {remedy}"
         )),
-        (false, _) => Err(anyhow!("{to} has a topic with this name already; {remedy}")),
+        _ => Err(anyhow!("{to} has a topic with this name already; exclude it if it has moved, {remedy}")),
     }
 }

@@ -61,7 +61,11 @@ impl Direct {
     }
 
     /// Returns true unless the topic is an ordinary one, or was promoted and is to be continued from a source that has replaced it.
-    async fn is_claimed(&self, topic: &Topic, found: &TopicInfo) -> Result<bool, Trouble> {
+    pub(in crate::mirror) async fn is_claimed(
+        &self,
+        topic: &Topic,
+        found: &TopicInfo,
+    ) -> Result<bool, Trouble> {
         let store = &self.claims.store;
         store.sync().await.map_err(of_target)?;
         let Some(claim) =
