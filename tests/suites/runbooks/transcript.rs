@@ -50,7 +50,7 @@ fn masked(text: &str) -> anyhow::Result<String> {
     let lines: Vec<String> =
         text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
     let text = lines.join("\n");
-    let text = Regex::new(r"\b\d+(\.\d+){3}:\d+\b")?.replace_all(&text, "ADDRESS");
+    let text = Regex::new(r"\b\d+(\.\d+){3}:\d+(,\d+(\.\d+){3}:\d+)*\b")?.replace_all(&text, "ADDRESS");
     let text = Regex::new(r"\b[0-9a-f]{64}\b")?.replace_all(&text, "SHA-256");
     // These are lists such as `100,1,2`, and lags such as `1: 0, 2: ?`.
     let brokers = Regex::new(r"\b\d+(,\d+)+|\b\d+: [\d?]+(, \d+: [\d?]+)+")?;
