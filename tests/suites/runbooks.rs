@@ -70,7 +70,6 @@ impl Site {
         }
         self.run("kafka-consumer-groups.sh --bootstrap-server old:9092 --group billing --topic orders --reset-offsets --to-offset 40 --execute")?.success()?;
         self.follow("migrate/cluster")?;
-        self.follow("migrate/back")?;
 
         self.serve()?;
         self.copy_payments()?;
@@ -83,6 +82,8 @@ impl Site {
 
         maker.run("transact payments 0 3 5 begin open")?;
         self.copy_payments()?;
+        // It uses producer ids of the old cluster, which the other pages show.
+        self.follow("migrate/back")?;
         self.old.kill(1)?;
         self.follow("runbooks/disaster")
     }

@@ -43,8 +43,8 @@ pub(super) fn an_abort_undoes_everything(clusters: &Clusters, mode: Mode, topic:
     let before = [traces(old, topic)?, traces(new, topic)?];
     let mut migration = clusters.migrate(mode, topic, "--acls --fence --yes")?;
     migration.until("fence", |status| status["is_fenced"] == true)?;
-    drop(migration);
     ensure!(traces(old, topic)? != before[0] && traces(new, topic)?.len() >= 3, "nothing was changed");
+    drop(migration);
 
     clusters.migrate(mode, topic, "--acls --abort")?.end(0)?;
     let after = [traces(old, topic)?, traces(new, topic)?];
