@@ -30,8 +30,6 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 pub(super) struct Migrate {
-    #[command(flatten)]
-    options: MigrateOptions,
     /// Confirm the cut-over in advance; it begins when the copies are ready
     #[arg(long)]
     yes: bool,
@@ -44,6 +42,8 @@ pub(super) struct Migrate {
     /// After the cut-over, keep running and copy all new records back, so that returning takes seconds
     #[arg(long)]
     keep_standby: bool,
+    #[command(flatten)]
+    options: MigrateOptions,
 }
 
 /// The resources of the command that outlast one migration.

@@ -10,7 +10,7 @@ use super::output::{Output, table};
 
 #[derive(Debug, Args)]
 pub(super) struct Replay {
-    /// File with one record in JSON on each line; each is appended to its partition, and gets a new offset
+    /// File with one JSON object on each line: topic, partition (a number), timestamp (a number), key, value and headers
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }

@@ -93,12 +93,16 @@ pub(super) fn read(path: &Path) -> anyhow::Result<Vec<(usize, Line)>> {
     let text = read_text(path).with_context(|| format!("cannot read the records, file=`{file}`"))?;
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let parsed = lines.map(|(number, line)| match serde_json::from_str(line.trim()) {
+        // Kafka stores -1 for a record without a time.
+        Ok(Line { timestamp: ..-1, .. }) => {
+            Err(anyhow!("the timestamp must be in milliseconds since 1970, file=`{file}`, line=`{number}`"))
+        }
         Ok(line) => Ok((number, line)),
         Err(error) => {
             let error = error.to_string();
             let problem = error.split(" at line ").next().unwrap_or_default();
             Err(anyhow!(
-                "each line must be one record in JSON: {problem:.200}, file=`{file}`, line=`{number}`"
+                "each line must be one JSON object with the fields in `replay --help`: {problem:.200}, file=`{file}`, line=`{number}`"
             ))
         }
     });
@@ -123,6 +127,7 @@ mod tests {
         for (wrong, expected) in [
             (text.replace(r#""value":{"base64":"/wA="},"#, ""), "missing field `value`"),
             (text.replace("/wA=", "?"), "line=`1`"),
+            (text.replace(":5,", ":-5,"), "milliseconds"),
             (text.replace(r#""key":"kä"#, r#""kye":"kä"#), "unknown field `kye`"),
         ] {
             let error = of(&wrong).unwrap_err().to_string();
