@@ -110,7 +110,7 @@ impl Bootstrap {
 
     /// Returns each address.
     pub fn addresses(&self) -> Vec<String> {
-        self.address.split(',').map(ToOwned::to_owned).collect()
+        self.address.split_terminator(',').map(ToOwned::to_owned).collect()
     }
 }
 

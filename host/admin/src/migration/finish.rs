@@ -54,12 +54,27 @@ pub(super) async fn finish(
         topics.extend(reached.ends.keys().map(|partition| partition.topic.clone()));
         report.pause_ms =
             reached.last_write.and_then(|last| at.duration_since(last).as_millis().try_into().ok());
-        let is_notable = |state, kind| {
-            matches!(state, State::Different | State::Moved) || (state, kind) == (State::Excluded, Kind::Acl)
-        };
+        let is_notable =
+            |state, kind| state == State::Different || (state, kind) == (State::Excluded, Kind::Acl);
         let differences =
             Note::all(reached.inventory.items.iter().filter(|item| is_notable(item.state, item.kind)));
         report.notes.extend(differences.iter().map(ToString::to_string));
+        let mut ahead = Vec::from_iter(
+            reached
+                .snapshot
+                .groups
+                .iter()
+                .filter(|one| (0..one.offset).contains(&one.source_offset))
+                .map(|one| &one.group),
+        );
+        ahead.dedup();
+        report.notes.extend((!ahead.is_empty()).then(|| {
+            format!(
+                "{} has read further at {} than at the source, and continues there",
+                named(&ahead),
+                plan.target
+            )
+        }));
         // A slow producer may have been missed.
         stop.run_until_cancelled(sleep_until(later(*at, config.quiet.unwrap_or(QUIET_UNKNOWN)))).await;
     }
