@@ -113,7 +113,8 @@ impl Site {
     fn until(&self, what: &str, is_met: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
         let mut last = Value::Null;
         let found = wait_for(what, PATIENCE, || {
-            last = status(self.address)?;
+            // A host accepts clients a moment before it serves its page.
+            last = status(self.address).unwrap_or_else(|error| format!("{error:#}").into());
             Ok(is_met(&last).then(|| last.clone()))
         });
         found.with_context(|| format!("{last:#}"))
