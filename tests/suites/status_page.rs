@@ -32,8 +32,8 @@ const MALICIOUS: &str = "<img src=x onerror=\"document.title='changed'\">";
 fn the_page_shows_five_situations_with_remedies() -> anyhow::Result<()> {
     let mut site = Site::new()?;
     let host = site.start("")?;
-    site.until("a new host", |status| status["host"]["state"] == "running")?;
-    site.look("new", &["No problems", "There are no topics yet", "verbatim mirror --source"])?;
+    let status = site.until("a new host", |status| status["host"]["state"] == "running")?;
+    site.look("new", &[&heading(0, &status), "There are no topics yet", "verbatim mirror --source"])?;
     host.stop()?;
 
     let source_home = Home::new()?;
@@ -65,25 +65,42 @@ fn the_page_shows_five_situations_with_remedies() -> anyhow::Result<()> {
         status["mirrors"][0]["partitions"]["first"][0]["partition"] == 1,
         "problems come first: {status}"
     );
-    let remedy = status["problems"]["first"][0]["remedy"].as_str().with_context(|| status.to_string())?;
-    ensure!(remedy.contains("skip"), "{status}");
-    site.look("stopped", &["1 problem", "orders-1", "source-data-lost", "Remedy:"])?;
+    ensure!(problems(&status).any(|problem| problem["remedy"].to_string().contains("skip")), "{status}");
+    site.look("stopped", &[&heading(1, &status), "orders-1", "source-data-lost", "Remedy:"])?;
 
     source.kill()?;
     let unreachable =
         |status: &Value| status["mirrors"][0]["totals"]["states"]["source-unreachable"] == PARTITIONS - 1;
     site.until("an unreachable source", unreachable)?;
-    site.look("unreachable", &["2 problems", "source-unreachable", "has not answered for"])?;
+    // Sooner or later, the groups become a further problem.
+    site.look(
+        "unreachable",
+        &[" problems", "source-data-lost", "source-unreachable", "has not answered for"],
+    )?;
     host.stop()?;
 
     let host = site.start("")?;
     host.verbatim(&["promote", "orders", "--force"], b"")?.success()?;
     commit(&host, MALICIOUS, "orders", (800, -1))?;
     let normal = |status: &Value| status["partitions"]["first"][0]["state"] == "normal";
-    site.until("a promoted topic", normal)?;
-    site.look("promoted", &["No problems", "normal", MALICIOUS])?;
+    let status = site.until("a promoted topic", normal)?;
+    site.look("promoted", &[&heading(0, &status), "normal", MALICIOUS])?;
     host.kill()?;
     site.notices_that_the_host_is_gone()
+}
+
+fn problems(status: &Value) -> impl Iterator<Item = &Value> {
+    status["problems"]["first"].as_array().into_iter().flatten()
+}
+
+/// Returns the heading for this number of problems. It is one more if the disk of this machine is almost full.
+fn heading(count: usize, status: &Value) -> String {
+    let of_disk =
+        problems(status).filter(|problem| problem["problem"].to_string().contains("of the disk is free"));
+    match count + of_disk.count() {
+        0 => "No problems".to_owned(),
+        count => format!("{count} problem"),
+    }
 }
 
 /// The host under test, which is restarted with other mirrors, and a browser.

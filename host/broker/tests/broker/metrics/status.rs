@@ -45,9 +45,12 @@ async fn partitions_are_listed_with_their_positions_up_to_a_limit() {
     assert_eq!([&first["topic"], &first["state"]], ["a", "normal"]);
     assert_eq!([&first["start"], &first["end"]], [0, 2]);
     assert_eq!(status["partitions"]["omitted"], 51);
-    assert_eq!(
-        (&status["host"]["partitions"], &status["problems"]["first"]),
-        (&151.into(), &Value::Array(vec![]))
+    assert_eq!(status["host"]["partitions"], 151);
+    // The disk of this machine may be almost full.
+    let mut problems = status["problems"]["first"].as_array().unwrap().iter();
+    assert!(
+        problems.all(|problem| problem["problem"].to_string().contains("of the disk is free")),
+        "{status}"
     );
 }
 
