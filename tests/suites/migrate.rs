@@ -34,12 +34,13 @@ const OTHERS: [Scenario; 7] = [
 
 #[test]
 fn applications_move_there_and_back() -> anyhow::Result<()> {
-    run((1, &[]), &[ROUND_TRIP, PROBLEMS, ABORT, FENCE, DISASTER], &[ROUND_TRIP])
+    run((1, &[]), &[ROUND_TRIP, PROBLEMS, DISASTER], &[ROUND_TRIP])
 }
 
 #[test]
 fn migrations_into_three_brokers_survive_mishaps() -> anyhow::Result<()> {
-    if left_to_soak("kills, waves and standbys of migrations, and most of those with a host") {
+    if left_to_soak("kills, aborts, fences, waves and standbys of migrations, and most of those with a host")
+    {
         return Ok(());
     }
     let all = [&[ROUND_TRIP, PROBLEMS, ABORT, FENCE, DISASTER][..], &OTHERS].concat();

@@ -1,7 +1,7 @@
 //! Mirrors with lost responses, closed connections, killed processes, and slow or unreachable sources. In the end,
 //! the copy equals its source byte for byte and gives the same answers, without additional data.
 //!
-//! `make test` runs 10 rounds with a host and 3 kills with each source, `make soak` 200 and 50 with each. `VERBATIM_SEED`
+//! `make test` runs 10 rounds and 3 kills with a host as the source, `make soak` 200 and 50 with each source. `VERBATIM_SEED`
 //! reproduces the faults. The sources are a real Kafka broker, and a host with captured logs, which does not need Java.
 
 mod copy;
@@ -41,6 +41,9 @@ fn copies_of_a_host_through_lost_answers_and_cut_connections_are_exact() -> anyh
 
 #[test]
 fn kills_of_mirror_and_copy_leave_copies_of_kafka_exact() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("these kills with Apache Kafka as the source") {
+        return Ok(());
+    }
     let mut random = Random::announced("kills_of_mirror_and_copy_leave_copies_of_kafka_exact")?;
     let Some(mut source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     kills(&mut source, &mut random)

@@ -47,6 +47,9 @@ fn the_archive_contains_the_program_with_its_documentation() -> anyhow::Result<(
 
 #[test]
 fn pip_installs_the_wheel() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("the wheel") {
+        return Ok(());
+    }
     if !tools::fetched("python/bin/pip")? {
         return Ok(());
     }
@@ -79,6 +82,9 @@ fn dpkg_installs_and_removes_the_debian_package() -> anyhow::Result<()> {
 
 #[test]
 fn the_image_runs_as_its_settings_say() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("the container image") {
+        return Ok(());
+    }
     if !has_namespaces()? {
         return Ok(());
     }
