@@ -2,7 +2,7 @@
 //! copy, topics and partitions are created at the source and in the cluster, and an unrelated producer writes. Everything must heal
 //! without a restart or an operator.
 //!
-//! `make test` runs 3 rounds, `make soak` 50 with each of several settings. `VERBATIM_SEED` reproduces the faults.
+//! `make test` runs 5 rounds, `make soak` 50 with each of several settings. `VERBATIM_SEED` reproduces the faults.
 
 use super::load::{LIVE, Member, Writer};
 use super::ordinary::{self, Producer};
@@ -73,7 +73,7 @@ enum Fault {
 
 #[test]
 fn no_fault_loses_acknowledged_data() -> anyhow::Result<()> {
-    rounds(if verbatim_tests::soak() { LONG } else { 3 }, 3, &["min.insync.replicas=2"])
+    rounds(if verbatim_tests::soak() { LONG } else { 5 }, 3, &["min.insync.replicas=2"])
 }
 
 /// Repeats the rounds with release 4.0, in which new clusters have no eligible leader replicas (KIP-966).

@@ -39,7 +39,7 @@ fn success_means_that_kafkas_clients_find_no_difference() -> anyhow::Result<()> 
         is_denied: false,
         history: Vec::new(),
     };
-    let rounds = if soak() { 150 } else { 3 };
+    let rounds = if soak() { 150 } else { 8 };
     let mut successes = 0;
     for round in 0..rounds {
         let is_last = round + 1 == rounds;
