@@ -71,12 +71,17 @@ fn the_page_shows_five_situations_with_remedies() -> anyhow::Result<()> {
     source.kill()?;
     let unreachable =
         |status: &Value| status["mirrors"][0]["totals"]["states"]["source-unreachable"] == PARTITIONS - 1;
-    site.until("an unreachable source", unreachable)?;
-    // Sooner or later, the groups become a further problem.
-    site.look(
-        "unreachable",
-        &[" problems", "source-data-lost", "source-unreachable", "has not answered for"],
-    )?;
+    let mut look = || {
+        let status = site.until("an unreachable source", unreachable)?;
+        let of_groups =
+            problems(&status).filter(|problem| problem["problem"].to_string().contains("groups are unknown"));
+        site.look(
+            "unreachable",
+            &[&heading(2 + of_groups.count(), &status), "source-unreachable", "has not answered for"],
+        )
+    };
+    // A failed attempt to copy the groups is a further problem, which may appear while the page is loaded.
+    look().or_else(|_| look())?;
     host.stop()?;
 
     let host = site.start("")?;
