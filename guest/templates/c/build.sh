@@ -8,7 +8,7 @@ mkdir -p target
 # Newer compilers call the target wasm32-wasip1, older ones wasm32-wasi.
 for target in wasm32-wasip1 wasm32-wasi ''; do
     if [ -z "$target" ]; then
-        echo "$cc cannot build for WASI: install Debian's clang, lld, wasi-libc and libclang-rt-dev-wasm32, or set CC to the clang of wasi-sdk" >&2
+        echo "$cc cannot build for WASI (see target/probe.log): install Debian's clang, lld, wasi-libc and libclang-rt-dev-wasm32, or set CC to the clang of wasi-sdk" >&2
         exit 1
     fi
     printf '#include <stdio.h>\nint main(void) { return 0; }\n' |

@@ -10,9 +10,9 @@
 
   (func $wait (param $time i64) (global.set $now (i64.add (global.get $now) (local.get $time))))
 
-  ;; Each reading is later than the one before, so that a loop that waits for a time ends.
+  ;; Time passes only while the guest sleeps or yields. If readings advanced it, Go would find that its garbage
+  ;; collector, which reads most, takes most of the time. It would then suspend it, and memory would grow.
   (func (export "clock_time_get") (param i32 i64) (param $time i32) (result i32)
-    (call $wait (i64.const 1_000))
     (i64.store (local.get $time) (global.get $now))
     (i32.const 0))
   (func (export "clock_res_get") (param i32) (param $resolution i32) (result i32)
