@@ -1,6 +1,6 @@
 #!/bin/sh
-# Checks Python files with ruff, those that are not tests also with mypy, and shell scripts with ShellCheck. Leaves out
-# the files in lint/exempt.txt.
+# Checks Python files with ruff and JavaScript files with ESLint, those that are not tests also with mypy and tsc, shell
+# scripts with ShellCheck, and the format of rules in Go. Leaves out the files in lint/exempt.txt.
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 cd "$workspace"
@@ -20,5 +20,22 @@ each() { tr '\n' '\0' | xargs -0 -r -t "$@"; }
 export RUFF_CACHE_DIR="$workspace/target/ruff" MYPY_CACHE_DIR="$workspace/target/mypy"
 files py 'python[0-9.]*' | each "$tools/lint/bin/ruff" check --line-length 110
 files py 'python[0-9.]*' | each "$tools/lint/bin/ruff" format --check --line-length 110
-files py 'python[0-9.]*' | awk '!/(^|\/)tests\// || /^tests\/benches\//' | each "$tools/lint/bin/mypy" --strict
+files py 'python[0-9.]*' | awk '!/(^|\/)tests\/|^guest\/templates\// || /^tests\/benches\//' |
+    each "$tools/lint/bin/mypy" --strict
+
+# Each rule is a module `rule`, so each needs its own run. The glue imports bindings that are generated from wit/.
+bindings="$tools/lint/bindings"
+rm -rf "$bindings"
+"$tools/lint/bin/componentize-py" --quiet --wit-path wit --world rule bindings "$bindings"
+for rule in guest/templates/python/rule.py tests/modules/rules/rule.py; do
+    printf '%s\n' "$rule" guest/templates/python/glue.py |
+        each env MYPYPATH="$bindings" "$tools/lint/bin/mypy" --strict --follow-imports silent
+done
+
+files '[cm]?js' node | each "$tools/lint-js/node_modules/.bin/eslint" --config "$tools/lint-js/eslint.config.mjs"
+echo "$here/lint/tsconfig.json" | each "$tools/lint-js/node_modules/.bin/tsc" --project
+
 files '(ba)?sh' '(ba|da)?sh' | each shellcheck --external-sources
+
+unformatted=$(gofmt -l guest/templates/go tests/modules/rules)
+[ -z "$unformatted" ] || fail "run gofmt -w on: $unformatted"

@@ -1,5 +1,6 @@
 #!/bin/sh
-# Installs the programs of `make lint` and `make plot`: ruff, mypy and matplotlib, ShellCheck, and cargo-deny.
+# Installs the programs of `make lint` and `make plot`: ruff, mypy, componentize-py and matplotlib, ESLint and tsc,
+# ShellCheck, gofmt, and cargo-deny.
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
@@ -17,6 +18,18 @@ if ! current lint "$requirements" || [ ! -x "$tools/lint/bin/ruff" ]; then
     done_with lint "$requirements"
 fi
 
+set -- "$here/lint/package.json" "$here/lint/package-lock.json" "$here/lint/eslint.config.mjs"
+if ! current lint-js "$@" || [ ! -x "$tools/lint-js/node_modules/.bin/eslint" ]; then
+    say "creating target/tools/lint-js with the packages of lint/package.json"
+    have npm || apt_install nodejs npm || fail "install Node.js 20.19 or later with npm"
+    mkdir -p "$tools/lint-js"
+    cp "$@" "$tools/lint-js/"
+    (cd "$tools/lint-js" && limit 300 npm ci --ignore-scripts --no-audit --no-fund) >"$tools/lint-js.log" 2>&1 ||
+        fail "cannot install the JavaScript packages, see $tools/lint-js.log"
+    done_with lint-js "$@"
+fi
+
+have gofmt || apt_install golang-go || fail "install Go, which includes gofmt"
 have shellcheck || apt_install shellcheck || fail "install ShellCheck, which most distributions call shellcheck"
 
 if [ ! -x "$tools/cargo-deny/bin/cargo-deny" ]; then
