@@ -2,8 +2,8 @@
 //!
 //! The inner build always uses the target folder `<target>/guest`, whatever the outer profile is, and ignores
 //! the outer build's flags. Clippy, tests and release builds therefore share the built modules. If no
-//! compiler for wasm32 is found, the build still succeeds, and the generated constants hold the command to
-//! run instead: see `compiler` below and `MissingModule` in `src/lib.rs`.
+//! compiler for wasm32 is found, the build fails. With `VERBATIM_WITHOUT_MODULES`, the generated constants
+//! hold the command to run instead: see `compiler` below and `MissingModule` in `src/lib.rs`.
 
 mod compiler;
 
@@ -38,6 +38,8 @@ const MODULES: &[Module] = &[
     Module { constant: "HOSTILE", package: "hostile-module", sources: &["host/engine/tests/hostile"] },
     #[cfg(feature = "hostile")]
     Module { constant: "FLAWED", package: "flawed-module", sources: &["tests/modules/flawed"] },
+    #[cfg(feature = "hostile")]
+    Module { constant: "SUFFIX", package: "suffix", sources: &["tests/modules/rules"] },
 ];
 
 /// Sources that every module is built from.
@@ -54,6 +56,9 @@ const SHARED: &[&str] = &[
     "guest/policy/src",
     "wit",
 ];
+
+/// The environment variable that lets the build succeed without a compiler for wasm32.
+const WITHOUT_MODULES: &str = "VERBATIM_WITHOUT_MODULES";
 
 /// The cargo profile for modules, defined in the workspace's manifest.
 const PROFILE: &str = "guest";
@@ -74,6 +79,11 @@ fn main() -> Result<(), String> {
                     .map_err(|error| format!("cannot write {}: {error}", component.display()))?;
                 declare(&mut generated, module, &format!("Ok(include_bytes!({component:?}))"));
             }
+        }
+        // Cargo hides the warnings of dependencies, so that their users would learn of it only at run time.
+        Err(reason) if env::var_os(WITHOUT_MODULES).is_none() => {
+            eprintln!("{reason}; to build without the bundled modules, set {WITHOUT_MODULES}=1");
+            return Err("the bundled modules cannot be built".to_owned());
         }
         Err(reason) => {
             println!("cargo::warning=the modules are not built: {reason}");
@@ -98,6 +108,7 @@ fn watch(workspace: &Path) {
     for path in sources.map(|source| workspace.join(source)) {
         println!("cargo::rerun-if-changed={}", path.display());
     }
+    println!("cargo::rerun-if-env-changed={WITHOUT_MODULES}");
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=compiler.rs");
 }

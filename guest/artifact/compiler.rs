@@ -70,7 +70,9 @@ pub(crate) fn find(workspace: &Path) -> Result<Result<Compiler, String>, String>
     }
     // A path that does not exist makes cargo run this script every time until a compiler is found.
     println!("cargo::rerun-if-changed={}", target_lib.join("absent").display());
-    Ok(Err(format!("no Rust compiler for {TARGET} was found; run `make setup`, then build again")))
+    Ok(Err(format!(
+        "no Rust compiler for {TARGET} was found; run `rustup target add {TARGET}`, or `make setup` in a clone, then build again"
+    )))
 }
 
 /// Returns true if the target's standard library is installed.

@@ -4,35 +4,42 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-use verbatim_broker::{Judges, OwnPartition, properties::DEFAULT_MODULE};
+use verbatim_broker::properties::DEFAULT_MODULE;
 use verbatim_engine::{
-    Before, Cause, Compiler, Digest, Engine, EngineSettings, Failure, Generation, Inspection, Judge,
-    LoadError, Misconfigured, Module, ROLLBACK_WINDOW, Slot, SlotSettings,
+    Before, Compiler, Digest, Engine, Generation, Inspection, LoadError, Module, ROLLBACK_WINDOW, Slot,
+    SlotSettings,
 };
 use verbatim_log::DiskIo;
 
+mod config;
+mod deploy;
 mod direct;
 mod events;
 mod file;
 mod former;
 mod in_progress;
+mod judges;
 mod metrics;
 mod problems;
 mod section;
+mod service;
 mod status;
 mod store;
 mod swap;
 mod topics;
 
+pub use config::ModulesConfig;
+pub use deploy::{DeployError, Deployed, Deployment};
 pub use direct::DirectAdmission;
 pub use file::read;
 #[doc(hidden)]
 pub use former::{Asker, Beside, Why};
 pub use in_progress::{CandidateStatus, Requester, SHADOW_REQUESTS_WAIT, SHADOW_TIME_MAX};
-pub use problems::{Problem, problems};
+pub use problems::{Problem, problems, problems_within};
 pub use status::{Explanation, Served, Status};
 pub use store::{Entry, HISTORY_MAX, Outcome, StoreError};
 pub use swap::{Swap, SwapError, Swapped};
@@ -45,13 +52,17 @@ use metrics::Outcomes;
 use store::Store;
 use swap::now_ms;
 
-/// The folder of compiled modules, inside the folder of the modules themselves.
-const COMPILED: &str = "compiled";
-
 /// Modules by the names that topics select them by.
 pub struct Modules {
     engine: Engine,
-    named: BTreeMap<String, Named>,
+    /// The names are never freed, because [`Self::iter`] lends them while others are added.
+    named: RwLock<BTreeMap<&'static str, Arc<Named>>>,
+    /// The number of times that a name was added or removed.
+    revision: AtomicU64,
+    /// Locked while a module is stored and put into service.
+    switching: Mutex<()>,
+    /// Locked during a deployment or removal.
+    deploying: Mutex<()>,
     store: Arc<Store>,
     events: Events,
     /// The time limit for receiving a number of live requests in a shadow period.
@@ -61,14 +72,20 @@ pub struct Modules {
 /// The state of one name.
 struct Named {
     slot: Slot,
-    /// The module that the host was started with.
-    own: Module,
+    /// The module that the host was started with; `None` if the name was added later.
+    own: Option<Module>,
     /// True if the module in service at the start was swapped in earlier, so that a rollback is possible.
     was_swapped: bool,
     /// Locked during a swap or a rollback.
     changing: Mutex<()>,
     in_progress: InProgress,
     outcomes: Arc<Outcomes>,
+}
+
+impl Named {
+    fn own_digest(&self) -> Option<Digest> {
+        self.own.as_ref().map(Module::digest)
+    }
 }
 
 /// The reason for which a module cannot be used.
@@ -118,7 +135,7 @@ impl Modules {
     /// # Errors
     /// The same as those of [`Self::bundled`].
     pub fn compiled_by(compiler: Option<Compiler>, data: &Path) -> Result<Self, ModulesError> {
-        Self::with(engine(compiler, data)?, Store::open(data, Arc::new(DiskIo))?)
+        Self::open(&ModulesConfig { data: Some(data.to_owned()), compiler, ..ModulesConfig::default() })
     }
 
     /// Works like [`Self::compiled_by`], but neither reads nor writes compiled modules. Adding modules then leaves the
@@ -127,8 +144,12 @@ impl Modules {
     /// # Errors
     /// The same as those of [`Self::bundled`].
     pub fn without_cache(compiler: Option<Compiler>, data: &Path) -> Result<Self, ModulesError> {
-        let engine = Engine::with(EngineSettings { compiler, ..EngineSettings::default() });
-        Self::with(engine.map_err(ModulesError::Engine)?, Store::open(data, Arc::new(DiskIo))?)
+        Self::open(&ModulesConfig {
+            data: Some(data.to_owned()),
+            without_cache: true,
+            compiler,
+            ..ModulesConfig::default()
+        })
     }
 
     /// Works like [`Self::compiled_by`] for a program without a data folder. Its modules cannot be swapped, because a
@@ -137,16 +158,35 @@ impl Modules {
     /// # Errors
     /// The same as those of [`Self::bundled`].
     pub fn without_folder(compiler: Option<Compiler>) -> Result<Self, ModulesError> {
-        let engine = Engine::with(EngineSettings { compiler, ..EngineSettings::default() });
-        Self::with(engine.map_err(ModulesError::Engine)?, Store::without_folder())
+        Self::open(&ModulesConfig { compiler, ..ModulesConfig::default() })
+    }
+
+    /// Returns the bundled module `exact-mirroring`, and the modules that were deployed in the data folder.
+    ///
+    /// # Errors
+    /// The same as those of [`Self::bundled`].
+    pub fn open(config: &ModulesConfig) -> Result<Self, ModulesError> {
+        let engine = config.own_engine().map_err(ModulesError::Engine)?;
+        let store = config.data.as_ref().map(|data| Store::open(data, Arc::new(DiskIo))).transpose()?;
+        Self::with(engine, store.unwrap_or_else(Store::without_folder))
     }
 
     fn with(engine: Engine, store: Store) -> Result<Self, ModulesError> {
         let store = Arc::new(store);
         let events = Events::start(Arc::clone(&store));
+        let (named, revision, switching, deploying) = Default::default();
         let shadow_requests_wait = SHADOW_REQUESTS_WAIT;
-        let mut modules = Self { engine, named: BTreeMap::new(), store, events, shadow_requests_wait };
+        let mut modules =
+            Self { engine, named, revision, switching, deploying, store, events, shadow_requests_wait };
         modules.add(DEFAULT_MODULE, verbatim_artifact::exact_mirroring()?)?;
+        for (name, _) in modules.store.deployed().into_iter().filter(|(name, _)| name != DEFAULT_MODULE) {
+            if let Some(serving) =
+                modules.store.chosen(&name).and_then(|sha256| modules.chosen(&name, &sha256))
+            {
+                let before = modules.watched(&name, None, &serving);
+                modules.register(&name, None, serving, before);
+            }
+        }
         Ok(modules)
     }
 
@@ -162,20 +202,52 @@ impl Modules {
         let chosen = self.store.chosen(name).map(|sha256| self.chosen(name, &sha256));
         let is_lost = matches!(chosen, Some(None));
         let serving = chosen.flatten().unwrap_or_else(|| own.clone());
-        let was_swapped = self.store.last_swap(name, &serving.digest().to_string()).is_some();
-        let before = if is_lost { None } else { self.watched(name, &own, &serving) };
+        let before = if is_lost { None } else { self.watched(name, Some(&own), &serving) };
+        self.register(name, Some(own), serving, before);
+        let named = self.named.get_mut().unwrap_or_else(PoisonError::into_inner).get(name);
+        let own = named.and_then(|named| named.own.as_ref());
+        own.map(Module::inspect)
+            .ok_or_else(|| load(LoadError::Engine { text: "it was not registered".to_owned() }))
+    }
+
+    /// Creates the slot of a name, with this module in service.
+    fn register(
+        &self,
+        name: &str,
+        own: Option<Module>,
+        serving: Module,
+        before: Option<Before>,
+    ) -> Arc<Named> {
+        let last_swap = self.store.last_swap(name, &serving.digest().to_string());
+        let was_swapped = last_swap.is_some_and(|(_, previous)| previous.is_some() || own.is_some());
         let outcomes = Arc::<Outcomes>::default();
         let settings = SlotSettings {
             first: self.store.generation(name),
             before,
-            observer: self.events.observer(own.digest(), Arc::clone(&outcomes)),
+            observer: self.events.observer(own.as_ref().map(Module::digest), Arc::clone(&outcomes)),
             ..SlotSettings::default()
         };
         let slot = Slot::with(name, serving, settings);
         let (changing, in_progress) = (Mutex::new(()), InProgress::default());
-        let named = Named { slot, own, was_swapped, changing, in_progress, outcomes };
-        let named = self.named.entry(name.to_owned()).insert_entry(named);
-        Ok(named.into_mut().own.inspect())
+        let named = Arc::new(Named { slot, own, was_swapped, changing, in_progress, outcomes });
+        let mut all = self.named.write().unwrap_or_else(PoisonError::into_inner);
+        all.insert(name.to_owned().leak(), Arc::clone(&named));
+        named
+    }
+
+    /// Returns the state of a name.
+    fn get(&self, name: &str) -> Option<Arc<Named>> {
+        self.named.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
+    }
+
+    /// Returns all names with their states.
+    fn all(&self) -> BTreeMap<&'static str, Arc<Named>> {
+        self.named.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns all names, for messages.
+    fn listed(&self) -> String {
+        self.all().into_keys().collect::<Vec<_>>().join(", ")
     }
 
     /// Adds a module from a file, or a bundled one, as described for [`read`].
@@ -190,7 +262,7 @@ impl Modules {
 
     /// Returns the modules in service with their names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Arc<Generation>)> {
-        self.named.iter().map(|(name, named)| (name.as_str(), named.slot.current()))
+        self.all().into_iter().map(|(name, named)| (name, named.slot.current()))
     }
 
     /// Returns the names whose swapped module could not be put into service again, each with the reason.
@@ -200,7 +272,10 @@ impl Modules {
             let sha256 = self.store.chosen(name).filter(|sha256| *sha256 != serving.digest().to_string())?;
             Some((name.to_owned(), self.stored(&sha256).err()?))
         };
-        self.iter().filter_map(unrestored).collect()
+        let lost = self.store.deployed().into_iter().filter(|(name, _)| self.get(name).is_none());
+        let lost =
+            lost.filter_map(|(name, _)| Some((name.clone(), self.stored(&self.store.chosen(&name)?).err()?)));
+        self.iter().filter_map(unrestored).chain(lost).collect()
     }
 
     /// Returns the module that this name was swapped for.
@@ -211,7 +286,7 @@ impl Modules {
                 Some(module)
             }
             Err(error) => {
-                tracing::error!(module = name, %error, "cannot restore the module that was swapped in earlier: using the module that the host was started with");
+                tracing::error!(module = name, %error, "cannot restore the module that was swapped in earlier: using the module that the host was started with, if any");
                 None
             }
         }
@@ -219,7 +294,7 @@ impl Modules {
 
     /// Returns the previous module if the one in service can still be rolled back automatically. A restart does not
     /// end this period.
-    fn watched(&self, name: &str, own: &Module, serving: &Module) -> Option<Before> {
+    fn watched(&self, name: &str, own: Option<&Module>, serving: &Module) -> Option<Before> {
         let (at_ms, previous) = self.store.last_swap(name, &serving.digest().to_string())?;
         // If the clock was set back, the whole period applies again.
         let elapsed = Duration::from_millis(u64::try_from(now_ms().saturating_sub(at_ms)).unwrap_or(0));
@@ -227,7 +302,7 @@ impl Modules {
             return None;
         }
         let module = match previous.map(|sha256| self.stored(&sha256)) {
-            None => own.clone(),
+            None => own?.clone(),
             Some(Ok(module)) => module,
             Some(Err(error)) => {
                 tracing::warn!(module = name, %error, "cannot load the previous module: the module in service will not be rolled back automatically");
@@ -243,67 +318,8 @@ impl Modules {
     }
 }
 
-/// Creates an engine that keeps compiled modules in the data folder, which only the host writes to. Without them,
-/// starting takes longer, but has the same result.
-fn engine(compiler: Option<Compiler>, data: &Path) -> Result<Engine, ModulesError> {
-    let modules = data.join(store::FOLDER);
-    // The engine creates the folder of compiled modules for this user only; its parent has the usual permissions.
-    // Errors are ignored because the next step reports them.
-    let _ = std::fs::create_dir_all(&modules);
-    let without = EngineSettings { compiler, ..EngineSettings::default() };
-    let settings = EngineSettings { folder: Some(modules.join(COMPILED)), ..without.clone() };
-    Engine::with(settings).or_else(|error| {
-        tracing::warn!(%error, "cannot keep compiled modules: they will be compiled at every start");
-        Engine::with(without).map_err(ModulesError::Engine)
-    })
-}
-
-impl Judges for Modules {
-    fn knows(&self, module: &str) -> bool {
-        self.named.contains_key(module)
-    }
-
-    fn names(&self) -> BTreeMap<String, String> {
-        let said = |generation: &Generation| generation.module().inspect().description.name.clone();
-        self.iter().map(|(name, generation)| (name.to_owned(), said(&generation))).collect()
-    }
-
-    fn check_keys(&self, module: &str, keys: &[(String, String)]) -> Result<(), Misconfigured> {
-        let named = self.named.get(module);
-        named.map_or(Ok(()), |named| named.slot.current().module().check_configuration(keys))
-    }
-
-    fn judges(&self, module: &str, exact: bool) -> bool {
-        let named = self.named.get(module);
-        named.is_some_and(|named| topics::judges(named.slot.current().module(), exact))
-    }
-
-    fn can_roll_back(&self, module: &str) -> bool {
-        let Some(named) = self.named.get(module) else { return false };
-        match named.slot.current().cause() {
-            Cause::Start => named.was_swapped,
-            Cause::Swap => true,
-            Cause::Rollback(_) => false,
-        }
-    }
-
-    fn digest(&self, _: &str) -> Option<Digest> {
-        // Each of these judges reports its digest itself.
-        None
-    }
-
-    fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure> {
-        match self.named.get(module) {
-            Some(found) => Ok(Box::new(found.slot.follower())),
-            None => Err(Failure::Start {
-                text: format!("there is no module with this name, produce.module=`{module}`"),
-            }),
-        }
-    }
-}
-
 impl fmt::Debug for Modules {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_map().entries(self.named.iter().map(|(name, named)| (name, &named.slot))).finish()
+        formatter.debug_map().entries(self.all().iter().map(|(name, named)| (name, &named.slot))).finish()
     }
 }

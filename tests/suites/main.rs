@@ -48,6 +48,7 @@ mod promote;
 mod reader;
 mod readme;
 mod redact;
+mod rules;
 mod runbooks;
 mod secured;
 mod secured_host;

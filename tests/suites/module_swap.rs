@@ -194,7 +194,7 @@ impl Files {
             Bad::Empty => Vec::new(),
             Bad::Garbage => b"not a module".to_vec(),
             Bad::Cut => good.get(..good.len() / 2).context("short")?.to_vec(),
-            Bad::OtherContract => renamed(good, b"@1.0.0", b"@7.1.0"),
+            Bad::OtherContract => renamed(good, b"@1.1.0", b"@7.1.0"),
             Bad::NoExport => renamed(good, b"produce-path@", b"produce-pith@"),
             Bad::SpinsAtStart => wat::parse_str(SPINS_AT_START)?,
             Bad::TrapsAtOnce => verbatim_artifact::hostile()?.to_vec(),
@@ -223,8 +223,8 @@ const BAD: [(Bad, &str); 7] = [
     (Bad::Empty, "an empty file"),
     (Bad::Cut, "not valid"),
     (Bad::OtherContract, "was built for verbatim:produce/"),
-    (Bad::NoExport, "lacks an export that verbatim:produce@1.0.0 requires"),
-    (Bad::SpinsAtStart, "exceeded its deadline"),
+    (Bad::NoExport, "lacks an export that verbatim:produce@1.1.0 requires"),
+    (Bad::SpinsAtStart, "raise --module-record-time"),
     (Bad::TrapsAtOnce, "does not pass the suite contract"),
 ];
 

@@ -128,7 +128,7 @@ fn all_problems_of_a_file_are_listed_before_it_is_compiled() -> anyhow::Result<(
     let files = Files::new()?;
     let problems = [
         "it has imports that this host does not provide: wasi:clocks/wall-clock@0.2.0, wasi:io/poll@0.2.0",
-        "it does not export function produce of verbatim:produce/produce-path@1.0.0",
+        "it does not export function produce of verbatim:produce/produce-path@1.1.0",
         "its initial memory is 128 MiB, expected at most 64 MiB",
     ];
     let component = r#"(component

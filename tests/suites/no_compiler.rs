@@ -1,5 +1,5 @@
-//! Everything can be built without a compiler for wasm32. Functions that need a module then fail with the command
-//! that installs the compiler.
+//! A build without a compiler for wasm32 fails, unless it is asked to leave out the modules. Functions that need a module then
+//! fail with the command that installs the compiler.
 
 use anyhow::{Context, ensure};
 use std::fs;
@@ -22,7 +22,7 @@ fn main() {
 "#;
 
 #[test]
-fn the_build_succeeds_and_the_error_contains_the_command_to_run() -> anyhow::Result<()> {
+fn modules_are_left_out_only_on_request() -> anyhow::Result<()> {
     let folder = tempfile::Builder::new().prefix("verbatim-no-compiler-").tempdir()?;
     let out = folder.path().join("target/debug/build/x/out");
     fs::create_dir_all(&out)?;
@@ -35,8 +35,11 @@ fn the_build_succeeds_and_the_error_contains_the_command_to_run() -> anyhow::Res
     script.env("OUT_DIR", &out).env("RUSTC", &compiler).env("VERBATIM_WASM_COMPILER", "rustup");
     script.env("CARGO_MANIFEST_DIR", folder.path().join("guest/artifact"));
     script.env("HOST", "none").env("TARGET", "none");
-    let printed = run::run(&mut script, b"")?.success()?;
-    let reason = "no Rust compiler for wasm32-unknown-unknown was found; run `make setup`, then build again";
+    let reason = "no Rust compiler for wasm32-unknown-unknown was found; run `rustup target add wasm32-unknown-unknown`, \
+                  or `make setup` in a clone, then build again";
+    let failed = run::run(script.env_remove("VERBATIM_WITHOUT_MODULES"), b"")?;
+    ensure!(!failed.status.success() && failed.stderr.contains(reason), "{failed}");
+    let printed = run::run(script.env("VERBATIM_WITHOUT_MODULES", "1"), b"")?.success()?;
     let warning = format!("cargo::warning=the modules are not built: {reason}");
     ensure!(printed.lines().any(|line| line == warning), "no {warning:?} in {printed}");
 

@@ -58,6 +58,8 @@ pub struct Answer {
     pub error_code: i16,
     /// The error message; empty if there is none.
     pub error_message: String,
+    /// The indexes of the invalid records, each with its message (KIP-467).
+    pub record_errors: Vec<(i32, String)>,
     /// The offset of the first batch.
     pub base_offset: i64,
     /// The tag of the answer; only present if the request had one.
@@ -171,6 +173,16 @@ impl Client {
             Ok(Answer {
                 error_code: answered.error_code,
                 error_message,
+                record_errors: answered
+                    .record_errors
+                    .iter()
+                    .map(|one| {
+                        (
+                            one.batch_index,
+                            one.batch_index_error_message.as_deref().unwrap_or_default().to_owned(),
+                        )
+                    })
+                    .collect(),
                 base_offset: answered.base_offset,
                 tag: answer_tag(answered)?,
             })

@@ -1,8 +1,8 @@
 //! Builds the modules for wasm32 and provides their component bytes to the host.
 //!
 //! Only the command, tests and dev-dependencies use this crate, so the engine builds without a wasm compiler.
-//! If no such compiler is found, this crate still builds, and each function returns an error that says what
-//! to run.
+//! If no such compiler is found, the build fails and says what to run. If the environment variable
+//! `VERBATIM_WITHOUT_MODULES` is set, it succeeds, and each function returns that error.
 //!
 //! The environment variable `VERBATIM_WASM_COMPILER` (`rustup` or `distribution`) restricts the search to one
 //! kind of compiler.
@@ -42,6 +42,16 @@ pub fn hostile() -> Result<&'static [u8], MissingModule> {
 #[cfg(feature = "hostile")]
 pub fn flawed() -> Result<&'static [u8], MissingModule> {
     FLAWED.map_err(|reason| MissingModule { module: "flawed-module", reason })
+}
+
+/// Returns a rule that appends its key `suffix.suffix` to values, drops the value `drop`, and panics on `boom`. For tests of
+/// hosts.
+///
+/// # Errors
+/// Fails if no compiler for wasm32 was found when this crate was built.
+#[cfg(feature = "hostile")]
+pub fn suffix_rule() -> Result<&'static [u8], MissingModule> {
+    SUFFIX.map_err(|reason| MissingModule { module: "suffix", reason })
 }
 
 /// The error for a module that was not built, with the command that fixes it.

@@ -5,6 +5,7 @@ pub mod bindings;
 mod convert;
 mod imports;
 mod panics;
+pub mod rule;
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,4 +1,5 @@
-//! The library for writing modules in Rust. One macro call exports a policy as a component:
+//! The library for writing modules in Rust. To judge the content of records, write a [rule](mod@rule). An admission module judges
+//! whole requests. One macro call exports its policy as a component:
 //!
 //! ```
 //! use verbatim_kit::{
@@ -6,7 +7,7 @@
 //!     description, numbered, refuse,
 //! };
 //!
-//! /// Kafka's rules, preceded by a rule of our own: a batch holds one record.
+//! /// Kafka's checks, followed by one of our own: a batch holds one record.
 //! struct OneRecord;
 //!
 //! impl ProducePath for OneRecord {
@@ -19,6 +20,7 @@
 //!         batches: &[Batch],
 //!         log: &mut dyn Callbacks,
 //!     ) -> Result<(), Refusal> {
+//!         ExactMirroring.produce(policy, position, request, entries, batches, log)?;
 //!         for (index, batch) in numbered(batches) {
 //!             let count = batch.header.record_count;
 //!             if count > 1 {
@@ -26,7 +28,7 @@
 //!                 return Err(refusal.of_batch(index).expecting(1));
 //!             }
 //!         }
-//!         ExactMirroring.produce(policy, position, request, entries, batches, log)
+//!         Ok(())
 //!     }
 //!
 //!     fn describe(&self) -> Description {
@@ -50,7 +52,7 @@
 //!
 //! [`ProducePath`] is the only trait that a module must implement. [`Membership`] is for modules that also
 //! decide which replicas may join the in-sync set, and [`Configuration`] for modules that refuse invalid keys
-//! when they are set. A rule that reads records requests them piece by piece ([`scan`], [`for_each_record`]).
+//! when they are set. A policy that reads records requests them piece by piece ([`scan`], [`for_each_record`]).
 //! A host provides records only once; [`Again`] lets later rules read them too.
 //!
 //! `docs/modules/kit.md` describes how to write, test and deploy a module.
@@ -66,6 +68,7 @@ mod config;
 mod export;
 mod records;
 mod refuse;
+pub mod rule;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod testing;
 

@@ -29,11 +29,17 @@ pub fn scan(
 /// Calls `on_record` with each record of batch `index` and its data. Needs the memory of the largest record
 /// and one piece. A refusal by `on_record` ends the walk.
 ///
+/// This includes transaction markers and the records of damaged batches. Call it after the standard checks, and skip
+/// control batches; or write a [rule](mod@crate::rule), for which the host does both.
+///
 /// ```
 /// use verbatim_kit::testing::Call;
 /// use verbatim_kit::{Batch, Callbacks, Reason, Refusal, for_each_record, refuse};
 ///
 /// fn no_empty_values(index: u32, batch: &Batch, log: &mut dyn Callbacks) -> Result<(), Refusal> {
+///     if batch.header.attributes.is_control() {
+///         return Ok(());
+///     }
 ///     for_each_record(index, batch, log, |record| match record.value {
 ///         Some([]) => Err(refuse(Reason::Other(87), "a value is null or has bytes", "offsetDelta", record.offset_delta)),
 ///         _ => Ok(()),

@@ -18,23 +18,23 @@ const EXPORTS: &str = "
     package verbatim:kit;
 
     world membership {
-        export verbatim:produce/membership@1.0.0;
+        export verbatim:produce/membership@1.1.0;
     }
 
     world configuration {
-        export verbatim:produce/configuration@1.0.0;
+        export verbatim:produce/configuration@1.1.0;
     }
 ";
 
 /// The types that all files share are those of the world `module`.
 const TYPES: (&str, &str) =
-    ("verbatim:produce/types@1.0.0", "crate::component::bindings::verbatim::produce::types");
+    ("verbatim:produce/types@1.1.0", "crate::component::bindings::verbatim::produce::types");
 
 #[test]
 fn are_those_of_the_contract() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/component/generated");
     let update = std::env::var_os("VERBATIM_UPDATE_BINDINGS").is_some();
-    for world in ["module", "membership", "configuration"] {
+    for world in ["module", "membership", "configuration", "rule"] {
         let path = folder.join(world).with_extension("rs");
         let generated = generate(world);
         if update {
@@ -54,7 +54,7 @@ fn generate(world: &str) -> String {
     let contract = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../wit");
     let (mut package, _) = resolve.push_path(contract).unwrap();
     let mut with = Vec::new();
-    if world != "module" {
+    if !["module", "rule"].contains(&world) {
         let exports = UnresolvedPackageGroup::parse("exports.wit", EXPORTS).unwrap();
         package = resolve.push_group(exports).unwrap();
     }

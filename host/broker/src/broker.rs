@@ -18,7 +18,7 @@ use verbatim_wire::server::{ConfigError, Server};
 
 use crate::api::Apis;
 use crate::catalogue::{Catalogue, CatalogueError, Membership, State, Topic};
-use crate::cluster::{self, Departure, Follower, LeaveError, MembershipError};
+use crate::cluster::{self, Cluster, Departure, Follower, LeaveError, Loader, MembershipError};
 use crate::config::{Config, FlushPolicy};
 use crate::connections::Connections;
 use crate::counters::Counters;
@@ -144,7 +144,7 @@ impl Broker {
         let (groups, keeper) = Groups::start(&config, folder.path(), Arc::clone(&io), |topic| {
             known.topics.values().any(|known| known.id == topic)
         })?;
-        let (counters, appenders, mut threads) = start_threads(&config, &judges, &io)?;
+        let (counters, appenders, mut threads) = start_threads(&config, (&judges, cluster.as_deref()), &io)?;
         threads.push(keeper);
         let (config, catalogue, groups) = (Arc::new(config), catalogue, Arc::new(groups));
         let images = cluster.as_ref().map(|cluster| cluster.member.images());
@@ -181,7 +181,7 @@ impl Broker {
         host.counters.set_opened();
         // Resume groups last, so that no session times out while partitions are opened.
         host.groups.resume();
-        let upkeep = start_upkeep(&host);
+        let upkeep = start_upkeep(&host).await;
         let (stop, stopped) = oneshot::channel();
         let service = Arc::new(Apis(Arc::clone(&host)));
         let serving = tokio::spawn(server.run(service, async {
@@ -324,10 +324,12 @@ fn record_clean_end(catalogue: &Catalogue, clean_epoch: Option<i64>, records: Op
 }
 
 /// Starts the periodic tasks, and those that follow the cluster.
-fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
+async fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
     let mut upkeep = JoinSet::new();
     if let Some(cluster) = &host.cluster {
         upkeep.spawn(Arc::clone(cluster).follow_records());
+        // The host is still fenced, so that it leads no copy before it has the deployed modules.
+        upkeep.spawn(Loader::start(Arc::clone(cluster), Arc::clone(&host.topics.judges)).await.run());
         upkeep.spawn(Arc::clone(cluster).reserve_producer_ids(Arc::clone(&host.partitions)));
         let reconciler = Reconciler::new(cluster, &host.catalogue, &host.partitions, &host.topics);
         upkeep.spawn(Arc::new(reconciler).run());
@@ -389,13 +391,20 @@ fn remedy(source: &std::io::Error) -> &'static str {
 
 type Threads = (Arc<Counters>, Vec<Appender>, Vec<JoinHandle<()>>);
 
-fn start_threads(config: &Config, judges: &Arc<dyn Judges>, io: &Arc<dyn Io>) -> Result<Threads, StartError> {
+fn start_threads(
+    config: &Config,
+    (judges, cluster): (&Arc<dyn Judges>, Option<&Cluster>),
+    io: &Arc<dyn Io>,
+) -> Result<Threads, StartError> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let count = config.append_threads.unwrap_or(cores);
     let counters = Arc::new(Counters::new(count));
     let setup = Setup {
         counters: Arc::clone(&counters),
         judges: Arc::clone(judges),
+        check_deployed: cluster
+            .map(Cluster::deployed)
+            .map(|deployed| Arc::new(move |name: &str, by| deployed.check(name, by)) as _),
         io: Arc::clone(io),
         data: config.data.clone(),
         node: config.node_id,

@@ -123,7 +123,8 @@ fn check(
 /// Returns the reason why the topic's module would not judge it, with the remedy.
 fn objection(topic: &Topic, judges: &dyn Judges) -> Option<String> {
     let module = &topic.settings.module;
-    let remedy = format!("start the host with the topic's module, as in --module {module}=FILE");
+    let missing = topic.settings.modules().find(|name| !judges.knows(name)).unwrap_or(module);
+    let remedy = format!("start the host with the topic's module, as in --module {missing}=FILE");
     if let Err(error) = topics::check_module(judges, &topic.settings) {
         return Some(format!("{}; {remedy}", error.text));
     }
@@ -134,9 +135,12 @@ fn objection(topic: &Topic, judges: &dyn Judges) -> Option<String> {
             "the module {module} does not support its key {key}; delete the key, or {remedy}"
         ));
     }
-    let keys = module_keys::read(&topic.values, &names, described);
-    let refusal = (!keys.is_empty()).then(|| judges.check_keys(module, &keys))?.err()?;
-    Some(format!("the module {module} refuses its keys: {refusal}; correct them, or {remedy}"))
+    topic.settings.modules().find_map(|module| {
+        let keys = module_keys::read(&topic.values, &names, names.get(module)?);
+        let refusal =
+            (!keys.is_empty() || judges.is_rule(module)).then(|| judges.check_keys(module, &keys))?.err()?;
+        Some(format!("the module {module} refuses its keys: {refusal}; correct them, or {remedy}"))
+    })
 }
 
 /// Opens a partition and reads all its batches. Returns their size in bytes.

@@ -7,13 +7,16 @@
 
 mod choosing;
 mod copies;
+mod deployment;
 mod locks;
 mod mirrors;
+mod modules;
 pub(crate) mod promotion;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tokio::runtime::Handle;
 use uuid::Uuid;
 use verbatim_wire::error::ErrorCode;
 
@@ -22,6 +25,7 @@ pub(crate) use self::locks::Locked;
 use self::locks::Locks;
 pub use self::mirrors::MirrorClient;
 use self::mirrors::Mirrors;
+pub(crate) use self::modules::check_module;
 use self::promotion::Progress;
 use crate::catalogue::properties::{self, PROPERTIES};
 use crate::catalogue::settings::{self, Settings, Values};
@@ -69,6 +73,8 @@ pub(crate) struct Topics {
     pub(crate) mirrors: Mirrors,
     pub(crate) locks: Locks,
     pub(crate) progress: Progress,
+    /// The runtime of the host, for changes that other threads request.
+    runtime: Handle,
 }
 
 impl Topics {
@@ -81,7 +87,18 @@ impl Topics {
         cluster: Option<Arc<Cluster>>,
     ) -> Self {
         let (mirrors, locks, progress) = Default::default();
-        Self { config, catalogue, partitions, groups, judges, cluster, mirrors, locks, progress }
+        Self {
+            config,
+            catalogue,
+            partitions,
+            groups,
+            judges,
+            cluster,
+            mirrors,
+            locks,
+            progress,
+            runtime: Handle::current(),
+        }
     }
 
     /// Waits for the permission to change a topic. A standalone host changes one topic at a time, because it never waits for others.
@@ -195,10 +212,7 @@ impl Topics {
         snapshot.check_room((&topic.values, &values))?;
         let settings = Settings::read(&values)?;
         settings.check_segment_bytes((&topic.values, &values), self.config.limits.segment_bytes_min)?;
-        // Checked only if it changes, so that a module that is no longer loaded does not block other changes.
-        if (&settings.module, settings.exact) != (&topic.settings.module, topic.settings.exact) {
-            check_module(&*self.judges, &settings)?;
-        }
+        self.check_selected(&topic.settings, &settings)?;
         check_change(topic, &settings, &values, change.by_mirror)?;
         self.validate_keys((&topic.values, &values)).await?;
         let mut altered =
@@ -404,43 +418,6 @@ impl Topics {
         };
         Err(ApiError::policy(format!("a copy in a Kafka cluster {problem}")))
     }
-
-    /// Asks the topic's module to validate its keys after a change.
-    async fn validate_keys(&self, change: (&Values, &Values)) -> Result<(), ApiError> {
-        let keys = module_keys::to_validate(&self.judges.names(), change);
-        if keys.is_empty() {
-            return Ok(());
-        }
-        let (judges, module) =
-            (Arc::clone(&self.judges), settings::text(change.1, properties::MODULE).to_owned());
-        // Run on a blocking thread, because a module may take long.
-        let asked = tokio::task::spawn_blocking(move || {
-            let taken = judges.check_keys(&module, &keys);
-            taken.map_err(|error| {
-                ApiError::config(format!("the module `{module}` refuses the topic's keys: {error}"))
-            })
-        });
-        asked
-            .await
-            .map_err(|error| ApiError::storage(format!("a module cannot validate its keys: {error}")))?
-    }
-}
-
-/// Checks that the module of a topic is loaded and judges such topics.
-pub(crate) fn check_module(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiError> {
-    let (name, property) = (&settings.module, properties::MODULE);
-    let text = if !judges.knows(name) {
-        format!("topic property {property} must name a module that is loaded on this host, value=`{name}`")
-    } else if !judges.judges(name, settings.exact) {
-        let (mode, exact) = (if settings.exact { "exact" } else { "normal" }, properties::EXACT);
-        format!(
-            "topic property {property} must name a module that supports {mode} topics, value=`{name}`, {exact}=`{}`",
-            settings.exact
-        )
-    } else {
-        return Ok(());
-    };
-    Err(ApiError::config(text))
 }
 
 fn check_change(

@@ -12,13 +12,15 @@ mod limits;
 mod load_error;
 mod machine_code;
 mod module;
+mod rule;
 mod sandbox;
 mod state;
+mod store;
 mod ticker;
 
 pub use compiler::Compiler;
 pub use engine::{Engine, EngineSettings};
 pub use instance::Instance;
-pub use limits::Limits;
+pub use limits::{Budgets, Limits};
 pub use load_error::LoadError;
 pub use module::{CONTRACT_VERSION, Inspection, MAX_MODULE_LEN, Module, is_spoken};

@@ -36,13 +36,17 @@ pub enum Failure {
         text: String,
     },
     /// The module exceeded its time limit.
-    #[error("the module exceeded its deadline of {budget_us} us of processor time")]
+    #[error(
+        "the module exceeded its deadline of {budget_us} us of processor time: make it faster, or raise --module-record-time"
+    )]
     Deadline {
         /// The time limit in microseconds.
         budget_us: u64,
     },
     /// The module requested more memory than allowed and gave up.
-    #[error("the module wanted more memory than its limit, bytes=`{wanted}`, limit {limit}")]
+    #[error(
+        "the module wanted more memory than its limit, bytes=`{wanted}`, limit {limit}: raise --module-memory"
+    )]
     Memory {
         /// The requested size in bytes.
         wanted: usize,

@@ -15,7 +15,7 @@ use crate::rewrite::{NotRewritten, Rewritten};
 use crate::stage::{Settlement, Stage};
 
 /// Kafka's error code for a request that a topic's policy forbids.
-const POLICY_VIOLATION: u16 = 44;
+pub(crate) const POLICY_VIOLATION: u16 = 44;
 
 impl Stage {
     /// Removes the hidden bytes from batches that the module has read completely and appended unchanged.
@@ -60,7 +60,7 @@ pub(crate) fn contains_only(batch: &Incoming, records: &[u8]) -> bool {
     })
 }
 
-fn may_not_compress(index: u32) -> Refusal {
+pub(crate) fn may_not_compress(index: u32) -> Refusal {
     let text = format!(
         "batch {index}: the compressed data contains bytes outside the records, which the module cannot \
          judge; only a topic created with produce.at.offset.rewrite=allow can store the records without \

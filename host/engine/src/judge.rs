@@ -4,7 +4,8 @@ use std::any::Any;
 
 use verbatim_contract::{Description, Position, Replica};
 
-use crate::{Call, Denied, Failure, Misconfigured, Partition, Plan, Stamp};
+use crate::review::review;
+use crate::{Call, Denied, Failure, Misconfigured, Partition, Plan, RefusedRecord, Stamp};
 
 /// Judges Produce requests. Each append thread has its own judge and calls it synchronously.
 pub trait Judge<P: Partition> {
@@ -14,6 +15,19 @@ pub trait Judge<P: Partition> {
     /// Judges one partition's part of a request. Takes the partition by value and returns it with the
     /// verdict, even after a trap.
     fn judge(&mut self, call: Call, partition: P) -> Judged<P>;
+
+    /// Lets a rule judge the data records that an accepted request would append. Pass the result of [`Self::judge`] of an
+    /// admission module, or that of the previous rule. Returns a denied request unchanged. If this judge is not a
+    /// rule, the request fails.
+    fn review(&mut self, judged: Judged<P>) -> Judged<P> {
+        review(judged, |call, partition| of_other_kind(false, self.describe(), call, partition))
+    }
+
+    /// Returns the records that a rule refused when it last denied a request. They belong to the batch that the refusal
+    /// names.
+    fn refused_records(&self) -> Vec<RefusedRecord> {
+        Vec::new()
+    }
 
     /// Decides whether `replica`, whose log ends at `replica_end`, may join the in-sync set of a partition at
     /// `position` (R41b).
@@ -38,6 +52,11 @@ pub trait Judge<P: Partition> {
     fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
         let _ = keys;
         Ok(())
+    }
+
+    /// Returns the largest size that the module's memory has had, in bytes, or 0 if this is unknown.
+    fn memory_bytes(&self) -> usize {
+        0
     }
 
     /// Returns the stamp of the module that judged last, if modules can be swapped.
@@ -65,6 +84,18 @@ impl Judged<Box<dyn Partition>> {
         let partition = *partition.downcast().expect("the partition has kept its type");
         Judged { call: self.call, partition, verdict: self.verdict }
     }
+}
+
+/// Fails a call that a rule got instead of an admission module, or the reverse.
+pub(crate) fn of_other_kind<P>(
+    is_rule: bool,
+    described: &Description,
+    call: Call,
+    partition: P,
+) -> Judged<P> {
+    let (kind, property) = if is_rule { ("a rule", "produce.rules") } else { ("no rule", "produce.module") };
+    let text = format!("it is {kind}, so a topic must select it by {property}, module=`{}`", described.name);
+    Judged { call, partition, verdict: Err(Denied::Failed(Failure::Start { text })) }
 }
 
 /// The reason why a replica does not join the in-sync set.

@@ -48,6 +48,12 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! # Rules
+//!
+//! A rule is a module that only judges single records ([`Module::is_rule`]). Pass the result of the admission module to
+//! [`Judge::review`] of each rule of the topic, and apply the plan that remains. [`Judge::refused_records`] names the
+//! records for the producer. Rules are compiled, swapped and limited like other modules.
+//!
 //! # Swapping
 //!
 //! A [`Slot`] is a named place for a module. [`Slot::follower`] creates a judge for each append thread. This
@@ -112,7 +118,7 @@
 //! A module can neither stop the host nor exhaust its memory. **Time:** a call may use 2 ms of its thread's
 //! processor time, plus 4 ms for each 32 KiB passed to the module and 200 ns for each record in them. This
 //! includes the start of an instance ([`Failure::Deadline`]), but not the time in which the host inflates and
-//! compresses records. Compile untrusted modules in a process with limits: [`Compiler`]. **Memory:**
+//! compresses records. Rules and unoptimized builds get more ([`Budgets`]). Compile untrusted modules in a process with limits: [`Compiler`]. **Memory:**
 //! [`Limits`] restrict memory, tables and the data returned by one call. **Logging:** a module may write
 //! [`MAX_TRACE_LINES`] lines of [`MAX_TRACE_LEN`] bytes at once, and ten lines a second. If a module fails,
 //! only its own store is discarded. The partition is returned unchanged, and the next call gets a new
@@ -134,6 +140,7 @@ mod plan;
 mod poison;
 mod records;
 mod refusal_code;
+mod review;
 mod rewrite;
 mod stage;
 mod swap;
@@ -143,7 +150,7 @@ pub use verbatim_contract as contract;
 
 pub use call::{Call, Incoming, MAX_BATCHES};
 pub use component::{
-    CONTRACT_VERSION, Compiler, Engine, EngineSettings, Inspection, Instance, Limits, LoadError,
+    Budgets, CONTRACT_VERSION, Compiler, Engine, EngineSettings, Inspection, Instance, Limits, LoadError,
     MAX_MODULE_LEN, Module, is_spoken,
 };
 pub use digest::Digest;
@@ -154,13 +161,14 @@ pub use judge::{Judge, Judged, NotJoined, may_join};
 pub use labels::{FAILURE_LABELS, REASON_LABELS, failure_place, reason_label, reason_place};
 pub use memory::{Aborted, Memory, Producers, Stored};
 pub use native::Native;
-pub use partition::Partition;
+pub use partition::{Partition, keys_of};
 pub use plan::{Duplicate, Placed, Plan};
 pub use poison::{
     FIRST_THROTTLE_MS, Key as PoisonKey, MAX_FAILURES, MAX_REMEMBERED, MAX_THROTTLE_MS, Poison,
 };
 pub use records::{Compress, Inflate, Inflated, RecordReader, plain_records};
 pub use refusal_code::{Code, denied_code, failure_code, poisoned_code, refusal_code};
+pub use review::{MAX_REFUSED_RECORDS, RefusedRecord};
 pub use rewrite::MAX_REWRITTEN_LEN;
 pub use stage::{MAX_KEY_LEN, MAX_PIECE_LEN, MAX_TRACE_LEN, MAX_TRACE_LINES};
 pub(crate) use swap::TopicId;

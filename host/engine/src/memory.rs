@@ -17,7 +17,9 @@ use verbatim_contract::{
 pub use producers::{Aborted, Producers};
 pub use stored::Stored;
 
-use crate::{Call, Compress, Denied, Incoming, Inflate, Judge, Partition, Plan, RecordReader, plain_records};
+use crate::{
+    Call, Compress, Denied, Incoming, Inflate, Judge, Partition, Plan, RecordReader, keys_of, plain_records,
+};
 
 /// The state of the partition. All fields are public, so that a test can start from any state.
 #[derive(Clone, Debug)]
@@ -114,6 +116,12 @@ impl Memory {
         }
     }
 
+    /// Returns true if a judge has read records since the last request was completed.
+    #[must_use]
+    pub fn was_read(&self) -> bool {
+        self.reader.has_begun()
+    }
+
     /// Applies a plan.
     pub fn apply(&mut self, plan: &Plan) {
         if let Some(to) = plan.cut() {
@@ -166,6 +174,9 @@ impl Partition for Memory {
     }
     fn config(&mut self, key: &str) -> Option<String> {
         self.config.get(key).cloned()
+    }
+    fn keys(&mut self, module: &str) -> Vec<(String, String)> {
+        keys_of(module, &self.config)
     }
     fn trace(&mut self, line: &str) {
         self.lines.push(line.to_owned());

@@ -74,6 +74,23 @@ pub trait Partition: Any + Send {
     /// Returns the value of one of the module's own keys for this topic.
     fn config(&mut self, key: &str) -> Option<String>;
 
+    /// Returns the topic's keys that begin with this name of a module and a dot, with their values. Rules get their
+    /// configuration from it. By default, there are none.
+    fn keys(&mut self, module: &str) -> Vec<(String, String)> {
+        let _ = module;
+        Vec::new()
+    }
+
     /// Logs a line that the module wrote. Its size and rate are already limited.
     fn trace(&mut self, line: &str);
+}
+
+/// Returns the keys that begin with the name of a module and a dot, for implementations of [`Partition::keys`].
+pub fn keys_of<'a>(
+    module: &str,
+    all: impl IntoIterator<Item = (&'a String, &'a String)>,
+) -> Vec<(String, String)> {
+    let own =
+        all.into_iter().filter(|(key, _)| key.strip_prefix(module).is_some_and(|rest| rest.starts_with('.')));
+    own.map(|(key, value)| (key.clone(), value.clone())).collect()
 }

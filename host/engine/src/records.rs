@@ -62,6 +62,10 @@ impl RecordReader {
         self.batches.get(&index).is_none_or(|(inflated, _)| inflated.has_hidden_bytes)
     }
 
+    pub(crate) fn has_begun(&self) -> bool {
+        !self.batches.is_empty()
+    }
+
     /// Discards the inflated records. Call this after each request.
     pub fn clear(&mut self) {
         self.batches.clear();

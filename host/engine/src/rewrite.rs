@@ -68,7 +68,7 @@ impl Rewritten {
     }
 
     /// Replaces `plain`, the received records, with `records`.
-    fn of(
+    pub(crate) fn of(
         index: u32,
         batch: &Incoming,
         plain: &[u8],
@@ -193,7 +193,7 @@ fn unreadable(index: u32, why: Unreadable) -> NotRewritten {
     Broken::new(invariant, format!("batch {index} cannot be rewritten: {text}")).into()
 }
 
-fn too_large(index: u32, len: Option<usize>) -> NotRewritten {
+pub(crate) fn too_large(index: u32, len: Option<usize>) -> NotRewritten {
     let len = len.map_or_else(|| "more".to_owned(), |len| len.to_string());
     NotRewritten::Refused(Refusal {
         reason: Reason::BatchTooLarge,

@@ -38,6 +38,16 @@ pub(crate) struct HandedOver {
     pub(crate) settings: u64,
 }
 
+impl HandedOver {
+    pub(crate) fn add_records(&mut self, bytes: usize) {
+        self.records = self.records.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX));
+    }
+
+    pub(crate) fn add_settings(&mut self, bytes: usize) {
+        self.settings = self.settings.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX));
+    }
+}
+
 /// The state of a call while it is judged: the call, the partition, and the staged results.
 pub(crate) struct Stage {
     pub(crate) call: Call,
@@ -251,7 +261,7 @@ impl Callbacks for Stage {
             return Err(Unreadable::Corrupt);
         };
         let piece = self.partition.records(index, &batch, max.min(MAX_PIECE_LEN))?;
-        add(&mut self.handed_over.records, piece.len());
+        self.handed_over.add_records(piece.len());
         if piece.is_empty() && max > 0 {
             self.read.insert(index);
         }
@@ -263,7 +273,7 @@ impl Callbacks for Stage {
         if let Some(value) = &value
             && self.settings.insert(key.to_owned())
         {
-            add(&mut self.handed_over.settings, value.len());
+            self.handed_over.add_settings(value.len());
         }
         value
     }
@@ -289,7 +299,7 @@ impl Default for TraceBudget {
 }
 
 impl TraceBudget {
-    fn refilled(self, now_ms: i64) -> Self {
+    pub(crate) fn refilled(self, now_ms: i64) -> Self {
         let elapsed_ms = now_ms.saturating_sub(self.refilled_ms).max(0);
         let gained = elapsed_ms.saturating_mul(TRACE_LINES_PER_SECOND) / 1000;
         if gained == 0 {
@@ -299,15 +309,11 @@ impl TraceBudget {
         Self { lines, refilled_ms: now_ms }
     }
 
-    fn take(&mut self) -> bool {
+    pub(crate) fn take(&mut self) -> bool {
         let left = self.lines.checked_sub(1);
         self.lines = left.unwrap_or(0);
         left.is_some()
     }
-}
-
-fn add(total: &mut u64, bytes: usize) {
-    *total = total.saturating_add(u64::try_from(bytes).unwrap_or(u64::MAX));
 }
 
 fn bounded(mut refusal: Refusal) -> Refusal {

@@ -11,7 +11,7 @@ use crate::format::{BatchSpec, HeaderSpec, RecordSpec};
 use crate::hex;
 
 /// The default timestamp of records: 2023-11-14, shortly before the clock of the requests.
-const TIMESTAMP_MS: i64 = 1_700_000_000_000;
+pub(crate) const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 
 /// The maximum size of a `value-bytes` value and of the result of `repeat`. Kafka's largest requests are
 /// smaller.

@@ -4,6 +4,7 @@
 //! judges alternate within each round, so that disturbances affect both. Their ratio is therefore more
 //! reliable than either time.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use crate::contract::fitting_request;
 use crate::format::{BatchSpec, LogSpec, Mode, PolicySpec, RecordSpec};
 use crate::reason::reason_name;
 use crate::run::supported;
+use crate::sample::{self, Sample};
 use crate::state;
 
 /// The number of records in each batch that [`bench()`] uses.
@@ -22,6 +24,8 @@ pub const BENCH_RECORDS: usize = 100;
 
 /// The size of each record's value in bytes.
 const VALUE_LEN: usize = 100;
+/// The maximum number of batches that are made of samples.
+const SAMPLE_BATCHES_MAX: usize = 10;
 /// The number of calls that are prepared at once.
 const AT_ONCE: usize = 32;
 
@@ -141,6 +145,33 @@ pub fn bench(
     let parts = u32::try_from(cases.len()).unwrap_or(u32::MAX).saturating_mul(2).saturating_mul(rounds);
     let slice = time.checked_div(parts).unwrap_or_default();
     cases.iter().map(|case| measure(case, judge, beside, rounds, slice)).collect()
+}
+
+/// Works like [`bench()`] with one request that consists of these records, which are repeated to fill its batches. It has at
+/// most ten batches. Returns `None` without records.
+pub fn bench_samples(
+    judge: &mut dyn Judge<Memory>,
+    beside: &mut dyn Judge<Memory>,
+    samples: &[Sample],
+    (rounds, time): (u32, Duration),
+) -> Option<Measured> {
+    let mode = *supported(judge).first().filter(|_| !samples.is_empty())?;
+    let most = if mode == Mode::Exact { SAMPLE_BATCHES_MAX } else { 1 };
+    let batches = samples.len().div_ceil(BENCH_RECORDS).min(most);
+    let (mut endless, mut records) = (samples.iter().cycle(), Vec::new());
+    for base_offset in (0..).step_by(BENCH_RECORDS).take(batches) {
+        records.extend(sample::batch(base_offset, endless.by_ref().take(BENCH_RECORDS)).ok()?);
+    }
+    let log = sample::topic(mode, BTreeMap::new()).ok()?;
+    let call = log.call(fitting_request(&log), Vec::new(), &records.into());
+    let case = Case { name: "sample records", mode, batches: u32::try_from(batches).ok()?, log, call };
+    Some(measure(
+        &case,
+        judge,
+        beside,
+        rounds,
+        time.checked_div(rounds.saturating_mul(2)).unwrap_or_default(),
+    ))
 }
 
 fn measure(

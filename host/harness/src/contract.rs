@@ -7,6 +7,7 @@
 
 mod ask;
 mod configuration;
+mod content;
 mod header;
 mod membership;
 mod records;
@@ -66,7 +67,7 @@ fn judged(subject: &Subject, seed: u64) -> Result<Report, Failure> {
 
     let supported = supported(judge.as_ref());
     for mode in [Mode::Exact, Mode::Normal] {
-        let groups = match groups(mode, seed) {
+        let groups = match groups(subject, mode, seed) {
             Ok(groups) => groups,
             Err(error) => return Ok(Report::not_loaded(&error)),
         };
@@ -81,14 +82,31 @@ fn judged(subject: &Subject, seed: u64) -> Result<Report, Failure> {
             let outcome = Outcome { mode: Some(mode), differences, ..about(&group.name) };
             report.tests.push(outcome.timed(begun.elapsed()));
         }
-        if accepted == 0 {
+        if !subject.is_rule() {
+            let begun = Instant::now();
+            let differences =
+                content::misjudged(mode, judge.as_mut()).map_err(|text| Failure::Start { text })?;
+            let outcome = Outcome {
+                mode: Some(mode),
+                differences,
+                ..about("markers and damaged batches are not content")
+            };
+            report.tests.push(outcome.timed(begun.elapsed()));
+        }
+        if accepted == 0 && !subject.is_rule() {
             report.notes.push(format!("the module accepted none of the requests to {mode} topics"));
         }
     }
-    let begun = Instant::now();
-    let differences = membership::run(subject, judge.as_mut())?;
-    let outcome = Outcome { differences, ..about("membership in the in-sync set") };
-    report.tests.push(outcome.timed(begun.elapsed()));
+    if !subject.is_rule() {
+        let begun = Instant::now();
+        let differences = membership::run(subject, judge.as_mut())?;
+        let outcome = Outcome { differences, ..about("membership in the in-sync set") };
+        report.tests.push(outcome.timed(begun.elapsed()));
+    } else if let Err(error) = subject.check_keys() {
+        report
+            .notes
+            .push(format!("the suite {NAME} showed no record to the rule, which needs other keys: {error}"));
+    }
     if let Some(check) = subject.check() {
         let begun = Instant::now();
         let differences = configuration::run(check, &judge.describe().name);
@@ -120,16 +138,22 @@ fn described(description: &Description, again: &Description) -> Vec<Difference> 
     found
 }
 
-/// Returns all requests for topics of a mode.
-fn groups(mode: Mode, seed: u64) -> Result<Vec<Group>, String> {
+/// Returns all requests for topics of a mode. Most of them would never reach a rule.
+fn groups(subject: &Subject, mode: Mode, seed: u64) -> Result<Vec<Group>, String> {
     let logs = ask::logs(mode)?;
-    let kinds = [header::KINDS, records::KINDS, tags::KINDS, requests::KINDS].concat();
+    let kinds = match subject.is_rule() {
+        true => vec![records::ODD, content::UNUSUAL],
+        false => [header::KINDS, records::KINDS, tags::KINDS, requests::KINDS].concat(),
+    };
     let mut groups = Vec::new();
     for (name, make) in kinds {
         let asks = logs.iter().map(make).collect::<Result<Vec<_>, _>>()?.concat();
         groups.push(Group { name: name.to_owned(), asks });
     }
-    groups.push(Group { name: format!("random requests, seed {seed}"), asks: random_asks(mode, seed) });
+    groups.extend(
+        (!subject.is_rule())
+            .then(|| Group { name: format!("random requests, seed {seed}"), asks: random_asks(mode, seed) }),
+    );
     Ok(groups)
 }
 

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
+use crate::record_case::RecordCaseSpec;
+
 /// The mode of the topic in a scenario.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, Hash)]
 #[serde(rename_all = "kebab-case")]
@@ -22,7 +24,14 @@ pub(crate) struct File {
     #[serde(default)]
     pub(crate) batch: BTreeMap<String, BatchSpec>,
     /// The scenarios with their positions in the file.
+    #[serde(default)]
     pub(crate) scenario: Vec<Spanned<ScenarioSpec>>,
+    /// Single records with their verdicts.
+    #[serde(default)]
+    pub(crate) record: Vec<Spanned<RecordCaseSpec>>,
+    /// The module's own keys for all scenarios and records.
+    #[serde(default)]
+    pub(crate) config: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -20,11 +20,13 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
+//! [`Sample::fate`] tells what a module does with one record.
 //! [`random`] generates topics and requests for comparing two policies, and [`bench()`] measures the cost of
 //! judging.
 
 mod batch;
 mod bench;
+mod chain;
 mod check;
 mod contract;
 mod format;
@@ -32,20 +34,23 @@ mod hex;
 mod junit;
 pub mod random;
 mod reason;
+mod record_case;
 mod report;
 mod run;
+mod sample;
 mod shipped;
 mod state;
 mod subject;
 mod suite;
 
-pub use bench::{BENCH_RECORDS, Measured, Timing, bench};
+pub use bench::{BENCH_RECORDS, Measured, Timing, bench, bench_samples};
 pub use contract::{DEFAULT_SEED, contract};
 pub use format::Mode;
 pub use junit::junit;
 pub use reason::reason_name;
 pub use report::{Difference, LeftOut, Outcome, Report};
 pub use run::run;
+pub use sample::{Fate, Sample};
 pub use shipped::{Shipped, assert_passes};
 pub use state::{compress, inflate};
 pub use subject::Subject;

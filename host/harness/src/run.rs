@@ -42,8 +42,8 @@ pub(crate) fn supported(judge: &dyn Judge<Memory>) -> Vec<Mode> {
 }
 
 fn run_one(scenario: &Scenario, judge: &mut dyn Judge<Memory>) -> Vec<Difference> {
-    let mut differences = Vec::new();
     let mut log = scenario.log.clone();
+    let mut differences = Vec::from_iter(scenario.record.as_ref().and_then(|record| record.run(&log, judge)));
     for (index, prepared) in scenario.requests.iter().enumerate() {
         let before = log.clone();
         let call = before.call(prepared.request, prepared.entries.clone(), &prepared.records);

@@ -1,10 +1,13 @@
 //! The subject of a test.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use verbatim_engine::contract::{Membership, ProducePath};
 use verbatim_engine::{Engine, Failure, Judge, Limits, LoadError, Memory, Misconfigured, Module, Native};
 use verbatim_policy::ExactMirroring;
+
+use crate::chain::Chain;
 
 type Make = dyn Fn() -> Result<Box<dyn Judge<Memory>>, Failure> + Send + Sync;
 /// A function that checks whether a topic may have these keys.
@@ -14,22 +17,25 @@ pub(crate) type Check = dyn Fn(&[(String, String)]) -> Result<(), Misconfigured>
 pub struct Subject {
     make: Box<Make>,
     check: Option<Box<Check>>,
+    is_rule: bool,
+    keys: BTreeMap<String, String>,
 }
 
 impl Subject {
     /// Creates a subject from a function that creates judges.
     pub fn new(make: impl Fn() -> Result<Box<dyn Judge<Memory>>, Failure> + Send + Sync + 'static) -> Self {
-        Self { make: Box::new(make), check: None }
+        Self { make: Box::new(make), check: None, is_rule: false, keys: BTreeMap::new() }
     }
 
-    /// Creates a subject from a loaded module.
+    /// Creates a subject from a loaded module. A rule is tested behind the rules of exact-mirroring, as a host runs it.
     #[must_use]
     pub fn module(module: &Module) -> Self {
-        let checks = module.inspect().checks_configuration;
+        let (checks, is_rule) = (module.inspect().checks_configuration, module.is_rule());
         let (asked, module) = (module.clone(), module.clone());
         let subject = Self::new(move || Ok(Box::new(module.instance::<Memory>()?)));
         Self {
             check: checks.then(|| Box::new(move |keys: &_| asked.check_configuration(keys)) as _),
+            is_rule,
             ..subject
         }
     }
@@ -56,6 +62,25 @@ impl Subject {
         Self::native(ExactMirroring)
     }
 
+    /// Gives the topics of all tests these keys of the module, unless a scenario sets them.
+    #[must_use]
+    pub fn with_keys(self, keys: impl IntoIterator<Item = (String, String)>) -> Self {
+        Self { keys: keys.into_iter().collect(), ..self }
+    }
+
+    pub(crate) fn is_rule(&self) -> bool {
+        self.is_rule
+    }
+
+    /// Checks the keys of [`Self::with_keys`].
+    ///
+    /// # Errors
+    /// Returns the module's reason for refusing them.
+    pub fn check_keys(&self) -> Result<(), Misconfigured> {
+        let keys: Vec<_> = self.keys.clone().into_iter().collect();
+        self.check().map_or(Ok(()), |check| check(&keys))
+    }
+
     /// Returns the function that checks a topic's keys, if the module has one. Each call uses a separate
     /// instance.
     pub(crate) fn check(&self) -> Option<&Check> {
@@ -67,7 +92,12 @@ impl Subject {
     /// # Errors
     /// Fails if the module no longer starts, although it did before.
     pub fn judge(&self) -> Result<Box<dyn Judge<Memory>>, Failure> {
-        (self.make)()
+        let (admission, rule) = match (self.make)()? {
+            judge if self.is_rule => (Box::new(Native::new(ExactMirroring)) as _, Some(judge)),
+            judge if self.keys.is_empty() => return Ok(judge),
+            judge => (judge, None),
+        };
+        Ok(Box::new(Chain { admission, rule, keys: self.keys.clone(), refused: Vec::new() }))
     }
 }
 

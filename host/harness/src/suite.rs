@@ -6,13 +6,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use toml::Spanned;
 use verbatim_engine::Memory;
 use verbatim_engine::contract::{EpochEntry, Replica, Request};
 
 use crate::batch::{self, Named};
 use crate::format::{ExpectSpec, File, JoinSpec, Mode, ReplicaSpec, RequestSpec, ScenarioSpec};
-use crate::{hex, state};
+use crate::record_case::{RecordCase, RecordCaseSpec};
+use crate::{hex, sample, state};
 
 /// The name of a suite that was loaded from files.
 const OF_FILES: &str = "scenarios";
@@ -73,6 +73,7 @@ pub struct Scenario {
     pub(crate) log: Memory,
     pub(crate) requests: Vec<Prepared>,
     pub(crate) joins: Vec<JoinSpec>,
+    pub(crate) record: Option<RecordCase>,
 }
 
 impl Scenario {
@@ -124,6 +125,7 @@ enum Problem {
     Syntax(Box<toml::de::Error>),
     Scenario { line: usize, name: String, text: String },
     Empty,
+    NoTests,
 }
 
 impl fmt::Display for Problem {
@@ -132,6 +134,7 @@ impl fmt::Display for Problem {
             Self::Read(error) => write!(f, "{error}"),
             Self::Syntax(error) => write!(f, "{error}"),
             Self::Scenario { line, name, text } => write!(f, "line {line}: scenario `{name}`: {text}"),
+            Self::NoTests => f.write_str("the file has neither a [[record]] nor a [[scenario]]"),
             Self::Empty => f.write_str("the folder contains no .toml file"),
         }
     }
@@ -172,18 +175,28 @@ fn load_file(path: &Path) -> Result<Vec<Scenario>, Problem> {
 fn parse(path: &Path, text: &str) -> Result<Vec<Scenario>, Problem> {
     let file: File = toml::from_str(text).map_err(|error| Problem::Syntax(Box::new(error)))?;
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-    let mut names = HashSet::new();
-    let prepare = |spec: Spanned<ScenarioSpec>| {
-        let before = text.get(..spec.span().start).unwrap_or_default();
-        let (line, spec) = (before.matches('\n').count().saturating_add(1), spec.into_inner());
-        let name = spec.name.clone();
-        if !names.insert((name.clone(), spec.mode)) {
-            let text = "an earlier scenario for this mode has the same name".to_owned();
-            return Err(Problem::Scenario { line, name, text });
-        }
-        scenario(&stem, spec, &file.batch).map_err(|text| Problem::Scenario { line, name, text })
-    };
-    file.scenario.into_iter().map(prepare).collect()
+    let scenarios = file.scenario.into_iter().map(|spec| {
+        let (start, spec) = (spec.span().start, spec.into_inner());
+        (start, spec.name.clone(), scenario(&stem, spec, &file.batch))
+    });
+    let records = file.record.iter().flat_map(|spec| {
+        let (start, spec) = (spec.span().start, spec.get_ref());
+        [Mode::Normal, Mode::Exact]
+            .map(|mode| (start, spec.name.clone(), of_record(&stem, spec.clone(), mode)))
+    });
+    let (mut names, mut all) = (HashSet::new(), Vec::new());
+    for (start, name, prepared) in scenarios.chain(records) {
+        let unique = |scenario: Scenario| match names.insert((name.clone(), scenario.mode)) {
+            true => Ok(scenario),
+            false => Err("an earlier scenario for this mode has the same name".to_owned()),
+        };
+        let line = || text.get(..start).unwrap_or_default().matches('\n').count().saturating_add(1);
+        let mut scenario =
+            prepared.and_then(unique).map_err(|text| Problem::Scenario { line: line(), name, text })?;
+        scenario.log.config = file.config.clone().into_iter().chain(scenario.log.config).collect();
+        all.push(scenario);
+    }
+    if all.is_empty() { Err(Problem::NoTests) } else { Ok(all) }
 }
 
 fn scenario(file: &str, spec: ScenarioSpec, named: &Named) -> Result<Scenario, String> {
@@ -201,6 +214,21 @@ fn scenario(file: &str, spec: ScenarioSpec, named: &Named) -> Result<Scenario, S
         log,
         requests: spec.request.into_iter().enumerate().map(prepare).collect::<Result<_, _>>()?,
         joins: spec.join,
+        record: None,
+    })
+}
+
+/// Returns the scenario of a single record on a topic of this mode.
+fn of_record(file: &str, spec: RecordCaseSpec, mode: Mode) -> Result<Scenario, String> {
+    Ok(Scenario {
+        file: file.to_owned(),
+        name: spec.name.clone(),
+        rules: Vec::new(),
+        mode,
+        log: sample::topic(mode, spec.config.clone())?,
+        requests: Vec::new(),
+        joins: Vec::new(),
+        record: Some(RecordCase::new(spec)?),
     })
 }
 

@@ -1,7 +1,7 @@
 //! The control protocol of a running host or direct mirror, over a Unix socket in the data folder or over TCP with a
 //! token. Each connection carries one request.
 //!
-//! A request is one line of JSON, a [`Request`]; for a swap, the module's bytes follow. The response consists of
+//! A request is one line of JSON, a [`Request`]; for a swap or a deployment, the module's bytes follow. The response consists of
 //! lines of JSON, [`Response`]s: any number of progress messages, then a final one. The client must keep the connection
 //! open in both directions until it has received the final one: closing it earlier abandons a swap.
 
@@ -15,8 +15,8 @@ mod socket;
 
 /// The name of the socket in the data folder.
 pub(super) const SOCKET: &str = "control.sock";
-/// The maximum length of a request in bytes, excluding the bytes of a module.
-const REQUEST_LEN_MAX: u64 = 64 << 10;
+/// The maximum length of a request in bytes, excluding the bytes of a module. It can hold all keys of a topic.
+const REQUEST_LEN_MAX: u64 = 512 << 10;
 /// The maximum length of a line of the response in bytes.
 const RESPONSE_LEN_MAX: u64 = 16 << 20;
 
@@ -53,6 +53,30 @@ pub(super) enum Operation {
         /// Swaps even if topics have configuration keys that the module does not accept.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
+    },
+    /// Adds a module or replaces it, and applies it to topics.
+    Deploy {
+        /// The name that topics select the module by, if it is not the one in its description.
+        name: Option<String>,
+        /// The length of the module's file, whose bytes follow the line.
+        length: u64,
+        /// Regular expressions for the topics to apply it to.
+        topics: Vec<String>,
+        /// Keys to set on these topics.
+        config: Vec<(String, String)>,
+        /// As for a swap.
+        shadow: Option<Bound>,
+        /// As for a swap.
+        dry_run: bool,
+        /// As for a swap.
+        force: bool,
+    },
+    /// Takes a module off topics, or removes it.
+    Remove {
+        /// The name that topics select the module by.
+        name: String,
+        /// Regular expressions for the topics.
+        topics: Vec<String>,
     },
     /// Lists the modules in service.
     Status,

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use verbatim::wire::files::read_text;
 
 use super::Usage;
+use super::budgets::Budgets;
 use super::client::ClientProperties;
 use super::logging::LogFormat;
 use super::mirror::MirrorOptions;
@@ -29,6 +30,8 @@ pub(super) struct Settings {
     pub(super) mirror: MirrorOptions,
     #[serde(default)]
     pub(super) verify: verify::VerifyOptions,
+    #[serde(default)]
+    pub(super) budgets: Budgets,
 }
 
 impl Settings {

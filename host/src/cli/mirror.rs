@@ -17,6 +17,7 @@ use verbatim::mirror::mirror::MirrorError;
 use verbatim::mirror::mirror::state::{Event, Snapshot};
 use verbatim::wire::server::Protection;
 
+use super::budgets::Budgets;
 use super::client::Client;
 use super::output::Output;
 use super::signals::Signals;
@@ -58,18 +59,23 @@ const SIGNALS_APART: Duration = Duration::from_secs(1);
 pub(super) struct Mirror {
     #[command(flatten)]
     options: MirrorOptions,
+    #[command(flatten)]
+    budgets: Budgets,
 }
 
 impl Mirror {
     pub(super) fn run(
         self,
-        file: MirrorOptions,
+        (file, budgets): (MirrorOptions, Budgets),
         target: (&Client, Option<&str>),
         output: Output,
     ) -> anyhow::Result<()> {
         let mut settings = self.options.or(file).settings(target)?;
-        let modules = std::mem::take(&mut settings.modules)
-            .load(&mut settings.config.target_config, settings.dry_run)?;
+        let modules = std::mem::take(&mut settings.modules).load(
+            &mut settings.config.target_config,
+            self.budgets.or(budgets),
+            settings.dry_run,
+        )?;
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         let runtime = runtime.context("cannot start the runtime")?;
         let ended = runtime.block_on(async {

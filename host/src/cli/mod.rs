@@ -4,6 +4,7 @@
 //! given by `--config-file`; otherwise their defaults apply. Results are written to stdout, logs to stderr. Exit
 //! codes: 0 for success, 1 for a failure, 2 for invalid arguments or configuration.
 
+mod budgets;
 mod client;
 mod cluster;
 mod control;
@@ -59,7 +60,7 @@ struct Cli {
     /// Format of the results on stdout [default: text]
     #[arg(long, global = true, env = "VERBATIM_OUTPUT", value_enum, help_heading = GENERAL)]
     output: Option<Output>,
-    /// Broker that `topic`, `cluster`, `promote`, `produce` and `replay` connect to, and the default target of other commands
+    /// Broker that `topic`, `cluster`, `promote`, `produce`, `replay` and `module --topic` connect to, and the default target of other commands
     /// [default: bootstrap.servers in --command-config, or 127.0.0.1:9092]
     #[arg(long, alias = "bootstrap-servers", global = true, env = "VERBATIM_BOOTSTRAP_SERVER", value_name = "HOST:PORT,..", help_heading = GENERAL)]
     bootstrap_server: Option<String>,
@@ -110,7 +111,7 @@ enum Command {
     /// Inspect or repair the folder of a partition
     #[command(subcommand)]
     Log(log_dump::Log),
-    /// Create, inspect, test and measure modules, and swap the modules of a running host
+    /// Create, inspect, test and measure modules, and deploy them to a running host
     #[command(subcommand)]
     Module(module::Module),
     /// Print a script that completes commands in a shell
@@ -158,15 +159,17 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         }
         Command::Completions(completions) => completions.run(Cli::command()),
         Command::Man(man) => man.run(Cli::command()),
-        Command::Serve(serve) => serve.run(settings.serve, &client.security, output),
-        Command::Mirror(mirror) => mirror.run(settings.mirror, target, output),
+        Command::Serve(serve) => serve.run((settings.serve, settings.budgets), &client.security, output),
+        Command::Mirror(mirror) => mirror.run((settings.mirror, settings.budgets), target, output),
         Command::Migrate(migrate) => migrate.run(target, output),
         Command::Replay(replay) => block_on(replay.run(&bootstrap("replay")?, output)),
         Command::Topic(topic) => block_on(topic.run(&bootstrap("topic")?, output)),
         Command::Promote(promote) => block_on(promote.run(&bootstrap("promote")?, output)),
         Command::Produce(produce) => block_on(produce.run(&bootstrap("produce")?, output)),
         Command::Log(log) => log.run(output),
-        Command::Module(module) => module.run(&settings.serve, output),
+        Command::Module(module) => {
+            module.run((&settings.serve, settings.budgets), &|| bootstrap("module"), output)
+        }
     };
     done.map(|()| ExitCode::SUCCESS)
 }

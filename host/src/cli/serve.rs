@@ -17,11 +17,11 @@ use verbatim::wire::client::Security;
 use verbatim::wire::server::Protocol;
 
 use super::Usage;
+use super::budgets::Budgets;
 use super::control::operations;
 use super::control::server::{Control, Remote};
 use super::exposure::warn_of_allow_plaintext;
 use super::mirror::EmbeddedMirror;
-use super::module::compiler;
 use super::output::Output;
 use super::signals::Signals;
 use super::values::path::{NamedFiles, named_files};
@@ -51,7 +51,7 @@ const BLOCKING_THREADS_MAX: usize = 16;
 pub(super) struct Serve {
     #[command(flatten)]
     options: ServeOptions,
-    /// Additional module for topics that select it by produce.module, from a file or bundled:redact; can be repeated
+    /// Additional module for topics that select it by produce.module or produce.rules, from a file or bundled:redact; can be repeated
     #[arg(long, env = "VERBATIM_MODULE", value_parser = named_files, value_name = "NAME=FILE")]
     module: Vec<NamedFiles>,
     /// Only check the options, the modules, the data folder with every batch, and the cluster to join
@@ -59,10 +59,17 @@ pub(super) struct Serve {
     /// Nothing is changed, so another host may be running in the folder. The exit code is 0 if no problem was found.
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    budgets: Budgets,
 }
 
 impl Serve {
-    pub(super) fn run(self, file: ServeOptions, security: &Security, output: Output) -> anyhow::Result<()> {
+    pub(super) fn run(
+        self,
+        (file, budgets): (ServeOptions, Budgets),
+        security: &Security,
+        output: Output,
+    ) -> anyhow::Result<()> {
         let mut options = self.options.or(file);
         let mut named: Vec<(String, PathBuf)> = std::mem::take(&mut options.module).into_iter().collect();
         named.extend(self.module.into_iter().flatten());
@@ -85,13 +92,13 @@ impl Serve {
         } else {
             listeners::warn_of_plaintext(&config.listen);
         }
-        let mut modules = if self.dry_run {
-            Modules::without_cache(Some(compiler()), &config.data)?
-        } else {
+        let mut stored = self.budgets.or(budgets).config(Some(&config.data))?;
+        stored.without_cache = self.dry_run;
+        if !self.dry_run {
             // A folder that cannot be used is reported before modules are read from it. The broker locks it again.
             drop(DataFolder::open(&config.data, Arc::new(DiskIo)).context("cannot start the host")?);
-            Modules::compiled_by(Some(compiler()), &config.data)?
-        };
+        }
+        let mut modules = Modules::open(&stored)?;
         for (name, path) in named {
             modules.add_file(&name, &path)?;
         }

@@ -44,7 +44,7 @@ pub(super) enum Topic {
         #[arg(long, value_parser = clap::value_parser!(i16).range(1..), value_name = "N")]
         replication_factor: Option<i16>,
         /// Property of the topic; can be repeated
-        #[arg(long, value_parser = key_value, value_name = "KEY=VALUE")]
+        #[arg(long, value_parser = values::property, value_name = "KEY=VALUE")]
         config: Vec<(String, String)>,
         /// Only check whether the topic can be created
         #[arg(long)]
@@ -277,13 +277,6 @@ impl Described {
 
 pub(super) fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
-}
-
-fn key_value(text: &str) -> Result<(String, String), String> {
-    match values::key_value(text) {
-        Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("expected KEY=VALUE".to_owned()),
-    }
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use tokio::sync::Semaphore;
 use verbatim_broker::TopicKeys;
 use verbatim_broker::properties::DEFAULT_MODULE;
 use verbatim_client::BoxFuture;
-use verbatim_engine::{Call, Denied, Failure, Follower, Judge as _, Judged, Poison, PoisonKey};
+use verbatim_engine::{Call, Denied, Failure, Follower, Judge as _, Judged, Plan, Poison, PoisonKey};
 use verbatim_mirror::direct::{Admission, Refusal, Remote};
 
 use super::{Modules, Topics};
@@ -33,7 +33,7 @@ const INLINE_BYTES_MAX: usize = 128 << 10;
 
 /// The [`Admission`] of a direct mirror that judges with these modules. Cheap to clone.
 ///
-/// A topic's property `produce.module` selects its module, as on a host. A refusal is final. A failure of a module is
+/// A topic's property `produce.module` selects its module, and `produce.rules` its rules, as on a host. A refusal is final. A failure of a module is
 /// final when it occurs for the third time on the same batches, unless it is a missed deadline.
 ///
 /// It also provides the [`Topics`] for [`Modules::swap`].
@@ -65,8 +65,8 @@ impl DirectAdmission {
 impl Admission for DirectAdmission {
     fn check(&self, properties: &BTreeMap<String, String>) -> Result<(), String> {
         let rules = Rules::new(&Arc::new(properties.clone()))?;
-        let judge = self.0.take_judge(&rules.module)?;
-        rules.check_module(&self.0.modules, &judge)
+        let judges = rules.names().map(|name| self.0.take_judge(name)).collect::<Result<Vec<_>, _>>()?;
+        judges.iter().try_for_each(|judge| rules.check_module(&self.0.modules, judge))
     }
 
     fn follow(&self, copy: &str, properties: &Arc<BTreeMap<String, String>>) {
@@ -77,7 +77,8 @@ impl Admission for DirectAdmission {
     fn judge<'a>(&'a self, remote: &'a Remote, batches: Bytes) -> BoxFuture<'a, Result<Bytes, Refusal>> {
         Box::pin(async move {
             let rules = self.0.rules(&remote.partition.topic, &remote.properties).map_err(Refusal::Final)?;
-            if rules.module == DEFAULT_MODULE && !rules.validates && batches.len() <= INLINE_BYTES_MAX {
+            let judges_headers = rules.module == DEFAULT_MODULE && rules.rules.is_empty() && !rules.validates;
+            if judges_headers && batches.len() <= INLINE_BYTES_MAX {
                 return self.0.judge(&rules, remote, batches);
             }
             let permit = Arc::clone(&self.0.threads).acquire_owned().await;
@@ -105,34 +106,61 @@ impl Inner {
     }
 
     fn take_judge(&self, name: &str) -> Result<Follower<RemoteLog>, String> {
-        let Some(named) = self.modules.named.get(name) else {
-            let known = self.modules.named.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+        let Some(named) = self.modules.get(name) else {
+            let known = self.modules.listed();
             return Err(format!(
                 "there is no module with this name, produce.module=`{name}`: start the mirror with --module {name}=FILE, \
                  or select one of {known}"
             ));
         };
-        let mut judge =
-            lock(&self.idle).get_mut(name).and_then(Vec::pop).unwrap_or_else(|| named.slot.follower());
+        // An idle judge may belong to a module of this name that was removed.
+        let idle = lock(&self.idle).get_mut(name).and_then(Vec::pop);
+        let idle = idle.filter(|judge| Arc::ptr_eq(&judge.slot().current(), &named.slot.current()));
+        let mut judge = idle.unwrap_or_else(|| named.slot.follower());
         judge.follow();
         Ok(judge)
     }
 
     fn judge(&self, rules: &Arc<Rules>, remote: &Remote, batches: Bytes) -> Result<Bytes, Refusal> {
         let mut judge = self.take_judge(&rules.module).map_err(Refusal::Final)?;
+        let mut reviewers = rules
+            .rules
+            .iter()
+            .map(|name| self.take_judge(name))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(Refusal::Final)?;
         let judged = Piece::new(batches).judge(rules, remote, |call| {
-            let Judged { call, verdict, .. } = judge.judge(call, RemoteLog::new(rules, &remote.partition));
-            // Only now is it certain which module has judged. Another swap may bring one that knows the keys.
-            rules.check_module(&self.modules, &judge).map_err(Refusal::Temporary)?;
-            let plan = verdict.map_err(|denied| self.refusal(&judge, &call, &denied))?;
-            Ok((call, plan))
+            let judged = judge.judge(call, RemoteLog::new(rules, &remote.partition));
+            let mut accepted = self.accepted(rules, &judge, judged)?;
+            for rule in &mut reviewers {
+                let (call, partition, plan) = accepted;
+                let judged = rule.review(Judged { call, partition, verdict: Ok(plan) });
+                accepted = self.accepted(rules, rule, judged)?;
+            }
+            Ok((accepted.0, accepted.2))
         });
         let mut idle = lock(&self.idle);
-        match idle.get_mut(&rules.module) {
-            Some(judges) => judges.push(judge),
-            None => drop(idle.insert(rules.module.clone(), vec![judge])),
+        for (name, judge) in rules.names().zip([judge].into_iter().chain(reviewers)) {
+            match idle.get_mut(name) {
+                Some(judges) => judges.push(judge),
+                None => drop(idle.insert(name.clone(), vec![judge])),
+            }
         }
         judged
+    }
+
+    /// Returns the parts of a request that this judge has accepted.
+    fn accepted(
+        &self,
+        rules: &Rules,
+        judge: &Follower<RemoteLog>,
+        judged: Judged<RemoteLog>,
+    ) -> Result<(Call, RemoteLog, Plan), Refusal> {
+        let Judged { call, partition, verdict } = judged;
+        // Only now is it certain which module has judged. Another swap may bring one that knows the keys.
+        rules.check_module(&self.modules, judge).map_err(Refusal::Temporary)?;
+        let plan = verdict.map_err(|denied| self.refusal(judge, &call, &denied))?;
+        Ok((call, partition, plan))
     }
 
     fn refusal(&self, judge: &Follower<RemoteLog>, call: &Call, denied: &Denied) -> Refusal {
@@ -165,16 +193,19 @@ impl Inner {
 impl Topics for DirectAdmission {
     fn of_mode(&self, module: &str, exact: bool) -> Vec<String> {
         let topics = lock(&self.0.topics);
-        let choosing = topics.iter().filter(|(_, rules)| exact && rules.module == module);
+        let choosing = topics.iter().filter(|(_, rules)| exact && rules.names().any(|name| name == module));
         choosing.map(|(topic, _)| topic.clone()).collect()
     }
 
     fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
         let topics = lock(&self.0.topics).clone();
-        let choosing = topics.into_iter().filter(|(_, rules)| rules.module == module && rules.has_keys());
+        let is_rule = |rules: &Rules| rules.rules.iter().any(|rule| rule == module);
+        let choosing = topics
+            .into_iter()
+            .filter(|(_, rules)| is_rule(rules) || rules.module == module && rules.has_keys());
         let keys = |(topic, rules): (String, Arc<Rules>)| {
             let (read, unread) = rules.keys(&self.0.modules, described);
-            TopicKeys { topic, read, unread }
+            TopicKeys { topic, read, unread: if is_rule(&rules) { Vec::new() } else { unread } }
         };
         choosing.map(keys).collect()
     }

@@ -36,7 +36,11 @@ impl Events {
     }
 
     /// Returns an observer for the events of a slot. `own` is the module that the host was started with.
-    pub(super) fn observer(&self, own: Digest, outcomes: Arc<Outcomes>) -> Arc<dyn Fn(&Event) + Send + Sync> {
+    pub(super) fn observer(
+        &self,
+        own: Option<Digest>,
+        outcomes: Arc<Outcomes>,
+    ) -> Arc<dyn Fn(&Event) + Send + Sync> {
         let rollbacks = self.rollbacks.clone();
         Arc::new(move |event| match event {
             Event::Evidence { slot, generation, witness } => {
@@ -50,7 +54,7 @@ impl Events {
                 if let Cause::Rollback(why @ TakenBack::Failing { witnesses }) = cause {
                     outcomes.count(Outcome::RolledBackByItself);
                     tracing::error!(module = slot, %why, "rolled back a module automatically");
-                    let stored_as = |digest: Digest| (digest != own).then(|| digest.to_string());
+                    let stored_as = |digest: Digest| (Some(digest) != own).then(|| digest.to_string());
                     let (serves, before) = (stored_as(to.digest()), stored_as(from.digest()));
                     let change = Change::To { serves, before };
                     // If the thread could not be started, this was logged.

@@ -27,6 +27,15 @@ pub trait Requester {
     fn is_disconnected(&self) -> bool;
 }
 
+/// A program that needs no reports and waits for the result.
+impl Requester for () {
+    fn report(&self, _: String) {}
+
+    fn is_disconnected(&self) -> bool {
+        false
+    }
+}
+
 /// The swap in progress under one name, if there is one.
 #[derive(Default)]
 pub(super) struct InProgress(Mutex<State>);

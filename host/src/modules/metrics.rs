@@ -109,14 +109,15 @@ impl Shown {
 impl More for Modules {
     fn write(&self, out: &mut Out<'_>) -> fmt::Result {
         let mut shown = Vec::new();
-        for (name, named) in &self.named {
+        let all = self.all();
+        for (name, named) in &all {
             shown.extend(named.slot.previous().map(|previous| Shown::new(name, &previous, false)));
             shown.push(Shown::new(name, &named.slot.current(), true));
         }
         totals(out, &shown)?;
         by_kind(out, &shown)?;
         out.family(&SWAPS, |series| {
-            self.named.iter().try_for_each(|(name, named)| {
+            all.iter().try_for_each(|(name, named)| {
                 let mut outcomes = Outcome::ALL.iter().zip(&named.outcomes.0);
                 outcomes.try_for_each(|(outcome, count)| {
                     series.number(&[name, outcome.name()], count.load(Relaxed))

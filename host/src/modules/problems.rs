@@ -1,7 +1,7 @@
 //! Finds the problems of a module's file that can be detected without compiling it.
 
 use serde::Serialize;
-use verbatim_engine::{CONTRACT_VERSION, MAX_MODULE_LEN};
+use verbatim_engine::{CONTRACT_VERSION, Limits, MAX_MODULE_LEN};
 use wasmparser::{Parser, Payload, Validator, WasmFeatures};
 
 mod contract;
@@ -42,6 +42,12 @@ impl std::fmt::Display for Problem {
 /// still fail to start.
 #[must_use]
 pub fn problems(file: &[u8]) -> Vec<Problem> {
+    problems_within(file, Limits::default())
+}
+
+/// Works like [`problems`] for a host with these limits.
+#[must_use]
+pub fn problems_within(file: &[u8], limits: Limits) -> Vec<Problem> {
     if file.len() > MAX_MODULE_LEN {
         let problem = format!("the file has {} bytes, expected at most {MAX_MODULE_LEN}", file.len());
         return vec![Problem::new(problem, "build it with optimization and without debug information")];
@@ -57,7 +63,7 @@ pub fn problems(file: &[u8]) -> Vec<Problem> {
         return vec![Problem::new(problem, REBUILD)];
     }
     let mut found = contract::problems(file);
-    found.extend(limits::problems(file));
+    found.extend(limits::problems(file, limits));
     found
 }
 
@@ -95,7 +101,8 @@ fn of_core_module(file: &[u8]) -> Vec<Problem> {
             }
         }
     }
-    foreign.retain(|module| !module.starts_with(PACKAGE));
+    // Wrapping answers the imports of WASI.
+    foreign.retain(|module| !module.starts_with(PACKAGE) && module != "wasi_snapshot_preview1");
     problems.extend(foreign_imports(foreign));
     if !has_types {
         let problem =
@@ -110,7 +117,7 @@ fn of_core_module(file: &[u8]) -> Vec<Problem> {
 fn foreign_imports(mut names: Vec<String>) -> Option<Problem> {
     names.sort();
     names.dedup();
-    let remedy = "build it for wasm32-unknown-unknown, not for WASI: modules have no access to files, network or clock";
+    let remedy = "build it from a template of `verbatim module new`, which answers the imports of WASI itself: modules have no access to files, network or clock";
     let problem = || format!("it has imports that this host does not provide: {}", names.join(", "));
     (!names.is_empty()).then(|| Problem::new(problem(), remedy))
 }
@@ -143,9 +150,8 @@ mod tests {
         ] {
             assert_parts(&problems(file).iter().map(ToString::to_string).collect::<Vec<_>>(), &[part]);
         }
-        let core = r#"(module (import "wasi_snapshot_preview1" "fd_write" (func)))"#;
-        let parts =
-            ["found a core module", "does not provide: wasi_snapshot_preview1", "does not contain the types"];
+        let core = r#"(module (import "env" "write" (func)))"#;
+        let parts = ["found a core module", "does not provide: env", "does not contain the types"];
         assert_parts(&found(core), &parts);
     }
 
@@ -155,15 +161,15 @@ mod tests {
             "imports function grow of verbatim:produce/log@1.0.0",
             "function compare of verbatim:produce/log@1.0.0 differs from the contract",
             "does not provide: wasi:io/poll@0.2.0",
-            "does not export function produce of verbatim:produce/produce-path@1.0.0",
-            "function describe of verbatim:produce/produce-path@1.0.0 differs from the contract",
+            "does not export function produce of verbatim:produce/produce-path@1.1.0",
+            "function describe of verbatim:produce/produce-path@1.1.0 differs from the contract",
             "initial memory is 128 MiB, expected at most 64 MiB",
-            "initial size of a table is 20000 elements, expected at most 10000",
+            "initial size of a table is 200000 elements, expected at most 100000",
         ];
         let all = r#"(component
             (import "verbatim:produce/log@1.0.0" (instance (export "grow" (func)) (export "compare" (func))))
             (import "wasi:io/poll@0.2.0" (instance))
-            (core module $m (memory 2048) (table 20000 funcref) (func (export "f")))
+            (core module $m (memory 2048) (table 200000 funcref) (func (export "f")))
             (core instance $i (instantiate $m))
             (func $f (canon lift (core func $i "f")))
             (instance $p (export "describe" (func $f)))
@@ -173,9 +179,9 @@ mod tests {
             (import "verbatim:produce/log@2.0.0" (instance))
             (import "verbatim:produce/clock@1.3.0" (instance)))"#;
         let parts = [
-            "is built for verbatim:produce@2.0.0, expected 1.0.0",
+            "is built for verbatim:produce@2.0.0, expected 1.1.0",
             "imports verbatim:produce/clock@1.3.0, which",
-            "does not export verbatim:produce/produce-path@1.0.0",
+            "does not export verbatim:produce/produce-path@1.1.0",
         ];
         assert_parts(&found(other), &parts);
     }

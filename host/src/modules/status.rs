@@ -1,5 +1,6 @@
 //! The status of the modules in service.
 
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use serde::Serialize;
@@ -90,13 +91,13 @@ impl Modules {
     /// Returns the status of all names.
     #[must_use]
     pub fn status(&self) -> Vec<Status> {
-        let of = |(name, named): (&String, &Named)| Status {
-            name: name.clone(),
+        let of = |(name, named): (&str, Arc<Named>)| Status {
+            name: name.to_owned(),
             serves: Served::new(&named.slot.current()),
             previous: named.slot.previous().map(|previous| Served::new(&previous)),
             candidate: named.in_progress.candidate(),
         };
-        self.named.iter().map(of).collect()
+        self.all().into_iter().map(of).collect()
     }
 }
 

@@ -84,6 +84,14 @@ pub struct Entry {
     pub evidence: Vec<String>,
 }
 
+/// The hosts to which a module was deployed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Scope {
+    Host,
+    Cluster,
+}
+
 /// The stored state of one name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Named {
@@ -92,6 +100,9 @@ struct Named {
     /// The digest of the previous module; `None` for the module that the host was started with, or if there is no
     /// previous one.
     previous: Option<String>,
+    /// Set if the name was deployed, so that the host has it without being started with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    deployed: Option<Scope>,
     /// The entries, oldest first.
     history: Vec<Entry>,
 }
@@ -165,7 +176,33 @@ pub enum StoreError {
     },
 }
 
+impl StoreError {
+    /// Returns the error of the topic that stores the modules of a cluster.
+    pub(super) fn of_cluster(text: String) -> Self {
+        LogError::Io {
+            what: "change the module on all hosts",
+            file: "__verbatim".into(),
+            source: std::io::Error::other(text),
+        }
+        .into()
+    }
+}
+
 impl Store {
+    /// Returns the names that were deployed.
+    pub(super) fn deployed(&self) -> Vec<(String, Scope)> {
+        self.lock().iter().filter_map(|(name, named)| Some((name.clone(), named.deployed?))).collect()
+    }
+
+    pub(super) fn set_scope(&self, name: &str, scope: Option<Scope>) -> Result<(), StoreError> {
+        self.update(&mut self.lock(), scope, |all| all.entry(name.to_owned()).or_default().deployed = scope)
+    }
+
+    /// Removes a name with its history.
+    pub(super) fn forget(&self, name: &str) -> Result<(), StoreError> {
+        self.update(&mut self.lock(), None, |all| drop(all.remove(name)))
+    }
+
     /// Returns the data folder.
     pub(super) fn data(&self) -> &Path {
         self.folder.parent().unwrap_or(&self.folder)
@@ -257,7 +294,7 @@ impl Store {
 
     /// Stores an event and its effect on the module in service.
     pub(super) fn note(&self, name: &str, change: Change, entry: Entry) -> Result<(), StoreError> {
-        self.change(&mut self.lock(), name, change, entry)
+        self.change(&mut self.lock(), name, (change, None), entry)
     }
 
     /// Stores a module, then an event that refers to it. Holding the lock prevents that the module is removed in
@@ -266,29 +303,58 @@ impl Store {
         &self,
         name: &str,
         module: &[u8],
-        change: Change,
+        (change, scope): (Change, Option<Scope>),
         entry: Entry,
     ) -> Result<(), StoreError> {
         let mut all = self.lock();
-        if let Change::To { serves: Some(sha256), .. } = &change {
+        if let Change::To { serves: Some(sha256), .. } = &change
+            && !self.relies_on_cluster(&all, scope)
+        {
             self.create_folder()?;
             folder::replace(&*self.io, &self.module_file(sha256), module)?;
         }
-        self.change(&mut all, name, change, entry)
+        self.change(&mut all, name, (change, scope), entry)
     }
 
-    fn change(&self, all: &mut All, name: &str, change: Change, entry: Entry) -> Result<(), StoreError> {
+    fn change(
+        &self,
+        all: &mut All,
+        name: &str,
+        (change, scope): (Change, Option<Scope>),
+        entry: Entry,
+    ) -> Result<(), StoreError> {
+        self.update(all, scope, |all| {
+            let named = all.entry(name.to_owned()).or_default();
+            if let Change::To { serves, before } = change {
+                (named.chosen, named.previous) = (serves, before);
+            }
+            named.deployed = scope.or(named.deployed);
+            named.history.push(entry);
+            let surplus = named.history.len().saturating_sub(HISTORY_MAX);
+            named.history.drain(..surplus);
+        })
+    }
+
+    /// Writes a change, and applies it if that succeeds.
+    fn update(
+        &self,
+        all: &mut All,
+        scope: Option<Scope>,
+        change: impl FnOnce(&mut All),
+    ) -> Result<(), StoreError> {
         let mut draft = all.clone();
-        let named = draft.entry(name.to_owned()).or_default();
-        if let Change::To { serves, before } = change {
-            (named.chosen, named.previous) = (serves, before);
+        change(&mut draft);
+        if draft != *all && !self.relies_on_cluster(all, scope) {
+            self.write(&draft)?;
         }
-        named.history.push(entry);
-        let surplus = named.history.len().saturating_sub(HISTORY_MAX);
-        named.history.drain(..surplus);
-        self.write(&draft)?;
         *all = draft;
         Ok(())
+    }
+
+    /// Returns true for a store without a folder that holds modules of a cluster, which provides them at each start.
+    fn relies_on_cluster(&self, all: &All, scope: Option<Scope>) -> bool {
+        let mut scopes = all.values().map(|named| named.deployed).chain([scope]);
+        self.folder.as_os_str().is_empty() && scopes.any(|scope| scope == Some(Scope::Cluster))
     }
 
     fn write(&self, all: &All) -> Result<(), StoreError> {

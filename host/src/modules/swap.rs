@@ -5,17 +5,16 @@
 //! step.
 
 use std::cell::OnceCell;
-use std::sync::{MutexGuard, PoisonError, TryLockError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use verbatim_engine::{
-    Bound, Cause, Digest, Generation, Module, NoRollback, ShadowEnd, ShadowReport, TakenBack,
-};
+use verbatim_engine::{Bound, Digest, Generation, Module, NoRollback, ShadowEnd, ShadowReport};
 use verbatim_harness::{Report, Shipped, Subject};
 
 use super::in_progress::{Requester, Running, SHADOW_TIME_MAX};
+use super::service::{distribute, is_distributed, stored_as};
 use super::status::{Served, described};
 use super::store::{Change, Entry, Outcome, cut};
 use super::topics::{self, Judged, Topics};
@@ -33,8 +32,6 @@ pub use error::SwapError;
 const FAILED_SHOWN: usize = 5;
 /// The maximum number of differences that are reported if there were too few live requests.
 const DIFFERENCES_SHOWN: usize = 5;
-/// The reason for a rollback by an operator.
-const ASKED: &str = "requested by an operator";
 
 /// The parameters of a swap.
 #[derive(Clone, Copy, Debug)]
@@ -84,10 +81,21 @@ impl Modules {
         topics: &dyn Topics,
         requester: &dyn Requester,
     ) -> Result<Swapped, SwapError> {
-        let (named, _changing) = self.changing(swap.name)?;
+        self.replace(swap, OnceCell::new(), is_distributed(swap.name, topics), (topics, requester))
+    }
+
+    /// Implements [`Self::swap`]. `module` may be loaded already.
+    pub(super) fn replace(
+        &self,
+        swap: &Swap<'_>,
+        module: OnceCell<Module>,
+        on_all_hosts: bool,
+        (topics, requester): (&dyn Topics, &dyn Requester),
+    ) -> Result<Swapped, SwapError> {
+        let named = &*self.named(swap.name)?;
+        let _changing = try_lock(&named.changing, swap.name)?;
         let running = named.in_progress.begin();
-        let module = OnceCell::new();
-        let step = Step { named, swap, topics, requester, running: &running };
+        let step = Step { named, swap, topics, requester, running: &running, on_all_hosts };
         let swapped = self.check(&step, &module).and_then(|(module, shadow)| {
             let swapped = self.switch(&step, module)?;
             Ok(Swapped { shadow, ..swapped })
@@ -113,7 +121,7 @@ impl Modules {
         topics: &dyn Topics,
         requester: &dyn Requester,
     ) -> Result<Swapped, SwapError> {
-        let named = self.named(name)?;
+        let named = &*self.named(name)?;
         if named.in_progress.overtake() {
             requester.report("abandoning the swap in progress, which has changed nothing".to_owned());
         }
@@ -121,17 +129,14 @@ impl Modules {
         let before = named.slot.current();
         let module = self.before(named, name)?;
         suits_its_topics(name, &module, force, (topics, requester))?;
-        if let Some(sha256) = stored_as(named, module.digest()) {
-            // Without its file, the module would be in service only until the next start.
-            self.store.bytes(&sha256)?;
-        }
-        let entry = Entry {
-            generation: before.number().saturating_add(1),
-            ..entry(Outcome::RolledBack, &module, ASKED.to_owned())
+        // Without its file, the module would be in service only until the next start.
+        let bytes = stored_as(named, module.digest()).map(|sha256| self.store.bytes(&sha256)).transpose()?;
+        let now = if is_distributed(name, topics) {
+            distribute(name, bytes.as_deref(), (topics, requester))?;
+            named.slot.current()
+        } else {
+            self.restore(name, named, module)?
         };
-        self.store.note(name, change(named, module.digest(), before.digest()), entry)?;
-        let now = named.slot.switch(module, Cause::Rollback(TakenBack::Asked { reason: ASKED.to_owned() }));
-        named.outcomes.count(Outcome::RolledBack);
         self.remove_unneeded();
         let text = format!("{name}: restored {} as generation {}", described(now.module()), now.number());
         Ok(Swapped::new((name, topics), &now, Some(&before), text))
@@ -173,18 +178,21 @@ impl Modules {
             let (name, sha256) = (swap.name.to_owned(), current.digest().to_string());
             return Err(SwapError::Same { name, sha256 });
         }
-        let module = Module::load(&self.engine, swap.module)?;
+        let module = loaded.get().cloned().map_or_else(|| Module::load(&self.engine, swap.module), Ok)?;
         let module = loaded.get_or_init(|| module).clone();
+        topics::can_replace(&module, current.module())?;
         let version = &module.inspect().contract_version;
         requester.report(format!("{} uses contract {version}", described(&module)));
         suits(&module)?;
+        // A rule may judge no record without keys.
+        let keys = module
+            .is_rule()
+            .then(|| topics.keys(swap.name, &module.inspect().description.name).pop())
+            .flatten();
+        let subject = Subject::module(&module).with_keys(keys.into_iter().flat_map(|keys| keys.read));
         for suite in [Some(Shipped::Contract), swap.kafka.then_some(Shipped::Kafka)].into_iter().flatten() {
             step.check_requester()?;
-            let report = suite.run(&Subject::module(&module));
-            if !report.is_success() {
-                return Err(SwapError::Suite { suite: suite.name(), failed: failed(&report) });
-            }
-            requester.report(format!("suite {}: {} passed", suite.name(), report.passed()));
+            test(suite, &subject, requester)?;
         }
         let Some(bound) = swap.shadow else { return Ok((module, None)) };
         requester.report("judging live requests in parallel with the module in service".to_owned());
@@ -219,14 +227,12 @@ impl Modules {
         if !step.running.decide() {
             return Err(SwapError::Overtaken { name: swap.name.to_owned() });
         }
-        let entry = Entry {
-            generation: before.number().saturating_add(1),
-            ..entry(Outcome::Swapped, &module, String::new())
+        let now = if step.on_all_hosts {
+            distribute(swap.name, Some(swap.module), (topics, step.requester))?;
+            named.slot.current()
+        } else {
+            self.put_into_service(swap.name, (swap.module, module), None)?
         };
-        let change = change(named, module.digest(), before.digest());
-        self.store.note_with(swap.name, swap.module, change, entry)?;
-        let now = named.slot.switch(module, Cause::Swap);
-        named.outcomes.count(Outcome::Swapped);
         let text = format!(
             "{}: {} is in service as generation {}",
             swap.name,
@@ -240,7 +246,7 @@ impl Modules {
     /// folder.
     pub fn remove_unneeded(&self) {
         let generations =
-            self.named.values().flat_map(|named| [Some(named.slot.current()), named.slot.previous()]);
+            self.all().into_values().flat_map(|named| [Some(named.slot.current()), named.slot.previous()]);
         let held = generations.flatten().map(|generation| generation.digest().to_string()).collect();
         self.store.remove_unneeded(&held);
     }
@@ -260,7 +266,7 @@ impl Modules {
             None => Err(no(NoRollback::NoPrevious)),
             Some((Outcome::Swapped, _)) => match self.store.previous(name) {
                 Some(sha256) => self.stored(&sha256),
-                None => Ok(named.own.clone()),
+                None => named.own.clone().ok_or_else(|| no(NoRollback::NoPrevious)),
             },
             Some((_, generation)) => {
                 Err(no(NoRollback::WasRolledBack { number: generation.saturating_sub(1) }))
@@ -268,21 +274,8 @@ impl Modules {
         }
     }
 
-    fn named(&self, name: &str) -> Result<&Named, SwapError> {
-        self.named.get(name).ok_or_else(|| SwapError::UnknownName {
-            name: name.to_owned(),
-            known: self.named.keys().map(String::as_str).collect::<Vec<_>>().join(", "),
-        })
-    }
-
-    /// Returns the state of a name, locked for a swap.
-    fn changing(&self, name: &str) -> Result<(&Named, MutexGuard<'_, ()>), SwapError> {
-        let named = self.named(name)?;
-        match named.changing.try_lock() {
-            Ok(changing) => Ok((named, changing)),
-            Err(TryLockError::Poisoned(poisoned)) => Ok((named, PoisonError::into_inner(poisoned))),
-            Err(TryLockError::WouldBlock) => Err(SwapError::Busy { name: name.to_owned() }),
-        }
+    pub(super) fn named(&self, name: &str) -> Result<Arc<Named>, SwapError> {
+        self.get(name).ok_or_else(|| SwapError::UnknownName { name: name.to_owned(), known: self.listed() })
     }
 
     fn note_failure(&self, named: &Named, swap: &Swap<'_>, module: Option<&Module>, error: &SwapError) {
@@ -313,6 +306,8 @@ struct Step<'a> {
     topics: &'a dyn Topics,
     requester: &'a dyn Requester,
     running: &'a Running<'a>,
+    /// Whether the module is put into service on all hosts of the cluster.
+    on_all_hosts: bool,
 }
 
 impl Step<'_> {
@@ -330,14 +325,23 @@ fn is_too_long(bound: Bound) -> bool {
     matches!(bound, Bound::Time(requested) if requested > SHADOW_TIME_MAX)
 }
 
-/// Returns the digest by which the store refers to this module, or `None` for the module that the host was started
-/// with.
-fn stored_as(named: &Named, digest: Digest) -> Option<String> {
-    (digest != named.own.digest()).then(|| digest.to_string())
+/// Locks a mutex that another change of this name may hold.
+pub(super) fn try_lock<'a>(mutex: &'a Mutex<()>, name: &str) -> Result<MutexGuard<'a, ()>, SwapError> {
+    match mutex.try_lock() {
+        Ok(locked) => Ok(locked),
+        Err(TryLockError::Poisoned(poisoned)) => Ok(PoisonError::into_inner(poisoned)),
+        Err(TryLockError::WouldBlock) => Err(SwapError::Busy { name: name.to_owned() }),
+    }
 }
 
-fn change(named: &Named, serves: Digest, before: Digest) -> Change {
-    Change::To { serves: stored_as(named, serves), before: stored_as(named, before) }
+/// Runs a suite that a module must pass.
+pub(super) fn test(suite: Shipped, subject: &Subject, requester: &dyn Requester) -> Result<(), SwapError> {
+    let report = suite.run(subject);
+    if !report.is_success() {
+        return Err(SwapError::Suite { suite: suite.name(), failed: failed(&report) });
+    }
+    requester.report(format!("suite {}: {} passed", suite.name(), report.passed()));
+    Ok(())
 }
 
 impl Swapped {
@@ -371,12 +375,6 @@ fn suits_its_topics(
         }
         taken => taken,
     }
-}
-
-fn entry(outcome: Outcome, module: &Module, reason: String) -> Entry {
-    let sha256 = module.digest().to_string();
-    let (at_ms, described) = (now_ms(), described(module));
-    Entry { at_ms, generation: 0, outcome, sha256, described, reason, evidence: Vec::new() }
 }
 
 /// Describes the first failed tests with their differences.

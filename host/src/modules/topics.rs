@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use serde::Serialize;
 use verbatim_broker::{Choosing, MirrorClient, TopicKeys};
-use verbatim_engine::Module;
+use verbatim_engine::{LoadError, Module};
 use verbatim_wire::names::first_of;
 
 use super::SwapError;
@@ -25,6 +25,12 @@ pub trait Topics {
     /// They are only listed in the result of a swap. By default, there are none.
     fn mirrors(&self, _module: &str) -> BTreeMap<MirrorClient, usize> {
         BTreeMap::new()
+    }
+
+    /// Returns the host that has these topics, through which modules are applied to them and reach the other hosts of its
+    /// cluster. By default, there is none.
+    fn host(&self) -> Option<&Choosing> {
+        None
     }
 }
 
@@ -109,6 +115,33 @@ impl Topics for Choosing {
 
     fn mirrors(&self, module: &str) -> BTreeMap<MirrorClient, usize> {
         Self::mirrors(self, module)
+    }
+
+    fn host(&self) -> Option<&Choosing> {
+        Some(self)
+    }
+}
+
+/// Checks that a module can take the place of another one. Topics select rules by another property, and their keys belong to
+/// the name in a rule's description.
+pub(super) fn can_replace(module: &Module, current: &Module) -> Result<(), LoadError> {
+    let (name, expected) = (&module.inspect().description.name, &current.inspect().description.name);
+    let remedy = "add it under another name with `verbatim module deploy`";
+    match (current.is_rule(), module.is_rule()) {
+        (true, false) => Err(LoadError::MissingExport {
+            symbol: format!("record-path, because it would replace a rule: {remedy}"),
+        }),
+        (false, true) => Err(LoadError::MissingExport {
+            symbol: format!(
+                "produce-path, because it is a rule and would replace an admission module: {remedy}"
+            ),
+        }),
+        (true, true) if name != expected => Err(LoadError::Description {
+            text: format!(
+                "expected the name {expected} of the rule that it would replace: {remedy}, name=`{name}`"
+            ),
+        }),
+        _ => Ok(()),
     }
 }
 

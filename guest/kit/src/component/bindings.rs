@@ -17,3 +17,8 @@ pub mod with_membership {
 pub mod with_configuration {
     include!("generated/configuration.rs");
 }
+
+/// Bindings for the world `rule`.
+pub mod as_rule {
+    include!("generated/rule.rs");
+}

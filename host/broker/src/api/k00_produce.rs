@@ -35,7 +35,7 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use verbatim_contract::Request;
-use verbatim_engine::Incoming;
+use verbatim_engine::{Incoming, RefusedRecord};
 use verbatim_wire::Response;
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
@@ -299,16 +299,22 @@ fn partition_answer(index: i32, outcome: Outcome) -> PartitionProduceResponse {
             .with_base_offset(done.base_offset)
             .with_log_append_time_ms(done.log_append_time)
             .with_log_start_offset(done.start),
-        Err(Refused { error, batch }) => {
+        Err(Refused { error, batch, records }) => {
             let (code, text) = error.fields();
+            let of_record = |record: &RefusedRecord| {
+                record_error(record.offset_delta, Some(StrBytes::from_string(record.message.clone())))
+            };
+            let of_batch = |batch| record_error(i32::try_from(batch).unwrap_or(i32::MAX), text.clone());
+            let errors = match records.is_empty() {
+                true => batch.map(of_batch).into_iter().collect(),
+                false => records.iter().map(of_record).collect(),
+            };
             answer
                 .with_error_code(code)
                 .with_base_offset(-1)
                 .with_log_append_time_ms(-1)
                 .with_log_start_offset(-1)
-                .with_record_errors(
-                    batch.map(|batch| record_error(batch, text.clone())).into_iter().collect(),
-                )
+                .with_record_errors(errors)
                 .with_error_message(text)
         }
     };
@@ -318,8 +324,6 @@ fn partition_answer(index: i32, outcome: Outcome) -> PartitionProduceResponse {
     answer
 }
 
-fn record_error(batch: u32, text: Option<StrBytes>) -> BatchIndexAndErrorMessage {
-    BatchIndexAndErrorMessage::default()
-        .with_batch_index(i32::try_from(batch).unwrap_or(i32::MAX))
-        .with_batch_index_error_message(text)
+fn record_error(index: i32, text: Option<StrBytes>) -> BatchIndexAndErrorMessage {
+    BatchIndexAndErrorMessage::default().with_batch_index(index).with_batch_index_error_message(text)
 }

@@ -112,13 +112,18 @@ pub(crate) fn read(
     own.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// Returns the names of the topic's keys that do not belong to the module.
+/// Returns the names of the topic's keys that belong neither to the module nor to one of the topic's rules.
 pub(crate) fn unread<'a>(
     values: &'a Values,
     names: &BTreeMap<String, String>,
     described: &str,
 ) -> impl Iterator<Item = &'a str> {
-    of(values).map(|(name, _)| name.as_str()).filter(move |name| !reads(names, described, name))
+    let readers: Vec<&str> = properties::rules(values)
+        .filter_map(|rule| Some(names.get(rule)?.as_str()))
+        .chain([described])
+        .collect();
+    let is_unread = |key: &&str| !readers.iter().any(|reader| reads(names, reader, key));
+    of(values).map(|(name, _)| name.as_str()).filter(is_unread).collect::<Vec<_>>().into_iter()
 }
 
 fn reads(names: &BTreeMap<String, String>, described: &str, key: &str) -> bool {
@@ -138,17 +143,25 @@ pub(super) fn is_under(module: &str, key: &str) -> bool {
     !module.is_empty() && rest.is_some_and(|rest| !rest.is_empty())
 }
 
-/// Returns the keys that the topic's module must validate after a change: all its keys if the change sets any of
-/// them or selects the module. Keys can always be removed without asking the module.
+/// Returns the modules that must validate their keys after a change, each with all its keys.
+///
+/// The topic's module is asked if the change sets any key or selects the module; its keys can always be removed. A rule is
+/// asked if the change selects it or alters its keys in any way, because it may require some.
 pub(crate) fn to_validate(
     names: &BTreeMap<String, String>,
     (before, after): (&Values, &Values),
-) -> Vec<(String, String)> {
+) -> Vec<(String, Vec<(String, String)>)> {
+    let keys = |values, module: &str| Some(read(values, names, names.get(module)?));
     let chosen = settings::text(after, properties::MODULE);
     let is_concerned =
         settings::text(before, properties::MODULE) != chosen || set(before, after).next().is_some();
-    let described = names.get(chosen).filter(|_| is_concerned);
-    described.map(|described| read(after, names, described)).unwrap_or_default()
+    let of_module = keys(after, chosen).filter(|keys| is_concerned && !keys.is_empty());
+    let of_rules = properties::rules(after).filter_map(|rule| {
+        let is_new = properties::rules(before).all(|known| known != rule);
+        let now = keys(after, rule).filter(|now| is_new || Some(now) != keys(before, rule).as_ref())?;
+        Some((rule.to_owned(), now))
+    });
+    of_module.map(|keys| (chosen.to_owned(), keys)).into_iter().chain(of_rules).collect()
 }
 
 /// Checks a change of module keys. A new value needs a module with that name. The topic's module must support
@@ -168,9 +181,13 @@ pub(crate) fn check_change(
         let text = format!("module keys cannot be changed by a mirror, name=`{name}`");
         return Err(ApiError::policy(text));
     }
+    if by_mirror && !properties::rules(before).eq(properties::rules(after)) {
+        return Err(ApiError::policy(format!("{} cannot be changed by a mirror", properties::RULES)));
+    }
     set(before, after).try_for_each(|(name, _)| check_name(names, name))?;
     let chosen = settings::text(after, properties::MODULE);
-    let is_chosen_now = settings::text(before, properties::MODULE) != chosen;
+    let is_chosen_now = settings::text(before, properties::MODULE) != chosen
+        || !properties::rules(before).eq(properties::rules(after));
     let described = names.get(chosen).map_or("", String::as_str);
     let is_concerned = |name: &&str| is_chosen_now || set(before, after).any(|(set, _)| set == name);
     match unread(after, names, described).filter(|name| !inactive.contains(*name)).find(is_concerned) {
@@ -189,10 +206,10 @@ fn without_effect(names: &BTreeMap<String, String>, name: &str, chosen: &str) ->
     let reader = owner(names.values(), name);
     let readers = names.iter().filter(|(_, described)| Some(described.as_str()) == reader);
     let readers = readers.map(|(held, _)| held.as_str()).collect::<Vec<_>>().join(", ");
-    let module = properties::MODULE;
+    let (module, rules) = (properties::MODULE, properties::RULES);
     ApiError::config(format!(
         "topic property {name} has no effect with {module}=`{chosen}`: in the same change, delete it, or set {module} to a module \
-         that supports it, modules=`{readers}`"
+         that supports it, or add such a rule to {rules}, modules=`{readers}`"
     ))
 }
 

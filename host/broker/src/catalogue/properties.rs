@@ -4,6 +4,8 @@
 //! begin with `produce.` belong to this project. All code that parses, checks, shows or documents a property
 //! uses [`PROPERTIES`]. Other keys belong to modules (`module_keys.rs`).
 
+use std::collections::BTreeMap;
+
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::promotion::{ABORT, BEHIND, MISSING_RECORDS, UNRESPONSIVE_BROKERS};
 use verbatim_wire::topic_properties as names;
@@ -27,8 +29,20 @@ pub const REWRITE: &str = names::REWRITE;
 pub const SOURCE_TOPIC_ID: &str = names::SOURCE_TOPIC_ID;
 /// The name of the property that selects the topic's module.
 pub const MODULE: &str = names::MODULE;
+/// The name of the property that selects the topic's rules.
+pub const RULES: &str = "produce.rules";
 /// The module of topics without `produce.module`.
 pub const DEFAULT_MODULE: &str = "exact-mirroring";
+
+/// Returns the names of the rules that a topic with these properties selects.
+pub fn rules(properties: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
+    properties
+        .get(RULES)
+        .into_iter()
+        .flat_map(|names| names.split(','))
+        .map(str::trim)
+        .filter(|name| !name.is_empty())
+}
 
 /// Returns true if Apache Kafka does not have the property: it belongs to this project or to a module.
 pub(crate) fn is_own(name: &str) -> bool {
@@ -315,6 +329,9 @@ pub const PROPERTIES: &[Property] = &[
     property(VALIDATION, Kind::Word(&["header", "records"]), "header", "")
         .acted_on()
         .doc("Whether the records in exact batches are validated as well."),
+    property(RULES, Kind::List, "", "")
+        .acted_on()
+        .doc("Names of the rules that judge each record, in this order, after the module has accepted its batch."),
     property("retention.bytes", Kind::Long(-1, i64::MAX), "-1", "log.retention.bytes")
         .shapes_data()
         .acted_on()

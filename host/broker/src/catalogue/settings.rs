@@ -28,6 +28,8 @@ pub(crate) struct Settings {
     pub(crate) source_topic_id: Uuid,
     /// `produce.module`.
     pub(crate) module: String,
+    /// `produce.rules`.
+    pub(crate) rules: Vec<String>,
     /// `cleanup.policy` contains `delete`.
     pub(crate) deletes: bool,
     /// `cleanup.policy` contains `compact`.
@@ -81,6 +83,7 @@ impl Settings {
             source_topic_id: crate::topic_id::parse(text(values, properties::SOURCE_TOPIC_ID))
                 .unwrap_or_default(),
             module: text(values, properties::MODULE).to_owned(),
+            rules: properties::rules(values).map(str::to_owned).collect(),
             deletes: properties::items(text(values, "cleanup.policy")).any(|word| word == "delete"),
             compacted,
             compacts: compacted && text(values, properties::COMPACTION) == "true",
@@ -99,6 +102,11 @@ impl Settings {
         };
         settings.check_together(values)?;
         Ok(settings)
+    }
+
+    /// Returns the names of the topic's module and rules, in the order in which they judge.
+    pub(crate) fn modules(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.module).chain(&self.rules)
     }
 
     /// Checks the segment size if a change modifies it. An existing value remains valid.

@@ -61,7 +61,9 @@ impl Topic {
     /// writes that are refused now, or store data in plain text that a module redacts.
     #[must_use]
     pub(crate) fn needs_properties(&self) -> bool {
-        self.settings.exact || module_keys::of(&self.values).next().is_some()
+        self.settings.exact
+            || !self.settings.rules.is_empty()
+            || module_keys::of(&self.values).next().is_some()
     }
 
     /// Returns the module keys that keep a module from judging the topic, because it does not read them. `described` is

@@ -1,10 +1,12 @@
 //! The topic `__verbatim`, in which hosts keep what Kafka does not know about their copies.
 //!
-//! It is a compacted topic on stock brokers, with one record per copy, keyed by the topic's id. A host with an empty disk
+//! It is a compacted topic on stock brokers, with one record per copy, keyed by the topic's id, and with the deployed
+//! [`modules`]. A host with an empty disk
 //! can therefore replace a lost one. The host reads the whole topic before it serves, then follows it, and writes each change
 //! with acks=all before it takes effect.
 
 mod format;
+pub(super) mod modules;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,6 +27,7 @@ use verbatim_wire::protocol::StrBytes;
 
 pub(crate) use self::format::{Change, Records, TOPIC};
 use self::format::{Known, batches, parse, unreadable};
+use self::modules::{Entry, ModuleRecords};
 use super::copy::{CopyRecord, Stage};
 use super::ends::LATEST;
 use super::peers::{Peers, failed};
@@ -43,6 +46,21 @@ const PAUSE: Duration = Duration::from_millis(100);
 const WAIT_MS: i32 = 1_000;
 /// The time limit for reading what is already recorded.
 const READ_MAX: Duration = Duration::from_secs(5);
+
+/// A view of the records about modules.
+#[derive(Clone)]
+pub(crate) struct Deployed(watch::Receiver<Known>);
+
+impl Deployed {
+    pub(super) fn records(&self) -> Arc<ModuleRecords> {
+        Arc::clone(&self.0.borrow().modules)
+    }
+
+    /// Waits until the topic has been read again, at most this long.
+    pub(super) async fn changed(&mut self, most: Duration) {
+        let _ = tokio::time::timeout(most, self.0.changed()).await;
+    }
+}
 
 /// Follows and writes the topic.
 pub(crate) struct CopyRecords {
@@ -124,6 +142,10 @@ impl CopyRecords {
             }
         }
         Ok(true)
+    }
+
+    pub(super) fn deployed(&self) -> Deployed {
+        Deployed(self.known.subscribe())
     }
 
     /// Returns the record of a copy.
@@ -268,10 +290,12 @@ impl CopyRecords {
         if partition.error_code != 0 {
             return Err(refused("read", partition.error_code));
         }
-        let (changes, next) = parse(&partition.records.unwrap_or_default(), offset)?;
+        let fetched = partition.records.unwrap_or_default();
+        let ((changes, next), entries) = (parse(&fetched, offset)?, modules::parse(&fetched));
         let (is_changed, mut outdated) = (!changes.is_empty(), Vec::new());
         self.known.send_modify(|known| {
             outdated = known.apply(changes);
+            entries.into_iter().for_each(|entry| Arc::make_mut(&mut known.modules).apply(entry));
             (known.topic, known.offset) = (id, next);
         });
         Ok(is_changed.then_some(outdated))
@@ -283,10 +307,22 @@ impl CopyRecords {
     /// The leader cannot be reached or refuses a record.
     pub(super) async fn write(&self, changes: &[Change]) -> Result<(), ApiError> {
         for batch in batches(changes)? {
-            let (id, offset) = repeated(|| self.at_leader(self.write_once(&batch))).await?;
-            within_limit(self.has_read(id, offset.saturating_add(1))).await?;
+            self.write_batch(&batch).await?;
         }
         Ok(())
+    }
+
+    /// Does the same as [`Self::write`] for records about modules.
+    pub(super) async fn write_modules(&self, entries: &[Entry]) -> Result<(), ApiError> {
+        for entry in entries {
+            self.write_batch(&modules::batch(entry)?).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_batch(&self, batch: &[u8]) -> Result<(), ApiError> {
+        let (id, offset) = repeated(|| self.at_leader(self.write_once(batch))).await?;
+        within_limit(self.has_read(id, offset.saturating_add(1))).await
     }
 
     async fn write_once(&self, batch: &[u8]) -> Result<(Uuid, i64), ApiError> {

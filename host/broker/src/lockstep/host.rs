@@ -114,6 +114,7 @@ impl Host {
         let setup = Setup {
             counters: Arc::clone(&counters),
             judges: Arc::new(NativeJudges(ExactMirroring)),
+            check_deployed: None,
             io: self.disk.process(),
             data: DATA.into(),
             node: self.node,

@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use tokio::sync::{mpsc, oneshot};
-use verbatim_engine::{Judge, Poison};
+use verbatim_engine::{Judge, Poison, Stamp};
 use verbatim_log::Io;
 
 use super::assign::Waiting;
@@ -100,11 +100,16 @@ fn stopping() -> ApiError {
     ApiError::storage("the host is shutting down")
 }
 
+/// Checks that the module that has judged under a name is the one that all hosts of the cluster must have.
+pub(crate) type CheckDeployed = dyn Fn(&str, Option<Stamp>) -> Result<(), ApiError> + Send + Sync;
+
 /// The configuration of an append thread.
 #[derive(Clone)]
 pub(crate) struct Setup {
     pub(crate) counters: Arc<Counters>,
     pub(crate) judges: Arc<dyn Judges>,
+    /// Set if this host belongs to a cluster.
+    pub(crate) check_deployed: Option<Arc<CheckDeployed>>,
     pub(crate) io: Arc<dyn Io>,
     /// The data folder.
     pub(crate) data: PathBuf,
@@ -148,6 +153,8 @@ pub(crate) struct Worker {
     pub(crate) partitions: HashMap<PartitionId, OwnPartition>,
     /// Judges by module name, created on first use.
     pub(crate) judges: HashMap<String, Box<dyn Judge<OwnPartition>>>,
+    /// The [revision](Judges::revision) of these names.
+    pub(crate) revision: u64,
     /// Requests on which a module failed. All requests for a partition use the same thread, so each thread
     /// has its own table.
     pub(crate) poison: Poison,
@@ -173,6 +180,7 @@ impl Worker {
             setup,
             partitions: HashMap::new(),
             judges: HashMap::new(),
+            revision: 0,
             poison: Poison::default(),
             waiting: HashMap::new(),
         }
@@ -296,6 +304,7 @@ mod tests {
         Setup {
             counters: Arc::new(Counters::new(1)),
             judges: Arc::new(NativeJudges(ExactMirroring)),
+            check_deployed: None,
             io: Arc::new(SimDisk::default()),
             data: PathBuf::from("/data"),
             node: 1,

@@ -34,6 +34,42 @@ pub trait Judges: Send + Sync + 'static {
         true
     }
 
+    /// Returns true if the module is a rule, which topics select by `produce.rules`.
+    fn is_rule(&self, module: &str) -> bool {
+        let _ = module;
+        false
+    }
+
+    /// Returns a number that changes whenever a name is removed, so that append threads discard their judges. Must not
+    /// block, because it is called for every request.
+    fn revision(&self) -> u64 {
+        0
+    }
+
+    /// Puts a module into service that was deployed to all hosts of the cluster, unless it is in service already. Blocks
+    /// the thread while it is compiled.
+    ///
+    /// # Errors
+    /// Returns the reason if this is not possible. The host then accepts no writes that the module would judge.
+    fn install(&self, module: &str, bytes: &[u8]) -> Result<(), String> {
+        let _ = (module, bytes);
+        Err("this program cannot load modules".to_owned())
+    }
+
+    /// Undoes [`Self::install`].
+    ///
+    /// # Errors
+    /// Returns the reason if this is not possible.
+    fn uninstall(&self, module: &str) -> Result<(), String> {
+        let _ = module;
+        Ok(())
+    }
+
+    /// Returns the names of the modules that are in service by [`Self::install`], also since before a restart.
+    fn installed(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns true if an operator can roll back the module to its previous version. Must not block, because
     /// it is called for every refusal.
     fn can_roll_back(&self, module: &str) -> bool {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use verbatim_batch::{Codec, HEADER_LEN};
 use verbatim_compression::{InflateError, Inflater, deflate, inflate};
 use verbatim_contract::{Comparison, CutPreview, Policy, ProducerState, Replica, Unreadable};
-use verbatim_engine::{Incoming, Partition, Stamp};
+use verbatim_engine::{Incoming, Partition, Stamp, keys_of};
 use verbatim_log::{ApplyError, Log, LogError, View};
 use verbatim_metadata::rules;
 
@@ -174,7 +174,7 @@ impl OwnPartition {
         &self.0.reader
     }
 
-    pub(crate) fn topic(&self) -> &Topic {
+    pub(crate) fn topic(&self) -> &Arc<Topic> {
         &self.0.topic
     }
 
@@ -288,6 +288,10 @@ impl Partition for OwnPartition {
 
     fn config(&mut self, key: &str) -> Option<String> {
         module_keys::get(&self.0.topic.values, key).cloned()
+    }
+
+    fn keys(&mut self, module: &str) -> Vec<(String, String)> {
+        keys_of(module, module_keys::of(&self.0.topic.values))
     }
 
     fn trace(&mut self, line: &str) {

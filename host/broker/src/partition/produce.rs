@@ -4,16 +4,17 @@
 #[expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 mod differential;
 mod judged_by;
+mod judging;
 mod keys;
 mod truncation;
 
-use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::time::Instant;
 
 use tokio::sync::oneshot;
 use verbatim_batch::Header;
 use verbatim_contract::{EpochEntry, Policy, Reason, Refusal, Request};
-use verbatim_engine::{Call, Denied, Failure, Incoming, Judged, MAX_FAILURES, Plan, PoisonKey, Stamp};
+use verbatim_engine::{Call, Failure, Incoming, MAX_FAILURES, Plan, RefusedRecord};
 use verbatim_log::{Commit, Placed};
 use verbatim_wire::error::ErrorCode;
 use verbatim_wire::tag::AnswerTag;
@@ -26,6 +27,7 @@ use crate::catalogue::PartitionId;
 use crate::errors::{self, ApiError};
 use judged_by::JudgedBy;
 pub(crate) use judged_by::Warned;
+use judging::Denial;
 
 /// The maximum number of segments that a request may begin because of gaps between its offsets.
 const RANGES_MAX: usize = 16;
@@ -73,12 +75,14 @@ pub(crate) struct Refused {
     pub(crate) error: ApiError,
     /// The index of the invalid batch.
     pub(crate) batch: Option<u32>,
+    /// The records of this batch that a rule has refused.
+    pub(crate) records: Vec<RefusedRecord>,
 }
 
 impl Outcome {
     /// Creates a refusal without the position of the partition.
     pub(crate) fn refused(error: ApiError) -> Self {
-        Self { result: Err(Refused { error, batch: None }), tag: None, failed: false }
+        Self { result: Err(Refused { error, batch: None, records: Vec::new() }), tag: None, failed: false }
     }
 
     /// Returns true if the request succeeded.
@@ -131,21 +135,15 @@ impl Worker {
         if let Some(error) = closed(&partition, id) {
             return (Outcome { tag: tag(&partition, &request, None), ..Outcome::refused(error) }, partition);
         }
-        let module = partition.topic().settings.module.clone();
-        let unswapped = self.setup.judges.digest(&module).map(|digest| Stamp { digest, generation: 0 });
-        let judge = match self.judges.entry(module) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => match self.setup.judges.judge(entry.key()) {
-                Ok(judge) => {
-                    since = Instant::now();
-                    entry.insert(judge)
-                }
-                Err(failure) => {
-                    self.counters.failed(&failure);
-                    return (module_failed(&partition, &request, &batches, &failure, None), partition);
-                }
-            },
-        };
+        let topic = Arc::clone(partition.topic());
+        match self.start_judges(topic.settings.modules()) {
+            Ok(false) => {}
+            Ok(true) => since = Instant::now(),
+            Err(failure) => {
+                self.counters.failed(&failure);
+                return (module_failed(&partition, &request, &batches, &failure, None), partition);
+            }
+        }
         let call = Call {
             policy: partition.policy().clone(),
             position: partition.log().position(),
@@ -153,37 +151,31 @@ impl Worker {
             entries,
             batches: with_producers(&partition, batches),
         };
-        if !self.poison.is_empty()
-            && let Some(stamp) = judge.follow().or(unswapped)
-            && self.poison.is_poisoned(&PoisonKey::new(stamp, &call))
-        {
-            self.counters.poisoned();
-            let by = JudgedBy::new(judge.as_ref(), Some(stamp), &*self.setup.judges, &partition);
-            return (poisoned(&partition, id, &call.request, &by), partition);
+        let (Call { request, batches, .. }, mut partition, verdict) = self.ask_all(&topic, call, partition);
+        if !matches!(verdict, Err(Denial::Poisoned(_))) {
+            self.counters.judged(batches.len(), since);
         }
-        let count = call.batches.len();
-        let Judged { call, mut partition, verdict } = judge.judge(call, partition);
-        self.counters.judged(count, since);
-        let stamp = judge.judged_by().or(unswapped);
-        if let (Err(Denied::Failed(_)), Some(stamp)) = (&verdict, stamp) {
-            self.poison.failed(PoisonKey::new(stamp, &call));
-        }
-        let (request, batches) = (call.request, call.batches);
         if let Some(reason) = partition.end_call() {
             let error = ApiError::storage(format!("stored data cannot be read: {reason}"));
-            tracing::error!(topic = partition.topic().name, partition = id.index, reason, "disk failure");
+            tracing::error!(topic = topic.name, partition = id.index, reason, "disk failure");
             return (Outcome { failed: true, ..Outcome::refused(error) }, partition);
         }
-        let by = || JudgedBy::new(judge.as_ref(), stamp, &*self.setup.judges, &partition);
-        let verdict = verdict.map_err(|denied| (denied, by()));
-        let unread = keys::unread(&mut partition, &*self.setup.judges, judge.as_ref(), stamp);
-        let outcome = match (verdict, unread) {
-            (Ok(plan), None) => self.carry_out(&mut partition, id, &request, &batches, &plan),
-            (Ok(_), Some(error)) => self.refuse_unsupported_keys(&partition, &request, error),
-            (Err((Denied::Refused(refusal), by)), _) => self.refused(&partition, &request, refusal, &by),
-            (Err((Denied::Failed(failure), by)), _) => {
+        let outcome = match verdict {
+            Ok(plan) => self.carry_out(&mut partition, id, &request, &batches, &plan),
+            Err(Denial::Refused(refusal, by, records)) => {
+                self.refused(&partition, &request, refusal, (&by, records))
+            }
+            Err(Denial::Failed(failure, by)) => {
                 self.counters.failed(&failure);
-                module_failed(&partition, &request, &batches, &failure, Some(&by))
+                module_failed(&partition, &request, &batches, &failure, by.as_ref())
+            }
+            Err(Denial::Poisoned(by)) => {
+                self.counters.poisoned();
+                poisoned(&partition, id, &request, &by)
+            }
+            Err(Denial::UnsupportedKeys(error)) => self.refuse_unsupported_keys(&partition, &request, error),
+            Err(Denial::Outdated(error)) => {
+                Outcome { tag: tag(&partition, &request, None), ..Outcome::refused(error) }
             }
         };
         (outcome, partition)
@@ -218,7 +210,7 @@ impl Worker {
         partition: &OwnPartition,
         request: &Request,
         mut refusal: Refusal,
-        by: &JudgedBy,
+        (by, mut records): (&JudgedBy, Vec<RefusedRecord>),
     ) -> Outcome {
         self.counters.refused(refusal.reason);
         if self.setup.warned.is_first(partition, by, refusal.reason) {
@@ -227,7 +219,12 @@ impl Worker {
             tracing::warn!(topic, partition = index, reason, %by, "a module refused a write");
         }
         refusal.text = format!("{}, refused by {by}", refusal.text);
-        refused(partition, request, refusal)
+        records.iter_mut().for_each(|record| record.message = format!("{}, refused by {by}", record.message));
+        let mut outcome = refused(partition, request, refusal);
+        if let Err(refused) = &mut outcome.result {
+            refused.records = records;
+        }
+        outcome
     }
 
     /// Refuses a request that the module accepted, because the module does not support all module keys of the
@@ -383,7 +380,7 @@ fn refused(partition: &OwnPartition, request: &Request, refusal: Refusal) -> Out
     let policy = partition.policy();
     tracing::debug!(topic = partition.topic().name, partition = policy.partition, %error, "request refused");
     let tag = tag(partition, request, diverged);
-    Outcome { result: Err(Refused { error, batch: refusal.batch }), tag, failed: false }
+    Outcome { result: Err(Refused { error, batch: refusal.batch, records: Vec::new() }), tag, failed: false }
 }
 
 fn poisoned(partition: &OwnPartition, id: PartitionId, request: &Request, by: &JudgedBy) -> Outcome {
@@ -391,7 +388,7 @@ fn poisoned(partition: &OwnPartition, id: PartitionId, request: &Request, by: &J
     tracing::error!(
         topic,
         partition = id.index,
-        module = partition.topic().settings.module,
+        module = by.name,
         digest = by.stamp.map(|stamp| tracing::field::display(stamp.digest)),
         generation = by.stamp.map(|stamp| stamp.generation),
         remedy = by.rollback(),
@@ -422,7 +419,7 @@ fn module_failed(
         topic,
         partition = index,
         offset,
-        module = partition.topic().settings.module,
+        module = by.map_or(&partition.topic().settings.module, |by| &by.name),
         digest = stamp.map(|stamp| tracing::field::display(stamp.digest)),
         generation = stamp.map(|stamp| stamp.generation),
         remedy = by.and_then(JudgedBy::rollback),

@@ -19,7 +19,8 @@ impl Choosing {
     pub fn topics(&self, module: &str, exact: bool) -> Vec<String> {
         let Some(topics) = self.0.upgrade() else { return Vec::new() };
         let snapshot = topics.catalogue.snapshot();
-        let chosen = snapshot.topics.values().filter(|topic| topic.settings.module == module);
+        let chosen =
+            snapshot.topics.values().filter(|topic| topic.settings.modules().any(|name| name == module));
         let of_mode =
             chosen.filter(|topic| if exact { topic.is_exact_on_disk() } else { !topic.settings.exact });
         of_mode.map(|topic| topic.name.clone()).collect()
@@ -31,23 +32,31 @@ impl Choosing {
     pub fn mirrors(&self, module: &str) -> BTreeMap<MirrorClient, usize> {
         let Some(topics) = self.0.upgrade() else { return BTreeMap::new() };
         let snapshot = topics.catalogue.snapshot();
-        let chosen = snapshot.topics.values().filter(|topic| topic.settings.module == module);
+        let chosen =
+            snapshot.topics.values().filter(|topic| topic.settings.modules().any(|name| name == module));
         topics.mirrors.of(chosen.map(|topic| topic.id))
     }
 
-    /// Returns the topics that use a module and have module keys. `described` is the name in the module's
+    /// Returns the topics that use a module and have module keys, or all that use a rule. `described` is the name in the module's
     /// description.
     #[must_use]
     pub fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
         let Some(topics) = self.0.upgrade() else { return Vec::new() };
         let (snapshot, names) = (topics.catalogue.snapshot(), topics.judges.names());
-        let chosen = snapshot.topics.values().filter(|topic| topic.settings.module == module);
+        let chosen =
+            snapshot.topics.values().filter(|topic| topic.settings.modules().any(|name| name == module));
         let keys = |topic: &Arc<Topic>| TopicKeys {
             topic: topic.name.clone(),
             read: module_keys::read(&topic.values, &names, described),
-            unread: topic.unsupported_keys(&names, described).map(str::to_owned).collect(),
+            // A rule is not responsible for the keys of the topic's module.
+            unread: match topic.settings.module == module {
+                true => topic.unsupported_keys(&names, described).map(str::to_owned).collect(),
+                false => Vec::new(),
+            },
         };
-        chosen.map(keys).filter(|keys| !keys.read.is_empty() || !keys.unread.is_empty()).collect()
+        // A rule may require keys, so that their absence counts too.
+        let is_rule = topics.judges.is_rule(module);
+        chosen.map(keys).filter(|keys| is_rule || !keys.read.is_empty() || !keys.unread.is_empty()).collect()
     }
 }
 

@@ -5,3 +5,12 @@ wasmtime::component::bindgen!({
     world: "module-with-all",
     imports: { default: trappable },
 });
+
+pub(super) mod rule {
+    wasmtime::component::bindgen!({
+        path: "../../wit",
+        world: "rule",
+        imports: { default: trappable },
+        with: { "verbatim:produce/trace": super::verbatim::produce::trace },
+    });
+}

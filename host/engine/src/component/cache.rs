@@ -14,8 +14,8 @@ use super::LoadError;
 use super::machine_code::MachineCode;
 use crate::Digest;
 
-/// The size limit of the cache. The least recently used files are removed first.
-const MAX_BYTES: u64 = 64 << 20;
+/// The size limit of the cache, in which a rule with an interpreter takes about 50 MB. The least recently used files are removed first.
+const MAX_BYTES: u64 = 1 << 30;
 const MAX_FILES: usize = 256;
 
 #[derive(Debug)]

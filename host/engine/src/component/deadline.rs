@@ -14,15 +14,25 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::stage::HandedOver;
 
-/// The base budget of every call.
+/// The minimum budget of every call.
 const BASE: Duration = Duration::from_millis(2);
 /// The additional budget for each [`PIECE_LEN`] bytes passed to the module.
 ///
 /// A header of a record has at least two bytes, which makes 244 ns per header.
 const PER_PIECE: Duration = Duration::from_millis(4);
 const PIECE_LEN: u64 = 32 << 10;
-/// The additional budget for each record passed to the module.
-const PER_RECORD_NS: u64 = 200;
+/// The default budget for each record passed to an admission module.
+const PER_RECORD: Duration = Duration::from_nanos(200);
+/// The default budget for each record passed to a rule, which may run in an interpreter.
+const PER_RECORD_OF_RULE: Duration = Duration::from_millis(1);
+/// The default for both if this crate is not optimized, because the host's share of each call is then far larger.
+const PER_RECORD_UNOPTIMIZED: Duration = Duration::from_millis(5);
+/// The number of records whose budget every call gets in advance, for its start and for garbage collection.
+const BASE_RECORDS: u32 = 200;
+/// The number of records whose budget a call gets for each piece, because a large record takes longer.
+const PIECE_RECORDS: u32 = 100;
+/// The number of records whose budget limits the elapsed time of a call.
+const WALL_RECORDS: u32 = 10_000;
 /// The minimum length of a record: its length and six fields of one byte each.
 const MIN_RECORD_LEN: u64 = 7;
 
@@ -30,17 +40,57 @@ const MIN_RECORD_LEN: u64 = 7;
 /// machine, is charged to the thread, and must not fail a call that is about to end.
 const GRACE: Duration = Duration::from_millis(1);
 
-/// The wall-clock limit of a call, for calls that wait. It is far above any budget, because a busy machine
-/// can delay a call without the module's fault.
+/// The minimum limit for the elapsed time of a call. It is generous, because a busy machine can delay a call without the
+/// module's fault.
 const MAX_WALL: Duration = Duration::from_secs(2);
 
 /// The maximum time per call that the host's own work for a module, such as compression, is not charged to
 /// the module. The limit exists because the thread also serves other partitions.
 const MAX_PAUSED: Duration = Duration::from_secs(4);
 
+/// The time that a module may use for each record. The other limits grow with it, so that an operator has one number to
+/// raise.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Allowance(Duration);
+
+impl Default for Allowance {
+    fn default() -> Self {
+        Self(PER_RECORD)
+    }
+}
+
+impl Allowance {
+    pub(super) fn of_admission(chosen: Option<Duration>) -> Self {
+        Self::new(chosen, PER_RECORD)
+    }
+
+    pub(super) fn of_rule(chosen: Option<Duration>) -> Self {
+        Self::new(chosen, PER_RECORD_OF_RULE)
+    }
+
+    fn new(chosen: Option<Duration>, optimized: Duration) -> Self {
+        Self(chosen.unwrap_or(if cfg!(debug_assertions) { PER_RECORD_UNOPTIMIZED } else { optimized }))
+    }
+
+    /// Returns the budget of a call that received this many bytes and records.
+    fn budget(self, handed_over: u64, records: u64) -> Duration {
+        let times = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
+        let base = BASE.max(self.0.saturating_mul(BASE_RECORDS));
+        let for_bytes = PER_PIECE
+            .max(self.0.saturating_mul(PIECE_RECORDS))
+            .saturating_mul(times(handed_over / PIECE_LEN));
+        base.saturating_add(for_bytes).saturating_add(self.0.saturating_mul(times(records)))
+    }
+
+    fn wall(self) -> Duration {
+        MAX_WALL.max(self.0.saturating_mul(WALL_RECORDS))
+    }
+}
+
 /// The deadline of one call.
 #[derive(Debug, Default)]
 pub(super) struct Deadline {
+    allowance: Allowance,
     paused: Duration,
     handed_over: u64,
     /// The number of records in the batches, according to their headers.
@@ -63,6 +113,10 @@ impl Pause {
 }
 
 impl Deadline {
+    pub(super) fn new(allowance: Allowance) -> Self {
+        Self { allowance, ..Self::default() }
+    }
+
     /// Ends a pause. The time since `pause` is not charged to the module, up to [`MAX_PAUSED`] per call.
     /// Before the first tick there is nothing to charge.
     pub(super) fn end(&mut self, pause: Pause) {
@@ -79,7 +133,7 @@ impl Deadline {
 
     /// Starts a call with this number of input bytes. The batch headers state this number of records.
     pub(super) fn begin(&mut self, handed_over: u64, records: u64) {
-        *self = Self { handed_over, records, ..Self::default() };
+        *self = Self { handed_over, records, ..Self::new(self.allowance) };
     }
 
     /// Handles a tick. Returns false if the time is up.
@@ -87,12 +141,12 @@ impl Deadline {
         let (processor, wall) = (thread_time(), Instant::now());
         let (processor_begun, wall_begun) = *self.begun.get_or_insert((processor, wall));
         let bytes = self.handed_over.saturating_add(more.records).saturating_add(more.settings);
-        let budget = budget(bytes, self.records.min(more.records / MIN_RECORD_LEN));
+        let budget = self.allowance.budget(bytes, self.records.min(more.records / MIN_RECORD_LEN));
         let used = processor.saturating_sub(processor_begun);
         let within = (used <= budget || used.saturating_sub(*self.overdue.get_or_insert(used)) < GRACE)
-            && wall.saturating_duration_since(wall_begun) <= MAX_WALL;
+            && wall.saturating_duration_since(wall_begun) <= self.allowance.wall();
         if !within {
-            self.missed = Some(budget);
+            self.missed = Some(budget.min(self.allowance.wall()));
         }
         within
     }
@@ -101,13 +155,6 @@ impl Deadline {
     pub(super) fn missed(&self) -> Option<Duration> {
         self.missed
     }
-}
-
-/// Returns the budget of a call that received this many bytes and records.
-fn budget(handed_over: u64, records: u64) -> Duration {
-    let pieces = u32::try_from(handed_over / PIECE_LEN).unwrap_or(u32::MAX);
-    let for_records = Duration::from_nanos(records.saturating_mul(PER_RECORD_NS));
-    BASE.saturating_add(PER_PIECE.saturating_mul(pieces)).saturating_add(for_records)
 }
 
 /// Returns the processor time of the calling thread.
@@ -136,12 +183,21 @@ mod tests {
 
     #[test]
     fn the_budget_grows_with_bytes_and_records() {
+        let budget = |bytes, records| Allowance::default().budget(bytes, records);
         assert_eq!(budget(0, 0), Duration::from_millis(2));
         assert_eq!(budget((32 << 10) - 1, 0), Duration::from_millis(2));
         assert_eq!(budget(64 << 20, 0), Duration::from_millis(8194));
         assert_eq!(budget(70_000, 10_000), Duration::from_millis(12));
         assert!(budget(u64::MAX, 0) > Duration::from_secs(3600));
-        assert!(budget(0, u64::MAX) > Duration::from_secs(3600));
+        assert!(budget(0, u64::MAX) > Duration::from_secs(600));
+    }
+
+    #[test]
+    fn all_limits_grow_with_the_time_per_record() {
+        let allowance = Allowance::of_rule(Some(Duration::from_millis(3)));
+        assert_eq!(allowance.budget(PIECE_LEN, 100), Duration::from_millis(1_200));
+        assert_eq!(allowance.wall(), Duration::from_secs(30));
+        assert_eq!(Allowance::of_admission(Some(Duration::MAX)).budget(0, 2), Duration::MAX);
     }
 
     #[test]

@@ -8,9 +8,10 @@ use wasmtime::Config;
 use wasmtime::component::Component;
 
 use super::cache::Cache;
+use super::deadline::Allowance;
 use super::machine_code::MachineCode;
 use super::ticker::{Running, Ticker};
-use super::{Compiler, Limits, LoadError};
+use super::{Budgets, Compiler, Limits, LoadError};
 use crate::Digest;
 
 /// If the process's address space is limited to less than this, a memory reserves no more than it may use.
@@ -29,6 +30,7 @@ pub struct Engine {
 struct Shared {
     wasmtime: wasmtime::Engine,
     limits: Limits,
+    budgets: Budgets,
     cache: Option<Cache>,
     compiler: Option<Compiler>,
     ticker: Ticker,
@@ -64,6 +66,14 @@ impl Engine {
     /// # Errors
     /// Fails as [`Self::new`] does, or if the folder cannot be created or other users can write to it.
     pub fn with(settings: EngineSettings) -> Result<Self, LoadError> {
+        Self::with_budgets(settings, Budgets::default())
+    }
+
+    /// Creates an engine with the given settings and budgets.
+    ///
+    /// # Errors
+    /// Fails as [`Self::with`] does.
+    pub fn with_budgets(settings: EngineSettings, budgets: Budgets) -> Result<Self, LoadError> {
         let EngineSettings { limits, folder, compiler } = settings;
         let cache = folder.as_deref().map(Cache::open).transpose()?;
         let wasmtime = wasmtime::Engine::new(&config(limits))
@@ -71,7 +81,7 @@ impl Engine {
         let ticked = wasmtime.clone();
         let ticker = Ticker::start(move || ticked.increment_epoch())
             .map_err(|error| LoadError::Engine { text: format!("no ticker thread: {error}") })?;
-        Ok(Self { shared: Arc::new(Shared { wasmtime, limits, cache, compiler, ticker }) })
+        Ok(Self { shared: Arc::new(Shared { wasmtime, limits, budgets, cache, compiler, ticker }) })
     }
 
     /// Returns how many modules were found in the cache folder, and how many had to be compiled. `None`
@@ -85,6 +95,18 @@ impl Engine {
     #[must_use]
     pub fn limits(&self) -> Limits {
         self.shared.limits
+    }
+
+    /// Returns the limits for rules or for admission modules.
+    pub(super) fn limits_of(&self, is_rule: bool) -> (Limits, Allowance) {
+        let Shared { limits, budgets, .. } = *self.shared;
+        match is_rule {
+            true => (
+                Limits { memory_bytes: budgets.rule_memory_bytes, ..limits },
+                Allowance::of_rule(budgets.record_time),
+            ),
+            false => (limits, Allowance::of_admission(budgets.record_time)),
+        }
     }
 
     pub(super) fn wasmtime(&self) -> &wasmtime::Engine {

@@ -5,36 +5,55 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use verbatim_contract::{Description, Position, Replica};
 
+use super::rule::Rule;
 use super::sandbox::Sandbox;
-use crate::{Call, Judge, Judged, Misconfigured, NotJoined, Partition};
+use crate::judge::of_other_kind;
+use crate::review::review;
+use crate::{Call, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord, may_join};
 
 /// The judge of one append thread: a module in its own store. If the module fails, the store and instance are
 /// discarded, the partition is returned undamaged, and the next call creates a new instance.
 pub struct Instance<P: Partition> {
     /// The mutex only makes an instance `Sync`. Judging does not lock it.
-    sandbox: Mutex<Sandbox>,
+    running: Mutex<Running>,
     description: Description,
     partition: PhantomData<P>,
 }
 
+pub(super) enum Running {
+    Admission(Sandbox),
+    Rule(Rule),
+}
+
 impl<P: Partition> Instance<P> {
-    pub(super) fn new(sandbox: Sandbox) -> Self {
-        let description = sandbox.describe().clone();
-        Self { sandbox: Mutex::new(sandbox), description, partition: PhantomData }
+    pub(super) fn new(running: Running, description: Description) -> Self {
+        Self { running: Mutex::new(running), description, partition: PhantomData }
     }
 
-    fn sandbox(&self) -> MutexGuard<'_, Sandbox> {
-        self.sandbox.lock().unwrap_or_else(PoisonError::into_inner)
+    fn running(&self) -> MutexGuard<'_, Running> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn sandbox_mut(&mut self) -> &mut Sandbox {
-        self.sandbox.get_mut().unwrap_or_else(PoisonError::into_inner)
+    fn running_mut(&mut self) -> &mut Running {
+        self.running.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the largest size that the linear memory has had, in bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        self.sandbox().memory_bytes()
+        match &*self.running() {
+            Running::Admission(sandbox) => sandbox.memory_bytes(),
+            Running::Rule(rule) => rule.memory_bytes(),
+        }
+    }
+
+    /// Calls the module. A rule must get the call that [`review`] creates.
+    pub(crate) fn answer(&mut self, call: Call, partition: P) -> Judged<P> {
+        let judged = match self.running_mut() {
+            Running::Admission(sandbox) => sandbox.judge(call, Box::new(partition)),
+            Running::Rule(rule) => rule.judge(call, Box::new(partition)),
+        };
+        judged.unboxed()
     }
 }
 
@@ -44,11 +63,35 @@ impl<P: Partition> Judge<P> for Instance<P> {
     }
 
     fn judge(&mut self, call: Call, partition: P) -> Judged<P> {
-        self.sandbox_mut().judge(call, Box::new(partition)).unboxed()
+        match self.running_mut() {
+            Running::Admission(_) => self.answer(call, partition),
+            Running::Rule(_) => of_other_kind(true, &self.description, call, partition),
+        }
+    }
+
+    fn review(&mut self, judged: Judged<P>) -> Judged<P> {
+        review(judged, |call, partition| match self.running_mut() {
+            Running::Admission(_) => of_other_kind(false, &self.description, call, partition),
+            Running::Rule(_) => self.answer(call, partition),
+        })
+    }
+
+    fn refused_records(&self) -> Vec<RefusedRecord> {
+        match &*self.running() {
+            Running::Admission(_) => Vec::new(),
+            Running::Rule(rule) => rule.refused().to_vec(),
+        }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        Self::memory_bytes(self)
     }
 
     fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
-        self.sandbox().check_configuration(keys)
+        match &*self.running() {
+            Running::Admission(sandbox) => sandbox.check_configuration(keys),
+            Running::Rule(rule) => rule.check_configuration(keys),
+        }
     }
 
     fn may_join(
@@ -57,7 +100,10 @@ impl<P: Partition> Judge<P> for Instance<P> {
         replica_end: i64,
         position: &Position,
     ) -> Result<(), NotJoined> {
-        self.sandbox_mut().may_join(replica, replica_end, position)
+        match self.running_mut() {
+            Running::Admission(sandbox) => sandbox.may_join(replica, replica_end, position),
+            Running::Rule(_) => may_join(replica, replica_end, position).map_err(NotJoined::Refused),
+        }
     }
 }
 

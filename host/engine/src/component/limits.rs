@@ -1,5 +1,7 @@
 //! Resource limits for modules (I7).
 
+use std::time::Duration;
+
 use wasmtime::ResourceLimiter;
 
 /// Limits for each instance of a module. Only the host sets them.
@@ -17,13 +19,34 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { memory_bytes: 64 << 20, table_elements: 10_000, handover_bytes: 1 << 20 }
+        Self { memory_bytes: 64 << 20, table_elements: 100_000, handover_bytes: 1 << 20 }
     }
 }
 
-/// The maximum number of core instances, tables and memories in an instance. A component has only a few of
-/// each.
+/// The limits that depend on the kind of a module, because a rule may run in an interpreter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Budgets {
+    /// The processor time for each record. A call also gets the time for 200 records, and that for 100 with each 32 KiB. It
+    /// may last as long as the time for 10,000. None of these is less than for an admission module by default.
+    ///
+    /// The default is 200 ns for admission modules and 1 ms for rules. In a build with debug assertions, whose calls are much
+    /// slower, it is 5 ms for both.
+    pub record_time: Option<Duration>,
+    /// Replaces [`Limits::memory_bytes`] for rules.
+    pub rule_memory_bytes: usize,
+}
+
+impl Default for Budgets {
+    fn default() -> Self {
+        Self { record_time: None, rule_memory_bytes: 256 << 20 }
+    }
+}
+
+/// The maximum number of tables and of memories in an instance.
 const MAX_PARTS: usize = 32;
+/// The maximum number of core instances in an instance. An interpreter has one for each of its libraries.
+const MAX_INSTANCES: usize = 256;
 
 /// Tracks the resources of an instance and records denied requests.
 #[derive(Debug)]
@@ -85,7 +108,7 @@ impl ResourceLimiter for Limiter {
     }
 
     fn instances(&self) -> usize {
-        MAX_PARTS
+        MAX_INSTANCES
     }
 
     fn tables(&self) -> usize {

@@ -33,8 +33,8 @@ pub enum LoadError {
     },
     /// Compiling the module exceeds the limits.
     #[error(
-        "the module cannot be compiled within {seconds} s of processor time and {} MiB of memory, \
-         compiler=`{status}`",
+        "the module cannot be compiled within {seconds} s of processor time and {} MiB of memory: raise \
+         --module-compile-time or --module-compile-memory, compiler=`{status}`",
         .memory_bytes >> 20
     )]
     TooCostly {

@@ -4,22 +4,25 @@ use std::sync::Arc;
 
 use verbatim_contract::Description;
 use wasmtime::component::types::ComponentItem;
-use wasmtime::component::{Component, HasSelf, InstancePre, Linker};
+use wasmtime::component::{Component, HasSelf, Linker};
 
-use super::bindings::exports::verbatim::produce::{configuration, membership, produce_path};
 use super::bindings::verbatim::produce::{config, log, trace, types};
+use super::instance::Running;
+use super::rule::{self, Rule};
 use super::sandbox::{self, Sandbox};
 use super::state::State;
 use super::{Engine, Instance, Limits, LoadError};
 use crate::{Digest, Failure, Misconfigured, Partition};
 
 /// The version of the contract (the package `verbatim:produce` in `wit/`) that this host implements.
-pub const CONTRACT_VERSION: &str = "1.0.0";
+pub const CONTRACT_VERSION: &str = "1.1.0";
 
 /// The maximum length of a module file, in bytes.
 pub const MAX_MODULE_LEN: usize = 64 << 20;
 
 const PACKAGE: &str = "verbatim:produce/";
+const PRODUCE_PATH: &str = "produce-path";
+const RECORD_PATH: &str = "record-path";
 const MAX_NAME_LEN: usize = 128;
 
 /// A compiled module. Its contract version is supported, it starts, and it has described itself. Cheap to
@@ -32,7 +35,7 @@ pub struct Module {
 struct Shared {
     engine: Engine,
     inspection: Inspection,
-    linked: Arc<Linked>,
+    linked: Linked,
 }
 
 /// Information about a module that is available without judging a request.
@@ -69,11 +72,15 @@ impl Module {
         let component = engine.compile(bytes, digest)?;
         let (imports, exports) = interfaces(engine, &component);
         names_fit(&imports, &exports)?;
-        let linked = Arc::new(Linked::new(engine, &component)?);
+        let linked = Linked::new(engine, &component)?;
+        let (description, admission) = match &linked {
+            Linked::Admission(linked) => (sandbox::describe(engine, linked)?, Some(linked)),
+            Linked::Rule(linked) => (rule::describe(engine, linked)?, None),
+        };
         let inspection = Inspection {
-            decides_membership: linked.membership.is_some(),
-            checks_configuration: linked.configuration.is_some(),
-            description: described(sandbox::describe(engine, &linked)?)?,
+            decides_membership: admission.is_some_and(|linked| linked.membership.is_some()),
+            checks_configuration: admission.is_none_or(|linked| linked.configuration.is_some()),
+            description: described(description)?,
             contract_version: contract_version(&exports),
             imports,
             exports,
@@ -94,10 +101,16 @@ impl Module {
         self.shared.inspection.digest
     }
 
+    /// Returns true if the module is a rule, which judges single records: see [`Judge::review`](crate::Judge::review).
+    #[must_use]
+    pub fn is_rule(&self) -> bool {
+        matches!(self.shared.linked, Linked::Rule(_))
+    }
+
     /// Returns the limits for the module's instances.
     #[must_use]
     pub fn limits(&self) -> Limits {
-        self.shared.engine.limits()
+        self.shared.engine.limits_of(self.is_rule()).0
     }
 
     /// Creates an instance, which is the judge of one append thread for one type of partition.
@@ -105,9 +118,16 @@ impl Module {
     /// # Errors
     /// Fails if the module no longer starts, although it did when it was loaded.
     pub fn instance<P: Partition>(&self) -> Result<Instance<P>, Failure> {
-        let description = self.inspect().description.clone();
-        Sandbox::start(self.shared.engine.clone(), Arc::clone(&self.shared.linked), description)
-            .map(Instance::new)
+        let (engine, description) = (self.shared.engine.clone(), self.inspect().description.clone());
+        let running = match &self.shared.linked {
+            Linked::Admission(linked) => {
+                Running::Admission(Sandbox::start(engine, Arc::clone(linked), description.clone())?)
+            }
+            Linked::Rule(linked) => {
+                Running::Rule(Rule::start(engine, Arc::clone(linked), &description.name)?)
+            }
+        };
+        Ok(Instance::new(running, description))
     }
 
     /// Asks the module whether a topic may have these keys. Pass all keys that begin with the name in the
@@ -118,7 +138,13 @@ impl Module {
     /// # Errors
     /// Returns the module's explanation of what is wrong with the keys, or the reason why the module failed.
     pub fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
-        sandbox::check_configuration(&self.shared.engine, &self.shared.linked, keys)
+        let engine = &self.shared.engine;
+        match &self.shared.linked {
+            Linked::Admission(linked) => sandbox::check_configuration(engine, linked, keys),
+            Linked::Rule(linked) => {
+                rule::check_configuration(engine, linked, &self.inspect().description.name, keys)
+            }
+        }
     }
 }
 
@@ -128,12 +154,10 @@ impl std::fmt::Debug for Module {
     }
 }
 
-/// A component with the host's functions linked in. Creating an instance from it takes a few microseconds.
-pub(super) struct Linked {
-    pub(super) pre: InstancePre<State>,
-    pub(super) produce_path: produce_path::GuestIndices,
-    pub(super) membership: Option<membership::GuestIndices>,
-    pub(super) configuration: Option<configuration::GuestIndices>,
+/// A component with the host's functions linked in.
+enum Linked {
+    Admission(Arc<sandbox::Linked>),
+    Rule(Arc<rule::Linked>),
 }
 
 impl Linked {
@@ -141,14 +165,14 @@ impl Linked {
         let pre = linker(engine)
             .and_then(|linker| linker.instantiate_pre(component))
             .map_err(|error| LoadError::UnknownImport { symbol: format!("{error:#}") })?;
-        let missing = |error: wasmtime::Error| LoadError::MissingExport { symbol: format!("{error:#}") };
-        let produce_path = produce_path::GuestIndices::new(&pre).map_err(missing)?;
-        let has = |name| component.get_export_index(None, interface(name).as_str()).is_some();
-        let membership = has("membership").then(|| membership::GuestIndices::new(&pre).map_err(missing));
-        let configuration =
-            has("configuration").then(|| configuration::GuestIndices::new(&pre).map_err(missing));
-        let (membership, configuration) = (membership.transpose()?, configuration.transpose()?);
-        Ok(Self { pre, produce_path, membership, configuration })
+        let has = |name: &str| component.get_export_index(None, interface(name).as_str()).is_some();
+        match (has(RECORD_PATH), has(PRODUCE_PATH)) {
+            (true, true) => Err(LoadError::Invalid {
+                text: format!("it exports both {PRODUCE_PATH} and {RECORD_PATH}: build a module for each"),
+            }),
+            (true, false) => Ok(Self::Rule(Arc::new(rule::Linked::new(pre)?))),
+            (false, _) => Ok(Self::Admission(Arc::new(sandbox::Linked::new(pre, has)?))),
+        }
     }
 }
 
@@ -210,9 +234,9 @@ fn names_fit(imports: &[String], exports: &[String]) -> Result<(), LoadError> {
 
 /// Returns the version in the name of the export found before.
 fn contract_version(exports: &[String]) -> String {
-    let mut names =
-        exports.iter().filter_map(|name| name.strip_prefix(PACKAGE)?.strip_prefix("produce-path@"));
-    names.next().unwrap_or(CONTRACT_VERSION).to_owned()
+    let mut names = exports.iter().filter_map(|name| name.strip_prefix(PACKAGE)?.split_once('@'));
+    let found = names.find(|(name, _)| [PRODUCE_PATH, RECORD_PATH].contains(name));
+    found.map_or(CONTRACT_VERSION, |(_, version)| version).to_owned()
 }
 
 /// Tells whether this host supports a version of the contract.

@@ -1,27 +1,42 @@
-//! A running module.
+//! A running admission module.
 //!
 //! Nothing here is generic. All calls of modules are therefore compiled once and with the optimization of this crate, not
 //! again in each crate that has its own type of partition.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use verbatim_contract::{Batch, Description, EpochEntry, MAX_TEXT_LEN, Position, Refusal, Replica};
+use verbatim_contract::{Batch, Description, EpochEntry, Position, Refusal, Replica};
 use wasmtime::Store;
+use wasmtime::component::InstancePre;
 
 use super::bindings::exports::verbatim::produce::{configuration, membership, produce_path};
-use super::deadline::Deadline;
-use super::limits::Limiter;
-use super::module::Linked;
 use super::state::State;
-use super::ticker::Running;
+use super::store::{Handed, NotStarted, begin, bounded, failure, instantiate};
 use super::{Engine, LoadError, convert};
 use crate::rewrite::MAX_REWRITTEN_LEN;
-use crate::stage::{Stage, TraceBudget, cut_text};
+use crate::stage::{Stage, TraceBudget};
 use crate::{Call, Failure, Judged, Misconfigured, NotJoined, Partition, may_join};
 
-/// The maximum length of a stored trap message, in bytes.
-const MAX_TRAP_LEN: usize = 2048;
+/// An admission module with the host's functions linked in. Creating an instance from it takes a few microseconds.
+pub(super) struct Linked {
+    pre: InstancePre<State>,
+    produce_path: produce_path::GuestIndices,
+    pub(super) membership: Option<membership::GuestIndices>,
+    pub(super) configuration: Option<configuration::GuestIndices>,
+}
+
+impl Linked {
+    /// Finds the exports. `has` tells whether the module exports the interface with this name.
+    pub(super) fn new(pre: InstancePre<State>, has: impl Fn(&str) -> bool) -> Result<Self, LoadError> {
+        let missing = |error: wasmtime::Error| LoadError::MissingExport { symbol: format!("{error:#}") };
+        let produce_path = produce_path::GuestIndices::new(&pre).map_err(missing)?;
+        let membership = has("membership").then(|| membership::GuestIndices::new(&pre).map_err(missing));
+        let configuration =
+            has("configuration").then(|| configuration::GuestIndices::new(&pre).map_err(missing));
+        let (membership, configuration) = (membership.transpose()?, configuration.transpose()?);
+        Ok(Self { pre, produce_path, membership, configuration })
+    }
+}
 
 /// A module in its own store, which is replaced after a failure.
 pub(super) struct Sandbox {
@@ -40,41 +55,6 @@ struct Live {
     produce_path: produce_path::Guest,
     membership: Option<membership::Guest>,
     configuration: Option<configuration::Guest>,
-}
-
-/// The reason why an instance cannot be created.
-pub(super) enum NotStarted {
-    Failed(Failure),
-    /// An export does not have the type that the contract requires.
-    OtherTypes(String),
-}
-
-impl From<Failure> for NotStarted {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
-    }
-}
-
-impl From<NotStarted> for Failure {
-    /// Reports any cause as a failed start, because the module did start when it was loaded.
-    fn from(not_started: NotStarted) -> Self {
-        match not_started {
-            NotStarted::Failed(failure @ Self::Start { .. }) => failure,
-            NotStarted::Failed(failure) => Self::Start { text: failure.to_string() },
-            NotStarted::OtherTypes(text) => Self::Start { text },
-        }
-    }
-}
-
-impl From<NotStarted> for LoadError {
-    fn from(not_started: NotStarted) -> Self {
-        match not_started {
-            NotStarted::Failed(failure) => Self::Failed(failure),
-            NotStarted::OtherTypes(text) => Self::MissingExport {
-                symbol: format!("produce-path, membership or configuration of the contract's type, {text}"),
-            },
-        }
-    }
 }
 
 impl Sandbox {
@@ -114,10 +94,6 @@ impl Sandbox {
             Some(live) => Ok(live),
             None => Ok(Live::new(&self.engine, &self.linked).map_err(Failure::from)?),
         }
-    }
-
-    pub(super) fn describe(&self) -> &Description {
-        &self.description
     }
 
     pub(super) fn judge(&mut self, call: Call, partition: Box<dyn Partition>) -> Judged<Box<dyn Partition>> {
@@ -174,24 +150,7 @@ pub(super) fn check_configuration(
 
 impl Live {
     fn new(engine: &Engine, linked: &Linked) -> Result<Self, NotStarted> {
-        let limits = engine.limits();
-        let state = State {
-            stage: None,
-            limiter: Limiter::new(limits),
-            handover_bytes: limits.handover_bytes,
-            deadline: Deadline::default(),
-            last_line: String::new(),
-        };
-        let mut store = Store::new(engine.wasmtime(), state);
-        store.limiter(|state| &mut state.limiter);
-        store.epoch_deadline_callback(State::tick);
-        let running = begin(engine, &mut store, Handed::default(), 0);
-        let instance =
-            linked.pre.instantiate(&mut store).map_err(|error| match failure(store.data(), &error) {
-                Failure::Trap { text } => Failure::Start { text },
-                failure => failure,
-            })?;
-        drop(running);
+        let (mut store, instance) = instantiate(engine, &linked.pre, engine.limits_of(false))?;
         // These functions compare types and call nothing.
         let membership = linked.membership.as_ref().map(|indices| indices.load(&mut store, &instance));
         let configuration = linked.configuration.as_ref().map(|indices| indices.load(&mut store, &instance));
@@ -275,58 +234,4 @@ impl Live {
         let answer = configuration.call_check(&mut self.store, keys);
         answer.map(|answer| answer.map_err(bounded)).map_err(|error| failure(self.store.data(), &error))
     }
-}
-
-/// Truncates a text to the maximum length.
-fn bounded(text: String) -> String {
-    cut_text(&text, MAX_TEXT_LEN).to_owned()
-}
-
-/// The size of a call's input: the bytes of its lists, and the number of records according to the batch
-/// headers.
-#[derive(Default)]
-struct Handed {
-    bytes: u64,
-    records: u64,
-}
-
-/// Starts a call. `rewritten` is the number of bytes of rewritten records that a callback may pass to the
-/// host. The deadline counts from the next tick on, until the returned guard is dropped.
-fn begin<'a>(engine: &'a Engine, store: &mut Store<State>, handed: Handed, rewritten: usize) -> Running<'a> {
-    store.set_epoch_deadline(1);
-    store.set_hostcall_fuel(store.data().handover_bytes.saturating_add(rewritten));
-    let state = store.data_mut();
-    state.deadline.begin(handed.bytes, handed.records);
-    state.limiter.begin();
-    state.last_line.clear();
-    engine.run()
-}
-
-/// Determines why a call did not return. Checks time and memory first, because a module that runs out of them
-/// may fail with any trap.
-fn failure(state: &State, error: &wasmtime::Error) -> Failure {
-    if let Some(budget) = state.deadline.missed() {
-        return Failure::Deadline { budget_us: microseconds(budget) };
-    }
-    if let Some(wanted) = state.limiter.denied() {
-        return Failure::Memory { wanted, limit: state.limiter.limit() };
-    }
-    let text = trap_text(&error.root_cause().to_string(), &state.last_line, &error.to_string());
-    Failure::Trap { text: cut_text(text.trim_end(), MAX_TRAP_LEN).to_owned() }
-}
-
-/// Describes a trap. The first line holds the cause and the module's last log line, followed by the backtrace
-/// if there is one.
-fn trap_text(cause: &str, last_line: &str, backtrace: &str) -> String {
-    let said = if last_line.is_empty() {
-        String::new()
-    } else {
-        format!(", its last line: `{}`", last_line.escape_debug())
-    };
-    let frames = if backtrace == cause { "" } else { backtrace };
-    format!("{cause}{said}\n{frames}")
-}
-
-fn microseconds(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -7,7 +7,7 @@ use super::bindings::verbatim::produce::{config, log, trace, types};
 use super::convert;
 use super::deadline::{Deadline, Pause};
 use super::limits::Limiter;
-use crate::stage::{MAX_TRACE_LEN, Stage, cut_text};
+use crate::stage::{HandedOver, MAX_TRACE_LEN, MAX_TRACE_LINES, Stage, cut_text};
 
 /// A store's data. It contains the stage, and thus the partition, only during a call of `produce`.
 pub(super) struct State {
@@ -16,16 +16,20 @@ pub(super) struct State {
     /// See [`super::Limits::handover_bytes`]. Where records may be rewritten, the store allows more.
     pub(super) handover_bytes: usize,
     pub(super) deadline: Deadline,
+    /// The input that a rule has received. A stage counts that of an admission module.
+    pub(super) handed_over: HandedOver,
     /// The last line that the module logged in the current call. A module that traps has often logged the
     /// reason.
     pub(super) last_line: String,
+    /// The lines that were logged without a stage, as those of a rule are.
+    pub(super) lines: Vec<String>,
 }
 
 impl State {
     /// Handles a tick during a running call.
     pub(super) fn tick(mut store: StoreContextMut<'_, Self>) -> wasmtime::Result<UpdateDeadline> {
         let state = store.data_mut();
-        let more = state.stage.as_ref().map(Stage::handed_over).unwrap_or_default();
+        let more = state.stage.as_ref().map_or(state.handed_over, Stage::handed_over);
         if state.deadline.tick(more) {
             Ok(UpdateDeadline::Continue(1))
         } else {
@@ -59,8 +63,12 @@ impl trace::Host for State {
         self.check_text(&text)?;
         self.last_line.clear();
         self.last_line.push_str(cut_text(&text, MAX_TRACE_LEN));
-        if let Some(stage) = &mut self.stage {
-            stage.trace(&text);
+        match &mut self.stage {
+            Some(stage) => stage.trace(&text),
+            None if u32::try_from(self.lines.len()).is_ok_and(|lines| lines < MAX_TRACE_LINES) => {
+                self.lines.push(self.last_line.clone());
+            }
+            None => {}
         }
         Ok(())
     }

@@ -10,7 +10,11 @@ use super::counters::Tally;
 use super::shadow::Tap;
 use super::slot::Service;
 use super::{Event, Generation, Recorded, Slot, Stamp, Witness};
-use crate::{Call, Denied, Failure, Instance, Judge, Judged, Misconfigured, NotJoined, Partition};
+use crate::judge::of_other_kind;
+use crate::review::review;
+use crate::{
+    Call, Denied, Failure, Instance, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord,
+};
 
 /// Judges with the module that is in service in a slot. An atomic load per call detects a change. Like any
 /// judge, it belongs to one thread and has its own instance. The first call of a new generation creates the
@@ -53,12 +57,36 @@ impl<P: Partition> Follower<P> {
         tap
     }
 
+    /// Calls the module in service, which must be a rule or not according to `as_rule`.
+    fn answer(&mut self, as_rule: bool, call: Call, partition: P) -> Judged<P> {
+        let tap = self.catch_up();
+        if self.serving.generation.module().is_rule() != as_rule {
+            return of_other_kind(!as_rule, self.describe(), call, partition);
+        }
+        let wanted = tap.as_ref().is_some_and(|tap| tap.wants(&call));
+        let partition = if wanted { Recorded::recording(partition) } else { Recorded::plain(partition) };
+        let Judged { call, partition, verdict } = self.serving.judge(call, partition);
+        let (partition, tape) = partition.into_parts();
+        if let (Some(tap), Some(tape)) = (tap, tape) {
+            tap.offer(&call, *tape, &verdict);
+        }
+        let (call, partition) = match &verdict {
+            Err(Denied::Failed(failure)) => self.examine(call, partition, failure),
+            _ => (call, partition),
+        };
+        Judged { call, partition, verdict }
+    }
+
     /// Investigates a failure: determines whether the previous generation fails too.
     fn examine(&mut self, call: Call, partition: P, failure: &Failure) -> (Call, P) {
         let service = Arc::clone(self.service.load());
         let failing = &self.serving.generation;
         // The module was swapped in the meantime, or there is no generation to compare it with.
         if service.generation.number() != failing.number() || !failing.evidence().is_open() {
+            return (call, partition);
+        }
+        // The previous rule might store what this one masks, and a writer could force its return.
+        if failing.module().is_rule() && call.policy.may_rewrite {
             return (call, partition);
         }
         let Some(before) = self.slot.fallback(&service) else { return (call, partition) };
@@ -96,19 +124,17 @@ impl<P: Partition> Judge<P> for Follower<P> {
     }
 
     fn judge(&mut self, call: Call, partition: P) -> Judged<P> {
-        let tap = self.catch_up();
-        let wanted = tap.as_ref().is_some_and(|tap| tap.wants(&call));
-        let partition = if wanted { Recorded::recording(partition) } else { Recorded::plain(partition) };
-        let Judged { call, partition, verdict } = self.serving.judge(call, partition);
-        let (partition, tape) = partition.into_parts();
-        if let (Some(tap), Some(tape)) = (tap, tape) {
-            tap.offer(&call, *tape, &verdict);
-        }
-        let (call, partition) = match &verdict {
-            Err(Denied::Failed(failure)) => self.examine(call, partition, failure),
-            _ => (call, partition),
-        };
-        Judged { call, partition, verdict }
+        self.answer(false, call, partition)
+    }
+
+    fn review(&mut self, judged: Judged<P>) -> Judged<P> {
+        // The stamp must be current even if there is nothing to judge.
+        self.catch_up();
+        review(judged, |call, partition| self.answer(true, call, partition))
+    }
+
+    fn refused_records(&self) -> Vec<RefusedRecord> {
+        self.serving.instance.as_ref().map(Judge::refused_records).unwrap_or_default()
     }
 
     fn may_join(
@@ -166,7 +192,7 @@ impl<P: Partition> Serving<P> {
             }
         };
         let since = timed.then(Instant::now);
-        let judged = instance.judge(call, partition);
+        let judged = instance.answer(call, partition);
         let memory_bytes = instance.memory_bytes();
         if let Some(since) = since {
             self.tally.took(since.elapsed());
@@ -181,7 +207,7 @@ impl<P: Partition> Serving<P> {
     fn probe(mut self, call: Call, mut partition: P) -> (Self, Judged<P>) {
         partition.start_over();
         let judged = match self.instance() {
-            Ok(instance) => instance.judge(call, Recorded::muted(partition)),
+            Ok(instance) => instance.answer(call, Recorded::muted(partition)),
             Err(failure) => {
                 Judged { call, partition: Recorded::muted(partition), verdict: Err(Denied::Failed(failure)) }
             }

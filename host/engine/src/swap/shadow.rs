@@ -17,7 +17,7 @@ pub(super) use queue::{Meter, Tap};
 
 use super::slot::WeakSlot;
 use super::{Replay, Slot, Stamp};
-use crate::{Digest, Failure, Instance, Judge, Module};
+use crate::{Digest, Failure, Instance, Module};
 
 /// The maximum number of differences that are kept. All differences are counted.
 pub const MAX_DIFFERENCES: usize = 100;
@@ -273,7 +273,7 @@ impl Work {
 
     fn judge(&mut self, case: Case) {
         let Case { call, tape, live, .. } = case;
-        let judged = self.judge.judge(call, Replay::new(tape));
+        let judged = self.judge.answer(call, Replay::new(tape));
         let outcome = if judged.partition.is_inconclusive() {
             Outcome::Inconclusive
         } else {

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -31,6 +32,7 @@ struct Shared {
     service: Arc<ArcSwap<Service>>,
     /// Locked by operations that change the module in service, never by judging threads.
     history: Mutex<VecDeque<Arc<Generation>>>,
+    rolls_back: AtomicBool,
 }
 
 /// The state that followers see. It is replaced as a whole.
@@ -145,6 +147,7 @@ impl Slot {
                 settings,
                 service: Arc::new(ArcSwap::from_pointee(service)),
                 history: Mutex::new(history),
+                rolls_back: AtomicBool::new(true),
             }),
         }
     }
@@ -208,6 +211,11 @@ impl Slot {
         switched.ok_or(refused)
     }
 
+    /// Allows or forbids automatic rollbacks. Forbid them if several hosts must have the same module.
+    pub fn allow_automatic_rollback(&self, is_allowed: bool) {
+        self.shared.rolls_back.store(is_allowed, Relaxed);
+    }
+
     /// Starts a shadow run: `candidate` judges recorded live calls on its own thread, and differing verdicts
     /// are counted. Judging threads never wait for it. At most `queue` calls are queued; further ones are
     /// dropped and counted.
@@ -236,7 +244,8 @@ impl Slot {
         let elapsed = (self.shared.settings.clock)().saturating_duration_since(failing.began());
         let previous = service.previous.as_ref().filter(|previous| previous.digest() != failing.digest())?;
         let open = *failing.cause() == Cause::Swap && elapsed < super::ROLLBACK_WINDOW;
-        let open = open && (previous.rewrites() || !failing.rewrites());
+        let open =
+            open && (previous.rewrites() || !failing.rewrites()) && self.shared.rolls_back.load(Relaxed);
         (open && !self.was_rolled_back(previous.digest())).then(|| Arc::clone(previous))
     }
 

@@ -61,7 +61,7 @@ fn a_missing_export_is_refused_by_name() {
     for bytes in [component(""), renamed("produce-path@", "produce-pith@")] {
         let error = refusal(&bytes);
         assert!(matches!(error, LoadError::MissingExport { .. }), "{error}");
-        assert!(error.to_string().contains("verbatim:produce/produce-path@1.0.0"), "{error}");
+        assert!(error.to_string().contains("verbatim:produce/produce-path@1.1.0"), "{error}");
     }
     let half = component(&format!(
         r#"(core module $m (func (export "f"))) (core instance $i (instantiate $m))

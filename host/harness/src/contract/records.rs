@@ -8,11 +8,12 @@ use super::ask::{Ask, built, fitting, parts};
 use super::header::EDGES_32;
 use crate::format::{BatchSpec, RecordSpec};
 
+pub(super) const ODD: (&str, Make) = ("records with unusual offsets and sizes", odd);
 pub(super) const KINDS: &[(&str, Make)] = &[
     ("records that cannot be inflated", damaged),
     ("records that inflate beyond the limit", bombs),
     ("records that cannot be parsed", malformed),
-    ("records with unusual offsets and sizes", odd),
+    ODD,
     ("control batches", control),
     ("batches without records", empty),
 ];

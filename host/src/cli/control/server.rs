@@ -339,7 +339,7 @@ async fn request(
 /// Reads the module that follows a swap request.
 async fn module(stream: &mut (impl AsyncBufRead + Unpin), ask: &Operation) -> Result<Vec<u8>, String> {
     let mut module = Vec::new();
-    if let Operation::Swap { length, .. } = *ask {
+    if let Operation::Swap { length, .. } | Operation::Deploy { length, .. } = *ask {
         let max = u64::try_from(MAX_MODULE_LEN).unwrap_or(u64::MAX);
         if length > max {
             return Err(format!("a module can have at most {max} bytes, length=`{length}`"));

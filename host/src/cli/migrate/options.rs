@@ -14,9 +14,9 @@ use verbatim::wire::server::{ListenerProperties, Protection};
 use verbatim::wire::topic_properties::PREFIX;
 
 use super::super::Usage;
+use super::super::budgets::Budgets;
 use super::super::client::{Client, ClientProperties};
 use super::super::exposure::metrics_protection;
-use super::super::module::compiler;
 use super::super::serve::authorizer;
 use super::super::values::address::{self, listening};
 use super::super::values::{Millis, Rate, at_least_1, key_value, missing, patterns, wrong};
@@ -211,7 +211,7 @@ impl MigrateOptions {
 
 impl Host {
     fn options(&self, client: &Client, target: &str) -> anyhow::Result<HostOptions> {
-        let modules = Arc::new(Modules::without_folder(Some(compiler()))?);
+        let modules = Arc::new(Modules::open(&Budgets::default().config(None)?)?);
         let mut options = HostOptions::new(modules, self.data.clone().unwrap_or_default());
         let properties = self.listener_config.as_deref().map(ListenerProperties::read).transpose();
         options.listeners = properties.map_err(|error| Usage(format!("--listener-config: {error}")))?;

@@ -13,9 +13,9 @@ use verbatim::log::folder::DataFolder;
 use verbatim::mirror::mirror::TargetConfig;
 use verbatim::modules::DirectAdmission;
 
+use super::super::budgets::Budgets;
 use super::super::control::server::{Control, Remote};
 use super::super::control::{Response, operations};
-use super::super::module::compiler;
 use super::Figures;
 
 /// The bundled module that `--target-config` can select without `--module`.
@@ -39,16 +39,19 @@ pub(super) struct Loaded {
 
 impl ModuleSettings {
     /// Loads the modules for a direct copy, and lets them judge its batches. A dry run leaves the data folder unchanged.
-    pub(super) fn load(self, target: &mut TargetConfig, is_dry_run: bool) -> anyhow::Result<Option<Loaded>> {
+    pub(super) fn load(
+        self,
+        target: &mut TargetConfig,
+        budgets: Budgets,
+        is_dry_run: bool,
+    ) -> anyhow::Result<Option<Loaded>> {
         let Some(mut direct) = target.direct().cloned() else { return Ok(None) };
         let folder =
             self.data.as_ref().filter(|_| !is_dry_run).map(|data| DataFolder::open(data, Arc::new(DiskIo)));
         let folder = folder.transpose().context("cannot use the data folder; each mirror needs its own")?;
-        let mut modules = match &self.data {
-            None => Modules::without_folder(Some(compiler()))?,
-            Some(data) if is_dry_run => Modules::without_cache(Some(compiler()), data)?,
-            Some(data) => Modules::compiled_by(Some(compiler()), data)?,
-        };
+        let mut config = budgets.config(self.data.as_deref())?;
+        config.without_cache = is_dry_run;
+        let mut modules = Modules::open(&config)?;
         let selects_redact = target.iter().any(|(key, value)| (key, value.trim()) == (MODULE, REDACT));
         if selects_redact && self.files.iter().all(|(name, _)| name != REDACT) {
             modules.add_file(REDACT, format!("bundled:{REDACT}").as_ref())?;

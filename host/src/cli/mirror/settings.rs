@@ -59,7 +59,7 @@ pub(in super::super) struct MirrorOptions {
     /// With --direct, the largest gap in the offsets that is filled with transaction markers [default: 10000000]
     #[arg(long, env = "VERBATIM_MIRROR_MARKERS_MAX", value_name = "N")]
     markers_max: Option<u64>,
-    /// With --direct, a module for topics that select it by produce.module, from a file or bundled:redact; can be repeated
+    /// With --direct, a module for topics that select it by produce.module or produce.rules, from a file or bundled:redact; can be repeated
     /// [default: none]
     #[arg(long, env = "VERBATIM_MIRROR_MODULE", value_parser = path::named_files, value_name = "NAME=FILE")]
     #[serde(deserialize_with = "modules::table")]

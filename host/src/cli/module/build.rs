@@ -1,4 +1,4 @@
-//! `verbatim module build` and `wrap`: create a module from a crate, or from a core module that any compiler
+//! `verbatim module build` and `wrap`: create a module from its project, or from a core module that any compiler
 //! produced.
 
 use std::env;
@@ -6,25 +6,30 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
+use wasmparser::Parser;
 
+use super::super::budgets::Budgets;
 use super::super::output::Output;
+use super::component::wrapped;
 
-/// Build a module from a Rust crate with cargo, and wrap it as a component
+/// Build a module from its project
 #[derive(Debug, Args)]
 pub(in super::super) struct Build {
-    /// Folder of the crate
+    /// Folder of the project, which has a Cargo.toml or a build.sh
     #[arg(default_value = ".")]
     dir: PathBuf,
-    /// File to write [default: named after the crate, in its folder]
+    /// File to write [default: named after the module, in its folder]
     #[arg(short = 'o', long, value_name = "FILE")]
     out: Option<PathBuf>,
+    #[command(flatten)]
+    budgets: Budgets,
 }
 
-/// Wrap a core module, which contains the contract's types in a custom section, as a component
+/// Wrap a core module, produced by any compiler, as a component
 #[derive(Debug, Args)]
 pub(in super::super) struct Wrap {
     /// Core module, produced by a compiler for wasm32
@@ -32,8 +37,13 @@ pub(in super::super) struct Wrap {
     /// File to write
     #[arg(short = 'o', long, value_name = "FILE")]
     out: PathBuf,
+    #[command(flatten)]
+    budgets: Budgets,
 }
 
+/// The script that builds a project in another language than Rust, and the core module or component that it writes.
+const SCRIPT: &str = "build.sh";
+const SCRIPT_RESULT: &str = "target/rule.wasm";
 /// The compilation target of modules.
 const TARGET: &str = "wasm32-unknown-unknown";
 
@@ -47,20 +57,49 @@ struct Made<'a> {
 }
 
 impl Build {
-    pub(super) fn run(self, output: Output) -> anyhow::Result<()> {
-        let core = compiled(&self.dir.join("Cargo.toml"))?;
-        let named = || core.file_stem().map(|stem| stem.to_string_lossy().replace('_', "-") + ".wasm");
+    pub(super) fn run(self, budgets: Budgets, output: Output) -> anyhow::Result<()> {
+        let (manifest, budgets) = (self.dir.join("Cargo.toml"), self.budgets.or(budgets));
+        let has_script = !manifest.exists() && self.dir.join(SCRIPT).exists();
+        ensure!(
+            has_script || manifest.exists(),
+            "the folder has neither a Cargo.toml nor a {SCRIPT}: run the command in a project of `verbatim module new`, dir=`{}`",
+            self.dir.display()
+        );
+        let built = if has_script { scripted(&self.dir)? } else { compiled(&manifest)? };
+        let bytes = super::read(&built)?;
+        let component = if Parser::is_component(&bytes) { bytes.into_owned() } else { component(&built)? };
+        let module = super::load(&built, &component, budgets)?;
+        let name = match has_script {
+            true => module.inspect().description.name.replace('/', "-"),
+            false => built.file_stem().unwrap_or_default().to_string_lossy().replace('_', "-"),
+        };
         let dir = self.dir.strip_prefix(".").unwrap_or(&self.dir);
-        let out =
-            self.out.or_else(|| Some(dir.join(named()?))).context("the core module has no file name")?;
-        wrap(&core, &out, output)
+        write(&component, &module, &self.out.unwrap_or_else(|| dir.join(name + ".wasm")), output)
     }
 }
 
 impl Wrap {
-    pub(super) fn run(self, output: Output) -> anyhow::Result<()> {
-        wrap(&self.core, &self.out, output)
+    pub(super) fn run(self, budgets: Budgets, output: Output) -> anyhow::Result<()> {
+        let component = component(&self.core)?;
+        write(&component, &super::load(&self.core, &component, self.budgets.or(budgets))?, &self.out, output)
     }
+}
+
+/// Runs the script of a project and returns the path of its result.
+fn scripted(dir: &Path) -> anyhow::Result<PathBuf> {
+    let built = dir.join(SCRIPT_RESULT);
+    // A script that writes nothing must not pass for successful.
+    let _ = fs::remove_file(&built);
+    // Its output goes to stderr, because stdout has the result of this command.
+    let mut script = Command::new("sh");
+    let status = script
+        .args(["-c", "exec sh \"$0\" >&2", SCRIPT])
+        .current_dir(dir)
+        .status()
+        .context("cannot run sh")?;
+    ensure!(status.success(), "{SCRIPT} did not build the module, dir=`{}`: {status}", dir.display());
+    ensure!(built.exists(), "{SCRIPT} must write the file {SCRIPT_RESULT}, dir=`{}`", dir.display());
+    Ok(built)
 }
 
 /// Builds the crate with cargo and returns the path of the core module.
@@ -71,14 +110,23 @@ fn compiled(manifest: &Path) -> anyhow::Result<PathBuf> {
     cargo.args(["rustc", "--lib", "--crate-type", "cdylib", "--release", "--target", TARGET]);
     cargo.args(["--message-format", "json-render-diagnostics", "--manifest-path"]).arg(manifest);
     let done = cargo.stderr(Stdio::inherit()).output().context("cannot run cargo")?;
-    ensure!(
-        done.status.success(),
-        "cargo did not build the module, manifest=`{shown}`: {}; if the target is missing, add it with `rustup target add {TARGET}`",
-        done.status
-    );
+    if !done.status.success() {
+        let remedy = if has_target() {
+            String::new()
+        } else {
+            format!("; add the target with `rustup target add {TARGET}`")
+        };
+        bail!("cargo did not build the module, manifest=`{shown}`: {}{remedy}", done.status);
+    }
     let messages = String::from_utf8_lossy(&done.stdout).into_owned();
     let core = messages.lines().filter_map(|line| core_module(&serde_json::from_str(line).ok()?)).next_back();
     core.with_context(|| format!("the crate has no library of type cdylib, manifest=`{shown}`"))
+}
+
+/// Returns true if the compiler has the standard library for modules.
+fn has_target() -> bool {
+    let asked = Command::new("rustc").args(["--print", "target-libdir", "--target", TARGET]).output();
+    asked.is_ok_and(|asked| Path::new(String::from_utf8_lossy(&asked.stdout).trim()).is_dir())
 }
 
 /// Returns the core module that a message of cargo names, if there is one.
@@ -91,12 +139,10 @@ fn core_module(message: &Value) -> Option<PathBuf> {
         .find(|file| file.extension().is_some_and(|it| it == "wasm"))
 }
 
-/// Wraps a core module, checks that it can be used, and writes it to a file.
-fn wrap(core: &Path, out: &Path, output: Output) -> anyhow::Result<()> {
-    let component = component(&super::read(core)?)
-        .with_context(|| format!("cannot wrap the core module as a component, file=`{}`", core.display()))?;
-    let module = super::load(core, &component)?;
-    write(&component, &module, out, output)
+/// Wraps the core module in this file.
+fn component(core: &Path) -> anyhow::Result<Vec<u8>> {
+    wrapped(&super::read(core)?)
+        .with_context(|| format!("cannot wrap the core module as a component, file=`{}`", core.display()))
 }
 
 /// Writes a module to a file and prints its description.
@@ -116,10 +162,6 @@ pub(super) fn write(
         sha256: inspection.digest.to_string(),
     };
     output.write("built", &made, || vec![super::title(inspection), out.display().to_string()])
-}
-
-fn component(core: &[u8]) -> anyhow::Result<Vec<u8>> {
-    wit_component::ComponentEncoder::default().validate(true).module(core)?.encode()
 }
 
 #[cfg(test)]
@@ -143,7 +185,7 @@ mod tests {
         // Compile in this process: the test program cannot be started as a compiler.
         let engine = Engine::with(EngineSettings::default())?;
         for bytes in [&b""[..], b"\0asm\x01\0\0\0", b"\0asm\x0d\0\x01\0", &[0xFF; 64]] {
-            let made = component(bytes).and_then(|component| Ok(Loaded::load(&engine, &component)?));
+            let made = wrapped(bytes).and_then(|component| Ok(Loaded::load(&engine, &component)?));
             assert!(made.is_err(), "{bytes:?}");
         }
         Ok(())

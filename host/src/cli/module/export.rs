@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
+use super::super::budgets::Budgets;
 use super::super::output::Output;
 
 /// Write a module that is bundled with this command to a file
@@ -22,6 +23,11 @@ impl Export {
         let bundled = format!("bundled:{}", self.name);
         let bundled = Path::new(&bundled);
         let component = super::read(bundled)?;
-        super::build::write(&component, &super::load(bundled, &component)?, &self.out, output)
+        super::build::write(
+            &component,
+            &super::load(bundled, &component, Budgets::default())?,
+            &self.out,
+            output,
+        )
     }
 }

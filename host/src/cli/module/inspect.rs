@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 use verbatim::engine;
-use verbatim::modules::{Problem, problems};
+use verbatim::modules::{Problem, problems_within};
 
+use super::super::budgets::Budgets;
 use super::super::output::Output;
 
 /// Check a module, and show its description or all its problems
@@ -17,6 +18,8 @@ use super::super::output::Output;
 pub(in super::super) struct Inspect {
     /// Module to inspect: a WebAssembly component, bundled:exact-mirroring or bundled:redact
     file: PathBuf,
+    #[command(flatten)]
+    budgets: Budgets,
 }
 
 #[derive(Serialize)]
@@ -24,6 +27,7 @@ struct Inspected {
     name: String,
     version: String,
     contract_version: String,
+    is_rule: bool,
     supports_exact: bool,
     supports_normal: bool,
     rewrites: bool,
@@ -35,17 +39,18 @@ struct Inspected {
 }
 
 impl Inspect {
-    pub(super) fn run(self, output: Output) -> anyhow::Result<()> {
+    pub(super) fn run(self, budgets: Budgets, output: Output) -> anyhow::Result<()> {
         let shown = self.file.display();
         let bytes = super::read(&self.file)?;
-        let problems = problems(&bytes);
+        let budgets = self.budgets.or(budgets);
+        let problems = problems_within(&bytes, budgets.config(None)?.limits);
         if !problems.is_empty() {
             let refused = Refused { problems };
             output.write("refused", &refused, || refused.text())?;
             let count = refused.problems.len();
             anyhow::bail!("the file cannot be used as a module, problems=`{count}`, file=`{shown}`");
         }
-        let inspected = Inspected::new(super::load(&self.file, &bytes)?.inspect());
+        let inspected = Inspected::new(&super::load(&self.file, &bytes, budgets)?);
         output.write("module", &inspected, || inspected.text())
     }
 }
@@ -63,12 +68,14 @@ impl Refused {
 }
 
 impl Inspected {
-    fn new(inspection: &engine::Inspection) -> Self {
+    fn new(module: &engine::Module) -> Self {
+        let inspection = module.inspect();
         let description = &inspection.description;
         Self {
             name: description.name.clone(),
             version: description.version.clone(),
             contract_version: inspection.contract_version.clone(),
+            is_rule: module.is_rule(),
             supports_exact: description.supports_exact,
             supports_normal: description.supports_normal,
             rewrites: description.rewrites,
@@ -84,16 +91,27 @@ impl Inspected {
         let judges = [(self.supports_exact, "exact topics"), (self.supports_normal, "normal topics")];
         let judges: Vec<&str> = judges.iter().filter(|(on, _)| *on).map(|(_, name)| *name).collect();
         let yes_no = |yes| if yes { "yes" } else { "no" };
-        vec![
+        let kind = match self.is_rule {
+            true => vec!["judges single records, as a rule".to_owned()],
+            false => vec![
+                format!("judges {}", judges.join(", ")),
+                format!("rewrites records {}", yes_no(self.rewrites)),
+                format!(
+                    "decides which replicas may join the in-sync set {}",
+                    yes_no(self.decides_membership)
+                ),
+                format!("checks its configuration {}", yes_no(self.checks_configuration)),
+            ],
+        };
+        let first = vec![
             format!("module {} {}", self.name, self.version),
             format!("contract {}", self.contract_version),
-            format!("judges {}", judges.join(", ")),
-            format!("rewrites records {}", yes_no(self.rewrites)),
-            format!("decides which replicas may join the in-sync set {}", yes_no(self.decides_membership)),
-            format!("checks its configuration {}", yes_no(self.checks_configuration)),
+        ];
+        let last = vec![
             format!("imports {}", self.imports.join(", ")),
             format!("exports {}", self.exports.join(", ")),
             format!("sha256 {}", self.sha256),
-        ]
+        ];
+        [first, kind, last].concat()
     }
 }

@@ -16,7 +16,7 @@ use super::super::values::{self, Millis};
 /// Replace a module of a running host without interruption
 #[derive(Debug, Args)]
 pub(in super::super) struct Swap {
-    /// Name by which topics select the module (`produce.module`)
+    /// Name by which topics select the module
     name: String,
     /// New module: a WebAssembly component, bundled:exact-mirroring or bundled:redact
     file: PathBuf,
@@ -51,7 +51,7 @@ pub(in super::super) struct Status {
 /// Restore the previous module of a running host
 #[derive(Debug, Args)]
 pub(in super::super) struct Rollback {
-    /// Name by which topics select the module (`produce.module`)
+    /// Name by which topics select the module
     name: String,
     /// Restore it even if topics have configuration keys that the module does not accept; see `verbatim module swap
     /// --help`
@@ -64,7 +64,7 @@ pub(in super::super) struct Rollback {
 /// List the swaps of a running host with their outcomes
 #[derive(Debug, Args)]
 pub(in super::super) struct History {
-    /// Name by which topics select the module (`produce.module`)
+    /// Name by which topics select the module
     name: String,
     #[command(flatten)]
     host: HostAddress,
@@ -113,7 +113,7 @@ impl History {
 }
 
 /// Parses a time or a number of requests.
-fn bound(text: &str) -> anyhow::Result<Bound> {
+pub(super) fn bound(text: &str) -> anyhow::Result<Bound> {
     let wrong = || {
         values::wrong(
             "module swap",
@@ -130,7 +130,7 @@ fn bound(text: &str) -> anyhow::Result<Bound> {
     bound.ok_or_else(|| wrong().into())
 }
 
-fn swapped(done: &Value) -> Vec<String> {
+pub(super) fn swapped(done: &Value) -> Vec<String> {
     let text = done.get("text").and_then(Value::as_str).unwrap_or_default().to_owned();
     let differences = done.pointer("/shadow/differences").and_then(Value::as_array);
     let differences = differences.into_iter().flatten();

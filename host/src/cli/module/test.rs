@@ -8,7 +8,10 @@ use verbatim::engine::Inspection;
 use verbatim::harness::{self, DEFAULT_SEED, Report, Shipped, Subject, Suite};
 
 use super::super::Usage;
+use super::super::budgets::Budgets;
 use super::super::output::Output;
+use super::Broker;
+use super::samples::{Samples, Verdicts};
 
 /// Test a module with suites and scenarios
 ///
@@ -28,6 +31,10 @@ pub(in super::super) struct Test {
     /// Seed for the random requests of the suite contract
     #[arg(long, value_name = "N", default_value_t = DEFAULT_SEED)]
     seed: u64,
+    #[command(flatten)]
+    samples: Samples,
+    #[command(flatten)]
+    budgets: Budgets,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -53,19 +60,27 @@ struct Tested<'a> {
     sha256: Option<String>,
     passed: usize,
     failed: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    samples: Option<&'a Verdicts>,
     #[serde(flatten)]
     report: &'a Report,
 }
 
 impl Test {
-    pub(super) fn run(self, output: Output) -> anyhow::Result<()> {
+    pub(super) fn run(self, budgets: Budgets, broker: Broker<'_>, output: Output) -> anyhow::Result<()> {
         let bytes = super::read(&self.file)?;
         let scenarios = self.scenarios()?;
-        let mut inspection = None;
-        let report = match super::load(&self.file, &bytes) {
+        let (budgets, samples) = (self.budgets.or(budgets), self.samples.read(broker)?);
+        budgets.config(None)?;
+        let (mut inspection, mut verdicts) = (None, None);
+        let report = match super::load(&self.file, &bytes, budgets) {
             Ok(module) => {
+                let subject = self.samples.subject(&module)?;
                 inspection = Some(module.inspect().clone());
-                self.judged(&Subject::module(&module), scenarios.as_ref())
+                if let Some(samples) = &samples {
+                    verdicts = Some(Verdicts::of(samples, subject.judge()?.as_mut()));
+                }
+                self.judged(&subject, scenarios.as_ref())
             }
             // Continues the sentence "expected one that this host can use".
             Err(error) => Report::not_loaded(&format!("one that {error:#}")),
@@ -76,14 +91,18 @@ impl Test {
                 Usage(format!("cannot write the results, junit=`{}`: {error}", file.display()))
             })?;
         }
-        let tested = Tested::new(&self.file, inspection.as_ref(), &report);
+        let tested =
+            Tested { samples: verdicts.as_ref(), ..Tested::new(&self.file, inspection.as_ref(), &report) };
         output.write("test", &tested, || {
             let title = inspection.as_ref().map(super::title);
-            title.into_iter().chain(report.to_string().lines().map(str::to_owned)).collect::<Vec<_>>()
+            let (report, samples) = (report.to_string(), verdicts.iter().flat_map(Verdicts::lines));
+            title.into_iter().chain(report.lines().map(str::to_owned)).chain(samples).collect::<Vec<_>>()
         })?;
         let (failed, all) = (tested.failed, report.tests.len());
         anyhow::ensure!(failed == 0, "{failed} of {all} tests failed");
         anyhow::ensure!(report.is_success(), "no tests were run");
+        let failures = verdicts.map_or(0, |verdicts| verdicts.failed);
+        anyhow::ensure!(failures == 0, "the module failed on {failures} of the sample records");
         Ok(())
     }
 
@@ -144,6 +163,7 @@ impl<'a> Tested<'a> {
             sha256: inspection.map(|inspection| inspection.digest.to_string()),
             passed: report.passed(),
             failed: report.failed().count(),
+            samples: None,
             report,
         }
     }

@@ -8,7 +8,7 @@ use verbatim_batch::{Codec, HEADER_LEN};
 use verbatim_client::cluster;
 use verbatim_compression::{DEFAULT_LIMIT_BYTES, InflateError, Inflater, deflate};
 use verbatim_engine::contract::{Comparison, CutPreview, ProducerState, Replica, Unreadable};
-use verbatim_engine::{Incoming, Partition};
+use verbatim_engine::{Incoming, Partition, keys_of};
 
 use super::rules::Rules;
 
@@ -86,6 +86,10 @@ impl Partition for RemoteLog {
 
     fn config(&mut self, key: &str) -> Option<String> {
         self.rules.key(key).cloned()
+    }
+
+    fn keys(&mut self, module: &str) -> Vec<(String, String)> {
+        keys_of(module, self.rules.properties.iter().filter(|(name, _)| self.rules.key(name).is_some()))
     }
 
     fn trace(&mut self, line: &str) {

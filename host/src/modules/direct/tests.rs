@@ -2,7 +2,7 @@ use verbatim_batch::{Batch, BatchBuilder, Codec, ControlType, HEADER_LEN, NewRec
 use verbatim_client::cluster::Partition;
 use verbatim_compression::{deflate, inflate};
 
-use super::super::{Requester, Swap};
+use super::super::Swap;
 use super::*;
 
 const REDACTED: [(&str, &str); 4] = [
@@ -11,16 +11,6 @@ const REDACTED: [(&str, &str); 4] = [
     ("redact.mask.json", "$.card"),
     ("redact.drop.headers", "internal"),
 ];
-
-struct Operator;
-
-impl Requester for Operator {
-    fn report(&self, _: String) {}
-
-    fn is_disconnected(&self) -> bool {
-        false
-    }
-}
 
 fn admission(mut modules: Modules) -> DirectAdmission {
     modules.add("redact", verbatim_artifact::redact().unwrap()).unwrap();
@@ -158,15 +148,10 @@ async fn a_topic_waits_while_a_module_is_in_service_that_ignores_its_keys() {
 
     let module = verbatim_artifact::exact_mirroring().unwrap();
     let swap = Swap { name: "redact", module, kafka: false, shadow: None, dry_run: false, force: false };
-    assert!(
-        modules.swap(&swap, &admission, &Operator).unwrap_err().to_string().contains("redact.drop.headers")
-    );
-    assert_eq!(
-        modules.swap(&Swap { force: true, ..swap }, &admission, &Operator).unwrap().judges.exact,
-        ["t"]
-    );
+    assert!(modules.swap(&swap, &admission, &()).unwrap_err().to_string().contains("redact.drop.headers"));
+    assert_eq!(modules.swap(&Swap { force: true, ..swap }, &admission, &()).unwrap().judges.exact, ["t"]);
     assert!(matches!(judged(&admission, &remote, &batches).await, Err(Refusal::Temporary(_))));
-    modules.roll_back("redact", false, &admission, &Operator).unwrap();
+    modules.roll_back("redact", false, &admission, &()).unwrap();
     assert_eq!(judged(&admission, &remote, &batches).await, Ok(masked));
 }
 
@@ -201,6 +186,30 @@ fn modules_without_a_folder_are_not_swapped() {
     let module = verbatim_artifact::redact().unwrap();
     let swap =
         Swap { name: DEFAULT_MODULE, module, kafka: false, shadow: None, dry_run: false, force: false };
-    let error = admission.0.modules.swap(&swap, &admission, &Operator).unwrap_err();
+    let error = admission.0.modules.swap(&swap, &admission, &()).unwrap_err();
     assert!(error.to_string().contains("no data folder"), "{error}");
+}
+
+#[tokio::test]
+async fn rules_judge_the_records_that_the_module_leaves() {
+    let mut modules = Modules::without_folder(None).unwrap();
+    modules.add("mine", verbatim_artifact::suffix_rule().unwrap()).unwrap();
+    let admission = admission(modules);
+    let rule = [("produce.rules", "mine"), ("suffix.suffix", "!")];
+    let remote = remote("t", 0, &[&REDACTED[..], &rule].concat());
+    assert_eq!(admission.check(&remote.properties), Ok(()));
+    for codec in Codec::ALL {
+        let records = [record(0, "{}").header(b"internal", None), record(1, r#"{"a":1}"#)];
+        let stored = admission.judge(&remote, batch(5, 2, codec, &records).into()).await.unwrap();
+        assert_eq!(values(&stored), [(6, 2, r#"{"a":1}!"#.to_owned())], "{codec}");
+    }
+    for (with, expected) in [
+        (&rule[..1], "the key `suffix` is required"),
+        (&rule[1..], "has no effect"),
+        (&[("produce.module", "mine")], "must be selected by produce.rules"),
+        (&[("produce.rules", "redact")], "must be selected by produce.module"),
+    ] {
+        let error = admission.check(&properties(with)).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
 }

@@ -10,12 +10,13 @@ use wit_parser::{Function, Resolve, SourceMap, Type, TypeDefKind, World, WorldIt
 use super::{PACKAGE, Problem, foreign_imports};
 
 /// The contract as defined in `wit/`.
-const SOURCES: [(&str, &str); 8] = [
+const SOURCES: [(&str, &str); 9] = [
     ("config.wit", include_str!("../../../../wit/config.wit")),
     ("configuration.wit", include_str!("../../../../wit/configuration.wit")),
     ("log.wit", include_str!("../../../../wit/log.wit")),
     ("membership.wit", include_str!("../../../../wit/membership.wit")),
     ("produce-path.wit", include_str!("../../../../wit/produce-path.wit")),
+    ("record-path.wit", include_str!("../../../../wit/record-path.wit")),
     ("trace.wit", include_str!("../../../../wit/trace.wit")),
     ("types.wit", include_str!("../../../../wit/types.wit")),
     ("worlds.wit", include_str!("../../../../wit/worlds.wit")),
@@ -24,6 +25,8 @@ const SOURCES: [(&str, &str); 8] = [
 const WORLD: &str = "module-with-all";
 /// The export that every module must have.
 const REQUIRED: &str = "produce-path";
+/// The world of rules, and their export.
+const RULE: (&str, &str) = ("rule", "record-path");
 const BINDINGS: &str = "regenerate its bindings from the contract of this host, and rebuild it";
 
 /// A world with its types.
@@ -38,8 +41,15 @@ pub(super) fn problems(component: &[u8]) -> Vec<Problem> {
         return Vec::new();
     };
     let Some(world) = types.worlds.get(world).cloned() else { return Vec::new() };
-    let Ok(contract) = contract() else { return Vec::new() };
-    Interfaces { types, world }.beside(&contract)
+    let found = Interfaces { types, world };
+    let Ok(mut contract) = contract() else { return Vec::new() };
+    if let Some(rule) = found
+        .functions(false, RULE.1)
+        .and_then(|_| contract.types.worlds.iter().find(|(_, world)| world.name == RULE.0))
+    {
+        contract.world.exports = rule.1.exports.clone();
+    }
+    found.beside(&contract)
 }
 
 fn contract() -> anyhow::Result<Interfaces> {

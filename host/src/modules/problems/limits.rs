@@ -14,15 +14,18 @@ struct Needs {
     table_elements: u64,
 }
 
-pub(super) fn problems(component: &[u8]) -> Vec<Problem> {
-    let Limits { memory_bytes, table_elements, .. } = Limits::default();
+pub(super) fn problems(component: &[u8], limits: Limits) -> Vec<Problem> {
+    let Limits { memory_bytes, table_elements, .. } = limits;
     let (memory_max, table_max) = (u64::try_from(memory_bytes), u64::try_from(table_elements));
     let Needs { memory_bytes, table_elements } = needs(component);
     let mut problems = Vec::new();
     if memory_max.is_ok_and(|most| memory_bytes > most) {
         let (found, most) = (memory_bytes.div_ceil(MIB), memory_max.unwrap_or_default() / MIB);
         let problem = format!("its initial memory is {found} MiB, expected at most {most} MiB");
-        problems.push(Problem::new(problem, "reduce its static data, and link it with less initial memory"));
+        problems.push(Problem::new(
+            problem,
+            "reduce its static data, and link it with less initial memory, or raise --module-memory",
+        ));
     }
     if table_max.is_ok_and(|most| table_elements > most) {
         let most = table_max.unwrap_or_default();

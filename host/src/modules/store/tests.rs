@@ -19,7 +19,7 @@ fn entry(outcome: Outcome, sha256: &str) -> Entry {
 fn swap(store: &Store, bytes: &[u8]) -> Result<String, StoreError> {
     let sha256 = Digest::of(bytes).to_string();
     let change = Change::To { serves: Some(sha256.clone()), before: store.chosen("strict") };
-    store.note_with("strict", bytes, change, entry(Outcome::Swapped, &sha256))?;
+    store.note_with("strict", bytes, (change, None), entry(Outcome::Swapped, &sha256))?;
     store.remove_unneeded(&BTreeSet::new());
     Ok(sha256)
 }
@@ -128,7 +128,7 @@ fn modules_in_use_are_kept_and_incomplete_files_are_removed() {
     let six = Digest::of(b"six").to_string();
     // `one` is in service, and is then swapped for `six`.
     let change = Change::To { serves: Some(six.clone()), before: Some(one.clone()) };
-    store.note_with("strict", b"six", change, entry(Outcome::Swapped, &six)).unwrap();
+    store.note_with("strict", b"six", (change, None), entry(Outcome::Swapped, &six)).unwrap();
     store.remove_unneeded(&BTreeSet::from([two.clone()]));
     for sha256 in [&one, &two, &six] {
         store.bytes(sha256).unwrap();

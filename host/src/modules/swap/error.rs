@@ -12,7 +12,9 @@ use crate::modules::store::Outcome;
 #[derive(Debug, thiserror::Error)]
 pub enum SwapError {
     /// The name is unknown.
-    #[error("there is no module with this name, name=`{name}`, expected one of {known}")]
+    #[error(
+        "there is no module with this name, name=`{name}`, expected one of {known}; `verbatim module deploy` adds a name"
+    )]
     UnknownName {
         /// The requested name.
         name: String,

@@ -120,20 +120,20 @@ pub mod exports {
                 }
                 #[doc(hidden)]
                 #[macro_export]
-                macro_rules! __export_verbatim_produce_configuration_1_0_0_cabi {
+                macro_rules! __export_verbatim_produce_configuration_1_1_0_cabi {
                     ($ty:ident with_types_in $($path_to_types:tt)*) => {
                         const _ : () = { #[unsafe (export_name =
-                        "verbatim:produce/configuration@1.0.0#check")] unsafe extern "C"
+                        "verbatim:produce/configuration@1.1.0#check")] unsafe extern "C"
                         fn export_check(arg0 : * mut u8, arg1 : usize,) -> * mut u8 {
                         unsafe { $($path_to_types)*:: _export_check_cabi::<$ty > (arg0,
                         arg1) } } #[unsafe (export_name =
-                        "cabi_post_verbatim:produce/configuration@1.0.0#check")] unsafe
+                        "cabi_post_verbatim:produce/configuration@1.1.0#check")] unsafe
                         extern "C" fn _post_return_check(arg0 : * mut u8,) { unsafe {
                         $($path_to_types)*:: __post_return_check::<$ty > (arg0) } } };
                     };
                 }
                 #[doc(hidden)]
-                pub use __export_verbatim_produce_configuration_1_0_0_cabi;
+                pub use __export_verbatim_produce_configuration_1_1_0_cabi;
                 #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
                 #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
                 struct _RetArea(
@@ -202,7 +202,7 @@ macro_rules! __export_configuration_impl {
     };
     ($ty:ident with_types_in $($path_to_types_root:tt)*) => {
         $($path_to_types_root)*::
-        exports::verbatim::produce::configuration::__export_verbatim_produce_configuration_1_0_0_cabi!($ty
+        exports::verbatim::produce::configuration::__export_verbatim_produce_configuration_1_1_0_cabi!($ty
         with_types_in $($path_to_types_root)*::
         exports::verbatim::produce::configuration); const _ : () = { #[rustfmt::skip]
         #[cfg(target_arch = "wasm32")] #[unsafe (link_section =
@@ -212,7 +212,7 @@ macro_rules! __export_configuration_impl {
         b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07s\x01A\x02\x01A\x02\x01\
 B\x05\x01o\x02ss\x01p\0\x01j\0\x01s\x01@\x01\x04keys\x01\0\x02\x04\0\x05check\x01\
-\x03\x04\0$verbatim:produce/configuration@1.0.0\x05\0\x04\0\x1averbatim:kit/conf\
+\x03\x04\0$verbatim:produce/configuration@1.1.0\x05\0\x04\0\x1averbatim:kit/conf\
 iguration\x04\0\x0b\x13\x01\0\x0dconfiguration\x03\0\0\0G\x09producers\x01\x0cpr\
 ocessed-by\x02\x0dwit-component\x070.254.2\x10wit-bindgen-rust\x060.60.0";
         };

@@ -38,7 +38,7 @@ pub mod verbatim {
                     let len0 = vec0.len();
                     let ptr1 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/config@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/config@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "get"]
                         fn wit_import2(_: *mut u8, _: usize, _: *mut u8);
@@ -889,7 +889,7 @@ pub mod verbatim {
                         max_timestamp: max_timestamp0,
                     } = placement;
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/log@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/log@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "append"]
                         fn wit_import1(_: i32, _: i64, _: i32, _: i32, _: i64);
@@ -925,7 +925,7 @@ pub mod verbatim {
             pub fn duplicate(index: u32, base_offset: i64) -> () {
                 unsafe {
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/log@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/log@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "duplicate"]
                         fn wit_import0(_: i32, _: i64);
@@ -968,7 +968,7 @@ pub mod verbatim {
                     let ptr1 = vec1.as_ptr().cast::<u8>();
                     let len1 = vec1.len();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/log@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/log@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "rewrite"]
                         fn wit_import2(
@@ -1018,7 +1018,7 @@ pub mod verbatim {
                     let mut ret_area = RetArea([::core::mem::MaybeUninit::uninit(); 16]);
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/log@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/log@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "compare"]
                         fn wit_import1(_: i32, _: i64, _: *mut u8);
@@ -1062,7 +1062,7 @@ pub mod verbatim {
                     let mut ret_area = RetArea([::core::mem::MaybeUninit::uninit(); 40]);
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/log@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/log@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "cut"]
                         fn wit_import1(_: i64, _: *mut u8);
@@ -1124,7 +1124,7 @@ pub mod verbatim {
                     );
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/log@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/log@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "producer"]
                         fn wit_import1(_: i64, _: *mut u8);
@@ -1193,7 +1193,7 @@ pub mod verbatim {
                     );
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/log@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/log@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "replicas"]
                         fn wit_import1(_: *mut u8);
@@ -1249,7 +1249,7 @@ pub mod verbatim {
                     );
                     let ptr0 = ret_area.0.as_mut_ptr().cast::<u8>();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/log@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/log@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "records"]
                         fn wit_import1(_: i32, _: i32, _: *mut u8);
@@ -1308,7 +1308,7 @@ pub mod verbatim {
                     let ptr0 = vec0.as_ptr().cast::<u8>();
                     let len0 = vec0.len();
                     #[cfg(target_arch = "wasm32")]
-                    #[link(wasm_import_module = "verbatim:produce/trace@1.0.0")]
+                    #[link(wasm_import_module = "verbatim:produce/trace@1.1.0")]
                     unsafe extern "C" {
                         #[link_name = "line"]
                         fn wit_import1(_: *mut u8, _: usize);
@@ -1869,28 +1869,28 @@ pub mod exports {
                 }
                 #[doc(hidden)]
                 #[macro_export]
-                macro_rules! __export_verbatim_produce_produce_path_1_0_0_cabi {
+                macro_rules! __export_verbatim_produce_produce_path_1_1_0_cabi {
                     ($ty:ident with_types_in $($path_to_types:tt)*) => {
                         const _ : () = { #[unsafe (export_name =
-                        "verbatim:produce/produce-path@1.0.0#produce")] unsafe extern "C"
+                        "verbatim:produce/produce-path@1.1.0#produce")] unsafe extern "C"
                         fn export_produce(arg0 : * mut u8,) -> * mut u8 { unsafe {
                         $($path_to_types)*:: _export_produce_cabi::<$ty > (arg0) } }
                         #[unsafe (export_name =
-                        "cabi_post_verbatim:produce/produce-path@1.0.0#produce")] unsafe
+                        "cabi_post_verbatim:produce/produce-path@1.1.0#produce")] unsafe
                         extern "C" fn _post_return_produce(arg0 : * mut u8,) { unsafe {
                         $($path_to_types)*:: __post_return_produce::<$ty > (arg0) } }
                         #[unsafe (export_name =
-                        "verbatim:produce/produce-path@1.0.0#describe")] unsafe extern
+                        "verbatim:produce/produce-path@1.1.0#describe")] unsafe extern
                         "C" fn export_describe() -> * mut u8 { unsafe {
                         $($path_to_types)*:: _export_describe_cabi::<$ty > () } }
                         #[unsafe (export_name =
-                        "cabi_post_verbatim:produce/produce-path@1.0.0#describe")] unsafe
+                        "cabi_post_verbatim:produce/produce-path@1.1.0#describe")] unsafe
                         extern "C" fn _post_return_describe(arg0 : * mut u8,) { unsafe {
                         $($path_to_types)*:: __post_return_describe::<$ty > (arg0) } } };
                     };
                 }
                 #[doc(hidden)]
-                pub use __export_verbatim_produce_produce_path_1_0_0_cabi;
+                pub use __export_verbatim_produce_produce_path_1_1_0_cabi;
                 #[repr(align(8))]
                 struct _RetArea(
                     [::core::mem::MaybeUninit<
@@ -2058,17 +2058,17 @@ macro_rules! __export_module_impl {
     };
     ($ty:ident with_types_in $($path_to_types_root:tt)*) => {
         $($path_to_types_root)*::
-        exports::verbatim::produce::produce_path::__export_verbatim_produce_produce_path_1_0_0_cabi!($ty
+        exports::verbatim::produce::produce_path::__export_verbatim_produce_produce_path_1_1_0_cabi!($ty
         with_types_in $($path_to_types_root)*::
         exports::verbatim::produce::produce_path); const _ : () = { #[rustfmt::skip]
         #[cfg(target_arch = "wasm32")] #[unsafe (link_section =
-        "component-type:wit-bindgen:0.60.0:verbatim:produce@1.0.0:module:imports and exports")]
+        "component-type:wit-bindgen:0.60.0:verbatim:produce@1.1.0:module:imports and exports")]
         #[doc(hidden)] #[allow(clippy::octal_escapes)] pub static
         __WIT_BINDGEN_COMPONENT_TYPE : [u8; 3208] = *
         b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\x8b\x18\x01A\x02\x01\
 A\x11\x01B\x03\x01ks\x01@\x01\x03keys\0\0\x04\0\x03get\x01\x01\x03\0\x1dverbatim\
-:produce/config@1.0.0\x05\0\x01B\x18\x01r\x0f\x05exact\x7f\x0frewind-truncate\x7f\
+:produce/config@1.1.0\x05\0\x01B\x18\x01r\x0f\x05exact\x7f\x0frewind-truncate\x7f\
 \x10validate-records\x7f\x0bmay-rewrite\x7f\x09compacted\x7f\x0flog-append-time\x7f\
 \x11max-message-bytesy\x0dsegment-bytesy\x0dbefore-max-msx\x0cafter-max-msx\x0am\
 in-insyncy\x0dtopic-id-highw\x0ctopic-id-loww\x09partitiony\x11config-generation\
@@ -2098,7 +2098,7 @@ alid\0\0\x0fproducer-fenced\0\0\x15out-of-order-sequence\0\0\x11invalid-txn-stat
 e\0\0\x13not-enough-replicas\0\0\x05other\x01{\0\x04\0\x06reason\x03\0\x11\x01ky\
 \x01r\x04\x06reason\x12\x05batch\x13\x08expected\x09\x04texts\x04\0\x07refusal\x03\
 \0\x14\x01r\x03\x02idz\x07in-sync\x7f\x06online\x7f\x04\0\x07replica\x03\0\x16\x03\
-\0\x1cverbatim:produce/types@1.0.0\x05\x01\x02\x03\0\x01\x0bepoch-entry\x02\x03\0\
+\0\x1cverbatim:produce/types@1.1.0\x05\x01\x02\x03\0\x01\x0bepoch-entry\x02\x03\0\
 \x01\x07replica\x01B(\x02\x03\x02\x01\x02\x04\0\x0bepoch-entry\x03\0\0\x02\x03\x02\
 \x01\x03\x04\0\x07replica\x03\0\x02\x01r\x04\x0bbase-offsetx\x0cleader-epochz\x0f\
 log-append-time\x7f\x0dmax-timestampx\x04\0\x09placement\x03\0\x04\x01q\x04\x06a\
@@ -2115,9 +2115,9 @@ placement\x05\x07records\x16\x01\0\x04\0\x07rewrite\x01\x17\x01@\x02\x05indexy\x
 base-offsetx\0\x07\x04\0\x07compare\x01\x18\x01@\x01\x06targetx\0\x0b\x04\0\x03c\
 ut\x01\x19\x01k\x11\x01@\x01\x0bproducer-idx\0\x1a\x04\0\x08producer\x01\x1b\x01\
 p\x03\x01@\0\0\x1c\x04\0\x08replicas\x01\x1d\x01j\x01\x16\x01\x13\x01@\x02\x05in\
-dexy\x03maxy\0\x1e\x04\0\x07records\x01\x1f\x03\0\x1averbatim:produce/log@1.0.0\x05\
+dexy\x03maxy\0\x1e\x04\0\x07records\x01\x1f\x03\0\x1averbatim:produce/log@1.1.0\x05\
 \x04\x01B\x02\x01@\x01\x04texts\x01\0\x04\0\x04line\x01\0\x03\0\x1cverbatim:prod\
-uce/trace@1.0.0\x05\x05\x02\x03\0\x01\x05batch\x02\x03\0\x01\x06policy\x02\x03\0\
+uce/trace@1.1.0\x05\x05\x02\x03\0\x01\x05batch\x02\x03\0\x01\x06policy\x02\x03\0\
 \x01\x08position\x02\x03\0\x01\x07refusal\x02\x03\0\x01\x07request\x01B\x15\x02\x03\
 \x02\x01\x06\x04\0\x05batch\x03\0\0\x02\x03\x02\x01\x02\x04\0\x0bepoch-entry\x03\
 \0\x02\x02\x03\x02\x01\x07\x04\0\x06policy\x03\0\x04\x02\x03\x02\x01\x08\x04\0\x08\
@@ -2126,8 +2126,8 @@ position\x03\0\x06\x02\x03\x02\x01\x09\x04\0\x07refusal\x03\0\x08\x02\x03\x02\x0
 \x0fsupports-normal\x7f\x08rewrites\x7f\x04\0\x0bdescription\x03\0\x0c\x01p\x03\x01\
 p\x01\x01j\0\x01\x09\x01@\x05\x06policy\x05\x08position\x07\x07request\x0b\x07en\
 tries\x0e\x07batches\x0f\0\x10\x04\0\x07produce\x01\x11\x01@\0\0\x0d\x04\0\x08de\
-scribe\x01\x12\x04\0#verbatim:produce/produce-path@1.0.0\x05\x0b\x04\0\x1dverbat\
-im:produce/module@1.0.0\x04\0\x0b\x0c\x01\0\x06module\x03\0\0\0G\x09producers\x01\
+scribe\x01\x12\x04\0#verbatim:produce/produce-path@1.1.0\x05\x0b\x04\0\x1dverbat\
+im:produce/module@1.1.0\x04\0\x0b\x0c\x01\0\x06module\x03\0\0\0G\x09producers\x01\
 \x0cprocessed-by\x02\x0dwit-component\x070.254.2\x10wit-bindgen-rust\x060.60.0";
         };
     };
@@ -2137,14 +2137,14 @@ pub use __export_module_impl as export_module;
 #[rustfmt::skip]
 #[cfg(target_arch = "wasm32")]
 #[unsafe(
-    link_section = "component-type:wit-bindgen:0.60.0:verbatim:produce@1.0.0:module-with-all-of-its-exports-removed:encoded world"
+    link_section = "component-type:wit-bindgen:0.60.0:verbatim:produce@1.1.0:module-with-all-of-its-exports-removed:encoded world"
 )]
 #[doc(hidden)]
 #[allow(clippy::octal_escapes)]
 pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 2892] = *b"\
 \0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xaf\x15\x01A\x02\x01\
 A\x0a\x01B\x03\x01ks\x01@\x01\x03keys\0\0\x04\0\x03get\x01\x01\x03\0\x1dverbatim\
-:produce/config@1.0.0\x05\0\x01B\x18\x01r\x0f\x05exact\x7f\x0frewind-truncate\x7f\
+:produce/config@1.1.0\x05\0\x01B\x18\x01r\x0f\x05exact\x7f\x0frewind-truncate\x7f\
 \x10validate-records\x7f\x0bmay-rewrite\x7f\x09compacted\x7f\x0flog-append-time\x7f\
 \x11max-message-bytesy\x0dsegment-bytesy\x0dbefore-max-msx\x0cafter-max-msx\x0am\
 in-insyncy\x0dtopic-id-highw\x0ctopic-id-loww\x09partitiony\x11config-generation\
@@ -2174,7 +2174,7 @@ alid\0\0\x0fproducer-fenced\0\0\x15out-of-order-sequence\0\0\x11invalid-txn-stat
 e\0\0\x13not-enough-replicas\0\0\x05other\x01{\0\x04\0\x06reason\x03\0\x11\x01ky\
 \x01r\x04\x06reason\x12\x05batch\x13\x08expected\x09\x04texts\x04\0\x07refusal\x03\
 \0\x14\x01r\x03\x02idz\x07in-sync\x7f\x06online\x7f\x04\0\x07replica\x03\0\x16\x03\
-\0\x1cverbatim:produce/types@1.0.0\x05\x01\x02\x03\0\x01\x0bepoch-entry\x02\x03\0\
+\0\x1cverbatim:produce/types@1.1.0\x05\x01\x02\x03\0\x01\x0bepoch-entry\x02\x03\0\
 \x01\x07replica\x01B(\x02\x03\x02\x01\x02\x04\0\x0bepoch-entry\x03\0\0\x02\x03\x02\
 \x01\x03\x04\0\x07replica\x03\0\x02\x01r\x04\x0bbase-offsetx\x0cleader-epochz\x0f\
 log-append-time\x7f\x0dmax-timestampx\x04\0\x09placement\x03\0\x04\x01q\x04\x06a\
@@ -2191,10 +2191,10 @@ placement\x05\x07records\x16\x01\0\x04\0\x07rewrite\x01\x17\x01@\x02\x05indexy\x
 base-offsetx\0\x07\x04\0\x07compare\x01\x18\x01@\x01\x06targetx\0\x0b\x04\0\x03c\
 ut\x01\x19\x01k\x11\x01@\x01\x0bproducer-idx\0\x1a\x04\0\x08producer\x01\x1b\x01\
 p\x03\x01@\0\0\x1c\x04\0\x08replicas\x01\x1d\x01j\x01\x16\x01\x13\x01@\x02\x05in\
-dexy\x03maxy\0\x1e\x04\0\x07records\x01\x1f\x03\0\x1averbatim:produce/log@1.0.0\x05\
+dexy\x03maxy\0\x1e\x04\0\x07records\x01\x1f\x03\0\x1averbatim:produce/log@1.1.0\x05\
 \x04\x01B\x02\x01@\x01\x04texts\x01\0\x04\0\x04line\x01\0\x03\0\x1cverbatim:prod\
-uce/trace@1.0.0\x05\x05\x04\0=verbatim:produce/module-with-all-of-its-exports-re\
-moved@1.0.0\x04\0\x0b,\x01\0&module-with-all-of-its-exports-removed\x03\0\0\0G\x09\
+uce/trace@1.1.0\x05\x05\x04\0=verbatim:produce/module-with-all-of-its-exports-re\
+moved@1.1.0\x04\0\x0b,\x01\0&module-with-all-of-its-exports-removed\x03\0\0\0G\x09\
 producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.254.2\x10wit-bindgen-rus\
 t\x060.60.0";
 #[inline(never)]

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use verbatim_batch::{Batch, BatchBuilder, NewRecord, frames};
 use verbatim_wire::error::ErrorCode;
 
+use super::modules::ModuleRecords;
 use crate::clock::now_ms;
 use crate::cluster::copy::{CopyRecord, VERSION};
 use crate::errors::ApiError;
@@ -27,6 +28,7 @@ pub(super) struct Known {
     /// The topic's id. It changes if the topic is deleted and created again.
     pub(super) topic: Uuid,
     pub(super) copies: Arc<Records>,
+    pub(super) modules: Arc<ModuleRecords>,
     /// The next offset to read.
     pub(super) offset: i64,
 }

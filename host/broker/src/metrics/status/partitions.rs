@@ -178,10 +178,13 @@ fn unwritable(running: &Host, topic: &Topic, names: &BTreeMap<String, String>) -
             format!("If this lasts, run `verbatim promote {pattern} --bootstrap-server {address}` again.");
         return Some(("refuses writes until its promotion is complete".to_owned(), remedy));
     }
-    let Some(described) = names.get(module) else {
-        let remedy = format!("Restart the host with `--module {module}=FILE`.");
-        return Some((format!("refuses writes because its module {module} is not loaded"), remedy));
-    };
+    if let Some(missing) = topic.settings.modules().find(|name| !names.contains_key(*name)) {
+        let remedy = format!(
+            "Run `verbatim module deploy FILE --name {missing}`, or restart the host with `--module {missing}=FILE`."
+        );
+        return Some((format!("refuses writes because its module {missing} is not loaded"), remedy));
+    }
+    let described = names.get(module)?;
     let key = topic.unsupported_keys(names, described).next()?;
     Some((
         format!("refuses writes because the module {module} does not support the topic's key {key}"),

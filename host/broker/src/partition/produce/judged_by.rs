@@ -18,6 +18,8 @@ const DIGEST_LEN: usize = 12;
 /// A module with name, version and digest, and the command that rolls it back.
 #[derive(Debug)]
 pub(super) struct JudgedBy {
+    /// The name by which the topic selects it.
+    pub(super) name: String,
     pub(super) stamp: Option<Stamp>,
     module: String,
     rollback: Option<String>,
@@ -28,14 +30,15 @@ impl JudgedBy {
         judge: &dyn Judge<OwnPartition>,
         stamp: Option<Stamp>,
         judges: &dyn Judges,
-        partition: &OwnPartition,
+        name: &str,
     ) -> Self {
-        let (described, name) = (judge.describe(), &partition.topic().settings.module);
+        let described = judge.describe();
         let digest = stamp.map(|stamp| format!(" sha256:{:.DIGEST_LEN$}", stamp.digest.to_string()));
         let module = format!("{} {}{}", described.name, described.version, digest.unwrap_or_default());
-        let rollback =
-            judges.can_roll_back(name).then(|| format!("verbatim module rollback {name} --data DIR"));
-        Self { stamp, module, rollback }
+        // The refusal of a rule is its purpose, and its reader is the author of an application.
+        let rollback = (judges.can_roll_back(name) && !judges.is_rule(name))
+            .then(|| format!("verbatim module rollback {name} --data DIR"));
+        Self { name: name.to_owned(), stamp, module, rollback }
     }
 
     /// Returns the rollback command if there is a previous version.

@@ -1,4 +1,4 @@
-//! The module `MODULE_NAME`: all rules for normal and exact topics, preceded by a rule of its own.
+//! The module `MODULE_NAME`: all checks for normal and exact topics, followed by one of its own.
 
 use verbatim_kit::{
     Batch, Callbacks, Description, EpochEntry, ExactMirroring, Policy, Position, ProducePath, Reason, Refusal,
@@ -26,6 +26,8 @@ impl ProducePath for Rules {
         batches: &[Batch],
         log: &mut dyn Callbacks,
     ) -> Result<(), Refusal> {
+        // The standard checks come first, so that a damaged batch keeps its retriable error.
+        ExactMirroring.produce(policy, position, request, entries, batches, log)?;
         let max = setting(log, RECORDS_MAX_KEY, RECORDS_MAX)?;
         for (index, batch) in numbered(batches) {
             let count = batch.header.record_count;
@@ -35,7 +37,7 @@ impl ProducePath for Rules {
                 return Err(refusal.of_batch(index).expecting(i64::from(max)));
             }
         }
-        ExactMirroring.produce(policy, position, request, entries, batches, log)
+        Ok(())
     }
 
     fn describe(&self) -> Description {

@@ -1,0 +1,93 @@
+//! Checks the module, the rules and the module keys that a topic selects.
+
+use std::sync::Arc;
+
+use super::Topics;
+use crate::catalogue::settings::{Settings, Values};
+use crate::catalogue::{module_keys, properties};
+use crate::errors::ApiError;
+use crate::partition::Judges;
+
+/// The maximum number of rules of a topic, all of which run on the thread that appends its batches.
+const RULES_MAX: usize = 16;
+
+impl Topics {
+    /// Checks what a change selects. Modules that were selected before need not be loaded, so that they block no other change.
+    pub(super) fn check_selected(&self, before: &Settings, after: &Settings) -> Result<(), ApiError> {
+        if (&before.module, before.exact) != (&after.module, after.exact) {
+            check_admission(&*self.judges, after)?;
+        }
+        check_rules(&*self.judges, &before.rules, &after.rules)
+    }
+
+    /// Asks the topic's module and rules to validate their keys after a change.
+    pub(super) async fn validate_keys(&self, change: (&Values, &Values)) -> Result<(), ApiError> {
+        let asked = module_keys::to_validate(&self.judges.names(), change);
+        if asked.is_empty() {
+            return Ok(());
+        }
+        let judges = Arc::clone(&self.judges);
+        let check = move |(module, keys): &(String, Vec<_>)| {
+            judges.check_keys(module, keys).map_err(|error| {
+                ApiError::config(format!("the module `{module}` refuses the topic's keys: {error}"))
+            })
+        };
+        // Run on a blocking thread, because a module may take long.
+        tokio::task::spawn_blocking(move || asked.iter().try_for_each(check))
+            .await
+            .map_err(|error| ApiError::storage(format!("a module cannot validate its keys: {error}")))?
+    }
+}
+
+/// Checks that the module and the rules of a topic are loaded and judge such topics.
+pub(crate) fn check_module(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiError> {
+    check_admission(judges, settings).and_then(|()| check_rules(judges, &[], &settings.rules))
+}
+
+fn check_admission(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiError> {
+    let (name, property) = (&settings.module, properties::MODULE);
+    let text = if !judges.knows(name) {
+        format!("topic property {property} must name a module that is loaded on this host, value=`{name}`")
+    } else if judges.is_rule(name) {
+        format!(
+            "topic property {property} cannot name a rule: put it into {}, value=`{name}`",
+            properties::RULES
+        )
+    } else if !judges.judges(name, settings.exact) {
+        let (mode, exact) = (if settings.exact { "exact" } else { "normal" }, properties::EXACT);
+        format!(
+            "topic property {property} must name a module that supports {mode} topics, value=`{name}`, {exact}=`{}`",
+            settings.exact
+        )
+    } else {
+        return Ok(());
+    };
+    Err(ApiError::config(text))
+}
+
+fn check_rules(judges: &dyn Judges, before: &[String], rules: &[String]) -> Result<(), ApiError> {
+    let wrong = |expected: &str, value: &str| {
+        Err(ApiError::config(format!(
+            "topic property {} must {expected}, value=`{value}`",
+            properties::RULES
+        )))
+    };
+    if rules.len() > RULES_MAX {
+        return wrong(&format!("name at most {RULES_MAX} rules"), &format!("{} names", rules.len()));
+    }
+    for (place, name) in rules.iter().enumerate() {
+        if rules.iter().take(place).any(|earlier| earlier == name) {
+            return wrong("name each rule once", name);
+        } else if before.contains(name) {
+            continue;
+        } else if !judges.knows(name) {
+            return wrong(
+                "name rules that are loaded on this host: add one with `verbatim module deploy`",
+                name,
+            );
+        } else if !judges.is_rule(name) {
+            return wrong(&format!("name only rules: select other modules by {}", properties::MODULE), name);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,131 @@
+//! A running rule: a module that judges single records.
+
+mod batch;
+mod live;
+
+use std::sync::Arc;
+
+use verbatim_contract::{Reason, Refusal};
+
+use super::Engine;
+use crate::review::{RefusedRecord, plan_of};
+use crate::stage::TraceBudget;
+use crate::{Call, Denied, Failure, Judged, Misconfigured, Partition, Placed};
+use live::Live;
+pub(super) use live::{Linked, describe};
+
+/// Kafka's retriable error code for a partition that cannot store data at the moment.
+const STORAGE_ERROR: u16 = 56;
+
+/// A topic's keys for a rule, without the rule's name.
+type Keys = Vec<(String, String)>;
+
+/// A rule in its own store, which is replaced after a failure.
+pub(super) struct Rule {
+    engine: Engine,
+    linked: Arc<Linked>,
+    name: String,
+    live: Option<Live>,
+    /// The keys that the instance has accepted last.
+    configured: Option<Keys>,
+    trace: TraceBudget,
+    memory_bytes: usize,
+    refused: Vec<RefusedRecord>,
+}
+
+impl Rule {
+    pub(super) fn start(engine: Engine, linked: Arc<Linked>, name: &str) -> Result<Self, Failure> {
+        let live = Live::new(&engine, &linked)?;
+        Ok(Self {
+            engine,
+            linked,
+            name: name.to_owned(),
+            memory_bytes: live.memory_bytes(),
+            live: Some(live),
+            configured: None,
+            trace: TraceBudget::default(),
+            refused: Vec::new(),
+        })
+    }
+
+    /// Returns the largest size that the linear memory has had, in bytes.
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
+    }
+
+    /// Returns the records that the last call refused.
+    pub(super) fn refused(&self) -> &[RefusedRecord] {
+        &self.refused
+    }
+
+    pub(super) fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
+        check_configuration(&self.engine, &self.linked, &self.name, keys)
+    }
+
+    /// Judges the records of batches that have their final form otherwise.
+    pub(super) fn judge(
+        &mut self,
+        call: Call,
+        mut partition: Box<dyn Partition>,
+    ) -> Judged<Box<dyn Partition>> {
+        self.refused.clear();
+        let live = self.live.take().map_or_else(|| Live::new(&self.engine, &self.linked), Ok);
+        let mut live = match live {
+            Ok(live) => live,
+            Err(error) => return Judged { call, partition, verdict: Err(Denied::Failed(error.into())) },
+        };
+        let appends = self.appends(&mut live, &call, &mut *partition);
+        self.memory_bytes = self.memory_bytes.max(live.memory_bytes());
+        self.trace = self.trace.refilled(call.request.now_ms);
+        live.take_lines().iter().filter(|_| self.trace.take()).for_each(|line| partition.trace(line));
+        match appends {
+            Err(Denied::Failed(_)) => (self.configured, self.refused) = (None, Vec::new()),
+            _ => self.live = Some(live),
+        }
+        let verdict = appends.map(|appends| plan_of(&call, appends));
+        Judged { call, partition, verdict }
+    }
+
+    fn appends(
+        &mut self,
+        live: &mut Live,
+        call: &Call,
+        partition: &mut dyn Partition,
+    ) -> Result<Vec<Placed>, Denied> {
+        let keys = without(&self.name, &partition.keys(&self.name));
+        let _running = live.begin(&self.engine, call.record_count());
+        if self.configured.as_ref() != Some(&keys) {
+            self.configured = None;
+            live.configure(&keys)?.map_err(|text| {
+                // The records may be valid, so that the producer should keep them.
+                let text = format!("the rule refuses the topic's keys: {text}");
+                Denied::Refused(Refusal::new(Reason::Other(STORAGE_ERROR), text))
+            })?;
+            self.configured = Some(keys);
+        }
+        let mut review = batch::Review::new(live, call, partition, &mut self.refused);
+        (0..).zip(&call.batches).map(|(index, batch)| review.batch(index, batch)).collect()
+    }
+}
+
+/// Asks a new instance of the rule with this name whether it accepts a topic's keys.
+pub(super) fn check_configuration(
+    engine: &Engine,
+    linked: &Linked,
+    name: &str,
+    keys: &[(String, String)],
+) -> Result<(), Misconfigured> {
+    let mut live = Live::new(engine, linked).map_err(Failure::from)?;
+    let _running = live.begin(engine, 0);
+    live.configure(&without(name, keys))?.map_err(Misconfigured::Refused)
+}
+
+/// Returns the keys that begin with a rule's name and a dot, sorted and without these.
+fn without(name: &str, keys: &[(String, String)]) -> Keys {
+    let short = |(key, value): &(String, String)| {
+        Some((key.strip_prefix(name)?.strip_prefix('.')?.to_owned(), value.clone()))
+    };
+    let mut keys: Keys = keys.iter().filter_map(short).collect();
+    keys.sort();
+    keys
+}

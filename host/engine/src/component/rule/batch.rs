@@ -1,0 +1,217 @@
+//! Shows the records of a batch to a rule, and builds the batch that results from its verdicts.
+
+use bytes::Bytes;
+use verbatim_batch::{BatchBuilder, Codec, HEADER_LEN, Header, NewRecord, Record, Records, TimestampType};
+use verbatim_contract::{Reason, Refusal, Unreadable};
+
+use super::super::bindings::rule::exports::verbatim::produce::record_path::{self, Verdict};
+use super::super::store::bounded;
+use super::live::Live;
+use crate::hidden::{POLICY_VIOLATION, may_not_compress};
+use crate::review::{MAX_REFUSED_RECORDS, RefusedRecord};
+use crate::rewrite::{MAX_REWRITTEN_LEN, NotRewritten, Rewritten, sealed, too_large};
+use crate::{Call, Denied, Failure, Incoming, MAX_PIECE_LEN, Partition, Placed};
+
+/// Kafka's error code for a record that a broker does not accept.
+const INVALID_RECORD: u16 = 87;
+
+/// The review of one request by one rule.
+pub(super) struct Review<'a> {
+    live: &'a mut Live,
+    call: &'a Call,
+    partition: &'a mut dyn Partition,
+    refused: &'a mut Vec<RefusedRecord>,
+    /// The bytes that further rewritten batches may have (I7).
+    room: usize,
+}
+
+/// The effect of a verdict.
+enum Effect {
+    Keeps,
+    /// Replaces the record by these bytes, which are empty if it is dropped.
+    Replaces(Vec<u8>),
+    Refuses(u16, String),
+}
+
+impl<'a> Review<'a> {
+    pub(super) fn new(
+        live: &'a mut Live,
+        call: &'a Call,
+        partition: &'a mut dyn Partition,
+        refused: &'a mut Vec<RefusedRecord>,
+    ) -> Self {
+        let received = usize::try_from(call.len_bytes()).unwrap_or(usize::MAX);
+        let room = received.saturating_mul(2).saturating_add(MAX_REWRITTEN_LEN);
+        Self { live, call, partition, refused, room }
+    }
+
+    /// Returns the batch to store.
+    pub(super) fn batch(&mut self, index: u32, batch: &Incoming) -> Result<Placed, Denied> {
+        let header = batch.facts.header;
+        let placed = |header: Header, payload| Placed {
+            index,
+            header,
+            head: header.to_bytes(),
+            payload,
+            received: None,
+        };
+        let unchanged = placed(header, batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..));
+        if header.attributes.is_control() {
+            return Ok(unchanged);
+        }
+        let plain = self.live.pause(|| read(index, batch, self.partition))?;
+        let changed = self.records(index, &header, &plain)?;
+        let is_compressed = header.attributes.codec() != Ok(Codec::None);
+        if changed.is_none() && !(is_compressed && self.partition.has_hidden_bytes(index, batch)) {
+            return Ok(unchanged);
+        }
+        if !self.call.policy.may_rewrite {
+            return Err(Denied::Refused(may_not_compress(index)));
+        }
+        let records = changed.as_deref().unwrap_or(&plain);
+        let rewritten = self.live.pause(|| Rewritten::of(index, batch, &plain, records, self.partition))?;
+        let len = rewritten.payload().len();
+        self.room = self.room.checked_sub(len).ok_or_else(|| too_large(index, Some(len)))?;
+        Ok(placed(sealed(rewritten.header(), rewritten.payload()), rewritten.payload().clone()))
+    }
+
+    /// Judges the records of a batch. Returns those to store, unless they are the same.
+    fn records(&mut self, index: u32, header: &Header, plain: &[u8]) -> Result<Option<Vec<u8>>, Denied> {
+        let (mut records, mut changed, mut code) = (Records::new(plain, header.record_count), None, None);
+        while self.refused.len() < MAX_REFUSED_RECORDS {
+            let before = records.rest();
+            let Some(record) = records.next() else { break };
+            let record = record.map_err(|error| malformed(index, &error))?;
+            let bytes = before.get(..before.len().saturating_sub(records.rest().len())).unwrap_or_default();
+            let verdict = self.live.judge(&shown(&record), timestamp(header, &record), bytes.len())?;
+            match self.effect(verdict, &record, bytes) {
+                Effect::Keeps => {
+                    changed.iter_mut().for_each(|changed: &mut Vec<u8>| changed.extend_from_slice(bytes))
+                }
+                Effect::Replaces(new) => {
+                    let kept =
+                        || plain.get(..plain.len().saturating_sub(before.len())).unwrap_or_default().to_vec();
+                    let changed = changed.get_or_insert_with(kept);
+                    changed.extend(new);
+                    if changed.len() > MAX_REWRITTEN_LEN {
+                        return Err(too_large(index, None).into());
+                    }
+                }
+                Effect::Refuses(refused_as, message) => {
+                    code.get_or_insert(refused_as);
+                    self.refused.push(RefusedRecord { offset_delta: record.offset_delta, message });
+                }
+            }
+        }
+        match code {
+            Some(code) => Err(Denied::Refused(self.refusal(code, header).of_batch(index))),
+            None => Ok(changed),
+        }
+    }
+
+    fn effect(&self, verdict: Verdict, record: &Record<'_>, bytes: &[u8]) -> Effect {
+        let refuses = |text: &str| Effect::Refuses(INVALID_RECORD, text.to_owned());
+        let new = match verdict {
+            Verdict::Accept => return Effect::Keeps,
+            Verdict::Refuse(message) if message.trim().is_empty() => {
+                return refuses("the rule gives no reason");
+            }
+            Verdict::Refuse(message) => return refuses(&bounded(message)),
+            Verdict::Change(new)
+                if new.key.is_none() && record.key.is_some() && self.call.policy.compacted =>
+            {
+                return refuses("the rule removes the key, which a compacted topic needs");
+            }
+            Verdict::Change(new) => match encoded(record, &new) {
+                Some(new) if new == bytes => return Effect::Keeps,
+                Some(new) => new,
+                None => return refuses("the changed record is too large"),
+            },
+            Verdict::Drop => Vec::new(),
+        };
+        if self.call.policy.may_rewrite {
+            return Effect::Replaces(new);
+        }
+        let text = "the rule changes or drops this record, which requires a topic created with produce.at.offset.rewrite=allow";
+        Effect::Refuses(POLICY_VIOLATION, text.to_owned())
+    }
+
+    /// Describes the refused records by the first one.
+    fn refusal(&self, code: u16, header: &Header) -> Refusal {
+        let first = self.refused.first().map(|RefusedRecord { offset_delta, message }| {
+            let offset = header.base_offset.saturating_add((*offset_delta).into());
+            match self.call.policy.exact {
+                true => format!("the record at offset {offset}: {message}"),
+                false => format!("record {offset_delta} of the batch: {message}"),
+            }
+        });
+        Refusal::new(Reason::Other(code), bounded(first.unwrap_or_default()))
+    }
+}
+
+impl From<NotRewritten> for Denied {
+    fn from(why: NotRewritten) -> Self {
+        match why {
+            NotRewritten::Broken(broken) => Self::Failed(Failure::Invariant(broken)),
+            NotRewritten::Refused(refusal) => Self::Refused(refusal),
+        }
+    }
+}
+
+/// Reads all records of a batch in pieces, which lets the partition find hidden bytes and a shadow run repeat the call.
+fn read(index: u32, batch: &Incoming, partition: &mut dyn Partition) -> Result<Bytes, Denied> {
+    if batch.facts.header.attributes.codec() == Ok(Codec::None) {
+        return Ok(batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..));
+    }
+    let mut plain = Vec::new();
+    loop {
+        match partition.records(index, batch, MAX_PIECE_LEN) {
+            Ok(piece) if piece.is_empty() => return Ok(plain.into()),
+            Ok(piece) => plain.extend(piece),
+            Err(Unreadable::TooLarge) => {
+                let text = format!("batch {index}: its records inflate to more than the host's limit");
+                return Err(Denied::Refused(Refusal::new(Reason::BatchTooLarge, text).of_batch(index)));
+            }
+            Err(Unreadable::Corrupt | Unreadable::UnknownCodec) => {
+                return Err(malformed(index, &"they cannot be inflated"));
+            }
+        }
+    }
+}
+
+/// Refuses records that the rule cannot judge. An exact topic would store them unseen otherwise.
+fn malformed(index: u32, cause: &dyn std::fmt::Display) -> Denied {
+    let text = format!("batch {index}: a rule cannot judge its records: {cause}");
+    Denied::Refused(Refusal::new(Reason::MalformedRecords, text).of_batch(index))
+}
+
+/// Returns the timestamp that consumers will see.
+fn timestamp(header: &Header, record: &Record<'_>) -> i64 {
+    match header.attributes.timestamp_type() {
+        TimestampType::LogAppendTime => header.max_timestamp,
+        TimestampType::CreateTime => header.base_timestamp.saturating_add(record.timestamp_delta),
+    }
+}
+
+fn shown(record: &Record<'_>) -> record_path::Record {
+    let headers = record.headers.map(|header| record_path::Header {
+        key: String::from_utf8_lossy(header.key).into_owned(),
+        value: header.value.map(<[u8]>::to_vec),
+    });
+    let [key, value] = [record.key, record.value].map(|bytes| bytes.map(<[u8]>::to_vec));
+    record_path::Record { key, value, headers: headers.collect() }
+}
+
+/// Encodes a changed record with the offset, timestamp and attributes of the original one.
+fn encoded(original: &Record<'_>, new: &record_path::Record) -> Option<Vec<u8>> {
+    let record = NewRecord {
+        key: new.key.as_deref(),
+        value: new.value.as_deref(),
+        headers: new.headers.iter().map(|header| (header.key.as_bytes(), header.value.as_deref())).collect(),
+        ..NewRecord::new(original.offset_delta, original.timestamp_delta)
+    };
+    let mut bytes = BatchBuilder::new(0).base_timestamp(0).record(record).plain_records().ok()?;
+    // The attributes follow the length, whose last byte is the first one below 128.
+    *bytes.iter_mut().skip_while(|byte| **byte >= 0x80).nth(1)? = original.attributes.cast_unsigned();
+    Some(bytes)
+}

@@ -1,0 +1,93 @@
+//! The calls into an instance of a rule.
+
+use verbatim_contract::Description;
+use wasmtime::Store;
+use wasmtime::component::InstancePre;
+
+use super::super::bindings::rule::exports::verbatim::produce::record_path::{self, Record, Verdict};
+use super::super::deadline::Pause;
+use super::super::state::State;
+use super::super::store::{self, Handed, NotStarted, bounded, failure};
+use super::super::ticker::Running;
+use super::super::{Engine, LoadError};
+use crate::Failure;
+use crate::rewrite::MAX_REWRITTEN_LEN;
+
+/// A rule with the host's functions linked in.
+pub(in super::super) struct Linked {
+    pre: InstancePre<State>,
+    record_path: record_path::GuestIndices,
+}
+
+impl Linked {
+    pub(in super::super) fn new(pre: InstancePre<State>) -> Result<Self, LoadError> {
+        let record_path = record_path::GuestIndices::new(&pre)
+            .map_err(|error| LoadError::MissingExport { symbol: format!("{error:#}") })?;
+        Ok(Self { pre, record_path })
+    }
+}
+
+/// A store and the functions to call in it.
+pub(super) struct Live {
+    store: Store<State>,
+    record_path: record_path::Guest,
+}
+
+/// Asks a separate instance for the rule's description.
+pub(in super::super) fn describe(engine: &Engine, linked: &Linked) -> Result<Description, NotStarted> {
+    let mut live = Live::new(engine, linked)?;
+    let _running = live.begin(engine, 0);
+    let described = live.record_path.call_describe(&mut live.store);
+    let record_path::Description { name, version } = described.map_err(|error| live.failure(&error))?;
+    Ok(Description { name, version, supports_exact: true, supports_normal: true, rewrites: false })
+}
+
+impl Live {
+    pub(super) fn new(engine: &Engine, linked: &Linked) -> Result<Self, NotStarted> {
+        let (mut store, instance) = store::instantiate(engine, &linked.pre, engine.limits_of(true))?;
+        let record_path = linked.record_path.load(&mut store, &instance);
+        let record_path = record_path.map_err(|error| NotStarted::OtherTypes(format!("{error:#}")))?;
+        Ok(Self { store, record_path })
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.store.data().limiter.memory_bytes()
+    }
+
+    /// Starts the deadline that all calls for one request share. Its batches state this number of records.
+    pub(super) fn begin<'a>(&mut self, engine: &'a Engine, records: u64) -> Running<'a> {
+        store::begin(engine, &mut self.store, Handed { bytes: 0, records }, MAX_REWRITTEN_LEN)
+    }
+
+    pub(super) fn configure(&mut self, keys: &[(String, String)]) -> Result<Result<(), String>, Failure> {
+        let lens = keys.iter().map(|(key, value)| key.len().saturating_add(value.len()));
+        self.store.data_mut().handed_over.add_settings(lens.fold(0, usize::saturating_add));
+        let answer = self.record_path.call_configure(&mut self.store, keys);
+        answer.map(|answer| answer.map_err(bounded)).map_err(|error| self.failure(&error))
+    }
+
+    /// Asks for the verdict on a record that has `len` bytes in its batch.
+    pub(super) fn judge(&mut self, record: &Record, timestamp: i64, len: usize) -> Result<Verdict, Failure> {
+        let state = self.store.data_mut();
+        state.handed_over.add_records(len);
+        state.last_line.clear();
+        self.record_path.call_judge(&mut self.store, record, timestamp).map_err(|error| self.failure(&error))
+    }
+
+    /// Does work of the host without charging it to the rule.
+    pub(super) fn pause<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        let pause = Pause::begin();
+        let result = work();
+        self.store.data_mut().deadline.end(pause);
+        result
+    }
+
+    /// Returns the lines that the rule has logged since the deadline began.
+    pub(super) fn take_lines(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.store.data_mut().lines)
+    }
+
+    fn failure(&self, error: &wasmtime::Error) -> Failure {
+        failure(self.store.data(), error)
+    }
+}

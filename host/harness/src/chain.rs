@@ -1,0 +1,49 @@
+//! A judge for tests that consists of an admission module, a rule, and the keys of their topics.
+
+use std::collections::BTreeMap;
+
+use verbatim_engine::contract::{Description, Position, Replica};
+use verbatim_engine::{Call, Judge, Judged, Memory, NotJoined, RefusedRecord};
+
+pub(crate) struct Chain {
+    pub(crate) admission: Box<dyn Judge<Memory>>,
+    pub(crate) rule: Option<Box<dyn Judge<Memory>>>,
+    /// Keys for topics that do not have them.
+    pub(crate) keys: BTreeMap<String, String>,
+    pub(crate) refused: Vec<RefusedRecord>,
+}
+
+impl Judge<Memory> for Chain {
+    fn describe(&self) -> &Description {
+        self.rule.as_ref().unwrap_or(&self.admission).describe()
+    }
+
+    fn judge(&mut self, call: Call, mut partition: Memory) -> Judged<Memory> {
+        for (key, value) in &self.keys {
+            partition.config.entry(key.clone()).or_insert_with(|| value.clone());
+        }
+        let judged = self.admission.judge(call, partition);
+        self.refused.clear();
+        let Some(rule) = self.rule.as_mut().filter(|_| judged.verdict.is_ok()) else { return judged };
+        let judged = rule.review(judged);
+        self.refused = rule.refused_records();
+        judged
+    }
+
+    fn refused_records(&self) -> Vec<RefusedRecord> {
+        self.refused.clone()
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.rule.as_ref().unwrap_or(&self.admission).memory_bytes()
+    }
+
+    fn may_join(
+        &mut self,
+        replica: &Replica,
+        replica_end: i64,
+        position: &Position,
+    ) -> Result<(), NotJoined> {
+        self.admission.may_join(replica, replica_end, position)
+    }
+}

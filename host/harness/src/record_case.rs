@@ -1,0 +1,127 @@
+//! The tables `[[record]]` of scenario files: one record and the verdict that it must get.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use verbatim_engine::{Judge, Memory};
+
+use crate::hex;
+use crate::report::Difference;
+use crate::sample::{Fate, Sample};
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(crate) struct RecordCaseSpec {
+    pub(crate) name: String,
+    /// The module's own keys, in addition to those of the file.
+    #[serde(default)]
+    pub(crate) config: BTreeMap<String, String>,
+    key: Option<String>,
+    value: Option<String>,
+    value_hex: Option<String>,
+    /// Pairs of name and value.
+    #[serde(default)]
+    headers: Vec<(String, String)>,
+    timestamp: Option<i64>,
+    expect: Expect,
+    /// A part of the refusal's message.
+    message: Option<String>,
+    becomes: Option<Becomes>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "kebab-case")]
+enum Expect {
+    Accept,
+    Refuse,
+    Change,
+    Drop,
+}
+
+/// The parts of a changed record that differ from the original one.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+struct Becomes {
+    key: Option<String>,
+    value: Option<String>,
+    headers: Option<Vec<(String, String)>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct RecordCase {
+    sample: Sample,
+    verdict: &'static str,
+    message: String,
+    becomes: Option<Sample>,
+}
+
+impl RecordCase {
+    pub(crate) fn new(spec: RecordCaseSpec) -> Result<Self, String> {
+        let misplaced = |key, expect| Err(format!("{key} belongs to a record with expect = \"{expect}\""));
+        let verdict = match spec.expect {
+            expect if spec.message.is_some() && expect != Expect::Refuse => {
+                return misplaced("message", "refuse");
+            }
+            expect if spec.becomes.is_some() && expect != Expect::Change => {
+                return misplaced("becomes", "change");
+            }
+            Expect::Accept => "accept",
+            Expect::Refuse => "refuse",
+            Expect::Change => "change",
+            Expect::Drop => "drop",
+        };
+        let mut sample = Sample::new(match (spec.value, spec.value_hex) {
+            (Some(_), Some(_)) => return Err("a record must not have both value and value-hex".to_owned()),
+            (None, Some(digits)) => Some(hex::decode(&digits)?),
+            (value, None) => value.map(String::into_bytes),
+        });
+        (sample.key, sample.headers) = (spec.key.map(String::into_bytes), headers(spec.headers));
+        sample.timestamp = spec.timestamp.unwrap_or(sample.timestamp);
+        let becomes = spec.becomes.map(|becomes| Sample {
+            key: becomes.key.map(String::into_bytes).or_else(|| sample.key.clone()),
+            value: becomes.value.map(String::into_bytes).or_else(|| sample.value.clone()),
+            headers: becomes.headers.map_or_else(|| sample.headers.clone(), headers),
+            timestamp: sample.timestamp,
+        });
+        Ok(Self { sample, verdict, message: spec.message.unwrap_or_default(), becomes })
+    }
+
+    /// Writes the record to this topic, and returns the difference from the expected result.
+    pub(crate) fn run(&self, log: &Memory, judge: &mut dyn Judge<Memory>) -> Option<Difference> {
+        let fate = self.sample.fate_in(log.clone(), judge);
+        let (what, expected, got) = match (&fate, &self.becomes) {
+            (Fate::Refused(text) | Fate::Failed(text), _) if fate.name() != self.verdict => {
+                ("verdict", self.verdict.to_owned(), format!("{}: {text}", fate.name()))
+            }
+            _ if fate.name() != self.verdict => ("verdict", self.verdict.to_owned(), fate.name().to_owned()),
+            (Fate::Refused(text), _) if !text.contains(&self.message) => {
+                ("message", format!("`{}` in it", self.message), format!("`{text}`"))
+            }
+            (Fate::Changed(got), Some(expected)) if got != expected => {
+                ("changed record", shown(expected), shown(got))
+            }
+            _ => return None,
+        };
+        Some(Difference { at: String::new(), what: what.to_owned(), expected, got })
+    }
+}
+
+fn headers(pairs: Vec<(String, String)>) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
+    pairs.into_iter().map(|(key, value)| (key.into_bytes(), Some(value.into_bytes()))).collect()
+}
+
+fn shown(sample: &Sample) -> String {
+    let text = |bytes: Option<&Vec<u8>>| {
+        bytes.map_or("null".to_owned(), |bytes| format!("`{}`", String::from_utf8_lossy(bytes)))
+    };
+    let headers = sample
+        .headers
+        .iter()
+        .map(|(key, value)| format!(", header {} = {}", text(Some(key)), text(value.as_ref())));
+    format!(
+        "key {}, value {}{}",
+        text(sample.key.as_ref()),
+        text(sample.value.as_ref()),
+        headers.collect::<String>()
+    )
+}

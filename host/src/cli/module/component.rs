@@ -1,0 +1,48 @@
+//! Wraps a core module as a component.
+
+use anyhow::Context as _;
+use wasmparser::{Parser, Payload};
+use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
+use wit_parser::{Resolve, SourceMap};
+
+use super::templates::contract;
+
+/// Answers the imports of a language's runtime inside the component, so that a host need not offer them.
+const WASI: (&str, &str) = ("wasi_snapshot_preview1", include_str!("wasi.wat"));
+/// The beginning of the names of a rule's exports.
+const OF_RULE: &str = "verbatim:produce/record-path@";
+
+/// Returns the component. Adds the types of the contract to a rule whose compiler cannot include them.
+pub(super) fn wrapped(core: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let (mut is_rule, mut has_types, mut imports_wasi) = (false, false, false);
+    for payload in Parser::new(0).parse_all(core) {
+        match payload? {
+            Payload::CustomSection(section) => has_types |= section.name().starts_with("component-type"),
+            Payload::ExportSection(exports) => {
+                is_rule |= exports.into_iter().flatten().any(|export| export.name.starts_with(OF_RULE))
+            }
+            Payload::ImportSection(imports) => {
+                imports_wasi |= imports.into_imports().flatten().any(|import| import.module == WASI.0)
+            }
+            _ => {}
+        }
+    }
+    let mut core = core.to_vec();
+    if is_rule && !has_types {
+        add_types(&mut core).context("cannot add the types of the contract")?;
+    }
+    let mut encoder = ComponentEncoder::default().validate(true).module(&core)?;
+    if imports_wasi {
+        encoder = encoder.adapter(WASI.0, &wat::parse_str(WASI.1)?)?;
+    }
+    encoder.encode()
+}
+
+fn add_types(core: &mut Vec<u8>) -> anyhow::Result<()> {
+    let mut sources = SourceMap::default();
+    contract().for_each(|(name, text)| sources.push_str(&name, text));
+    let mut types = Resolve::default();
+    let package = types.push_group(sources.parse().map_err(|(_, error)| anyhow::anyhow!("{error}"))?)?;
+    let world = types.select_world(&[package], Some("rule"))?;
+    embed_component_metadata(core, &types, world, StringEncoding::UTF8)
+}

@@ -1,0 +1,51 @@
+//! The settings with which modules are compiled, limited and stored.
+
+use std::path::{Path, PathBuf};
+
+use verbatim_engine::{Budgets, Compiler, Engine, EngineSettings, Limits, LoadError};
+
+use super::store::FOLDER;
+
+/// The folder of compiled modules, inside the folder of the modules themselves.
+const COMPILED: &str = "compiled";
+
+/// The settings for [`Modules::open`](super::Modules::open).
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ModulesConfig {
+    /// The data folder, which stores the modules that were swapped in or deployed. Without it, modules cannot be changed,
+    /// because a restart would undo that.
+    pub data: Option<PathBuf>,
+    /// Compiles each module again instead of keeping its machine code in the data folder.
+    pub without_cache: bool,
+    /// Compiles modules in a separate process with limits. Without it, they are compiled in this process, and their
+    /// authors control how much time and memory that takes.
+    pub compiler: Option<Compiler>,
+    /// The limits for each instance of a module.
+    pub limits: Limits,
+    /// The limits that differ for rules.
+    pub budgets: Budgets,
+}
+
+impl ModulesConfig {
+    /// Creates an engine with these limits that keeps compiled modules in a folder, which only this user may write to.
+    ///
+    /// # Errors
+    /// Fails if this machine cannot run modules, or if the folder cannot be used.
+    pub fn engine(&self, folder: Option<&Path>) -> Result<Engine, LoadError> {
+        let (limits, folder, compiler) = (self.limits, folder.map(Path::to_owned), self.compiler.clone());
+        Engine::with_budgets(EngineSettings { limits, folder, compiler }, self.budgets)
+    }
+
+    /// Creates the engine for the data folder. Without compiled modules, starting takes longer, but has the same result.
+    pub(super) fn own_engine(&self) -> Result<Engine, LoadError> {
+        let Some(data) = self.data.as_ref().filter(|_| !self.without_cache) else { return self.engine(None) };
+        // The engine creates the folder of compiled modules for this user only; its parent has the usual permissions.
+        // Errors are ignored because the next step reports them.
+        let _ = std::fs::create_dir_all(data.join(FOLDER));
+        self.engine(Some(&data.join(FOLDER).join(COMPILED))).or_else(|error| {
+            tracing::warn!(%error, "cannot keep compiled modules: they will be compiled at every start");
+            self.engine(None)
+        })
+    }
+}

@@ -1,0 +1,90 @@
+//! A rule that is deployed to one host of a cluster reaches all of them.
+
+use super::{Folder, POLICY_VIOLATION, STORAGE_ERROR, fails};
+use anyhow::ensure;
+use rustix::process::Signal;
+use std::time::Duration;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::{EXACT, batch, order};
+use verbatim_tests::host::{Home, Host};
+use verbatim_tests::kafka::{Kafka, LIVELY};
+use verbatim_tests::{BesideLog as _, wait_for};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+#[test]
+fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<()> {
+    let Some(kafka) = Kafka::start_with(1, &[LIVELY, &["broker.session.timeout.ms=6000"]].concat())? else {
+        return Ok(());
+    };
+    let home = |node, more: &[&str]| {
+        anyhow::Ok(Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", node]).arguments(more))
+    };
+    let (folder, homes) = (Folder::new()?, [home("100", &[])?, home("101", &[])?]);
+    let (first, second) = (homes[0].start()?, homes[1].start()?);
+    first.create_topic("orders", 1, &[EXACT])?;
+    let deploy = ["deploy", "suffix.wasm", "--topics", "orders", "--config", super::KEY];
+    wait_for("deployment", PATIENCE, || Ok(folder.at(&second, &deploy)?.status.success().then_some(())))
+        .beside("the host", || second.log())?;
+    let digest = |host: &Host| {
+        let status = folder.at(host, &["status"])?.success()?;
+        let row = status.lines().find(|line| line.starts_with("suffix")).unwrap_or_default();
+        anyhow::Ok(row.split_whitespace().find(|cell| cell.len() == 64).map(str::to_owned))
+    };
+    let original = digest(&first)?;
+    ensure!(original.is_some() && digest(&second)? == original);
+
+    // A frozen host is fenced, and follows later.
+    first.signal(Signal::STOP)?;
+    let deployed = folder.at(&second, &["deploy", "second.wasm"])?;
+    ensure!(deployed.status.success() && deployed.stderr.contains("host 100 is not running"), "{deployed}");
+    is_answered(&second, (POLICY_VIOLATION, "the rule changes or drops"))?;
+    first.kill()?;
+    let first = homes[0].start()?;
+    ensure!(digest(&first)? == digest(&second)? && digest(&first)? != original, "{}", first.log());
+    wait_for("rollback", PATIENCE, || {
+        Ok(folder.at(&first, &["rollback", "suffix"])?.status.success().then_some(()))
+    })?;
+    wait_for("the first version", PATIENCE, || Ok((digest(&second)? == original).then_some(())))?;
+
+    // A host that cannot load the next version must not judge with the previous one.
+    first.stop()?;
+    second.stop()?;
+    let [first, second] = homes;
+    // Its earlier modules are compiled already.
+    let limited = second.arguments(&["--module-compile-memory", "1MiB"]);
+    let (second, other) = (limited.start()?, first.start()?);
+    let third = [verbatim_artifact::suffix_rule()?, &[0, 2, 1, b'm']].concat();
+    std::fs::write(folder.0.path().join("third.wasm"), third)?;
+    // It may take a moment until the cluster counts that host as running.
+    let is_reported = || {
+        Ok(fails(folder.at(&other, &["deploy", "third.wasm"]), "host 101: the module cannot be compiled")
+            .ok())
+    };
+    wait_for("report of the other host", PATIENCE, is_reported).beside("the host", || second.log())?;
+    other.stop()?;
+    is_answered(&second, (STORAGE_ERROR, "has not loaded the version"))?;
+
+    folder.at(&second, &["remove", "suffix", "--topics", "orders"])?.success()?;
+    folder.at(&second, &["remove", "suffix"])?.success()?;
+    is_answered(&second, (0, ""))?;
+    let first = first.start()?;
+    ensure!(digest(&first)?.is_none() && digest(&second)?.is_none(), "the rule is still there");
+    Ok(())
+}
+
+/// Waits until a host leads the copy and answers a write with this code and text.
+fn is_answered(host: &Host, (code, text): (i16, &str)) -> anyhow::Result<()> {
+    let (client, mut last) = (Client::connect(host.address())?, None);
+    let found = wait_for("answer", PATIENCE, || {
+        let answer = last.insert(client.produce(
+            ("orders", 0),
+            Some(&order((0, -1), (0, 1), 1)),
+            &batch(0, 1, &["a"])?,
+        )?);
+        Ok((answer.error_code == code && answer.error_message.contains(text)).then_some(()))
+    });
+    found
+        .map_err(|error| error.context(format!("expected {code}, got {last:?}")))
+        .beside("the host", || host.log())
+}

@@ -1,0 +1,154 @@
+//! The templates of `verbatim module new`: each is built without a checkout, passes the same scenarios, and is deployed under load.
+//!
+//! The build results of Rust and Go are kept in `target/modules`, so that only the first build takes long.
+
+use super::{FOREVER, Folder, fails, values, write};
+use anyhow::{Context, ensure};
+use std::fs;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::thread;
+use std::time::Duration;
+use verbatim_tests::client::Client;
+use verbatim_tests::host::{Home, Host};
+use verbatim_tests::run::{Output, run_within};
+use verbatim_tests::{left_to_soak, programs, soak, tools, workspace};
+
+/// The time limit for a step, which may download tools or compile an interpreter.
+pub(super) const PATIENCE: Duration = Duration::from_secs(900);
+const INVALID_RECORD: i16 = 87;
+const MESSAGE: &str = "the value must be JSON with a string field id";
+
+#[test]
+fn rust() -> anyhow::Result<()> {
+    works("rust", "cargo", "src/lib.rs")
+}
+
+#[test]
+fn c() -> anyhow::Result<()> {
+    works("c", "clang", "rule.c")
+}
+
+#[test]
+fn go() -> anyhow::Result<()> {
+    works("go", "go", "rule.go")
+}
+
+#[test]
+fn javascript() -> anyhow::Result<()> {
+    if left_to_soak("rules in JavaScript") { Ok(()) } else { works("javascript", "npm", "rule.js") }
+}
+
+#[test]
+fn python() -> anyhow::Result<()> {
+    if left_to_soak("rules in Python") { Ok(()) } else { works("python", "python3", "rule.py") }
+}
+
+#[test]
+fn json_schema() -> anyhow::Result<()> {
+    if left_to_soak("the rule for JSON Schema") {
+        return Ok(());
+    }
+    let project = Project::new("shaped", &["--template", "json-schema"])?;
+    let key = format!("shaped.schema={}", fs::read_to_string(project.dir.join("schema.json"))?);
+    project
+        .run(&["test", "shaped.wasm", "scenarios.toml", "--suite", "contract", "--config", &key])?
+        .success()?;
+    Ok(())
+}
+
+/// Tests the template of a language, whose rule is in this file.
+fn works(language: &str, compiler: &str, file: &str) -> anyhow::Result<()> {
+    if tools::find(compiler)?.is_none() {
+        return Ok(());
+    }
+    let project = Project::new("has-id", &["--language", language])?;
+    project.run(&["test", "has-id.wasm", "scenarios.toml"])?.success()?;
+    let home = Home::new()?;
+    let host = home.start()?;
+    is_deployed_under_load(&project, &host)?;
+    host.stop()?;
+    if language != "c" && !soak() {
+        return Ok(());
+    }
+    // The other verdicts, keys and failures.
+    let (project, rules) =
+        (Project::created("suffix", &["--language", language])?, workspace().join("tests/modules/rules"));
+    let extension = file.rsplit('.').next().context("no extension")?;
+    fs::copy(rules.join("rule").with_extension(extension), project.dir.join(file))?;
+    fs::copy(rules.join("scenarios.toml"), project.dir.join("scenarios.toml"))?;
+    fs::write(project.dir.join("records"), "boom")?;
+    project.run(&["build"])?.success()?;
+    let test = ["test", "suffix.wasm", "scenarios.toml", "--suite", "contract", "--config", super::KEY];
+    project.run(&test)?.success()?;
+    fails(project.run(&[&test[..3], &test[5..], &["--records", "records"]].concat()), "boom`")
+}
+
+/// Deploys the rule while a producer writes, and checks each acknowledged record and a refusal.
+fn is_deployed_under_load(project: &Project, host: &Host) -> anyhow::Result<()> {
+    host.create_topic("orders", 1, &[FOREVER])?;
+    let is_done = AtomicBool::new(false);
+    let produce = || {
+        let (client, mut sent) = (Client::connect(host.address())?, Vec::new());
+        let mut further = 0..20;
+        while !is_done.load(Relaxed) || further.next().is_some() {
+            let value = format!(r#"{{"id":"{}"}}"#, sent.len());
+            let answer = write(&client, "orders", &[&value])?;
+            ensure!(answer.error_code == 0, "{answer:?}");
+            sent.push((answer.base_offset, value));
+            thread::sleep(Duration::from_millis(5));
+        }
+        Ok(sent)
+    };
+    let file = project.dir.join("has-id.wasm").display().to_string();
+    let (deployed, sent) = thread::scope(|scope| {
+        let producer = scope.spawn(produce);
+        let deployed = project.folder.at(host, &["deploy", &file, "--topics", "orders"]);
+        is_done.store(true, Relaxed);
+        (deployed, producer.join())
+    });
+    deployed?.success()?;
+    let (client, sent) = (Client::connect(host.address())?, sent.ok().context("the producer panicked")??);
+    let refused = write(&client, "orders", &[r#"{"id":"a"}"#, "{}", r#"{"id":""}"#, "text"])?;
+    let named: Vec<i32> = refused
+        .record_errors
+        .iter()
+        .filter(|(_, text)| text.contains(MESSAGE))
+        .map(|(index, _)| *index)
+        .collect();
+    ensure!(refused.error_code == INVALID_RECORD && named == [1, 3], "{refused:?}");
+    ensure!(values(&client, "orders")? == sent, "records are lost or repeated");
+    Ok(())
+}
+
+/// A project of `verbatim module new`, in a folder whose name has a space.
+struct Project {
+    folder: Folder,
+    dir: PathBuf,
+}
+
+impl Project {
+    fn created(name: &str, arguments: &[&str]) -> anyhow::Result<Self> {
+        let folder = Folder::new()?;
+        folder.module(&[&["new", name, "--dir", "my rule"], arguments].concat())?.success()?;
+        Ok(Self { dir: folder.0.path().join("my rule"), folder })
+    }
+
+    /// Creates and builds it.
+    fn new(name: &str, arguments: &[&str]) -> anyhow::Result<Self> {
+        let project = Self::created(name, arguments)?;
+        project.run(&["build"])?.success()?;
+        Ok(project)
+    }
+
+    fn run(&self, arguments: &[&str]) -> anyhow::Result<Output> {
+        let target = programs::profile_folder()?.with_file_name("modules");
+        let mut command = self.folder.command(arguments)?;
+        command.env("GOCACHE", target.join("go"));
+        run_within(
+            command.current_dir(&self.dir).env("CARGO_TARGET_DIR", target.join("rules")),
+            b"",
+            PATIENCE,
+        )
+    }
+}
