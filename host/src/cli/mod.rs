@@ -273,6 +273,7 @@ mod tests {
                 let mut found = vec![format!("{:?}", Cli::from_arg_matches(&matches.unwrap()).unwrap())];
                 let lists = (text == shown).then(|| format!("['{text}']"));
                 for value in lists.into_iter().chain([format!("'{text}'")]) {
+                    let table = if key.starts_with("module-") { "budgets" } else { table };
                     found.push(format!(
                         "{:?}",
                         toml::from_str::<Settings>(&format!("{table}.{key} = {value}")).unwrap()

@@ -21,7 +21,7 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
         anyhow::Ok(Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", node]).arguments(more))
     };
     let (folder, homes) = (Folder::new()?, [home("100", &[])?, home("101", &[])?]);
-    let (first, second) = (homes[0].start()?, homes[1].start()?);
+    let (first, second) = (joined(&homes[0], &folder)?, joined(&homes[1], &folder)?);
     first.create_topic("orders", 1, &[EXACT])?;
     let deploy = ["deploy", "suffix.wasm", "--topics", "orders", "--config", super::KEY];
     wait_for("deployment", PATIENCE, || Ok(folder.at(&second, &deploy)?.status.success().then_some(())))
@@ -40,7 +40,7 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     ensure!(deployed.status.success() && deployed.stderr.contains("host 100 is not running"), "{deployed}");
     is_answered(&second, (POLICY_VIOLATION, "the rule changes or drops"))?;
     first.kill()?;
-    let first = homes[0].start()?;
+    let first = joined(&homes[0], &folder)?;
     ensure!(digest(&first)? == digest(&second)? && digest(&first)? != original, "{}", first.log());
     wait_for("rollback", PATIENCE, || {
         Ok(folder.at(&first, &["rollback", "suffix"])?.status.success().then_some(()))
@@ -53,7 +53,7 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     let [first, second] = homes;
     // Its earlier modules are compiled already.
     let limited = second.arguments(&["--module-compile-memory", "1MiB"]);
-    let (second, other) = (limited.start()?, first.start()?);
+    let (second, other) = (joined(&limited, &folder)?, joined(&first, &folder)?);
     let third = [verbatim_artifact::suffix_rule()?, &[0, 2, 1, b'm']].concat();
     std::fs::write(folder.0.path().join("third.wasm"), third)?;
     // It may take a moment until the cluster counts that host as running.
@@ -68,9 +68,19 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     folder.at(&second, &["remove", "suffix", "--topics", "orders"])?.success()?;
     folder.at(&second, &["remove", "suffix"])?.success()?;
     is_answered(&second, (0, ""))?;
-    let first = first.start()?;
+    let first = joined(&first, &folder)?;
     ensure!(digest(&first)?.is_none() && digest(&second)?.is_none(), "the rule is still there");
     Ok(())
+}
+
+/// Starts a host, and waits until it has joined the cluster.
+fn joined(home: &Home, folder: &Folder) -> anyhow::Result<Host> {
+    let host = home.start()?;
+    wait_for("control socket", PATIENCE, || {
+        Ok(folder.at(&host, &["status"])?.status.success().then_some(()))
+    })
+    .beside("the host", || host.log())?;
+    Ok(host)
 }
 
 /// Waits until a host leads the copy and answers a write with this code and text.

@@ -1,0 +1,55 @@
+//! Explains why a value is invalid, in few words and with little memory.
+
+use jsonschema::error::ValidationErrorKind;
+use jsonschema::{Draft, ValidationError};
+use serde_json::{Value, json};
+
+/// The limit for each part of a message that can contain names from a record.
+const MAX_CHARS: usize = 160;
+/// Marks the conditions of `hide_alternatives` with the keyword that they replace.
+const HIDDEN: &str = "x-hidden-keyword";
+
+/// Returns the place and the constraint of an error. Messages go into logs, so they omit the data.
+pub fn explained(error: &ValidationError<'_>) -> String {
+    let hidden = match error.kind() {
+        ValidationErrorKind::Not { schema } => schema[HIDDEN].as_str(),
+        _ => None,
+    };
+    let (keyword, reason) = match hidden {
+        Some("anyOf") => ("anyOf", "it must match at least one alternative".to_owned()),
+        Some(keyword) => (keyword, "it must match exactly one alternative".to_owned()),
+        None => (error.kind().keyword(), shortened(&error.masked_with("it").to_string())),
+    };
+    format!("the value at \"{}\" violates `{keyword}`: {reason}", shortened(error.instance_path().as_str()))
+}
+
+/// Returns the beginning of a text, on one line.
+fn shortened(text: &str) -> String {
+    let mut chars = text.chars().map(|char| if char.is_control() { '\u{fffd}' } else { char });
+    let start: String = chars.by_ref().take(MAX_CHARS).collect();
+    if chars.next().is_some() { start + "..." } else { start }
+}
+
+/// Turns each `anyOf` and `oneOf` into a condition with the same meaning. Otherwise, the library collects all
+/// errors of all alternatives, whose number can grow exponentially with the depth of a value.
+pub fn hide_alternatives(schema: &mut Value, draft: Draft) {
+    if let Value::Array(items) = schema {
+        items.iter_mut().for_each(|item| hide_alternatives(item, draft));
+    }
+    let Value::Object(members) = schema else { return };
+    members.values_mut().for_each(|member| hide_alternatives(member, draft));
+    for keyword in ["anyOf", "oneOf"] {
+        if !members.get(keyword).is_some_and(Value::is_array) {
+            continue;
+        }
+        let original = json!({ keyword: members.remove(keyword) });
+        // Old drafts have no `if`. Newer ones need it, because `unevaluatedProperties` does not look into `not`.
+        let condition = match draft {
+            Draft::Draft4 | Draft::Draft6 => json!({ "not": { HIDDEN: keyword, "not": original } }),
+            _ => json!({ "if": original, "else": { "not": { HIDDEN: keyword } } }),
+        };
+        if let Value::Array(all) = members.entry("allOf").or_insert(json!([])) {
+            all.push(condition);
+        }
+    }
+}
