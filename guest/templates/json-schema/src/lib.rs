@@ -1,6 +1,5 @@
 //! Every value satisfies the JSON Schema in the key `schema`.
 
-mod json;
 mod message;
 mod schema;
 
@@ -11,6 +10,8 @@ use verbatim_kit::rule::{Keys, Record, Verdict};
 use crate::schema::Schema;
 
 const NAME: &str = env!("CARGO_PKG_NAME");
+/// A parsed value needs up to 90 times the memory of its text, and must fit into the host's `--module-memory`.
+const MAX_BYTES: usize = 2 << 20;
 
 struct Config {
     schema: Rc<Schema>,
@@ -40,14 +41,19 @@ fn judge(config: &Config, record: Record) -> Verdict {
 
 fn check(config: &Config, value: &[u8]) -> Result<(), String> {
     let text = match (value, config.registry) {
-        ([0, _, _, _, _, text @ ..], true) => Ok(text),
-        ([0, _, _, _, _, ..], false) => Err(format!(
-            "the value has the prefix of a schema registry: set {NAME}.prefix=registry to allow it"
-        )),
-        (_, true) => Err(format!("the value lacks the prefix that {NAME}.prefix=registry requires")),
-        (text, false) => Ok(text),
+        ([0, _, _, _, _, text @ ..], true) => text,
+        (_, true) => return Err(format!("the value lacks the prefix that {NAME}.prefix=registry requires")),
+        ([0, _, _, _, _, ..], false) => {
+            return Err(format!("the value has a schema registry's prefix: set {NAME}.prefix=registry"));
+        }
+        (text, false) => text,
     };
-    let json = json::parse(text?).map_err(|reason| format!("the value {reason}"))?;
+    if text.len() > MAX_BYTES {
+        return Err(format!("the value has more than {MAX_BYTES} bytes"));
+    }
+    // serde_json limits the nesting, which protects the stack.
+    let json =
+        serde_json::from_slice(text).map_err(|error| format!("the value cannot be read as JSON: {error}"))?;
     config.schema.validate(&json)
 }
 

@@ -39,8 +39,10 @@ impl Schema {
     }
 
     fn new(text: &str) -> Result<Self, String> {
+        // Some editors begin a file with a byte order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        let schema = crate::json::parse(text.as_bytes()).map_err(|reason| format!("`schema` {reason}"))?;
+        let schema: Value = serde_json::from_str(text)
+            .map_err(|error| format!("`schema` cannot be read as JSON: {error}"))?;
         // This engine matches in linear time, unlike the default one.
         let patterns = PatternOptions::regex().dfa_size_limit(256 << 10);
         let options =
@@ -49,6 +51,10 @@ impl Schema {
             ValidationErrorKind::Referencing(_) => {
                 format!("`schema` must contain all that it refers to: {error}")
             }
+            ValidationErrorKind::Format { format } if format == "regex" => format!(
+                "the pattern at \"{}\" of `schema` is invalid, too large, or has look-around or a backreference",
+                error.instance_path()
+            ),
             _ => format!("`schema` is invalid at \"{}\": {error}", error.instance_path()),
         })?;
         let mut brief = schema.clone();
