@@ -25,6 +25,7 @@ mod in_progress;
 mod judges;
 mod metrics;
 mod problems;
+mod rollback;
 mod section;
 mod service;
 mod status;
@@ -73,7 +74,7 @@ pub struct Modules {
 struct Named {
     slot: Slot,
     /// The module that the host was started with; `None` if the name was added later.
-    own: Option<Module>,
+    own: Option<Own>,
     /// True if the module in service at the start was swapped in earlier, so that a rollback is possible.
     was_swapped: bool,
     /// Locked during a swap or a rollback.
@@ -82,9 +83,16 @@ struct Named {
     outcomes: Arc<Outcomes>,
 }
 
+/// A module that the host was started with.
+struct Own {
+    module: Module,
+    /// A rollback in a cluster passes them to the other hosts.
+    bytes: Vec<u8>,
+}
+
 impl Named {
     fn own_digest(&self) -> Option<Digest> {
-        self.own.as_ref().map(Module::digest)
+        self.own.as_ref().map(|own| own.module.digest())
     }
 }
 
@@ -203,28 +211,24 @@ impl Modules {
         let is_lost = matches!(chosen, Some(None));
         let serving = chosen.flatten().unwrap_or_else(|| own.clone());
         let before = if is_lost { None } else { self.watched(name, Some(&own), &serving) };
-        self.register(name, Some(own), serving, before);
+        self.register(name, Some(Own { module: own, bytes: bytes.to_vec() }), serving, before);
         let named = self.named.get_mut().unwrap_or_else(PoisonError::into_inner).get(name);
         let own = named.and_then(|named| named.own.as_ref());
-        own.map(Module::inspect)
+        own.map(|own| own.module.inspect())
             .ok_or_else(|| load(LoadError::Engine { text: "it was not registered".to_owned() }))
     }
 
     /// Creates the slot of a name, with this module in service.
-    fn register(
-        &self,
-        name: &str,
-        own: Option<Module>,
-        serving: Module,
-        before: Option<Before>,
-    ) -> Arc<Named> {
+    fn register(&self, name: &str, own: Option<Own>, serving: Module, before: Option<Before>) -> Arc<Named> {
         let last_swap = self.store.last_swap(name, &serving.digest().to_string());
         let was_swapped = last_swap.is_some_and(|(_, previous)| previous.is_some() || own.is_some());
         let outcomes = Arc::<Outcomes>::default();
         let settings = SlotSettings {
             first: self.store.generation(name),
             before,
-            observer: self.events.observer(own.as_ref().map(Module::digest), Arc::clone(&outcomes)),
+            observer: self
+                .events
+                .observer(own.as_ref().map(|own| own.module.digest()), Arc::clone(&outcomes)),
             ..SlotSettings::default()
         };
         let slot = Slot::with(name, serving, settings);

@@ -91,11 +91,20 @@ fn a_deployed_rule_stays_until_it_is_removed() -> anyhow::Result<()> {
     let host = home.start()?;
     host.create_topic("orders", 1, &[REWRITE, FOREVER])?;
     let deploy = ["deploy", "suffix.wasm", "--topics", "orders", "--config", KEY];
+    let long = format!("{KEY}{}", "!".repeat(40_000));
+    let dotted =
+        regex::bytes::Regex::new("suffix")?.replace_all(verbatim_artifact::suffix_rule()?, b"suf.ix");
+    fs::write(folder.0.path().join("dotted.wasm"), dotted)?;
     for (arguments, expected) in [
         (&deploy[..4], "the key `suffix` is required"),
         (&["deploy", "suffix.wasm", "--topics", "orders,order"], "no topic matches"),
         (&["deploy", "suffix.wasm", "--topics", "orders", "--config", "suffix=!"], "begin with `suffix.`"),
         (&["deploy", "suffix.wasm", "--name", "a,b"], "name=`a,b`"),
+        (
+            &["deploy", "suffix.wasm", "--topics", "orders", "--config", &long, "--dry-run"],
+            "at most 32767 bytes",
+        ),
+        (&["deploy", "dotted.wasm"], "no dot in the name"),
         (&["swap", "exact-mirroring", "suffix.wasm"], "because it is a rule"),
         (&["remove", "exact-mirroring"], "given at the start"),
         (&["remove", "suffix"], "there is no module with this name"),
@@ -133,6 +142,43 @@ fn a_deployed_rule_stays_until_it_is_removed() -> anyhow::Result<()> {
     write(&client, "orders", &["c"])?;
     assert_eq!(values(&client, "orders")?, [(0, "a!".to_owned()), (1, "b".to_owned()), (2, "c".to_owned())]);
     host.stop()
+}
+
+#[test]
+fn a_mirror_continues_with_further_rules_and_verify_names_them() -> anyhow::Result<()> {
+    let (folder, homes) = (Folder::new()?, [Home::new()?, Home::new()?]);
+    let (source, target) = (homes[0].start()?, homes[1].start()?);
+    source.create_topic("orders", 1, &[FOREVER])?;
+    folder.at(&target, &["deploy", "suffix.wasm"])?.success()?;
+    let (client, addresses) =
+        (Client::connect(source.address())?, [source.address(), target.address()].map(|one| one.to_string()));
+    let run = |command: &[&str]| {
+        let mut verbatim = Command::new(programs::verbatim()?);
+        run::run(
+            verbatim.args(command).args([
+                "--source",
+                &addresses[0],
+                "--target",
+                &addresses[1],
+                "--topics",
+                "orders",
+            ]),
+            b"",
+        )
+    };
+    let configs = [REWRITE, KEY, "produce.rules=suffix"].map(|config| ["--target-config", config]).concat();
+    let mirror = [&["mirror", "--once"], &configs[..]].concat();
+    write(&client, "orders", &["a"])?;
+    run(&mirror)?.success()?;
+    folder.at(&target, &["deploy", "suffix.wasm", "--name", "again", "--topics", "orders"])?.success()?;
+    write(&client, "orders", &["b"])?;
+    run(&mirror)?.success()?;
+    let copied = values(&Client::connect(target.address())?, "orders")?;
+    assert_eq!(copied, [(0, "a!".to_owned()), (1, "b!!".to_owned())]);
+    let verified = run(&["verify", "--allow-redacted"])?.success()?;
+    ensure!(verified.contains("suffix, again") && !verified.contains("exact-mirroring"), "{verified}");
+    folder.at(&target, &["remove", "suffix", "--topics", "orders"])?.success()?;
+    fails(run(&mirror), "produce.rules")
 }
 
 /// A folder with the rule as `suffix.wasm`, and with another digest as `second.wasm`.

@@ -228,7 +228,7 @@ impl Broker {
     /// Returns a handle that reports at any time which topics use which module.
     #[must_use]
     pub fn choosing(&self) -> Choosing {
-        Choosing(Arc::downgrade(&self.host.topics))
+        Choosing::new(&self.host.topics)
     }
 
     /// Returns the cluster id, which is chosen when the data folder is created.
@@ -329,7 +329,8 @@ async fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
     if let Some(cluster) = &host.cluster {
         upkeep.spawn(Arc::clone(cluster).follow_records());
         // The host is still fenced, so that it leads no copy before it has the deployed modules.
-        upkeep.spawn(Loader::start(Arc::clone(cluster), Arc::clone(&host.topics.judges)).await.run());
+        let judges = Arc::clone(&host.topics.judges);
+        upkeep.spawn(Loader::start(Arc::clone(cluster), Arc::clone(&host.catalogue), judges).await.run());
         upkeep.spawn(Arc::clone(cluster).reserve_producer_ids(Arc::clone(&host.partitions)));
         let reconciler = Reconciler::new(cluster, &host.catalogue, &host.partitions, &host.topics);
         upkeep.spawn(Arc::new(reconciler).run());

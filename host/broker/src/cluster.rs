@@ -26,11 +26,12 @@ mod security;
 pub(crate) mod settings;
 pub(crate) mod spread;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 use verbatim_metadata::Member;
 use verbatim_wire::client::ClientConfig;
@@ -56,7 +57,9 @@ pub use self::join::MembershipError;
 pub(crate) use self::join::{check_join, hand_over, join};
 pub use self::leave::{Departure, LeaveError};
 pub(crate) use self::modules::Loader;
+pub use self::modules::Previous;
 pub(crate) use self::placement::{Election, Refused};
+pub use self::records::modules::Distribution;
 pub(crate) use self::records::{Records, TOPIC};
 pub(crate) use self::security::follow as follow_security;
 pub(crate) use self::settings::has_settings_of_copies;
@@ -81,6 +84,8 @@ pub(crate) struct Cluster {
     is_leaving: AtomicBool,
     /// Whether a follower without the permission to fetch has been logged.
     has_denied: AtomicBool,
+    /// The deployed modules that this host cannot load.
+    failed_modules: watch::Sender<BTreeSet<String>>,
     /// Asks the reconciler to act without delay.
     pub(crate) hurry: Notify,
 }
@@ -111,6 +116,7 @@ impl Cluster {
             epochs: Mutex::default(),
             is_leaving: AtomicBool::new(false),
             has_denied: AtomicBool::new(false),
+            failed_modules: watch::Sender::default(),
             hurry: Notify::new(),
         };
         cluster.protect_records().await?;

@@ -37,8 +37,9 @@ mod topics;
 mod users;
 
 pub use broker::{Broker, StartError, Starting};
+pub use catalogue::module_keys::read as module_keys;
 pub use catalogue::{CatalogueError, properties};
-pub use cluster::{Departure, LeaveError, MembershipError};
+pub use cluster::{Departure, Distribution, LeaveError, MembershipError, Previous};
 pub use config::{Authorizer, Config, FlushPolicy, Join, Limits};
 pub use dry_run::DryRun;
 pub use listeners::Listener;

@@ -5,6 +5,7 @@
 //! the catalogue as `creating` before its folders are created. A deleted topic remains there as `deleting`
 //! until its folders are removed. At startup, the host removes topics in either state.
 
+mod candidate;
 mod choosing;
 mod copies;
 mod deployment;
@@ -201,6 +202,9 @@ impl Topics {
         edit: impl FnOnce(&mut Values) -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
         let _locked = self.lock(change.topic).await;
+        if !change.validate_only {
+            self.catch_up(change.topic).await?;
+        }
         let snapshot = self.catalogue.snapshot();
         let topic = snapshot.topic(change.topic).ok_or_else(|| ApiError::unknown_topic(change.topic))?;
         let mut values = topic.values.clone();
@@ -212,7 +216,7 @@ impl Topics {
         snapshot.check_room((&topic.values, &values))?;
         let settings = Settings::read(&values)?;
         settings.check_segment_bytes((&topic.values, &values), self.config.limits.segment_bytes_min)?;
-        self.check_selected(&topic.settings, &settings)?;
+        modules::check_selected(&*self.judges, &topic.settings, &settings)?;
         check_change(topic, &settings, &values, change.by_mirror)?;
         self.validate_keys((&topic.values, &values)).await?;
         let mut altered =

@@ -6,14 +6,15 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use serde::Serialize;
+use verbatim_broker::properties::DEFAULT_MODULE;
+use verbatim_broker::{Choosing, Distribution};
 use verbatim_engine::{Bound, Misconfigured, Module};
 use verbatim_harness::{Shipped, Subject};
 use verbatim_wire::names::first_of;
 
-use super::service::{distribute, is_distributed};
+use super::service::{Origin, distribute, is_distributed};
 use super::status::{Served, described};
-use super::store::Scope;
-use super::swap::{test, try_lock};
+use super::swap::{suits_its_topics, test, try_lock};
 use super::{Judged, Modules, Requester, Swap, SwapError, Topics};
 use selection::Selection;
 
@@ -123,45 +124,23 @@ impl Modules {
         let module = Module::load(&self.engine, deployment.module).map_err(SwapError::from)?;
         let name = deployment.name.as_ref().unwrap_or(&module.inspect().description.name).as_str();
         let _deploying = try_lock(&self.deploying, name)?;
-        let selection = Selection::adding(name, &module, deployment, topics)?;
-        let is_in_cluster = topics.host().is_some_and(|host| host.is_in_cluster());
+        let selection = Selection::adding(name, &module, self, deployment, topics)?;
+        let cluster = topics.host().filter(|host| host.is_in_cluster()).map(Choosing::of_cluster);
+        let context = (cluster.as_ref().map_or(topics, |cluster| cluster), requester);
         let Deployment { module: bytes, shadow, dry_run, force, .. } = *deployment;
-        let mut found = None;
-        match self.get(name).map(|named| named.slot.current().digest()) {
-            Some(serving) if serving != module.digest() => {
-                let swap = Swap { name, module: bytes, kafka: false, shadow, dry_run, force };
-                found = self
-                    .replace(&swap, OnceCell::from(module.clone()), is_in_cluster, (topics, requester))?
-                    .shadow;
-            }
-            _ if shadow.is_some() => {
-                return Err(DeployError::Invalid(format!(
-                    "a shadow period needs another version in service to compare with: use `verbatim module test --topic`, name=`{name}`"
-                )));
-            }
-            serving => {
-                if serving.is_none() {
-                    check_name(name)?;
-                    test(
-                        Shipped::Contract,
-                        &Subject::module(&module).with_keys(selection.keys()),
-                        requester,
-                    )?;
-                }
-                let added = match (dry_run, is_in_cluster) {
-                    (true, _) => Ok(()),
-                    (_, true) => distribute(name, Some(bytes), (topics, requester)),
-                    _ => self
-                        .put_into_service(
-                            name,
-                            (bytes, module.clone()),
-                            serving.is_none().then_some(Scope::Host),
-                        )
-                        .map(drop),
-                };
-                added.map_err(SwapError::from)?;
-            }
-        }
+        let swap = Swap { name, module: bytes, kafka: false, shadow, dry_run, force };
+        let is_other = self.get(name).is_some_and(|named| named.slot.current().digest() != module.digest());
+        let found = if is_other {
+            self.replace(&swap, OnceCell::from(module.clone()), cluster.is_some(), context)?.shadow
+        } else if shadow.is_some() {
+            return Err(DeployError::Invalid(format!(
+                "a shadow period needs another version in service to compare with: use `verbatim module test --topic`, name=`{name}`"
+            )));
+        } else {
+            self.get(name).map_or_else(|| check_name(name), |_| Ok(()))?;
+            let subject = Subject::module(&module).with_keys(selection.keys());
+            self.introduce(&swap, (&module, &subject), cluster.is_some(), context).map(|()| None)?
+        };
         let text = if dry_run {
             let count = deployment.topics.len();
             format!(
@@ -170,9 +149,32 @@ impl Modules {
             )
         } else {
             selection.apply()?;
-            format!("{name}: {} is in service; it judges {}", described(&module), Judged::by(name, topics))
+            selection.confirm(name, context)?;
+            format!("{name}: {} is in service; it judges {}", described(&module), Judged::by(name, context.0))
         };
         Ok(Deployed { shadow: found, ..self.result(name, &deployment.topics, text) })
+    }
+
+    /// Puts a module into service that replaces no other one on this host.
+    fn introduce(
+        &self,
+        swap: &Swap<'_>,
+        (module, subject): (&Module, &Subject),
+        on_all_hosts: bool,
+        (topics, requester): (&dyn Topics, &dyn Requester),
+    ) -> Result<(), SwapError> {
+        let (name, is_new) = (swap.name, self.get(swap.name).is_none());
+        // A module that this host was started with has not been tested.
+        if is_new || on_all_hosts && !is_distributed(name, topics) {
+            suits_its_topics(name, module, swap.force, (topics, requester))?;
+            test(Shipped::Contract, subject, requester)?;
+        }
+        if on_all_hosts && !swap.dry_run {
+            distribute(name, Distribution::Deploy(swap.module.to_vec()), (topics, requester))?;
+        } else if is_new && !swap.dry_run {
+            self.put_into_service(&self.switching(), name, (swap.module, module.clone()), Origin::Host)?;
+        }
+        Ok(())
     }
 
     /// Takes a module off these topics, and deletes its keys there. Without topics, removes the module, which no topic may
@@ -197,7 +199,9 @@ impl Modules {
         }
         let is_distributed = is_distributed(name, topics);
         let is_stored = self.store.deployed().iter().any(|(deployed, _)| deployed == name);
-        let is_own = self.get(name).is_some_and(|named| named.own.is_some());
+        let named = self.get(name);
+        let _changing = named.as_ref().map(|named| try_lock(&named.changing, name)).transpose()?;
+        let is_own = named.as_ref().is_some_and(|named| named.own.is_some());
         if !is_distributed && !is_stored {
             self.named(name)?;
         }
@@ -207,12 +211,16 @@ impl Modules {
                     "the module is given at the start: remove it from the options, name=`{name}`"
                 )));
             }
+            // The other hosts may have been started without the module.
+            _ if !users.is_empty() && name != DEFAULT_MODULE => return Err(in_use(name, &users)),
             true => format!("{name}: each host has the module again that it was started with"),
-            false if !users.is_empty() => return Err(in_use(name, &users)),
             false => format!("{name}: removed"),
         };
-        let removed =
-            if is_distributed { distribute(name, None, (topics, requester)) } else { self.withdraw(name) };
+        let removed = if is_distributed {
+            distribute(name, Distribution::Withdraw, (topics, requester))
+        } else {
+            self.withdraw(name)
+        };
         removed.map_err(SwapError::from)?;
         Ok(self.result(name, &[], text))
     }

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use verbatim_broker::{Judges, OwnPartition};
-use verbatim_engine::{Cause, Digest, Failure, Generation, Judge, Misconfigured, Module};
+use verbatim_engine::{Cause, Digest, Failure, Generation, Judge, Misconfigured};
 
+use super::service::Origin;
 use super::store::Scope;
 use super::{Modules, topics};
 
@@ -37,13 +38,10 @@ impl Judges for Modules {
         self.revision.load(Ordering::Acquire)
     }
 
-    fn install(&self, module: &str, bytes: &[u8]) -> Result<(), String> {
-        let serving = self.get(module).map(|named| named.slot.current().module().clone());
-        let loaded = serving.filter(|serving| serving.digest() == Digest::of(bytes));
-        let loaded = loaded
-            .map_or_else(|| Module::load(&self.engine, bytes), Ok)
-            .map_err(|error| error.to_string())?;
-        let installed = self.put_into_service(module, (bytes, loaded), Some(Scope::Cluster));
+    fn install(&self, module: &str, bytes: &[u8], is_rollback: bool) -> Result<(), String> {
+        let loaded = self.load(module, bytes).map_err(|error| error.to_string())?;
+        let origin = Origin::Cluster { is_rollback };
+        let installed = self.put_into_service(&self.switching(), module, (bytes, loaded), origin);
         self.remove_unneeded();
         installed.map(drop).map_err(|error| error.to_string())
     }

@@ -10,13 +10,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use verbatim_engine::{Bound, Digest, Generation, Module, NoRollback, ShadowEnd, ShadowReport};
+use verbatim_broker::{Choosing, Distribution};
+use verbatim_engine::{Bound, Digest, Generation, Module, ShadowEnd, ShadowReport};
 use verbatim_harness::{Report, Shipped, Subject};
 
 use super::in_progress::{Requester, Running, SHADOW_TIME_MAX};
-use super::service::{distribute, is_distributed, stored_as};
+use super::service::{Origin, distribute, is_distributed};
 use super::status::{Served, described};
-use super::store::{Change, Entry, Outcome, cut};
+use super::store::{Change, Entry, cut};
 use super::topics::{self, Judged, Topics};
 use super::{Modules, Named};
 
@@ -95,6 +96,8 @@ impl Modules {
         let named = &*self.named(swap.name)?;
         let _changing = try_lock(&named.changing, swap.name)?;
         let running = named.in_progress.begin();
+        let cluster = topics.host().filter(|_| on_all_hosts).map(Choosing::of_cluster);
+        let topics = cluster.as_ref().map_or(topics, |cluster| cluster);
         let step = Step { named, swap, topics, requester, running: &running, on_all_hosts };
         let swapped = self.check(&step, &module).and_then(|(module, shadow)| {
             let swapped = self.switch(&step, module)?;
@@ -106,40 +109,6 @@ impl Modules {
         }
         self.remove_unneeded();
         swapped
-    }
-
-    /// Restores the previous module, even if it was in service before the last start. Abandons a swap in progress.
-    /// See [`Swap::force`] for `force`.
-    ///
-    /// # Errors
-    /// Fails if there is no previous module, if that one was rolled back itself or cannot be loaded, or if it does
-    /// not suit the topics that select it. The module in service then stays the same.
-    pub fn roll_back(
-        &self,
-        name: &str,
-        force: bool,
-        topics: &dyn Topics,
-        requester: &dyn Requester,
-    ) -> Result<Swapped, SwapError> {
-        let named = &*self.named(name)?;
-        if named.in_progress.overtake() {
-            requester.report("abandoning the swap in progress, which has changed nothing".to_owned());
-        }
-        let _changing = named.changing.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = named.slot.current();
-        let module = self.before(named, name)?;
-        suits_its_topics(name, &module, force, (topics, requester))?;
-        // Without its file, the module would be in service only until the next start.
-        let bytes = stored_as(named, module.digest()).map(|sha256| self.store.bytes(&sha256)).transpose()?;
-        let now = if is_distributed(name, topics) {
-            distribute(name, bytes.as_deref(), (topics, requester))?;
-            named.slot.current()
-        } else {
-            self.restore(name, named, module)?
-        };
-        self.remove_unneeded();
-        let text = format!("{name}: restored {} as generation {}", described(now.module()), now.number());
-        Ok(Swapped::new((name, topics), &now, Some(&before), text))
     }
 
     /// Logs an error for each module that does not judge the topics that select it or does not accept their keys.
@@ -228,10 +197,15 @@ impl Modules {
             return Err(SwapError::Overtaken { name: swap.name.to_owned() });
         }
         let now = if step.on_all_hosts {
-            distribute(swap.name, Some(swap.module), (topics, step.requester))?;
+            distribute(swap.name, Distribution::Deploy(swap.module.to_vec()), (topics, step.requester))?;
             named.slot.current()
         } else {
-            self.put_into_service(swap.name, (swap.module, module), None)?
+            let switching = self.switching();
+            // Another host may have deployed the name meanwhile.
+            if is_distributed(swap.name, topics) {
+                return Err(SwapError::Busy { name: swap.name.to_owned() });
+            }
+            self.put_into_service(&switching, swap.name, (swap.module, module), Origin::Swap)?
         };
         let text = format!(
             "{}: {} is in service as generation {}",
@@ -249,29 +223,6 @@ impl Modules {
             self.all().into_values().flat_map(|named| [Some(named.slot.current()), named.slot.previous()]);
         let held = generations.flatten().map(|generation| generation.digest().to_string()).collect();
         self.store.remove_unneeded(&held);
-    }
-
-    /// Returns the module that was in service before, in this process or before it started.
-    fn before(&self, named: &Named, name: &str) -> Result<Module, SwapError> {
-        let no = |why| SwapError::NoRollback { name: name.to_owned(), why };
-        if let Some(previous) = named.slot.previous() {
-            return match previous.rolled_back() {
-                Some(_) => Err(no(NoRollback::WasRolledBack { number: previous.number() })),
-                None => Ok(previous.module().clone()),
-            };
-        }
-        let history = self.store.history(name);
-        let changed = history.iter().rev().find(|entry| entry.outcome.is_change());
-        match changed.map(|entry| (entry.outcome, entry.generation)) {
-            None => Err(no(NoRollback::NoPrevious)),
-            Some((Outcome::Swapped, _)) => match self.store.previous(name) {
-                Some(sha256) => self.stored(&sha256),
-                None => named.own.clone().ok_or_else(|| no(NoRollback::NoPrevious)),
-            },
-            Some((_, generation)) => {
-                Err(no(NoRollback::WasRolledBack { number: generation.saturating_sub(1) }))
-            }
-        }
     }
 
     pub(super) fn named(&self, name: &str) -> Result<Arc<Named>, SwapError> {
@@ -345,7 +296,7 @@ pub(super) fn test(suite: Shipped, subject: &Subject, requester: &dyn Requester)
 }
 
 impl Swapped {
-    fn new(
+    pub(super) fn new(
         (name, topics): (&str, &dyn Topics),
         now: &Generation,
         before: Option<&Generation>,
@@ -360,7 +311,7 @@ impl Swapped {
 
 /// Checks that a module judges the modes of the topics that select it, and accepts their keys unless the swap is
 /// forced.
-fn suits_its_topics(
+pub(super) fn suits_its_topics(
     name: &str,
     module: &Module,
     force: bool,

@@ -20,3 +20,12 @@ pub const REPORT: &str = "produce.at.offset.report";
 pub const COMPACTION: &str = "produce.at.offset.compaction";
 /// Selects the topic's module.
 pub const MODULE: &str = "produce.module";
+/// The module of topics without [`MODULE`].
+pub const DEFAULT_MODULE: &str = "exact-mirroring";
+/// Lists the rules that judge the topic's records.
+pub const RULES: &str = "produce.rules";
+
+/// Returns the names in a value of [`RULES`].
+pub fn rules(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|name| !name.is_empty())
+}

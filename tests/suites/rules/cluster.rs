@@ -1,16 +1,17 @@
 //! A rule that is deployed to one host of a cluster reaches all of them.
 
-use super::{Folder, POLICY_VIOLATION, STORAGE_ERROR, fails};
+use super::{Folder, POLICY_VIOLATION, fails};
 use anyhow::ensure;
 use rustix::process::Signal;
 use std::time::Duration;
-use verbatim_tests::client::Client;
+use verbatim_tests::client::{Answer, Client};
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::{BesideLog as _, wait_for};
 
 const PATIENCE: Duration = Duration::from_secs(120);
+const NOT_LEADER: i16 = 6;
 
 #[test]
 fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<()> {
@@ -26,6 +27,8 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     let deploy = ["deploy", "suffix.wasm", "--topics", "orders", "--config", super::KEY];
     wait_for("deployment", PATIENCE, || Ok(folder.at(&second, &deploy)?.status.success().then_some(())))
         .beside("the host", || second.log())?;
+    // A record that is stored without the rule would be acknowledged from then on.
+    is_answered(&first, (POLICY_VIOLATION, "the rule changes or drops"))?;
     let digest = |host: &Host| {
         let status = folder.at(host, &["status"])?.success()?;
         let row = status.lines().find(|line| line.starts_with("suffix")).unwrap_or_default();
@@ -45,9 +48,12 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     wait_for("rollback", PATIENCE, || {
         Ok(folder.at(&first, &["rollback", "suffix"])?.status.success().then_some(()))
     })?;
-    wait_for("the first version", PATIENCE, || Ok((digest(&second)? == original).then_some(())))?;
+    ensure!(digest(&first)? == original && digest(&second)? == original, "{}", second.log());
+    for host in [&first, &second] {
+        fails(folder.at(host, &["rollback", "suffix"]), "was rolled back itself")?;
+    }
 
-    // A host that cannot load the next version must not judge with the previous one.
+    // A host that cannot load the next version must neither judge with the previous one nor lead.
     first.stop()?;
     second.stop()?;
     let [first, second] = homes;
@@ -63,7 +69,8 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     };
     wait_for("report of the other host", PATIENCE, is_reported).beside("the host", || second.log())?;
     other.stop()?;
-    is_answered(&second, (STORAGE_ERROR, "has not loaded the version"))?;
+    is_answered(&second, (NOT_LEADER, ""))?;
+    ensure!(second.log().contains("not leading the copies that it judges"), "{}", second.log());
 
     folder.at(&second, &["remove", "suffix", "--topics", "orders"])?.success()?;
     folder.at(&second, &["remove", "suffix"])?.success()?;
@@ -83,18 +90,22 @@ fn joined(home: &Home, folder: &Folder) -> anyhow::Result<Host> {
     Ok(host)
 }
 
-/// Waits until a host leads the copy and answers a write with this code and text.
+/// Waits until a host answers a write with this code and text.
 fn is_answered(host: &Host, (code, text): (i16, &str)) -> anyhow::Result<()> {
-    let (client, mut last) = (Client::connect(host.address())?, None);
+    let mut last = None;
     let found = wait_for("answer", PATIENCE, || {
-        let answer = last.insert(client.produce(
-            ("orders", 0),
-            Some(&order((0, -1), (0, 1), 1)),
-            &batch(0, 1, &["a"])?,
-        )?);
+        let answer = last.insert(write(host)?);
         Ok((answer.error_code == code && answer.error_message.contains(text)).then_some(()))
     });
     found
         .map_err(|error| error.context(format!("expected {code}, got {last:?}")))
         .beside("the host", || host.log())
+}
+
+fn write(host: &Host) -> anyhow::Result<Answer> {
+    Client::connect(host.address())?.produce(
+        ("orders", 0),
+        Some(&order((0, -1), (0, 1), 1)),
+        &batch(0, 1, &["a"])?,
+    )
 }

@@ -46,7 +46,7 @@ fn python() -> anyhow::Result<()> {
 
 #[test]
 fn json_schema() -> anyhow::Result<()> {
-    if left_to_soak("the rule for JSON Schema") {
+    if left_to_soak("the rule for JSON Schema") || tools::find("cargo")?.is_none() {
         return Ok(());
     }
     let project = Project::new("shaped", &["--template", "json-schema"])?;

@@ -103,8 +103,9 @@ pub(crate) fn check_name(names: &BTreeMap<String, String>, name: &str) -> Result
 
 /// Returns the topic's keys that belong to a module, in order. `described` is the name in its description,
 /// and `names` contains the modules that are loaded on the host.
-pub(crate) fn read(
-    values: &Values,
+#[must_use]
+pub fn read(
+    values: &BTreeMap<String, String>,
     names: &BTreeMap<String, String>,
     described: &str,
 ) -> Vec<(String, String)> {

@@ -30,18 +30,25 @@ pub const SOURCE_TOPIC_ID: &str = names::SOURCE_TOPIC_ID;
 /// The name of the property that selects the topic's module.
 pub const MODULE: &str = names::MODULE;
 /// The name of the property that selects the topic's rules.
-pub const RULES: &str = "produce.rules";
+pub const RULES: &str = names::RULES;
 /// The module of topics without `produce.module`.
-pub const DEFAULT_MODULE: &str = "exact-mirroring";
+pub const DEFAULT_MODULE: &str = names::DEFAULT_MODULE;
 
 /// Returns the names of the rules that a topic with these properties selects.
 pub fn rules(properties: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
-    properties
-        .get(RULES)
-        .into_iter()
-        .flat_map(|names| names.split(','))
-        .map(str::trim)
-        .filter(|name| !name.is_empty())
+    properties.get(RULES).into_iter().flat_map(|list| names::rules(list))
+}
+
+/// Returns the name of the module that a topic with these properties selects.
+#[must_use]
+pub fn module(properties: &BTreeMap<String, String>) -> &str {
+    properties.get(MODULE).map_or(DEFAULT_MODULE, |name| name.trim())
+}
+
+/// Returns true if a topic with these properties selects this module or rule.
+#[must_use]
+pub fn selects(properties: &BTreeMap<String, String>, name: &str) -> bool {
+    module(properties) == name || rules(properties).any(|rule| rule == name)
 }
 
 /// Returns true if Apache Kafka does not have the property: it belongs to this project or to a module.

@@ -1,10 +1,13 @@
 //! The description of a copy in the topic `__verbatim`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use crate::catalogue::settings::Values;
+use crate::catalogue::settings::{Settings, Values};
+use crate::catalogue::{State, Topic};
+use crate::errors::ApiError;
 
 /// The version of records with a promotion. Hosts refuse later versions than they know.
 pub(super) const VERSION: u32 = 2;
@@ -58,6 +61,20 @@ pub(crate) enum Stage {
 }
 
 impl CopyRecord {
+    /// Returns the copy as a host stores it.
+    pub(crate) fn topic(&self, id: Uuid, partitions: u32) -> Result<Topic, ApiError> {
+        Ok(Topic {
+            name: self.name.clone(),
+            id,
+            partitions,
+            settings: Settings::read(&self.properties)?,
+            values: self.properties.clone(),
+            inactive_keys: BTreeSet::new(),
+            generation: 0,
+            state: State::Live,
+        })
+    }
+
     pub(crate) fn new(name: String, properties: Values, replicas: usize) -> Self {
         Self { version: 1, name, properties, replicas, epoch_boundary: BOUNDARY_MARGIN, promotion: None }
     }

@@ -3,24 +3,48 @@
 //! A host writes a module to the topic `__verbatim`. Every host loads it from there, before it serves or as soon as it reads the
 //! records, and reports the result in the same topic. Until then, it accepts no write that the module would judge.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+mod loader;
+
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use verbatim_engine::Stamp;
 
-use super::records::modules::{Deployment, ModuleRecords, Report, reporting};
-use super::records::{Deployed, TOPIC};
+pub(crate) use self::loader::Loader;
+use super::records::Deployed;
+use super::records::modules::{Deployment, Distribution};
 use super::{Cluster, replicas};
 use crate::errors::ApiError;
-use crate::partition::Judges;
 
 /// The time limit for all running hosts to load a module, which includes its compilation.
 const LOAD_MAX: Duration = Duration::from_secs(15 * 60);
-/// The interval at which a host looks for hosts that have stopped, and repeats a failed report.
+/// The interval at which a host looks for hosts that have stopped.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The module that all hosts of a cluster had under a name before the present one.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Previous {
+    /// The present module is the first that was deployed.
+    None,
+    /// It was rolled back.
+    RolledBack,
+    /// Its file.
+    File(Vec<u8>),
+}
+
 impl Deployed {
+    pub(crate) fn previous(&self, name: &str) -> Previous {
+        let records = self.records();
+        match records.deployments.get(name) {
+            Some(Deployment { is_rollback: true, .. }) => Previous::RolledBack,
+            Some(Deployment { previous: Some(file), .. }) => {
+                records.bytes(name, file).map_or(Previous::None, Previous::File)
+            }
+            _ => Previous::None,
+        }
+    }
+
     pub(crate) fn has(&self, name: &str) -> bool {
         self.records().deployments.contains_key(name)
     }
@@ -31,7 +55,7 @@ impl Deployed {
     /// Returns a retriable error.
     pub(crate) fn check(&self, name: &str, judged_by: Option<Stamp>) -> Result<(), ApiError> {
         let records = self.records();
-        let Some(Deployment { sha256, .. }) = records.deployments.get(name) else { return Ok(()) };
+        let Some(sha256) = records.deployments.get(name).map(|one| &one.file.sha256) else { return Ok(()) };
         if judged_by.is_some_and(|stamp| stamp.digest.to_string() == *sha256) {
             return Ok(());
         }
@@ -48,12 +72,17 @@ impl Cluster {
         self.records.deployed()
     }
 
-    /// Deploys a module or withdraws it, and waits until the running hosts have followed. Returns the stopped ones.
-    pub(crate) async fn distribute(&self, name: &str, file: Option<&[u8]>) -> Result<Vec<i32>, ApiError> {
+    /// Returns the names of the deployed modules that this host has failed to load.
+    pub(crate) fn failed_modules(&self) -> BTreeSet<String> {
+        self.failed_modules.borrow().clone()
+    }
+
+    /// Records a change of a module, and waits until the running hosts have followed. Returns the stopped ones.
+    pub(crate) async fn distribute(&self, name: &str, change: &Distribution) -> Result<Vec<i32>, ApiError> {
         self.check_records()?;
         self.refresh().await?;
         let (mut deployed, deadline) = (self.deployed(), Instant::now() + LOAD_MAX);
-        let (id, entries) = deployed.records().deploying(name, file);
+        let (id, entries) = deployed.records().changing(name, change);
         self.records.write_modules(&entries).await?;
         loop {
             let (records, image) = (deployed.records(), self.member.image());
@@ -88,90 +117,8 @@ fn concluded(problems: Vec<String>) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(ApiError::storage(format!(
-        "the change is recorded, but not all hosts have followed, and these refuse the writes that the module judges: {}; \
+        "the change is recorded, but not all hosts have followed, and these do not lead the copies that the module judges: {}; \
          correct this and repeat the command",
         problems.join("; ")
     )))
-}
-
-/// Loads the deployed modules on this host.
-pub(crate) struct Loader {
-    cluster: Arc<Cluster>,
-    judges: Arc<dyn Judges>,
-    /// The results of the current deployments.
-    reports: BTreeMap<String, Report>,
-}
-
-impl Loader {
-    /// Loads all modules that are deployed at the moment.
-    pub(crate) async fn start(cluster: Arc<Cluster>, judges: Arc<dyn Judges>) -> Self {
-        let mut loader = Self { cluster, judges, reports: BTreeMap::new() };
-        loader.load(&loader.cluster.deployed().records()).await;
-        loader
-    }
-
-    /// Follows the deployments until the task is cancelled.
-    pub(crate) async fn run(mut self) {
-        let mut deployed = self.cluster.deployed();
-        loop {
-            let records = deployed.records();
-            self.load(&records).await;
-            if let Err(error) = self.report(&records).await {
-                tracing::debug!(%error, "cannot report on deployed modules");
-            }
-            deployed.changed(INTERVAL).await;
-        }
-    }
-
-    async fn load(&mut self, records: &ModuleRecords) {
-        for (name, deployment) in &records.deployments {
-            if self.reports.get(name).is_some_and(|report| report.id == deployment.id) {
-                continue;
-            }
-            let (module, file) = (name.clone(), records.file(name, deployment));
-            let damaged = || format!("its file in the topic {TOPIC} is incomplete: deploy it again");
-            let error =
-                self.blocking(move |judges| judges.install(&module, &file.ok_or_else(damaged)?)).await.err();
-            if let Some(error) = &error {
-                tracing::error!(
-                    module = name,
-                    error,
-                    "cannot load a deployed module: refusing the writes that it judges"
-                );
-            }
-            self.reports.insert(name.clone(), Report { id: deployment.id.clone(), error });
-        }
-        for name in self.judges.installed().into_iter().filter(|name| !records.deployments.contains_key(name))
-        {
-            let module = name.clone();
-            if let Err(error) = self.blocking(move |judges| judges.uninstall(&module)).await {
-                tracing::error!(
-                    module = name,
-                    error,
-                    "cannot remove a module that was withdrawn from the cluster"
-                );
-            }
-        }
-        let installed = self.judges.installed();
-        self.reports.retain(|name, _| records.deployments.contains_key(name) || installed.contains(name));
-    }
-
-    async fn blocking(
-        &self,
-        work: impl FnOnce(&dyn Judges) -> Result<(), String> + Send + 'static,
-    ) -> Result<(), String> {
-        let judges = Arc::clone(&self.judges);
-        tokio::task::spawn_blocking(move || work(&*judges)).await.map_err(|error| error.to_string())?
-    }
-
-    /// Records the results that differ from the recorded ones.
-    async fn report(&self, records: &ModuleRecords) -> Result<(), ApiError> {
-        let node = self.cluster.member.node();
-        let withdrawn = records.reported(node).into_iter().filter(|name| !self.reports.contains_key(name));
-        let changed =
-            self.reports.iter().filter(|(name, report)| records.report(name, node).as_ref() != Some(report));
-        let entries = changed.map(|(name, report)| reporting(name, node, Some(report)));
-        let entries: Vec<_> = entries.chain(withdrawn.map(|name| reporting(&name, node, None))).collect();
-        self.cluster.records.write_modules(&entries).await
-    }
 }

@@ -50,9 +50,9 @@ pub trait Judges: Send + Sync + 'static {
     /// the thread while it is compiled.
     ///
     /// # Errors
-    /// Returns the reason if this is not possible. The host then accepts no writes that the module would judge.
-    fn install(&self, module: &str, bytes: &[u8]) -> Result<(), String> {
-        let _ = (module, bytes);
+    /// Returns the reason if this is not possible. The host then leads no copy that the module would judge.
+    fn install(&self, module: &str, bytes: &[u8], is_rollback: bool) -> Result<(), String> {
+        let _ = (module, bytes, is_rollback);
         Err("this program cannot load modules".to_owned())
     }
 

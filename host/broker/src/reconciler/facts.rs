@@ -27,6 +27,8 @@ pub(super) struct Facts {
     pub(super) is_current: bool,
     pub(super) standing: Standing,
     pub(super) is_disk_full: bool,
+    /// The deployed modules that this host cannot load.
+    pub(super) failed_modules: BTreeSet<String>,
     /// The cluster's default for `min.insync.replicas`.
     pub(super) min_insync: usize,
     pub(super) records: Arc<Records>,
@@ -172,6 +174,7 @@ impl Reconciler {
                 (false, false) => Standing::Serving,
             },
             is_disk_full: self.partitions.is_disk_full(),
+            failed_modules: cluster.failed_modules(),
             min_insync: cluster.min_insync,
             unprotected: unprotected.map(str::to_owned).collect(),
             reduced: catalogue.reduced.clone(),

@@ -10,17 +10,42 @@ use crate::catalogue::{Topic, module_keys};
 /// Reports which topics use which module, for hosts that replace modules at run time. Cheap to clone. Returns
 /// nothing after the broker has been shut down.
 #[derive(Clone, Debug)]
-pub struct Choosing(pub(crate) Weak<Topics>);
+pub struct Choosing {
+    pub(super) host: Weak<Topics>,
+    /// Whether the copies that only other hosts store count too.
+    is_of_cluster: bool,
+}
 
 impl Choosing {
+    pub(crate) fn new(topics: &Arc<Topics>) -> Self {
+        Self { host: Arc::downgrade(topics), is_of_cluster: false }
+    }
+
+    /// Returns a view that also reports the copies of the other hosts of the cluster.
+    #[must_use]
+    pub fn of_cluster(&self) -> Self {
+        Self { is_of_cluster: true, ..self.clone() }
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Topic>> {
+        let Some(topics) = self.host.upgrade() else { return Vec::new() };
+        let snapshot = topics.catalogue.snapshot();
+        let copies = if self.is_of_cluster { topics.copies() } else { Vec::new() };
+        let elsewhere = copies.into_iter().filter(|(_, copy)| !snapshot.topics.contains_key(&copy.name));
+        let elsewhere = elsewhere.filter_map(|(id, copy)| copy.topic(id, 0).ok().map(Arc::new));
+        snapshot.topics.values().cloned().chain(elsewhere).collect()
+    }
+
+    /// Returns the topics that use a module.
+    fn chosen(&self, module: &str) -> Vec<Arc<Topic>> {
+        self.all().into_iter().filter(|topic| topic.settings.modules().any(|name| name == module)).collect()
+    }
+
     /// Returns the names of the exact or normal topics that use a module. A topic that is being promoted
     /// counts as both.
     #[must_use]
     pub fn topics(&self, module: &str, exact: bool) -> Vec<String> {
-        let Some(topics) = self.0.upgrade() else { return Vec::new() };
-        let snapshot = topics.catalogue.snapshot();
-        let chosen =
-            snapshot.topics.values().filter(|topic| topic.settings.modules().any(|name| name == module));
+        let chosen = self.chosen(module).into_iter();
         let of_mode =
             chosen.filter(|topic| if exact { topic.is_exact_on_disk() } else { !topic.settings.exact });
         of_mode.map(|topic| topic.name.clone()).collect()
@@ -30,21 +55,16 @@ impl Choosing {
     /// these topics.
     #[must_use]
     pub fn mirrors(&self, module: &str) -> BTreeMap<MirrorClient, usize> {
-        let Some(topics) = self.0.upgrade() else { return BTreeMap::new() };
-        let snapshot = topics.catalogue.snapshot();
-        let chosen =
-            snapshot.topics.values().filter(|topic| topic.settings.modules().any(|name| name == module));
-        topics.mirrors.of(chosen.map(|topic| topic.id))
+        let Some(topics) = self.host.upgrade() else { return BTreeMap::new() };
+        topics.mirrors.of(self.chosen(module).iter().map(|topic| topic.id))
     }
 
     /// Returns the topics that use a module and have module keys, or all that use a rule. `described` is the name in the module's
     /// description.
     #[must_use]
     pub fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
-        let Some(topics) = self.0.upgrade() else { return Vec::new() };
-        let (snapshot, names) = (topics.catalogue.snapshot(), topics.judges.names());
-        let chosen =
-            snapshot.topics.values().filter(|topic| topic.settings.modules().any(|name| name == module));
+        let Some(topics) = self.host.upgrade() else { return Vec::new() };
+        let (chosen, names) = (self.chosen(module), topics.judges.names());
         let keys = |topic: &Arc<Topic>| TopicKeys {
             topic: topic.name.clone(),
             read: module_keys::read(&topic.values, &names, described),
@@ -56,7 +76,11 @@ impl Choosing {
         };
         // A rule may require keys, so that their absence counts too.
         let is_rule = topics.judges.is_rule(module);
-        chosen.map(keys).filter(|keys| is_rule || !keys.read.is_empty() || !keys.unread.is_empty()).collect()
+        chosen
+            .iter()
+            .map(keys)
+            .filter(|keys| is_rule || !keys.read.is_empty() || !keys.unread.is_empty())
+            .collect()
     }
 }
 

@@ -115,6 +115,20 @@ impl Topics {
         opened
     }
 
+    /// Applies the recorded properties of a copy, so that a change of them does not undo that of another host. The caller must hold
+    /// its lock.
+    pub(super) async fn catch_up(&self, name: &str) -> Result<(), ApiError> {
+        let (Some(cluster), Some(topic)) = (&self.cluster, self.catalogue.snapshot().topic(name).cloned())
+        else {
+            return Ok(());
+        };
+        cluster.refresh().await?;
+        match cluster.copy(topic.id).filter(|copy| copy.is_for_hosts() && copy.properties != topic.values) {
+            Some(copy) => self.align(&topic, topic.partitions, copy.properties).await,
+            None => Ok(()),
+        }
+    }
+
     /// Applies what other hosts have changed: the properties of a copy, and its number of partitions. The caller must hold its lock.
     pub(crate) async fn align(
         &self,

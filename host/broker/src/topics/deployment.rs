@@ -1,13 +1,13 @@
 //! The changes with which a host applies a module to topics and passes it to the other hosts of its cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use super::modules::check_selection;
 use super::{Change, Choosing, Topics};
-use crate::catalogue::module_keys;
-use crate::catalogue::settings::{self, Settings, Values};
-use crate::cluster::CopyRecord;
+use crate::catalogue::settings::Values;
+use crate::cluster::{CopyRecord, Distribution, Previous};
 use crate::errors::ApiError;
 
 /// The interval at which a thread that waits for other hosts asks whether it should continue.
@@ -19,33 +19,24 @@ impl Choosing {
     /// Returns the own properties of all topics by name, in a cluster also those of the copies of other hosts.
     #[must_use]
     pub fn properties(&self) -> BTreeMap<String, BTreeMap<String, String>> {
-        let Some(topics) = self.0.upgrade() else { return BTreeMap::new() };
+        let Some(topics) = self.host.upgrade() else { return BTreeMap::new() };
         let snapshot = topics.catalogue.snapshot();
         let own = snapshot.visible().map(|topic| (topic.name.clone(), topic.values.clone()));
         let copies = topics.copies().into_iter().map(|(_, copy)| (copy.name, copy.properties));
         own.chain(copies).collect()
     }
 
-    /// Sets properties of a topic, and deletes those without a value, as IncrementalAlterConfigs does. Blocks the thread.
+    /// Lets `edit` change the current properties of a topic, with the checks of IncrementalAlterConfigs. Blocks the thread.
     ///
     /// # Errors
     /// Returns the reason for which nothing was changed.
     pub fn alter(
         &self,
         topic: &str,
-        changes: Vec<(String, Option<String>)>,
+        edit: impl FnOnce(&mut BTreeMap<String, String>) -> Result<(), String> + Send + 'static,
         validate_only: bool,
     ) -> Result<(), String> {
-        let name = topic.to_owned();
-        let edit = move |values: &mut Values| {
-            for (key, value) in changes {
-                match value {
-                    Some(value) => values.insert(key, value.trim().to_owned()),
-                    None => values.remove(&key),
-                };
-            }
-            Ok(())
-        };
+        let (name, edit) = (topic.to_owned(), |values: &mut Values| edit(values).map_err(ApiError::config));
         self.wait_for(&|| true, |topics| async move {
             let change = Change { topic: &name, by_mirror: false, validate_only };
             match topics.catalogue.snapshot().topic(&name) {
@@ -58,17 +49,29 @@ impl Choosing {
     /// Returns true if the host has joined a cluster.
     #[must_use]
     pub fn is_in_cluster(&self) -> bool {
-        self.0.upgrade().is_some_and(|topics| topics.cluster.is_some())
+        self.host.upgrade().is_some_and(|topics| topics.cluster.is_some())
     }
 
     /// Returns true if all hosts of the cluster must have the same module under this name.
     #[must_use]
     pub fn is_distributed(&self, name: &str) -> bool {
-        let cluster = self.0.upgrade().and_then(|topics| topics.cluster.clone());
+        let cluster = self.host.upgrade().and_then(|topics| topics.cluster.clone());
         cluster.is_some_and(|cluster| cluster.deployed().has(name))
     }
 
-    /// Makes this module the one that all hosts of the cluster have under a name, or withdraws the name. Each host passes it to
+    /// Returns the module that all hosts of the cluster had under this name before the present one. Blocks the thread.
+    ///
+    /// # Errors
+    /// Returns the reason why the records of the cluster cannot be read.
+    pub fn previous(&self, name: &str) -> Result<Previous, String> {
+        let name = name.to_owned();
+        self.wait_for(&|| true, |topics| async move {
+            let Some(cluster) = &topics.cluster else { return Ok(Previous::None) };
+            cluster.refresh().await.map(|()| cluster.deployed().previous(&name))
+        })
+    }
+
+    /// Changes the module that all hosts of the cluster have under a name. Each host passes it to
     /// [`Judges::install`](crate::Judges::install) or `uninstall`. Blocks the thread until all running hosts have done so, or
     /// until `is_wanted` returns false. Returns the node ids of the stopped hosts, which do so when they start.
     ///
@@ -77,13 +80,13 @@ impl Choosing {
     pub fn distribute(
         &self,
         name: &str,
-        module: Option<&[u8]>,
+        change: Distribution,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Vec<i32>, String> {
-        let (name, module) = (name.to_owned(), module.map(<[u8]>::to_vec));
+        let name = name.to_owned();
         self.wait_for(is_wanted, |topics| async move {
             match &topics.cluster {
-                Some(cluster) => cluster.distribute(&name, module.as_deref()).await,
+                Some(cluster) => cluster.distribute(&name, &change).await,
                 None => Err(ApiError::config("the host has not joined a cluster")),
             }
         })
@@ -95,7 +98,7 @@ impl Choosing {
         is_wanted: &dyn Fn() -> bool,
         work: impl FnOnce(Arc<Topics>) -> F,
     ) -> Result<T, String> {
-        let topics = self.0.upgrade().ok_or(STOPPED)?;
+        let topics = self.host.upgrade().ok_or(STOPPED)?;
         let (runtime, (done, result)) = (topics.runtime.clone(), mpsc::channel());
         let work = work(topics);
         runtime.spawn(async move { done.send(work.await).is_ok() });
@@ -112,7 +115,7 @@ impl Choosing {
 
 impl Topics {
     /// Returns the copies of all hosts with their topic ids.
-    fn copies(&self) -> Vec<(uuid::Uuid, CopyRecord)> {
+    pub(super) fn copies(&self) -> Vec<(uuid::Uuid, CopyRecord)> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         cluster.records().keys().filter_map(|id| Some((*id, cluster.copy(*id)?))).collect()
     }
@@ -124,17 +127,17 @@ impl Topics {
         edit: impl FnOnce(&mut Values) -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
         let _locked = self.lock(change.topic).await;
+        if let Some(cluster) = &self.cluster {
+            cluster.refresh().await?;
+        }
         let found =
             self.copies().into_iter().find(|(_, copy)| copy.name == change.topic && copy.stage().is_none());
         let (cluster, (id, mut copy)) =
             self.cluster.as_ref().zip(found).ok_or_else(|| ApiError::unknown_topic(change.topic))?;
         let mut values = copy.properties.clone();
         edit(&mut values)?;
-        let both = (&copy.properties, &values);
-        module_keys::check_change(&self.judges.names(), both, &BTreeSet::new(), false)?;
-        settings::check_lengths(both)?;
-        self.check_selected(&Settings::read(&copy.properties)?, &Settings::read(&values)?)?;
-        self.validate_keys(both).await?;
+        check_selection(&*self.judges, &copy.topic(id, 0)?, &values)?;
+        self.validate_keys((&copy.properties, &values)).await?;
         if change.validate_only {
             return Ok(());
         }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::Topics;
-use crate::catalogue::settings::{Settings, Values};
-use crate::catalogue::{module_keys, properties};
+use crate::catalogue::settings::{self, Settings, Values};
+use crate::catalogue::{Topic, module_keys, properties};
 use crate::errors::ApiError;
 use crate::partition::Judges;
 
@@ -12,14 +12,6 @@ use crate::partition::Judges;
 const RULES_MAX: usize = 16;
 
 impl Topics {
-    /// Checks what a change selects. Modules that were selected before need not be loaded, so that they block no other change.
-    pub(super) fn check_selected(&self, before: &Settings, after: &Settings) -> Result<(), ApiError> {
-        if (&before.module, before.exact) != (&after.module, after.exact) {
-            check_admission(&*self.judges, after)?;
-        }
-        check_rules(&*self.judges, &before.rules, &after.rules)
-    }
-
     /// Asks the topic's module and rules to validate their keys after a change.
     pub(super) async fn validate_keys(&self, change: (&Values, &Values)) -> Result<(), ApiError> {
         let asked = module_keys::to_validate(&self.judges.names(), change);
@@ -37,6 +29,26 @@ impl Topics {
             .await
             .map_err(|error| ApiError::storage(format!("a module cannot validate its keys: {error}")))?
     }
+}
+
+/// Checks a change of a topic's modules and their keys for a host that has these modules. The modules are not asked.
+pub(super) fn check_selection(judges: &dyn Judges, topic: &Topic, values: &Values) -> Result<(), ApiError> {
+    let (names, change) = (judges.names(), (&topic.values, values));
+    module_keys::check_change(&names, change, &topic.known_inactive_keys(&names), false)?;
+    settings::check_lengths(change)?;
+    check_selected(judges, &topic.settings, &Settings::read(values)?)
+}
+
+/// Checks what a change selects. Modules that were selected before need not be loaded, so that they block no other change.
+pub(super) fn check_selected(
+    judges: &dyn Judges,
+    before: &Settings,
+    after: &Settings,
+) -> Result<(), ApiError> {
+    if (&before.module, before.exact) != (&after.module, after.exact) {
+        check_admission(judges, after)?;
+    }
+    check_rules(judges, &before.rules, &after.rules)
 }
 
 /// Checks that the module and the rules of a topic are loaded and judge such topics.

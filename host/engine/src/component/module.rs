@@ -77,6 +77,12 @@ impl Module {
             Linked::Admission(linked) => (sandbox::describe(engine, linked)?, Some(linked)),
             Linked::Rule(linked) => (rule::describe(engine, linked)?, None),
         };
+        // A rule gets all keys that begin with its name and a dot, which would include those of another rule.
+        if admission.is_none() && description.name.contains('.') {
+            let text =
+                format!("expected no dot in the name of a rule, name=`{}`", described(description)?.name);
+            return Err(LoadError::Description { text });
+        }
         let inspection = Inspection {
             decides_membership: admission.is_some_and(|linked| linked.membership.is_some()),
             checks_configuration: admission.is_none_or(|linked| linked.configuration.is_some()),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
-use verbatim_wire::topic_properties::{EXACT, MODULE, SOURCE_TOPIC_ID};
+use verbatim_wire::topic_properties::{DEFAULT_MODULE, EXACT, MODULE, RULES, SOURCE_TOPIC_ID, rules};
 
 use super::direct::ByRecords;
 use super::error::VerifyError;
@@ -224,12 +224,19 @@ impl Permits {
                 (_, None) => Cleanup::Unreported(Side::Target),
                 (Some(false), Some(false)) => Cleanup::Keeps,
             },
-            rewriting_by: (value(target, REWRITE.0) == Some(REWRITE.1))
-                .then(|| module.unwrap_or("unknown").to_owned()),
+            rewriting_by: (value(target, REWRITE.0) == Some(REWRITE.1)).then(|| rewriters(target)),
             copy_of: value(target, SOURCE_TOPIC_ID).filter(|id| *id != nothing).map(str::to_owned),
             ..Self::default()
         }
     }
+}
+
+/// Returns the names of the modules that may have rewritten the records of a copy. The default module never does.
+fn rewriters(target: &Settings) -> String {
+    let (module, list) =
+        (value(target, MODULE).unwrap_or("unknown"), value(target, RULES).unwrap_or_default());
+    let is_named = module != DEFAULT_MODULE || rules(list).next().is_none();
+    is_named.then_some(module).into_iter().chain(rules(list)).collect::<Vec<_>>().join(", ")
 }
 
 type Settings = BTreeMap<String, TopicConfig>;

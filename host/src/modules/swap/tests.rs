@@ -9,6 +9,7 @@ use verbatim_broker::properties::DEFAULT_MODULE;
 use verbatim_broker::{MirrorClient, TopicKeys};
 
 use super::*;
+use crate::modules::Outcome;
 
 /// A client that may have disconnected, with the progress messages that it received.
 #[derive(Default)]

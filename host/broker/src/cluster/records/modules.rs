@@ -25,13 +25,42 @@ const REPORT: &str = "module-host/";
 /// A key and its value. `None` deletes the key.
 pub(crate) type Entry = (String, Option<Bytes>);
 
+/// A change of the module that all hosts of a cluster have under a name.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Distribution {
+    /// Puts this file into service.
+    Deploy(Vec<u8>),
+    /// Returns to this earlier file.
+    RollBack(Vec<u8>),
+    /// Keeps the module. Hosts confirm this when they have applied the properties of the topics that select it.
+    Confirm,
+    /// Undoes all deployments of the name.
+    Withdraw,
+}
+
 /// The module that all hosts must have under a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deployment {
-    /// Differs for each command, so that hosts try again if it is repeated.
+    /// Differs for each command, so that hosts answer each one.
     pub(crate) id: String,
+    pub(crate) file: File,
+    /// The file that was deployed before. It is kept for a rollback.
+    pub(crate) previous: Option<File>,
+    pub(crate) is_rollback: bool,
+}
+
+/// Refers to the pieces of a module's file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct File {
     pub(crate) sha256: String,
     pieces: usize,
+}
+
+impl File {
+    fn of(bytes: &[u8]) -> Self {
+        Self { sha256: Digest::of(bytes).to_string(), pieces: bytes.len().div_ceil(PIECE_LEN) }
+    }
 }
 
 /// The result of a deployment on one host.
@@ -64,13 +93,13 @@ impl ModuleRecords {
         }
     }
 
-    /// Returns the file of a deployment, if it is complete and intact.
-    pub(crate) fn file(&self, name: &str, deployment: &Deployment) -> Option<Vec<u8>> {
-        let mut file = Vec::new();
-        for index in 0..deployment.pieces {
-            file.extend_from_slice(self.others.get(&piece_key(name, &deployment.sha256, index))?);
+    /// Returns the bytes of a file, if they are complete and intact.
+    pub(crate) fn bytes(&self, name: &str, file: &File) -> Option<Vec<u8>> {
+        let mut bytes = Vec::new();
+        for index in 0..file.pieces {
+            bytes.extend_from_slice(self.others.get(&piece_key(name, &file.sha256, index))?);
         }
-        (Digest::of(&file).to_string() == deployment.sha256).then_some(file)
+        (File::of(&bytes) == *file).then_some(bytes)
     }
 
     pub(crate) fn report(&self, name: &str, node: i32) -> Option<Report> {
@@ -83,23 +112,37 @@ impl ModuleRecords {
         self.others.keys().filter_map(|key| key.strip_prefix(&prefix)).map(str::to_owned).collect()
     }
 
-    /// Returns the id and the records of a deployment of this file, or those that withdraw the name, in the order of writing.
-    pub(crate) fn deploying(&self, name: &str, file: Option<&[u8]>) -> (Option<String>, Vec<Entry>) {
-        let deployment = file.map(|file| Deployment {
-            id: uuid::Uuid::new_v4().to_string(),
-            sha256: Digest::of(file).to_string(),
-            pieces: file.len().div_ceil(PIECE_LEN),
-        });
-        let sha256 = deployment.as_ref().map_or("", |deployment| &deployment.sha256);
-        let pieces = file.unwrap_or_default().chunks(PIECE_LEN).enumerate();
-        let mut entries: Vec<Entry> = pieces
-            .map(|(index, piece)| (piece_key(name, sha256, index), Some(Bytes::copy_from_slice(piece))))
-            .collect();
+    /// Returns the id of the deployment that results from a change, and the records in the order of writing.
+    pub(crate) fn changing(&self, name: &str, change: &Distribution) -> (Option<String>, Vec<Entry>) {
+        let (id, current) = (uuid::Uuid::new_v4().to_string(), self.deployments.get(name).cloned());
+        let (deployment, bytes) = match change {
+            Distribution::Deploy(bytes) => {
+                let file = File::of(bytes);
+                let deployment = match current {
+                    Some(same) if same.file == file => Deployment { id, ..same },
+                    _ => Deployment { id, file, previous: current.map(|one| one.file), is_rollback: false },
+                };
+                (Some(deployment), &bytes[..])
+            }
+            Distribution::RollBack(bytes) => (
+                Some(Deployment { id, file: File::of(bytes), previous: None, is_rollback: true }),
+                &bytes[..],
+            ),
+            Distribution::Confirm => (current.map(|same| Deployment { id, ..same }), &[][..]),
+            Distribution::Withdraw => (None, &[][..]),
+        };
+        let files = deployment.iter().flat_map(|one| std::iter::once(&one.file).chain(&one.previous));
+        let needed: Vec<&str> = files.map(|file| file.sha256.as_str()).collect();
+        let key = |index| piece_key(name, needed.first().unwrap_or(&""), index);
+        let pieces = bytes.chunks(PIECE_LEN).enumerate().map(|(index, piece)| (key(index), piece));
+        let missing = pieces.filter(|(key, piece)| self.others.get(key).is_none_or(|known| known != piece));
+        let mut entries: Vec<Entry> =
+            missing.map(|(key, piece)| (key, Some(Bytes::copy_from_slice(piece)))).collect();
         entries.push((format!("{DEPLOYMENT}{name}"), deployment.as_ref().map(json)));
         // These include the pieces of interrupted deployments.
         let is_obsolete = |key: &&String| {
             let parts: Vec<&str> = key.strip_prefix(PIECE).unwrap_or_default().splitn(3, '/').collect();
-            matches!(parts[..], [digest, _, owner] if owner == name && digest != sha256)
+            matches!(parts[..], [digest, _, owner] if owner == name && !needed.contains(&digest))
         };
         entries.extend(self.others.keys().filter(is_obsolete).map(|key| (key.clone(), None)));
         (deployment.map(|deployment| deployment.id), entries)
@@ -147,28 +190,36 @@ fn report_key(name: &str, node: i32) -> String {
 mod tests {
     use super::*;
 
-    fn deploy(records: &mut ModuleRecords, name: &str, file: Option<&[u8]>) {
-        for entry in records.deploying(name, file).1 {
+    fn change(records: &mut ModuleRecords, name: &str, change: &Distribution) {
+        for entry in records.changing(name, change).1 {
             parse(&batch(&entry).unwrap()).into_iter().for_each(|entry| records.apply(entry));
         }
     }
 
-    fn file(records: &ModuleRecords, name: &str) -> Option<Vec<u8>> {
-        records.file(name, records.deployments.get(name)?)
+    /// Returns the current file and the previous one.
+    fn files(records: &ModuleRecords, name: &str) -> [Option<Vec<u8>>; 2] {
+        let Deployment { file, previous, .. } = records.deployments.get(name).unwrap();
+        [Some(file), previous.as_ref()].map(|file| records.bytes(name, file?))
     }
 
     #[test]
-    fn a_file_is_restored_from_its_pieces_and_leaves_none_behind() {
-        let (mut records, large) = (ModuleRecords::default(), vec![7; 2 * PIECE_LEN + 1]);
-        deploy(&mut records, "a", Some(&large));
-        deploy(&mut records, "b", Some(&large));
-        deploy(&mut records, "a", Some(b"small"));
-        assert_eq!((file(&records, "a").unwrap(), file(&records, "b").unwrap()), (b"small".to_vec(), large));
-        assert_eq!(records.others.len(), 4);
+    fn two_files_are_restored_from_their_pieces_and_leave_none_behind() {
+        let (mut records, large, small) = (ModuleRecords::default(), vec![7; 2 * PIECE_LEN + 1], vec![1]);
+        change(&mut records, "b", &Distribution::Deploy(large.clone()));
+        for file in [&vec![0], &large, &small, &small] {
+            change(&mut records, "a", &Distribution::Deploy(file.clone()));
+        }
+        change(&mut records, "a", &Distribution::Confirm);
+        assert_eq!(files(&records, "a"), [Some(small), Some(large.clone())]);
+        assert_eq!(records.others.len(), 7);
+        change(&mut records, "a", &Distribution::RollBack(large.clone()));
+        assert_eq!(files(&records, "a"), [Some(large.clone()), None]);
         records.others.values_mut().for_each(|piece| *piece = Bytes::from_static(b"other"));
-        assert_eq!(file(&records, "a"), None, "a damaged file");
-        deploy(&mut records, "a", None);
-        deploy(&mut records, "b", None);
+        assert_eq!(files(&records, "a"), [None, None], "a damaged file");
+        change(&mut records, "a", &Distribution::Deploy(large.clone()));
+        assert_eq!(files(&records, "a"), [Some(large), None], "a repaired file");
+        change(&mut records, "a", &Distribution::Withdraw);
+        change(&mut records, "b", &Distribution::Withdraw);
         assert!(records.others.is_empty() && records.deployments.is_empty());
     }
 }

@@ -1,10 +1,7 @@
 //! Performs the steps that change this host.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::catalogue::settings::Settings;
-use crate::catalogue::{State, Topic};
 use crate::cluster::replicas::id_of;
 use crate::errors::{ApiError, Failures};
 use crate::partition::Worker;
@@ -36,17 +33,8 @@ impl Reconciler {
             let Some((topic, copy)) = facts.image.topic_by_id(id).zip(facts.records.get(&id)) else {
                 continue;
             };
-            match Settings::read(&copy.properties) {
-                Ok(settings) => topics.push(Arc::new(Topic {
-                    name: topic.name.clone(),
-                    id,
-                    partitions: u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX),
-                    settings,
-                    values: copy.properties.clone(),
-                    inactive_keys: BTreeSet::new(),
-                    generation: 0,
-                    state: State::Live,
-                })),
+            match copy.topic(id, u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX)) {
+                Ok(topic) => topics.push(Arc::new(topic)),
                 Err(error) => drop(failures.insert(id, error)),
             }
         }

@@ -4,6 +4,7 @@ use verbatim_metadata::Image;
 use verbatim_metadata::image::Partition;
 
 use super::{ALONE_AFTER, Planner};
+use crate::catalogue::properties::selects;
 use crate::cluster::CopyRecord;
 use crate::cluster::replicas::{is_active, is_host, is_running, spare_in, split};
 use crate::partition::Assignment;
@@ -48,8 +49,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Takes the leadership of the partitions that this host has completely, or gives it up while the disk is full. If several hosts
-    /// have a copy, the first one in sync leads its partition 0, and then all others.
+    /// Takes the leadership of the partitions that this host has completely, or gives it up while the disk is full or a module
+    /// is missing. If several hosts have a copy, the first one in sync leads its partition 0, and then all others.
     pub(super) fn choose_leader(&mut self, copy: &CopyRecord) {
         let (node, image) = (self.facts.node, &*self.facts.image);
         if self.facts.standing != Standing::Serving || !is_active(image, node) {
@@ -57,11 +58,12 @@ impl Planner<'_> {
         }
         let chief =
             self.topic.partitions.first().map(|first| first.leader).filter(|one| is_host(image, *one));
+        let lacks_module = self.facts.failed_modules.iter().any(|name| selects(&copy.properties, name));
         for ((index, partition), replica) in self.partitions().zip(self.replicas) {
             if partition.leader < 0 || !partition.isr.contains(&node) {
                 continue;
             }
-            if self.facts.is_disk_full {
+            if self.facts.is_disk_full || lacks_module {
                 self.step_back(index, partition, copy);
                 continue;
             }

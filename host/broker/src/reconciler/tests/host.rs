@@ -138,6 +138,7 @@ impl Host {
             is_current: shared.controller.now - self.as_of < Duration::from_secs(2),
             standing: Standing::Serving,
             is_disk_full: self.folder.is_full,
+            failed_modules: BTreeSet::new(),
             min_insync: 1,
             records: Arc::clone(&self.records),
             stored: stored.collect(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::OnceCell;
 use uuid::Uuid;
-use verbatim_wire::topic_properties::{EXACT, REPORT, REWIND, REWRITE, SOURCE_TOPIC_ID};
+use verbatim_wire::topic_properties::{EXACT, REPORT, REWIND, REWRITE, RULES, SOURCE_TOPIC_ID, rules};
 
 use super::Target;
 use crate::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, Topics, id_text};
@@ -203,7 +203,7 @@ impl Keeper<'_> {
     /// copies nothing, because a missing rule could reveal data that it should remove.
     pub(in crate::mirror) fn check_wanted(&self, topic: &Topic, copy: &TopicSettings) -> Result<(), Trouble> {
         let differs =
-            |(key, wanted): &(&str, &str)| shapes_records(key) && copy.value(key) != Some(wanted.trim());
+            |(key, wanted): &(&str, &str)| shapes_records(key) && !satisfies(key, copy.value(key), wanted);
         match self.wanted.iter().find(differs) {
             None => Ok(()),
             Some((REWRITE, wanted)) => Err(Trouble::Halt(Halt::other_permission(
@@ -239,6 +239,17 @@ impl Keeper<'_> {
             Err(ClusterError::Unknown(_)) => Ok(None),
             found => found.map_err(|error| Trouble::of_cluster(Side::Target, &error)),
         }
+    }
+}
+
+/// Returns true if a copy has a property as configured. It may have further rules, which `verbatim module deploy` has added.
+fn satisfies(key: &str, found: Option<&str>, wanted: &str) -> bool {
+    match (key, found) {
+        (RULES, Some(found)) => {
+            let mut found = rules(found);
+            rules(wanted).all(|wanted| found.any(|found| found == wanted))
+        }
+        _ => found == Some(wanted.trim()),
     }
 }
 

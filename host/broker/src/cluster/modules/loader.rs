@@ -1,0 +1,145 @@
+//! Loads the deployed modules on this host, and reports the results.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::catalogue::properties::selects;
+use crate::catalogue::{Catalogue, Topic};
+use crate::cluster::Cluster;
+use crate::cluster::records::TOPIC;
+use crate::cluster::records::modules::{Deployment, ModuleRecords, Report, reporting};
+use crate::errors::ApiError;
+use crate::partition::Judges;
+
+/// The interval at which a failed report is repeated.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which a report that waits for changed topics is tried.
+const ALIGN_INTERVAL: Duration = Duration::from_millis(20);
+/// The first and the longest pause after a failed load. It doubles, because a compilation can take minutes.
+const RETRY: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(30 * 60));
+
+/// Follows the deployments.
+pub(crate) struct Loader {
+    cluster: Arc<Cluster>,
+    catalogue: Arc<Catalogue>,
+    judges: Arc<dyn Judges>,
+    attempts: BTreeMap<String, Attempt>,
+}
+
+/// The last attempt to load the current deployment of a name.
+struct Attempt {
+    report: Report,
+    ended: Instant,
+    /// The pause before the next one, if it has failed.
+    pause: Duration,
+}
+
+impl Loader {
+    /// Loads all modules that are deployed at the moment.
+    pub(crate) async fn start(
+        cluster: Arc<Cluster>,
+        catalogue: Arc<Catalogue>,
+        judges: Arc<dyn Judges>,
+    ) -> Self {
+        let mut loader = Self { cluster, catalogue, judges, attempts: BTreeMap::new() };
+        loader.load(&loader.cluster.deployed().records()).await;
+        loader
+    }
+
+    /// Works until the task is cancelled.
+    pub(crate) async fn run(mut self) {
+        let mut deployed = self.cluster.deployed();
+        loop {
+            let records = deployed.records();
+            self.load(&records).await;
+            let is_waiting = self.report(&records).await.unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot report on deployed modules");
+                false
+            });
+            deployed.changed(if is_waiting { ALIGN_INTERVAL } else { INTERVAL }).await;
+        }
+    }
+
+    async fn load(&mut self, records: &ModuleRecords) {
+        for (name, deployment) in &records.deployments {
+            let pause = match self.attempts.get(name).filter(|last| last.report.id == deployment.id) {
+                None => RETRY.0,
+                Some(last) if last.report.error.is_some() && last.ended.elapsed() >= last.pause => {
+                    last.pause.saturating_mul(2).min(RETRY.1)
+                }
+                Some(_) => continue,
+            };
+            let report = self.install(name, deployment, records).await;
+            self.attempts.insert(name.clone(), Attempt { report, ended: Instant::now(), pause });
+        }
+        for name in self.judges.installed().into_iter().filter(|name| !records.deployments.contains_key(name))
+        {
+            let module = name.clone();
+            if let Err(error) = self.blocking(move |judges| judges.uninstall(&module)).await {
+                tracing::error!(
+                    module = name,
+                    error,
+                    "cannot remove a module that was withdrawn from the cluster"
+                );
+            }
+        }
+        let installed = self.judges.installed();
+        self.attempts.retain(|name, _| records.deployments.contains_key(name) || installed.contains(name));
+        let failed = self.attempts.iter().filter(|(_, attempt)| attempt.report.error.is_some());
+        self.cluster.failed_modules.send_replace(failed.map(|(name, _)| name.clone()).collect());
+    }
+
+    async fn install(&self, name: &str, deployment: &Deployment, records: &ModuleRecords) -> Report {
+        let (module, bytes) = (name.to_owned(), records.bytes(name, &deployment.file));
+        let is_rollback = deployment.is_rollback;
+        let damaged = || format!("its file in the topic {TOPIC} is incomplete: deploy it again");
+        let install =
+            move |judges: &dyn Judges| judges.install(&module, &bytes.ok_or_else(damaged)?, is_rollback);
+        let error = self.blocking(install).await.err();
+        if let Some(error) = &error {
+            tracing::error!(
+                module = name,
+                error,
+                "cannot load a deployed module: not leading the copies that it judges"
+            );
+        }
+        Report { id: deployment.id.clone(), error }
+    }
+
+    async fn blocking(
+        &self,
+        work: impl FnOnce(&dyn Judges) -> Result<(), String> + Send + 'static,
+    ) -> Result<(), String> {
+        let judges = Arc::clone(&self.judges);
+        tokio::task::spawn_blocking(move || work(&*judges)).await.map_err(|error| error.to_string())?
+    }
+
+    /// Records the results that differ from the recorded ones. Returns true if some must wait for changed topics.
+    async fn report(&self, records: &ModuleRecords) -> Result<bool, ApiError> {
+        let node = self.cluster.member.node();
+        let withdrawn = records.reported(node).into_iter().filter(|name| !self.attempts.contains_key(name));
+        let (due, waiting): (Vec<_>, Vec<_>) = self
+            .attempts
+            .iter()
+            .filter(|(name, attempt)| records.report(name, node).as_ref() != Some(&attempt.report))
+            .partition(|(name, _)| self.is_aligned(name));
+        let entries = due.into_iter().map(|(name, attempt)| reporting(name, node, Some(&attempt.report)));
+        let entries: Vec<_> = entries.chain(withdrawn.map(|name| reporting(&name, node, None))).collect();
+        self.cluster.records.write_modules(&entries).await?;
+        Ok(!waiting.is_empty())
+    }
+
+    /// Returns true if the copies on this host that select a module, or did until now, have their recorded properties.
+    fn is_aligned(&self, name: &str) -> bool {
+        let is_behind = |topic: &Arc<Topic>| {
+            self.cluster.copy(topic.id).is_some_and(|copy| {
+                copy.is_for_hosts()
+                    && copy.properties != topic.values
+                    && [&copy.properties, &topic.values].into_iter().any(|values| selects(values, name))
+            })
+        };
+        // A host that leaves applies no changes.
+        self.cluster.is_leaving() || !self.catalogue.snapshot().visible().any(is_behind)
+    }
+}
