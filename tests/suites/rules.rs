@@ -65,6 +65,9 @@ fn of_producers(client: &Client) -> anyhow::Result<()> {
     ensure!(produce(&damaged)?.error_code == CORRUPT_MESSAGE, "a damaged batch");
     let failed = write(client, "normal", &["b", "boom"])?;
     ensure!(failed.error_code == STORAGE_ERROR && failed.error_message.contains("boom"), "{failed:?}");
+    let bytes = batch(0, -1, &["boom"])?;
+    let last = (0..4).map(|_| produce(&bytes)).last().context("no answer")??;
+    ensure!(last.error_message.contains("3 times") && last.error_message.contains("boom"), "{last:?}");
     ensure!(write(client, "normal", &["c"])?.error_code == 0, "after a failure");
     let expected =
         [(0, "a!!"), (3, "!!"), (4, "!!"), (5, "c!!")].map(|(offset, value)| (offset, value.to_owned()));
@@ -178,7 +181,13 @@ fn a_mirror_continues_with_further_rules_and_verify_names_them() -> anyhow::Resu
     let verified = run(&["verify", "--allow-redacted"])?.success()?;
     ensure!(verified.contains("suffix, again") && !verified.contains("exact-mirroring"), "{verified}");
     folder.at(&target, &["remove", "suffix", "--topics", "orders"])?.success()?;
-    fails(run(&mirror), "produce.rules")
+    fails(run(&mirror), "produce.rules")?;
+
+    // The rules of a source are not copied.
+    folder.at(&source, &["deploy", "suffix.wasm", "--topics", "orders", "--config", KEY])?.success()?;
+    let planned = run(&["mirror", "--dry-run"])?;
+    ensure!(format!("{planned}").contains("suffix at the source, none at the"), "{planned}");
+    Ok(())
 }
 
 /// A folder with the rule as `suffix.wasm`, and with another digest as `second.wasm`.

@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::{Call, Digest, Stamp};
+use crate::stage::cut_text;
+use crate::{Call, Digest, Failure, Stamp};
 
 /// The number of failures on the same request after which it counts as poisoned data.
 pub const MAX_FAILURES: u8 = 3;
@@ -17,11 +18,15 @@ pub const FIRST_THROTTLE_MS: u32 = 100;
 /// The maximum throttle time, in milliseconds.
 pub const MAX_THROTTLE_MS: u32 = 30_000;
 
+/// The maximum length of a remembered failure in bytes.
+const TEXT_LEN_MAX: usize = 1 << 10;
+
 /// Counts failures by generation, partition and batches, so that counting restarts after a swap. One table
 /// serves a whole host. It holds at most [`MAX_REMEMBERED`] entries, so clients cannot make it grow.
 #[derive(Debug, Default)]
 pub struct Poison {
-    counts: HashMap<Key, u8>,
+    /// The number of failures, and the last one as a text.
+    counts: HashMap<Key, (u8, String)>,
     oldest_first: VecDeque<Key>,
     throttle_ms: u32,
 }
@@ -60,7 +65,20 @@ impl Poison {
     /// without calling the module.
     #[must_use]
     pub fn is_poisoned(&self, key: &Key) -> bool {
-        self.counts.get(key).is_some_and(|&count| count >= MAX_FAILURES)
+        self.counts.get(key).is_some_and(|(count, _)| *count >= MAX_FAILURES)
+    }
+
+    /// Returns the text of the last failure on a request that was passed to [`Self::failed_with`], or an empty one.
+    #[must_use]
+    pub fn last_failure(&self, key: &Key) -> &str {
+        self.counts.get(key).map_or("", |(_, text)| text)
+    }
+
+    /// Does the same as [`Self::failed`], and remembers the failure.
+    pub fn failed_with(&mut self, key: Key, failure: &Failure) -> u32 {
+        let throttle_ms = self.failed(key);
+        self.counts.entry(key).or_default().1 = cut_text(&failure.to_string(), TEXT_LEN_MAX).to_owned();
+        throttle_ms
     }
 
     /// Counts a failure and returns the throttle time for the client in milliseconds.
@@ -72,7 +90,7 @@ impl Poison {
             }
             self.oldest_first.push_back(key);
         }
-        let count = self.counts.entry(key).or_insert(0);
+        let (count, _) = self.counts.entry(key).or_default();
         *count = count.saturating_add(1);
         self.throttle_ms = self.throttle_ms.saturating_mul(2).clamp(FIRST_THROTTLE_MS, MAX_THROTTLE_MS);
         self.throttle_ms

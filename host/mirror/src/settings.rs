@@ -6,7 +6,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::topic_properties::{COMPACTION, EXACT, PREFIX, REPORT, REWIND};
+use verbatim_wire::topic_properties::{COMPACTION, EXACT, PREFIX, REPORT, REWIND, RULES};
 
 use crate::cluster::{Setting, TopicSettings};
 use crate::inventory::{Inventory, Item, Kind, State};
@@ -143,6 +143,7 @@ pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, destination: Destinati
             copy.settings,
         );
     }
+    found.rules(source.settings, copy.settings, destination);
     found.replicas(source.replicas, copy.replicas, destination);
     if destination.cluster.is_none() {
         found.standalone(source.settings, copy.settings, destination);
@@ -225,6 +226,15 @@ impl Comparison {
             reasons.push("it has no effect on a copy before its promotion".to_owned());
         }
         self.differences.extend((!reasons.is_empty()).then(|| item.because(reasons.join("; "))));
+    }
+
+    /// Reports the rules of a source that is a host. They are not copied, because each host has its own modules.
+    fn rules(&mut self, source: &TopicSettings, copy: &TopicSettings, at: Destination<'_>) {
+        let [theirs, ours] = [source, copy].map(|topic| topic.value(RULES).filter(|list| !list.is_empty()));
+        if let Some(theirs) = theirs.filter(|_| theirs != ours && !at.chosen.contains_key(RULES)) {
+            let why = "rules are not copied; apply them with `verbatim module deploy`";
+            self.differs(RULES, (theirs, ours.unwrap_or("none")), why);
+        }
     }
 
     fn replicas(&mut self, theirs: Option<i16>, ours: Option<i16>, at: Destination<'_>) {

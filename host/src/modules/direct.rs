@@ -109,8 +109,8 @@ impl Inner {
         let Some(named) = self.modules.get(name) else {
             let known = self.modules.listed();
             return Err(format!(
-                "there is no module with this name, produce.module=`{name}`: start the mirror with --module {name}=FILE, \
-                 or select one of {known}"
+                "there is no module with this name, name=`{name}`: start `verbatim mirror` with --module {name}=FILE; \
+                 it has {known}"
             ));
         };
         // An idle judge may belong to a module of this name that was removed.

@@ -72,9 +72,9 @@ impl Judges for Modules {
     fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure> {
         match self.get(module) {
             Some(found) => Ok(Box::new(found.slot.follower())),
-            None => Err(Failure::Start {
-                text: format!("there is no module with this name, produce.module=`{module}`"),
-            }),
+            None => {
+                Err(Failure::Start { text: format!("there is no module with this name, name=`{module}`") })
+            }
         }
     }
 }

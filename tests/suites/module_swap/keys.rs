@@ -49,7 +49,7 @@ fn no_module_stores_what_it_does_not_protect() -> anyhow::Result<()> {
 
 fn refuses_a_module_that_checks(home: &Home, host: &Host, checking: &std::path::Path) -> anyhow::Result<()> {
     let output = swap(home, host, "redact", checking, &[])?;
-    let why = "does not accept the keys of a topic that selects it by produce.module=`redact`, topic=`wrong`";
+    let why = "does not accept the keys of a topic that selects it, name=`redact`, topic=`wrong`";
     ensure!(refused(&output, why) && output.stderr.contains("redact.mask.jsn=`$.card`"), "{output}");
     let history = json(home, host, &["history", "redact"])?;
     ensure!(history[0]["outcome"] == "refused", "{history}");

@@ -37,6 +37,9 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     let original = digest(&first)?;
     ensure!(original.is_some() && digest(&second)? == original);
 
+    let status = second.verbatim(&["cluster", "status"], b"")?;
+    ensure!(status.stdout.contains("orders") && !status.stderr.contains("cannot read"), "{status}");
+
     // A frozen host is fenced, and follows later.
     first.signal(Signal::STOP)?;
     let deployed = folder.at(&second, &["deploy", "second.wasm"])?;

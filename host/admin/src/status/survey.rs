@@ -231,6 +231,10 @@ async fn read_records(bootstrap: &Bootstrap) -> anyhow::Result<Records> {
                 let record = record?;
                 let key = record.key.and_then(|key| std::str::from_utf8(key).ok());
                 let id = key.context("a record has an invalid key")?.to_owned();
+                // The other records belong to deployed modules.
+                if verbatim_broker::parse_topic_id(&id).is_none() {
+                    continue;
+                }
                 match record.value {
                     Some(value) => recorded.insert(id, serde_json::from_slice(value)?),
                     None => recorded.remove(&id),

@@ -119,8 +119,9 @@ pub(crate) fn unread<'a>(
     names: &BTreeMap<String, String>,
     described: &str,
 ) -> impl Iterator<Item = &'a str> {
+    // The keys of a rule that is missing at the moment are not to be blamed.
     let readers: Vec<&str> = properties::rules(values)
-        .filter_map(|rule| Some(names.get(rule)?.as_str()))
+        .map(|rule| names.get(rule).map_or(rule, String::as_str))
         .chain([described])
         .collect();
     let is_unread = |key: &&str| !readers.iter().any(|reader| reads(names, reader, key));

@@ -118,7 +118,7 @@ fn concluded(problems: Vec<String>) -> Result<(), ApiError> {
     }
     Err(ApiError::storage(format!(
         "the change is recorded, but not all hosts have followed, and these do not lead the copies that the module judges: {}; \
-         correct this and repeat the command",
+         they try again by themselves, or deploy another version",
         problems.join("; ")
     )))
 }

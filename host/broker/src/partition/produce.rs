@@ -152,7 +152,7 @@ impl Worker {
             batches: with_producers(&partition, batches),
         };
         let (Call { request, batches, .. }, mut partition, verdict) = self.ask_all(&topic, call, partition);
-        if !matches!(verdict, Err(Denial::Poisoned(_))) {
+        if !matches!(verdict, Err(Denial::Poisoned(..))) {
             self.counters.judged(batches.len(), since);
         }
         if let Some(reason) = partition.end_call() {
@@ -169,9 +169,9 @@ impl Worker {
                 self.counters.failed(&failure);
                 module_failed(&partition, &request, &batches, &failure, by.as_ref())
             }
-            Err(Denial::Poisoned(by)) => {
+            Err(Denial::Poisoned(by, failure)) => {
                 self.counters.poisoned();
-                poisoned(&partition, id, &request, &by)
+                poisoned(&partition, id, &request, &by, &failure)
             }
             Err(Denial::UnsupportedKeys(error)) => self.refuse_unsupported_keys(&partition, &request, error),
             Err(Denial::Outdated(error)) => {
@@ -383,7 +383,13 @@ fn refused(partition: &OwnPartition, request: &Request, refusal: Refusal) -> Out
     Outcome { result: Err(Refused { error, batch: refusal.batch, records: Vec::new() }), tag, failed: false }
 }
 
-fn poisoned(partition: &OwnPartition, id: PartitionId, request: &Request, by: &JudgedBy) -> Outcome {
+fn poisoned(
+    partition: &OwnPartition,
+    id: PartitionId,
+    request: &Request,
+    by: &JudgedBy,
+    failure: &str,
+) -> Outcome {
     let topic = &partition.topic().name;
     tracing::error!(
         topic,
@@ -395,7 +401,7 @@ fn poisoned(partition: &OwnPartition, id: PartitionId, request: &Request, by: &J
         "request refused: the module failed on it {MAX_FAILURES} times"
     );
     let text = format!(
-        "the module failed on these batches {MAX_FAILURES} times, topic=`{topic}`, partition=`{}`, {by}",
+        "the module failed on these batches {MAX_FAILURES} times, topic=`{topic}`, partition=`{}`, {by}; the last failure: {failure}",
         id.index
     );
     let error = ApiError::new(errors::poisoned_code(), text);

@@ -61,7 +61,8 @@ fn matching(texts: &[String], topics: &dyn Topics) -> Result<Vec<String>, Deploy
     let patterns =
         values::patterns("module", "topics", texts).map_err(|error| DeployError::Invalid(error.0))?;
     let unmatched = |text: &str| {
-        DeployError::Invalid(format!("no topic matches the regular expression, topics=`{text}`"))
+        let kind = if host.is_in_cluster() { "; in a cluster, modules judge only copies" } else { "" };
+        DeployError::Invalid(format!("no topic matches the regular expression{kind}, topics=`{text}`"))
     };
     if patterns.is_empty() && !texts.is_empty() {
         return Err(unmatched(""));

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use verbatim::Modules;
+use verbatim::broker::Judges as _;
 use verbatim::broker::metrics::{More, Out, Section};
-use verbatim::broker::properties::MODULE;
+use verbatim::broker::properties::{MODULE, RULES, selects};
 use verbatim::log::DiskIo;
 use verbatim::log::folder::DataFolder;
 use verbatim::mirror::mirror::TargetConfig;
@@ -16,6 +17,7 @@ use verbatim::modules::DirectAdmission;
 use super::super::budgets::Budgets;
 use super::super::control::server::{Control, Remote};
 use super::super::control::{Response, operations};
+use super::super::terminal::print_message;
 use super::Figures;
 
 /// The bundled module that `--target-config` can select without `--module`.
@@ -56,8 +58,15 @@ impl ModuleSettings {
         if selects_redact && self.files.iter().all(|(name, _)| name != REDACT) {
             modules.add_file(REDACT, format!("bundled:{REDACT}").as_ref())?;
         }
+        let properties = target.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         for (name, file) in &self.files {
             modules.add_file(name, file)?;
+            if !selects(&properties, name) {
+                let property = if modules.is_rule(name) { RULES } else { MODULE };
+                print_message(&format!(
+                    "note: {name} only judges the copies that select it; for new copies, add --target-config {property}={name}"
+                ));
+            }
         }
         let modules = Arc::new(modules);
         let admission = DirectAdmission::new(Arc::clone(&modules));

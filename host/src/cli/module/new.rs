@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
+use verbatim::broker::properties::DEFAULT_MODULE;
 use verbatim::wire::files::expand_home;
 
 use super::super::output::Output;
@@ -71,6 +72,15 @@ impl New {
         }
         let (template, is_rust) =
             (self.template()?, self.language.is_none_or(|language| language == Language::Rust));
+        if template != templates::ADMISSION && name == DEFAULT_MODULE {
+            return Err(values::wrong(
+                "module new",
+                "name",
+                name,
+                "another name than that of the default module",
+            )
+            .into());
+        }
         let kit = if is_rust { self.kit()? } else { String::new() };
         let dir = self.dir.clone().unwrap_or_else(|| PathBuf::from(name));
         if dir.exists() {

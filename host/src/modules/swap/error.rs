@@ -77,7 +77,7 @@ pub enum SwapError {
     },
     /// The module does not accept the keys of a topic that selects it.
     #[error(
-        "the module {described} does not accept the keys of a topic that selects it by produce.module=`{name}`, topic=`{topic}`: {source}"
+        "the module {described} does not accept the keys of a topic that selects it, name=`{name}`, topic=`{topic}`: {source}"
     )]
     Keys {
         /// The name of the module.

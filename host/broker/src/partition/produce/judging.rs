@@ -13,8 +13,8 @@ use crate::partition::{OwnPartition, Worker};
 pub(super) enum Denial {
     Refused(Refusal, JudgedBy, Vec<RefusedRecord>),
     Failed(Failure, Option<JudgedBy>),
-    /// The module has failed on these batches too often.
-    Poisoned(JudgedBy),
+    /// The module has failed on these batches too often, the last time for this reason.
+    Poisoned(JudgedBy, String),
     UnsupportedKeys(ApiError),
     /// The cluster has another version of the module.
     Outdated(ApiError),
@@ -61,10 +61,11 @@ impl Worker {
         let unswapped = judges.digest(name).map(|digest| Stamp { digest, generation: 0 });
         if !self.poison.is_empty()
             && let Some(stamp) = judge.follow().or(unswapped)
-            && self.poison.is_poisoned(&PoisonKey::new(stamp, &call))
+            && let key = PoisonKey::new(stamp, &call)
+            && self.poison.is_poisoned(&key)
         {
             let by = JudgedBy::new(judge.as_ref(), Some(stamp), judges, name);
-            return (call, partition, Err(Denial::Poisoned(by)));
+            return (call, partition, Err(Denial::Poisoned(by, self.poison.last_failure(&key).to_owned())));
         }
         let Judged { call, mut partition, verdict } = match plan {
             None => judge.judge(call, partition),
@@ -85,7 +86,7 @@ impl Worker {
             Err(Denied::Refused(refusal)) => Err(Denial::Refused(refusal, by(), judge.refused_records())),
             Err(Denied::Failed(failure)) => {
                 if let Some(stamp) = stamp {
-                    self.poison.failed(PoisonKey::new(stamp, &call));
+                    self.poison.failed_with(PoisonKey::new(stamp, &call), &failure);
                 }
                 Err(Denial::Failed(failure, Some(by())))
             }
