@@ -134,7 +134,11 @@ mod tests {
         assert_eq!(longest, Some(MAX_THROTTLE_MS));
         assert_eq!((poison.counts.len(), poison.oldest_first.len()), (MAX_REMEMBERED, MAX_REMEMBERED));
         poison.failed(key(1, 4999, 1));
-        assert_eq!(poison.counts.get(&key(1, 4999, 1)), Some(&2), "the newest are the ones that are kept");
+        assert_eq!(
+            poison.counts.get(&key(1, 4999, 1)).map(|(count, _)| *count),
+            Some(2),
+            "the newest are the ones that are kept"
+        );
         assert_eq!(poison.counts.get(&key(1, 0, 1)), None);
     }
 }
