@@ -66,7 +66,10 @@ fn of_producers(client: &Client) -> anyhow::Result<()> {
     let failed = write(client, "normal", &["b", "boom"])?;
     ensure!(failed.error_code == STORAGE_ERROR && failed.error_message.contains("boom"), "{failed:?}");
     let bytes = batch(0, -1, &["boom"])?;
-    let last = (0..4).map(|_| produce(&bytes)).last().context("no answer")??;
+    for _ in 0..3 {
+        produce(&bytes)?;
+    }
+    let last = produce(&bytes)?;
     ensure!(last.error_message.contains("3 times") && last.error_message.contains("boom"), "{last:?}");
     ensure!(write(client, "normal", &["c"])?.error_code == 0, "after a failure");
     let expected =

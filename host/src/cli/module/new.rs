@@ -72,7 +72,7 @@ impl New {
         }
         let (template, is_rust) =
             (self.template()?, self.language.is_none_or(|language| language == Language::Rust));
-        if template != templates::ADMISSION && name == DEFAULT_MODULE {
+        if template != ADMISSION && name == DEFAULT_MODULE {
             return Err(values::wrong(
                 "module new",
                 "name",
