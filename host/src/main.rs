@@ -1,7 +1,5 @@
 //! The `verbatim` command.
 
-mod cli;
-
 fn main() -> std::process::ExitCode {
-    cli::run()
+    verbatim_cli::run()
 }

@@ -10,14 +10,14 @@ use anyhow::{Context as _, anyhow, ensure};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, thread};
+use verbatim_net::client::Security;
+use verbatim_protocol::messages::MetadataRequest;
 use verbatim_tests::client::{Client, Write};
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::secured::make_authority;
 use verbatim_tests::run::{cpu_seconds, measure};
 use verbatim_tests::{load, programs};
-use verbatim_wire::client::Security;
-use verbatim_wire::messages::MetadataRequest;
 
 /// The number of clients that work at the same time, each with its own partitions.
 const CLIENTS: i32 = 4;
@@ -147,9 +147,9 @@ impl Workload {
         let batches = &batch(0, -1, &vec!["x".repeat(self.record_bytes).as_str(); self.records.into()])?;
         let written = self.send(host, clients, &|client, first, _| {
             let write = |partition| Write { partition: (self.name, partition), tag: None, batches };
-            let answers =
+            let responses =
                 client.produce_together(&Vec::from_iter((first..first + self.partitions).map(write)))?;
-            ensure!(answers.iter().all(|answer| answer.error_code == 0), "{answers:?}");
+            ensure!(responses.iter().all(|response| response.error_code == 0), "{responses:?}");
             Ok(())
         })?;
         let read = self.send(host, clients, &|client, first, number| {

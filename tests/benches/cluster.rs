@@ -8,22 +8,22 @@
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use verbatim_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::metadata_response::MetadataResponsePartition;
+use verbatim_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, MetadataRequest, TopicName,
+};
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_tests::bench;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::Kafka;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use verbatim_wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::metadata_response::MetadataResponsePartition;
-use verbatim_wire::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, MetadataRequest, TopicName,
-};
-use verbatim_wire::protocol::StrBytes;
 
 /// The number of partitions of the largest copy.
 const MANY: u32 = 1_000;
@@ -101,8 +101,8 @@ fn replicate(kafka: &Kafka, host: &Host, broker: &Client) -> anyhow::Result<()> 
         } else {
             Client::connect(*kafka.addresses().first().context("no broker")?)?
         };
-        let answer = client.call(&request)?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        let response = client.call(&request)?;
+        ensure!(response.error_code == 0, "{response:?}");
         wait_until(broker, topic, |partition| {
             partition.replica_nodes.len() == 4 && partition.isr_nodes.len() == 4
         })?;
@@ -132,9 +132,9 @@ fn fill(host: &Client, stock: &Client) -> anyhow::Result<()> {
             {
                 // A leader may learn later than others that it leads.
                 verbatim_tests::wait_for("write", PATIENCE, || {
-                    let answer = client.produce((topic, index), tag, records)?;
-                    let is_leader = answer.error_code != ErrorCode::NotLeaderOrFollower.number();
-                    ensure!(answer.error_code == 0 || !is_leader, "{topic}: {answer:?}");
+                    let response = client.produce((topic, index), tag, records)?;
+                    let is_leader = response.error_code != ErrorCode::NotLeaderOrFollower.number();
+                    ensure!(response.error_code == 0 || !is_leader, "{topic}: {response:?}");
                     Ok(is_leader.then_some(()))
                 })?;
             }

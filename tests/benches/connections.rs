@@ -8,18 +8,17 @@
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
-use std::net::SocketAddr;
-use std::time::Duration;
-
 use anyhow::{Context as _, ensure};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::net::SocketAddr;
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use verbatim_protocol::messages::ApiVersionsRequest;
+use verbatim_protocol::{Request, frame, request};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::load::{Load, Times, setting};
-use verbatim_wire::messages::ApiVersionsRequest;
-use verbatim_wire::{Request, frame, request};
 
 const TOPIC: &str = "busy";
 const WORKING: usize = 100;
@@ -28,8 +27,8 @@ const PARTITIONS: i32 = 10;
 const PAUSE: Duration = Duration::from_millis(50);
 /// The number of connections that are opened in parallel.
 const OPENING: usize = 64;
-/// The maximum length of the answer to a handshake.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// The maximum length of the response to a handshake.
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 fn main() -> anyhow::Result<()> {
     let seconds = Duration::from_secs(setting("VERBATIM_BENCH_SECONDS", 10)?);
@@ -91,9 +90,9 @@ async fn hold(address: SocketAddr, count: usize) -> anyhow::Result<Vec<TcpStream
 async fn greet(address: SocketAddr, hello: &[u8]) -> anyhow::Result<TcpStream> {
     let mut stream = TcpStream::connect(address).await.context("connecting")?;
     tokio::io::AsyncWriteExt::write_all(&mut stream, hello).await?;
-    frame::read(&mut stream, ANSWER_BYTES_MAX)
+    frame::read(&mut stream, RESPONSE_BYTES_MAX)
         .await?
-        .context("the host closed the connection without an answer")?;
+        .context("the host closed the connection without a response")?;
     Ok(stream)
 }
 

@@ -11,20 +11,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
+use verbatim_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::messages::metadata_response::MetadataResponsePartition;
+use verbatim_protocol::messages::{
+    AlterPartitionReassignmentsRequest, CreateTopicsRequest, ElectLeadersRequest, MetadataRequest, TopicName,
+};
 use verbatim_tests::client::{Client, Write};
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::run::cpu_seconds;
 use verbatim_tests::{bench, programs};
-use verbatim_wire::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use verbatim_wire::messages::create_topics_request::CreatableTopic;
-use verbatim_wire::messages::metadata_response::MetadataResponsePartition;
-use verbatim_wire::messages::{
-    AlterPartitionReassignmentsRequest, CreateTopicsRequest, ElectLeadersRequest, MetadataRequest, TopicName,
-};
 
 const TOPICS: usize = 100;
 const PARTITIONS: i32 = 20;
@@ -103,8 +103,8 @@ fn fill(source: &Client) -> anyhow::Result<()> {
     for topic in (0..TOPICS).map(|number| format!("copy-{number}")) {
         source.create_topic(&topic, PARTITIONS, &[("retention.ms", "-1")])?;
         let write = |index| Write { partition: (&topic, index), tag: None, batches: &records };
-        let answers = source.produce_together(&(0..PARTITIONS).map(write).collect::<Vec<_>>())?;
-        ensure!(answers.iter().all(|answer| answer.error_code == 0), "{answers:?}");
+        let responses = source.produce_together(&(0..PARTITIONS).map(write).collect::<Vec<_>>())?;
+        ensure!(responses.iter().all(|response| response.error_code == 0), "{responses:?}");
     }
     Ok(())
 }
@@ -141,9 +141,10 @@ fn observe(kafka: &Kafka, host: &Host, brokers: &[Client], began: Instant) -> an
 
 /// Returns the partitions of the topics whose names begin with `prefix`.
 fn partitions(brokers: &[Client], prefix: &str) -> anyhow::Result<Partitions> {
-    let answer = brokers.first().context("no broker")?.call(&MetadataRequest::default().with_topics(None))?;
+    let response =
+        brokers.first().context("no broker")?.call(&MetadataRequest::default().with_topics(None))?;
     let mut found = Partitions::new();
-    for topic in answer.topics {
+    for topic in response.topics {
         let Some(name) = topic.name.filter(|name| name.starts_with(prefix)) else { continue };
         found.extend(topic.partitions.into_iter().map(|one| ((name.to_string(), one.partition_index), one)));
     }
@@ -180,8 +181,8 @@ fn until_writable(
                 .iter()
                 .map(|(topic, index)| Write { partition: (topic, *index), tag: None, batches: &record })
                 .collect();
-            let answers = if writes.is_empty() { Vec::new() } else { broker.produce_together(&writes)? };
-            let accepted = due.into_iter().zip(answers).filter(|(_, answer)| answer.error_code == 0);
+            let responses = if writes.is_empty() { Vec::new() } else { broker.produce_together(&writes)? };
+            let accepted = due.into_iter().zip(responses).filter(|(_, response)| response.error_code == 0);
             written.extend(accepted.map(|(place, _)| place.clone()));
         }
     }

@@ -6,14 +6,14 @@
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
 use anyhow::{Context as _, ensure};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::{MetadataRequest, TopicName};
 use verbatim_tests::bench::Topic;
 use verbatim_tests::client::Client;
 use verbatim_tests::comparison::{Comparison, Filled, PATIENCE, Run};
 use verbatim_tests::exact::EXACT;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::{BesideLog as _, wait_for};
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::{MetadataRequest, TopicName};
 
 /// The last two are unfavourable for Verbatim: it keeps each small batch, and flushes each partition.
 const TOPICS: [Topic; 4] = [
@@ -60,7 +60,7 @@ fn wait_until_in_sync(client: &Client, topic: &str, replicas: usize) -> anyhow::
     let wanted = MetadataRequestTopic::default().with_name(Some(TopicName(topic.to_owned().into())));
     let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
     wait_for("replicas in sync", PATIENCE, || {
-        let partitions = client.call(&request)?.topics.pop().context("no topic in the answer")?.partitions;
+        let partitions = client.call(&request)?.topics.pop().context("no topic in the response")?.partitions;
         let in_sync = partitions.iter().all(|partition| partition.isr_nodes.len() == replicas);
         Ok((in_sync && !partitions.is_empty()).then_some(()))
     })

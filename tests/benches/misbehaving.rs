@@ -17,16 +17,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{MetadataRequest, ProduceRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::tag::set_request_tag;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::load::{Load, Times, setting};
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{MetadataRequest, ProduceRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::tag::set_request_tag;
 
 /// The number of topics that the module judges, each with a partition for every behavior.
 const TOPICS: usize = 40;
@@ -147,8 +147,8 @@ fn places(host: &Host) -> anyhow::Result<Places> {
     let client = Client::connect(host.address())?;
     let parity = |topic: &str| -> anyhow::Result<u32> {
         let wanted = MetadataRequestTopic::default().with_name(Some(name(topic)));
-        let answer = client.call(&MetadataRequest::default().with_topics(Some(vec![wanted])))?;
-        let found = answer.topics.first().context("no topic")?;
+        let response = client.call(&MetadataRequest::default().with_topics(Some(vec![wanted])))?;
+        let found = response.topics.first().context("no topic")?;
         // A host assigns partitions to threads by the topic id and the partition index.
         Ok(u32::from(found.topic_id.as_bytes().last().is_some_and(|low| low % 2 == 1)))
     };
@@ -231,10 +231,10 @@ impl Hostile {
                     let config =
                         ClientConfig { client_id: format!("{client} {number}"), ..ClientConfig::default() };
                     let connection = Connection::connect(address, config).await?;
-                    let answer = connection.send(12, &request).await?;
-                    let codes = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-                    for answer in codes {
-                        ensure!(answer.error_code == 56, "{answer:?}");
+                    let response = connection.send(12, &request).await?;
+                    let codes = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+                    for response in codes {
+                        ensure!(response.error_code == 56, "{response:?}");
                     }
                 }
                 Ok::<(), anyhow::Error>(())

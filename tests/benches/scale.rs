@@ -7,15 +7,14 @@
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
-use std::time::{Duration, Instant};
-
 use anyhow::{Context as _, ensure};
+use std::time::{Duration, Instant};
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::{ListOffsetsRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_tests::client::{Client, Write};
 use verbatim_tests::exact;
 use verbatim_tests::host::{Home, Host};
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::{ListOffsetsRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
 
 const TOPIC: &str = "large";
 const SEGMENT_BYTES: usize = 256 * 1024;
@@ -55,7 +54,7 @@ fn segments(size: usize) -> anyhow::Result<Measured> {
         each(|round| {
             let time = exact::TIMESTAMP_MS.saturating_add(spread(end, round));
             let (offset, _) =
-                by_time(&client, &[0], time.min(last_ms))?.first().copied().context("no answer")?;
+                by_time(&client, &[0], time.min(last_ms))?.first().copied().context("no response")?;
             ensure!((0..end).contains(&offset), "offset {offset} for time {time}, end {end}");
             Ok(())
         })?,
@@ -83,17 +82,17 @@ fn partitions(size: usize) -> anyhow::Result<Measured> {
     let client = Client::connect(host.address())?;
     let batch = exact::batch(0, 0, &["one", "two", "three"])?;
     for index in (0..i32::try_from(size)?).step_by(100) {
-        let answer = client.produce((TOPIC, index), None, &batch)?;
-        ensure!(answer.error_code == 0, "partition {index}: {answer:?}");
+        let response = client.produce((TOPIC, index), None, &batch)?;
+        ensure!(response.error_code == 0, "partition {index}: {response:?}");
     }
     drop(client);
     let host = restarts(&home, host, &mut figures)?;
     let client = Client::connect(host.address())?;
     let all: Vec<i32> = (0..i32::try_from(size)?).collect();
     let began = Instant::now();
-    let answers = by_time(&client, &all, exact::TIMESTAMP_MS)?;
+    let responses = by_time(&client, &all, exact::TIMESTAMP_MS)?;
     figures.push(("offsets by time, all partitions", millis(began.elapsed())));
-    let found = answers.iter().filter(|(offset, _)| *offset == 0).count();
+    let found = responses.iter().filter(|(offset, _)| *offset == 0).count();
     ensure!(found == size.div_ceil(100), "{found} partitions have an offset at that time");
     figures.push((
         "fetch from the middle",
@@ -108,7 +107,7 @@ fn partitions(size: usize) -> anyhow::Result<Measured> {
     Ok(Measured { size, figures })
 }
 
-/// Stops and kills the host, and measures the stop and the starts, each until the first answer.
+/// Stops and kills the host, and measures the stop and the starts, each until the first response.
 fn restarts(home: &Home, host: Host, figures: &mut Vec<(&'static str, f64)>) -> anyhow::Result<Host> {
     let mut timed = |name, began: Instant| figures.push((name, millis(began.elapsed())));
     let began = Instant::now();
@@ -116,18 +115,18 @@ fn restarts(home: &Home, host: Host, figures: &mut Vec<(&'static str, f64)>) -> 
     timed("clean stop", began);
     let began = Instant::now();
     let host = home.start()?;
-    wait_for_answer(&host)?;
+    wait_for_response(&host)?;
     timed("start after a clean stop", began);
     host.kill()?;
     let began = Instant::now();
     let host = home.start()?;
-    wait_for_answer(&host)?;
+    wait_for_response(&host)?;
     timed("start after a kill", began);
     Ok(host)
 }
 
-/// Waits until the host has opened all partitions, which can take longer than a client waits for an answer.
-fn wait_for_answer(host: &Host) -> anyhow::Result<()> {
+/// Waits until the host has opened all partitions, which can take longer than a client waits for a response.
+fn wait_for_response(host: &Host) -> anyhow::Result<()> {
     verbatim_tests::wait_for("answer", Duration::from_secs(300), || {
         Ok(Client::connect(host.address()).ok().map(drop))
     })
@@ -146,8 +145,8 @@ fn fill(client: &Client, size: usize) -> anyhow::Result<i64> {
         }
         order.source_end = end;
         let write = Write { partition: (TOPIC, 0), tag: Some(&order), batches: &batches };
-        let answers = client.produce_together(&[write])?;
-        ensure!(answers.iter().all(|answer| answer.error_code == 0), "{answers:?}");
+        let responses = client.produce_together(&[write])?;
+        ensure!(responses.iter().all(|response| response.error_code == 0), "{responses:?}");
     }
     Ok(end)
 }
@@ -167,8 +166,8 @@ fn by_time(client: &Client, partitions: &[i32], time_ms: i64) -> anyhow::Result<
         .map(|index| ListOffsetsPartition::default().with_partition_index(*index).with_timestamp(time_ms));
     let name = TopicName(StrBytes::from_static_str(TOPIC));
     let topic = ListOffsetsTopic::default().with_name(name).with_partitions(asked.collect());
-    let answer = client.call(&ListOffsetsRequest::default().with_topics(vec![topic]))?;
-    let topic = answer.topics.into_iter().next().context("no topic in the answer")?;
+    let response = client.call(&ListOffsetsRequest::default().with_topics(vec![topic]))?;
+    let topic = response.topics.into_iter().next().context("no topic in the response")?;
     for partition in &topic.partitions {
         ensure!(
             partition.error_code == 0,

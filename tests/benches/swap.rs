@@ -78,7 +78,7 @@ impl Swapper<'_> {
         let period = format!("{seconds}s");
         let printed = self.swap(u64::MAX, &["--shadow", &period, "--dry-run", "--output", "json"])?;
         let printed: serde_json::Value = serde_json::from_str(&printed)?;
-        let shadow = printed.get("shadow").context("no shadow in the answer")?;
+        let shadow = printed.get("shadow").context("no shadow in the response")?;
         ensure!(shadow.get("different") == Some(&0.into()), "{shadow}");
         shadow.get("judged").and_then(serde_json::Value::as_u64).context("no number judged")
     }

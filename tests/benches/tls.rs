@@ -10,6 +10,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
+use verbatim_net::client::Security;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::Home;
@@ -17,7 +18,6 @@ use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::secured::make_authority;
 use verbatim_tests::run::cpu_seconds;
 use verbatim_tests::{bench, load, wait_for};
-use verbatim_wire::client::Security;
 
 const PARTITIONS: i32 = 4;
 /// The number of records in a batch, and the size of each.
@@ -108,8 +108,8 @@ impl Server {
         let records = batch(0, -1, &vec!["x".repeat(RECORD_BYTES).as_str(); RECORDS.into()])?;
         let size = (batches, u32::try_from(records.len())?);
         let written = self.measure(&clients, size, &|client, index, _| {
-            let answer = client.produce((topic, index), None, &records)?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            let response = client.produce((topic, index), None, &records)?;
+            ensure!(response.error_code == 0, "{response:?}");
             Ok(())
         })?;
         let read = self.measure(&clients, size, &|client, index, number| {

@@ -8,9 +8,9 @@ use self::requests::{Ask, TABLE};
 use self::sides::Side;
 use anyhow::{Context, ensure};
 use std::time::{Duration, Instant};
+use verbatim_protocol::APIS;
 use verbatim_tests::host::Home;
 use verbatim_tests::tools;
-use verbatim_wire::APIS;
 
 /// The time until Kafka's broker and controller apply an ACL.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -41,8 +41,8 @@ fn every_api_needs_the_same_permissions_as_in_kafka() -> anyhow::Result<()> {
         kafka.apply(&rules)?;
         host.apply(&rules)?;
         for (api, ask) in TABLE {
-            if let Some(answers) = difference(&kafka, &host, *ask).with_context(|| format!("{api:?}"))? {
-                different.push(format!("{api:?} with {rules:?}: {answers}"));
+            if let Some(responses) = difference(&kafka, &host, *ask).with_context(|| format!("{api:?}"))? {
+                different.push(format!("{api:?} with {rules:?}: {responses}"));
             }
         }
     }
@@ -51,7 +51,7 @@ fn every_api_needs_the_same_permissions_as_in_kafka() -> anyhow::Result<()> {
     mirrored::security_settings_are_copied(&kafka).context("mirroring security settings")
 }
 
-/// Returns the answers of Kafka and the host if they still differ after a while.
+/// Returns the responses of Kafka and the host if they still differ after a while.
 fn difference(kafka: &Side, host: &Side, ask: Ask) -> anyhow::Result<Option<String>> {
     let started = Instant::now();
     loop {

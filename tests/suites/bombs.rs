@@ -1,4 +1,4 @@
-//! Compressed batches that inflate to a gigabyte, or only claim to, are refused where records are validated: on
+//! Compressed batches that decompress to a gigabyte, or only claim to, are refused where records are validated: on
 //! normal topics, and on exact ones with `produce.at.offset.validation=records`. Resident memory does not grow.
 
 use anyhow::{Context, ensure};
@@ -30,8 +30,8 @@ fn a_batch_that_inflates_to_a_gigabyte_is_refused_with_little_memory() -> anyhow
             .map_err(|error| anyhow::anyhow!("{error:?}"))?;
         ensure!(bomb.len() < 64 << 10, "{what}: the bomb itself has {} bytes", bomb.len());
         for (topic, tag) in [("plain", None), ("strict", Some(order((0, -1), (0, 1), 0)))] {
-            let answer = client.produce((topic, 0), tag.as_ref(), &bomb).context(what)?;
-            ensure!(answer.error_code == INVALID_RECORD, "{what} to {topic}: {answer:?}");
+            let response = client.produce((topic, 0), tag.as_ref(), &bomb).context(what)?;
+            ensure!(response.error_code == INVALID_RECORD, "{what} to {topic}: {response:?}");
         }
     }
     let growth_kib = host.status_kib("VmHWM")?.saturating_sub(before_kib);
@@ -54,7 +54,7 @@ fn bombs() -> anyhow::Result<Vec<(&'static str, Codec, Vec<u8>)>> {
     let length = [0x80, 0x80, 0x80, 0x80, 0x04];
     let java = [&b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01\0\0\0\x2d"[..], &length].concat();
     Ok(vec![
-        ("zstd that inflates to a gigabyte", Codec::Zstd, zstd_of_zeros()?),
+        ("zstd that decompresses to a gigabyte", Codec::Zstd, zstd_of_zeros()?),
         ("zstd with a content size of a gigabyte", Codec::Zstd, pad(&content_size)),
         ("zstd with a window of a gigabyte", Codec::Zstd, pad(&window)),
         ("lz4 with a block of a gigabyte", Codec::Lz4, pad(&block)),

@@ -37,8 +37,8 @@ fn no_call_misses_its_deadline_while_every_core_is_busy() -> anyhow::Result<()> 
 fn write(client: &Client, batches: i64) -> anyhow::Result<()> {
     for i in 0..batches {
         let order = order((i, if i == 0 { -1 } else { 3 }), (0, i + 1), 3);
-        let answer = client.produce(("exact", 0), Some(&order), &batch(i, 3, &["x"])?)?;
-        anyhow::ensure!(answer.error_code == 0, "batch {i}: {answer:?}");
+        let response = client.produce(("exact", 0), Some(&order), &batch(i, 3, &["x"])?)?;
+        anyhow::ensure!(response.error_code == 0, "batch {i}: {response:?}");
     }
     Ok(())
 }

@@ -12,12 +12,12 @@ use std::num::NonZeroU32;
 use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
+use verbatim_protocol::messages::AlterUserScramCredentialsRequest;
+use verbatim_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, Host, free_address};
 use verbatim_tests::kafka::secured::make_authority;
 use verbatim_tests::{not_run, run, soak, tools, workspace};
-use verbatim_wire::messages::AlterUserScramCredentialsRequest;
-use verbatim_wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 
 /// The time limit in seconds for all tests of a suite in Go, for each test in Python, and for each excluded test in a
 /// long run. A suite usually takes half a minute.
@@ -174,8 +174,9 @@ fn add_scram_user(host: &Host) -> anyhow::Result<()> {
             .with_iterations(i32::try_from(iterations.get())?)
             .with_salt(salt.to_vec().into())
             .with_salted_password(salted.into());
-        let answer = client.call(&AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]))?;
-        ensure!(answer.results.iter().map(|result| result.error_code).eq([0]), "{answer:?}");
+        let response =
+            client.call(&AlterUserScramCredentialsRequest::default().with_upsertions(vec![user]))?;
+        ensure!(response.results.iter().map(|result| result.error_code).eq([0]), "{response:?}");
     }
     Ok(())
 }

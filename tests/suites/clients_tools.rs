@@ -44,8 +44,8 @@ fn kafka_transactions_aborts_a_transaction_on_a_normal_topic_and_not_on_a_copy()
     host.create_topic("copy", 1, &[EXACT])?;
     let (client, open) = (Client::connect(host.address())?, transactional(0, 0, 7)?);
     for (topic, order) in [("normal", None), ("copy", Some(&order((0, -1), (0, 1), 0)))] {
-        let answer = client.produce((topic, 0), order, &open)?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        let response = client.produce((topic, 0), order, &open)?;
+        ensure!(response.error_code == 0, "{response:?}");
     }
     let tools = Tools { bootstrap: host.bootstrap() };
     let abort = |topic| {

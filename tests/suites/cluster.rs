@@ -32,23 +32,22 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 use tokio::runtime::Runtime;
-use verbatim_tests::BesideLog as _;
+use verbatim_client::exact_producer::{Config, ExactProducer};
+use verbatim_protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::metadata_response::MetadataResponsePartition;
+use verbatim_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, MetadataRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::tag::{EpochEntry, RequestTag};
 use verbatim_tests::captures::{self, Capture};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host, free_address};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{programs, run, segments, tools};
-use verbatim_wire::exact_producer::{Config, ExactProducer};
-use verbatim_wire::messages::alter_partition_reassignments_request::{
-    ReassignablePartition, ReassignableTopic,
-};
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::metadata_response::MetadataResponsePartition;
-use verbatim_wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, MetadataRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::tag::{EpochEntry, RequestTag};
+use verbatim_tests::{BesideLog as _, programs, run, segments, tools};
 
 /// The time limit for each step.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -192,8 +191,8 @@ impl Trial {
         let truncation = RequestTag { truncate_to: Some(2), ..order((3, 1), (0, 4), 3) };
         let client = Client::connect(self.host.address())?;
         verbatim_tests::wait_for("truncation", PATIENCE, || {
-            let answer = client.produce(("cut", 0), Some(&truncation), &new)?;
-            Ok(answer.tag.is_some_and(|tag| tag.end == 2).then_some(()))
+            let response = client.produce(("cut", 0), Some(&truncation), &new)?;
+            Ok(response.tag.is_some_and(|tag| tag.end == 2).then_some(()))
         })?;
         self.write("cut", &order((2, 1), (0, 4), 3), &new)?;
         self.is_replicated(("cut", 0), 0, &[kept, new].concat())?;
@@ -229,7 +228,7 @@ impl Trial {
     fn copies_are_identical(&self) -> anyhow::Result<()> {
         self.captures.iter().try_for_each(|capture| {
             let (topic, index) = (capture.partition.topic, u32::try_from(capture.partition.index)?);
-            let start = capture.answers.earliest.offset;
+            let start = capture.responses.earliest.offset;
             let log = segments::from_offset(&capture.log, start)?;
             let expected = with_data(log, &capture.epochs)?;
             self.is_replicated((topic, index), start, log)?;
@@ -291,7 +290,7 @@ fn partitions(broker: &Client, topic: &str) -> anyhow::Result<Vec<MetadataRespon
     let request =
         MetadataRequest::default().with_topics(Some(vec![wanted])).with_allow_auto_topic_creation(false);
     let topic = broker.call(&request)?.topics.into_iter().next();
-    let mut partitions = topic.context("no topic in the answer")?.partitions;
+    let mut partitions = topic.context("no topic in the response")?.partitions;
     partitions.sort_by_key(|partition| partition.partition_index);
     Ok(partitions)
 }
@@ -303,9 +302,9 @@ fn reassign(broker: &Client, topic: &'static str, replicas: &[BrokerId]) -> anyh
     let topic = ReassignableTopic::default().with_name(name).with_partitions(vec![partition]);
     let request =
         AlterPartitionReassignmentsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]);
-    let answer = broker.call(&request)?;
-    let mut results = answer.responses.iter().flat_map(|topic| &topic.partitions);
-    ensure!(answer.error_code == 0 && results.all(|one| one.error_code == 0), "{answer:?}");
+    let response = broker.call(&request)?;
+    let mut results = response.responses.iter().flat_map(|topic| &topic.partitions);
+    ensure!(response.error_code == 0 && results.all(|one| one.error_code == 0), "{response:?}");
     Ok(())
 }
 
@@ -313,9 +312,9 @@ fn reassign(broker: &Client, topic: &'static str, replicas: &[BrokerId]) -> anyh
 fn write(host: SocketAddr, topic: &str, tag: &RequestTag, batches: &[u8]) -> anyhow::Result<()> {
     let client = Client::connect(host)?;
     verbatim_tests::wait_for("write", PATIENCE, || {
-        let answer = client.produce((topic, 0), Some(tag), batches)?;
-        ensure!([0, NOT_LEADER].contains(&answer.error_code), "{answer:?}");
-        Ok((answer.error_code == 0).then_some(()))
+        let response = client.produce((topic, 0), Some(tag), batches)?;
+        ensure!([0, NOT_LEADER].contains(&response.error_code), "{response:?}");
+        Ok((response.error_code == 0).then_some(()))
     })
 }
 

@@ -10,10 +10,10 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 use verbatim_batch::{Batch, frames};
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
-use verbatim_tests::random::Random;
 
 const PLAIN: (&str, i32) = ("plain", 0);
 const COPY: (&str, i32) = ("copy", 0);
@@ -36,7 +36,7 @@ struct Known {
 
 #[test]
 fn kill_9_loses_nothing_that_was_acknowledged() -> anyhow::Result<()> {
-    let mut random = Random::announced("kill_9_loses_nothing_that_was_acknowledged")?;
+    let mut random = Random::announced("kill_9_loses_nothing_that_was_acknowledged");
     let kills = if verbatim_tests::soak() { 50 } else { 5 };
     let home = Home::new()?;
     let mut host = home.start()?;
@@ -89,9 +89,9 @@ fn write_plain(
     let mut acknowledged = Vec::new();
     for i in 0.. {
         let value = format!("{round:x}-{i}");
-        let Ok(answer) = client.produce(PLAIN, None, &batch(0, 0, &[&value])?) else { break };
-        ensure!(answer.error_code == 0, "{answer:?}");
-        acknowledged.push((answer.base_offset, value));
+        let Ok(response) = client.produce(PLAIN, None, &batch(0, 0, &[&value])?) else { break };
+        ensure!(response.error_code == 0, "{response:?}");
+        acknowledged.push((response.base_offset, value));
         // Only the first acknowledgement is waited for.
         let _ = writing.send(());
     }
@@ -106,8 +106,8 @@ fn write_copy(address: SocketAddr, from: i64) -> anyhow::Result<i64> {
     loop {
         let before = (end_after(next - 1), if next == 0 { -1 } else { epoch_of(next - 1) });
         let order = order(before, (0, end_after(next)), epoch_of(next));
-        let Ok(answer) = client.produce(COPY, Some(&order), &copy_batch(next)?) else { break };
-        ensure!(answer.error_code == 0, "batch {next}: {answer:?}");
+        let Ok(response) = client.produce(COPY, Some(&order), &copy_batch(next)?) else { break };
+        ensure!(response.error_code == 0, "batch {next}: {response:?}");
         next += 1;
     }
     Ok(next - from)
@@ -162,7 +162,7 @@ fn check_plain(client: &Client, known: &mut Known) -> anyhow::Result<()> {
             stored.insert(header.base_offset + i64::from(record.offset_delta), value);
         }
     }
-    assert_eq!(i64::try_from(stored.len())?, end, "offsets without a hole");
+    assert_eq!(i64::try_from(stored.len())?, end, "offsets without a gap");
     for (offset, value) in &known.plain {
         assert_eq!(stored.get(offset), Some(value), "acknowledged at offset {offset}");
     }

@@ -16,11 +16,11 @@ use anyhow::Context;
 use compare::Consumers;
 use std::thread;
 use std::time::Duration;
+use verbatim_sim::Random;
 use verbatim_tests::kafka::sources::EveryKind;
 use verbatim_tests::kafka::target::{Target, User};
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::parts::{self, Part};
-use verbatim_tests::random::Random;
 use verbatim_tests::{not_run, soak, tools};
 
 /// The time limit for each step.
@@ -65,7 +65,7 @@ struct Scene {
 }
 
 fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
-    let mut random = Random::announced(thread::current().name().unwrap_or("direct"))?;
+    let mut random = Random::announced(thread::current().name().unwrap_or("direct"));
     let seeds @ [_, _, _, _] = std::array::from_fn(|_| random.below(1 << 31));
     let Some(consumers) = Consumers::find()? else { return Ok(()) };
     let Some(target) = Target::start(3, &[LIVELY, TARGET, settings].concat(), Some(seeds[0]))? else {

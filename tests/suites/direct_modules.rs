@@ -84,9 +84,9 @@ impl Sides {
                 record
             });
         }
-        let answer =
+        let response =
             Client::connect(self.source.address())?.produce((self.topic, 0), None, &batch.build()?)?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        ensure!(response.error_code == 0, "{response:?}");
         Ok(())
     }
 

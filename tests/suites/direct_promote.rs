@@ -9,6 +9,7 @@ use serde_json::Value;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
+use verbatim_net::client::Security;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::STEADY;
@@ -16,7 +17,6 @@ use verbatim_tests::kafka::target::{Target, User};
 use verbatim_tests::run::{self, Output};
 use verbatim_tests::script::Script;
 use verbatim_tests::{exact, wait_for};
-use verbatim_wire::client::Security;
 
 /// The time limit for each step.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -32,8 +32,8 @@ fn kafka_configs_shows_and_removes_it_which_promotes_the_topic() -> anyhow::Resu
 
     // After the promotion, ordinary writes are appended under the epoch after the source's.
     let client = Client::connect(host.address())?;
-    let answer = client.produce(("mirrored", 0), None, &batch(0, 0, &["c"])?)?;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 102), "{answer:?}");
+    let response = client.produce(("mirrored", 0), None, &batch(0, 0, &["c"])?)?;
+    assert_eq!((response.error_code, response.base_offset), (0, 102), "{response:?}");
     assert_eq!(client.latest(("mirrored", 0))?, (103, 6));
     assert_eq!(client.epoch_end(("mirrored", 0), 5)?, (5, 102));
     // Exact writes are refused from now on, also after a restart.
@@ -55,8 +55,8 @@ fn setting_it_to_false_removes_it_too() -> anyhow::Result<()> {
     let host = home.start()?;
     host.create_topic("mirrored", 1, &[EXACT])?;
     alter(&configs, &host, "mirrored", &["--add-config", "produce.at.offset=false"])?;
-    let answer = Client::connect(host.address())?.produce(("mirrored", 0), None, &batch(0, 0, &["c"])?)?;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 0), "{answer:?}");
+    let response = Client::connect(host.address())?.produce(("mirrored", 0), None, &batch(0, 0, &["c"])?)?;
+    assert_eq!((response.error_code, response.base_offset), (0, 0), "{response:?}");
     host.stop()
 }
 
@@ -106,9 +106,9 @@ fn check_creator(create: &Tool) -> anyhow::Result<()> {
 /// Writes a batch at offset 100 under epoch 5, which only an exact topic accepts.
 fn write_one(host: &Host, topic: &str) -> anyhow::Result<()> {
     let client = Client::connect(host.address())?;
-    let answer =
+    let response =
         client.produce((topic, 0), Some(&order((0, -1), (100, 102), 5)), &batch(100, 5, &["a", "b"])?)?;
-    assert_eq!(answer.error_code, 0, "{answer:?}");
+    assert_eq!(response.error_code, 0, "{response:?}");
     assert_eq!(client.latest((topic, 0))?, (102, 5));
     Ok(())
 }

@@ -3,11 +3,11 @@
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use verbatim_batch::Header;
-use verbatim_tests::client::{Answer, Client};
+use verbatim_protocol::tag::RequestTag;
+use verbatim_tests::client::{Client, Response};
 use verbatim_tests::exact::{EXACT, TIMESTAMP_MS, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::{segments, tools};
-use verbatim_wire::tag::RequestTag;
 
 /// The offset of the second of two distant batches: the first is at offset 100 with epoch 5, the second has epoch 7.
 const FAR: i64 = 5_000_000_000;
@@ -66,9 +66,9 @@ fn kafkas_own_dump_log_reads_the_segments() -> anyhow::Result<()> {
     let host = home.start()?;
     write_far_apart(&host, "far")?;
     host.create_topic("plain", 1, &[])?;
-    let answer =
+    let response =
         Client::connect(host.address())?.produce(("plain", 0), None, &batch(0, 0, &["x", "y", "z"])?)?;
-    assert_eq!(answer.error_code, 0, "{answer:?}");
+    assert_eq!(response.error_code, 0, "{response:?}");
     host.stop()?;
 
     let mut batches = Vec::new();
@@ -184,14 +184,14 @@ fn refusals_name_the_rule_and_change_nothing() -> anyhow::Result<()> {
 
     // R28: the epoch is below that of the last entry.
     refused(&write(&order((102, 5), (100, 104), 5), &batch(102, 4, &["c", "d"])?)?, 74)?;
-    // R22: the expected end is wrong. The answer contains the actual one.
-    let answer = write(&order((103, 5), (100, 105), 5), &batch(103, 5, &["c", "d"])?)?;
-    refused(&answer, 1)?;
-    assert_eq!(answer.tag.context("no tag in the answer")?.end, 102);
-    // R23: the batch differs from the stored one. The answer contains the first different offset.
-    let answer = write(&order((102, 5), (100, 102), 5), &batch(100, 5, &["a", "B"])?)?;
-    refused(&answer, 87)?;
-    ensure!(answer.tag.is_some_and(|tag| tag.diverged.is_some()), "no first diverged offset: {answer:?}");
+    // R22: the expected end is wrong. The response contains the actual one.
+    let response = write(&order((103, 5), (100, 105), 5), &batch(103, 5, &["c", "d"])?)?;
+    refused(&response, 1)?;
+    assert_eq!(response.tag.context("no tag in the response")?.end, 102);
+    // R23: the batch differs from the stored one. The response contains the first different offset.
+    let response = write(&order((102, 5), (100, 102), 5), &batch(100, 5, &["a", "B"])?)?;
+    refused(&response, 87)?;
+    ensure!(response.tag.is_some_and(|tag| tag.diverged.is_some()), "no first diverged offset: {response:?}");
     // R4: the checksum is wrong.
     let mut broken = batch(102, 5, &["c", "d"])?;
     *broken.last_mut().context("an empty batch")? ^= 1;
@@ -243,10 +243,10 @@ fn write_far_apart(host: &Host, topic: &str) -> anyhow::Result<Vec<u8>> {
     host.create_topic(topic, 1, &[EXACT])?;
     let client = Client::connect(host.address())?;
     let (near, far) = (batch(100, 5, &["a", "b"])?, batch(FAR, 7, &["c", "d"])?);
-    let answer = client.produce((topic, 0), Some(&order((0, -1), (100, 102), 5)), &near)?;
-    accepted(&answer, (102, 5))?;
-    let answer = client.produce((topic, 0), Some(&order((102, 5), (100, FAR_END), 7)), &far)?;
-    accepted(&answer, (FAR_END, 7))?;
+    let response = client.produce((topic, 0), Some(&order((0, -1), (100, 102), 5)), &near)?;
+    accepted(&response, (102, 5))?;
+    let response = client.produce((topic, 0), Some(&order((102, 5), (100, FAR_END), 7)), &far)?;
+    accepted(&response, (FAR_END, 7))?;
     Ok([near, far].concat())
 }
 
@@ -278,16 +278,16 @@ fn check_reader(read: &tools::Tool) -> anyhow::Result<()> {
     host.stop()
 }
 
-fn accepted(answer: &Answer, (end, epoch): (i64, i32)) -> anyhow::Result<()> {
-    assert_eq!(answer.error_code, 0, "{answer:?}");
-    let tag = answer.tag.context("no tag in the answer")?;
-    assert_eq!((tag.end, tag.shown_epoch, tag.last_epoch), (end, epoch, epoch), "{answer:?}");
+fn accepted(response: &Response, (end, epoch): (i64, i32)) -> anyhow::Result<()> {
+    assert_eq!(response.error_code, 0, "{response:?}");
+    let tag = response.tag.context("no tag in the response")?;
+    assert_eq!((tag.end, tag.shown_epoch, tag.last_epoch), (end, epoch, epoch), "{response:?}");
     Ok(())
 }
 
-fn refused(answer: &Answer, error_code: i16) -> anyhow::Result<()> {
-    ensure!(answer.error_code == error_code, "expected {error_code}: {answer:?}");
-    ensure!(!answer.error_message.is_empty(), "a refusal without a text: {answer:?}");
+fn refused(response: &Response, error_code: i16) -> anyhow::Result<()> {
+    ensure!(response.error_code == error_code, "expected {error_code}: {response:?}");
+    ensure!(!response.error_message.is_empty(), "a refusal without a text: {response:?}");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Programs that write exactly: the exact producer of verbatim-wire while the host is killed repeatedly, and the
+//! Programs that write exactly: the exact producer while the host is killed repeatedly, and the
 //! example in Python, which is based only on docs/reference/tag.md. Both copy bytes, end and epochs, and write nothing to
 //! brokers that do not support exact writes.
 
@@ -9,23 +9,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::runtime::Runtime;
+use verbatim_client::exact_producer::{
+    Config, ExactError, ExactPartition, ExactProducer, Retry, SourcePosition, Target, Truncate, Write,
+};
+use verbatim_protocol::tag::EpochEntry;
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::Kafka;
-use verbatim_tests::random::Random;
 use verbatim_tests::run::Output;
 use verbatim_tests::{segments, tools};
-use verbatim_wire::exact_producer::{
-    Config, ExactError, ExactPartition, ExactProducer, Retry, SourcePosition, Target, Truncate, Write,
-};
-use verbatim_wire::tag::EpochEntry;
 
 const PARTITIONS: i32 = 2;
 
 #[test]
 fn the_exact_producer_continues_after_kills_of_the_host() -> anyhow::Result<()> {
-    let mut random = Random::announced("the_exact_producer_continues_after_kills_of_the_host")?;
+    let mut random = Random::announced("the_exact_producer_continues_after_kills_of_the_host");
     let (kills, writes) = if verbatim_tests::soak() { (30, 6_000) } else { (3, 600) };
     let home = Home::new()?;
     let mut host = home.start()?;
@@ -86,7 +86,7 @@ async fn copy(
 }
 
 async fn settle(
-    receipts: &mut std::collections::VecDeque<(i64, verbatim_wire::exact_producer::Receipt)>,
+    receipts: &mut std::collections::VecDeque<(i64, verbatim_client::exact_producer::Receipt)>,
     acknowledged: &AtomicI64,
 ) -> anyhow::Result<()> {
     if let Some((i, receipt)) = receipts.pop_front() {

@@ -10,11 +10,11 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::Runtime;
+use verbatim_net::client::Security;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::kafka::secured::make_authority;
 use verbatim_tests::run::run;
 use verbatim_tests::{programs, wait_for};
-use verbatim_wire::client::Security;
 
 #[test]
 fn other_machines_need_an_explicit_protocol() -> anyhow::Result<()> {
@@ -148,8 +148,8 @@ fn metrics(folder: &Path, address: SocketAddr) -> anyhow::Result<String> {
         let (mut reader, mut writer) = security.open(&address.to_string()).await?;
         writer.write_all(b"GET /metrics HTTP/1.1\r\nhost: verbatim.example\r\n\r\n").await?;
         writer.flush().await?;
-        let mut answer = String::new();
-        reader.read_to_string(&mut answer).await?;
-        Ok(answer)
+        let mut response = String::new();
+        reader.read_to_string(&mut response).await?;
+        Ok(response)
     })
 }

@@ -1,4 +1,4 @@
-//! Fetch sessions behave as in Apache Kafka: both brokers give equivalent answers to random requests. The test
+//! Fetch sessions behave as in Apache Kafka: both brokers give equivalent responses to random requests. The test
 //! compares error codes, the returned partitions, their positions and their records. Session ids and topic ids are
 //! specific to each broker.
 
@@ -9,20 +9,20 @@ use std::fmt::Debug;
 use std::net::SocketAddr;
 use std::time::Duration;
 use verbatim_batch::{BatchBuilder, NewRecord, frames};
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_protocol::RequestBody;
+use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use verbatim_protocol::messages::fetch_response::PartitionData;
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::*;
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_sim::Random;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::Kafka;
-use verbatim_tests::random::Random;
 use verbatim_tests::{soak, wait_for};
-use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use verbatim_wire::messages::fetch_response::PartitionData;
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::*;
-use verbatim_wire::protocol::StrBytes;
 
 /// The topics, which are repeatedly created and deleted. The last one never exists.
 const TOPICS: [&str; 5] = ["ash", "beech", "cedar", "elm", "none"];
@@ -57,7 +57,7 @@ fn random_sessions_have_the_same_answers_as_in_apache_kafka() -> anyhow::Result<
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
     let home = Home::new()?;
     let host = home.start()?;
-    let mut random = Random::announced("fetch sessions")?;
+    let mut random = Random::announced("fetch sessions");
     let sides = [Side::connect(host.address())?, Side::connect(kafka.bootstrap().parse()?)?];
     let mut world = World::new(sides);
     let steps = if soak() { 20_000 } else { 1_500 };
@@ -89,7 +89,7 @@ struct World {
     /// For each topic, the number of creations and whether it exists.
     topics: Vec<(u32, bool)>,
     sessions: Vec<Session>,
-    /// The number of times that each error code and each kind of answer occurred.
+    /// The number of times that each error code and each kind of response occurred.
     compared: BTreeMap<String, u32>,
 }
 
@@ -124,9 +124,9 @@ struct Position {
     max_bytes: i32,
 }
 
-/// An answer without the ids that are specific to a broker.
+/// A response without the ids that are specific to a broker.
 #[derive(Debug, PartialEq, Eq)]
-struct Answer {
+struct Response {
     error_code: i16,
     has_session: bool,
     partitions: BTreeMap<Key, Returned>,
@@ -143,7 +143,7 @@ struct Returned {
 }
 
 impl Returned {
-    /// Describes the answer without the bytes.
+    /// Describes the response without the bytes.
     fn brief(&self) -> String {
         let positions = (self.start, self.stable_offset, self.high_watermark);
         let (code, diverging, bytes) = (self.error_code, self.diverging, self.records.len());
@@ -208,7 +208,7 @@ impl World {
         Ok(())
     }
 
-    /// Sends a request to both brokers and checks that the answers are equal.
+    /// Sends a request to both brokers and checks that the responses are equal.
     fn both<T: Debug + PartialEq>(
         &mut self,
         mut done: impl FnMut(&mut Side) -> anyhow::Result<T>,
@@ -317,17 +317,17 @@ impl Side {
             .with_num_partitions(PARTITIONS)
             .with_replication_factor(1);
         let request = CreateTopicsRequest::default().with_timeout_ms(10_000).with_topics(vec![new]);
-        let answer = self.call(&request)?.topics.pop().context("no topic in the answer")?;
-        ensure!(answer.error_code == 0, "CreateTopics answered {answer:?}");
-        self.ids.insert((topic, created), answer.topic_id);
+        let response = self.call(&request)?.topics.pop().context("no topic in the response")?;
+        ensure!(response.error_code == 0, "CreateTopics answered {response:?}");
+        self.ids.insert((topic, created), response.topic_id);
         self.wait_until(topic, 0)
     }
 
     fn delete(&self, topic: usize) -> anyhow::Result<()> {
         let gone = DeleteTopicState::default().with_name(Some(name(topic)?));
         let request = DeleteTopicsRequest::default().with_timeout_ms(10_000).with_topics(vec![gone]);
-        let answer = self.call(&request)?.responses.pop().context("no topic in the answer")?;
-        ensure!(answer.error_code == 0, "DeleteTopics answered {answer:?}");
+        let response = self.call(&request)?.responses.pop().context("no topic in the response")?;
+        ensure!(response.error_code == 0, "DeleteTopics answered {response:?}");
         self.wait_until(topic, 3)
     }
 
@@ -338,8 +338,8 @@ impl Side {
         let asked = FetchTopic::default().with_topic(name(topic)?).with_partitions(partitions.collect());
         let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![asked]);
         wait_for("change of a topic", Duration::from_secs(30), || {
-            let answer = self.runtime.block_on(self.connection.send(12, &request))?;
-            let mut parts = answer.responses.iter().flat_map(|topic| &topic.partitions);
+            let response = self.runtime.block_on(self.connection.send(12, &request))?;
+            let mut parts = response.responses.iter().flat_map(|topic| &topic.partitions);
             Ok(parts.all(|part| part.error_code == code).then_some(()))
         })
     }
@@ -349,9 +349,9 @@ impl Side {
         let data = TopicProduceData::default().with_name(name(topic)?).with_partition_data(vec![partition]);
         let request =
             ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000).with_topic_data(vec![data]);
-        let answer = self.runtime.block_on(self.connection.send(12, &request))?;
-        let mut parts = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let part = parts.next().context("no partition in the answer")?;
+        let response = self.runtime.block_on(self.connection.send(12, &request))?;
+        let mut parts = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let part = parts.next().context("no partition in the response")?;
         Ok((part.error_code, part.base_offset))
     }
 
@@ -359,21 +359,21 @@ impl Side {
         let partition = DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
         let topic = DeleteRecordsTopic::default().with_name(name(topic)?).with_partitions(vec![partition]);
         let request = DeleteRecordsRequest::default().with_timeout_ms(10_000).with_topics(vec![topic]);
-        let answer = self.call(&request)?;
-        let part = answer.topics.iter().flat_map(|topic| &topic.partitions).next();
-        part.map(|part| (part.error_code, part.low_watermark)).context("no partition in the answer")
+        let response = self.call(&request)?;
+        let part = response.topics.iter().flat_map(|topic| &topic.partitions).next();
+        part.map(|part| (part.error_code, part.low_watermark)).context("no partition in the response")
     }
 
-    fn fetch(&mut self, ask: &Ask) -> anyhow::Result<Answer> {
+    fn fetch(&mut self, ask: &Ask) -> anyhow::Result<Response> {
         let request = self.fetch_request(ask)?;
-        let answer = self.runtime.block_on(self.connection.send(ask.version, &request))?;
-        if ask.epoch == 0 && answer.session_id != 0 {
-            self.sessions.push(answer.session_id);
-        } else if answer.session_id != 0 {
-            ensure!(answer.session_id == request.session_id, "another session's id");
+        let response = self.runtime.block_on(self.connection.send(ask.version, &request))?;
+        if ask.epoch == 0 && response.session_id != 0 {
+            self.sessions.push(response.session_id);
+        } else if response.session_id != 0 {
+            ensure!(response.session_id == request.session_id, "another session's id");
         }
         let mut partitions = BTreeMap::new();
-        for topic in answer.responses {
+        for topic in response.responses {
             let (number, created) = if ask.version < IDS_FROM {
                 (TOPICS.iter().position(|name| *name == topic.topic.as_str()), 0)
             } else {
@@ -386,7 +386,7 @@ impl Side {
                 ensure!(partitions.insert(key, returned(part)).is_none(), "{key:?} appears twice");
             }
         }
-        Ok(Answer { error_code: answer.error_code, has_session: answer.session_id != 0, partitions })
+        Ok(Response { error_code: response.error_code, has_session: response.session_id != 0, partitions })
     }
 
     fn fetch_request(&self, ask: &Ask) -> anyhow::Result<FetchRequest> {
@@ -421,7 +421,7 @@ impl Side {
     }
 }
 
-fn difference(ours: &Answer, theirs: &Answer) -> String {
+fn difference(ours: &Response, theirs: &Response) -> String {
     let both = [("host", ours), ("Apache Kafka", theirs)];
     let heads = both.map(|(name, one)| format!("{name}: {}, session {}", one.error_code, one.has_session));
     let keys = ours.partitions.keys().chain(theirs.partitions.keys());

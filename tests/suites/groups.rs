@@ -110,8 +110,8 @@ fn read(program: &Tool, bootstrap: &str, group: &str, topic: &str, count: usize)
 /// Writes a batch with this number of records.
 fn fill(address: SocketAddr, topic: &str, records: usize) -> anyhow::Result<()> {
     let values = vec!["value"; records];
-    let answer = Client::connect(address)?.produce((topic, 0), None, &batch(0, 0, &values)?)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = Client::connect(address)?.produce((topic, 0), None, &batch(0, 0, &values)?)?;
+    ensure!(response.error_code == 0, "{response:?}");
     Ok(())
 }
 

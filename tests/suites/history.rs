@@ -2,11 +2,11 @@
 //! was sent before. Bytes, end and leader epochs of the copy equal those of the source, also after restarts.
 
 use anyhow::ensure;
+use verbatim_protocol::tag::{EpochEntry, RequestTag};
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::Home;
-use verbatim_tests::random::Random;
-use verbatim_wire::tag::{EpochEntry, RequestTag};
 
 const COPY: (&str, i32) = ("copy", 0);
 const RESTARTS: usize = 3;
@@ -26,7 +26,7 @@ struct Source {
 
 #[test]
 fn a_history_is_copied_exactly_for_any_division_into_requests() -> anyhow::Result<()> {
-    let mut random = Random::announced("a_history_is_copied_exactly_for_any_division_into_requests")?;
+    let mut random = Random::announced("a_history_is_copied_exactly_for_any_division_into_requests");
     let source = Source::new(&mut random, if verbatim_tests::soak() { 5_000 } else { 300 })?;
     let home = Home::new()?;
     let mut host = home.start()?;
@@ -38,9 +38,9 @@ fn a_history_is_copied_exactly_for_any_division_into_requests() -> anyhow::Resul
         let from = sent.saturating_sub(usize::try_from(random.below(8))?.saturating_sub(5));
         let to = source.batches.len().min(sent + 1 + usize::try_from(random.below(7))?);
         for time in 0..=random.below(2) {
-            let answer = client.produce(COPY, Some(&source.order(from, to)), &source.bytes(from, to))?;
-            ensure!(answer.error_code == 0, "batches {from}..{to}, time {time}: {answer:?}");
-            ensure!(answer.tag.as_ref().is_some_and(|tag| tag.end == source.end(to)), "{answer:?}");
+            let response = client.produce(COPY, Some(&source.order(from, to)), &source.bytes(from, to))?;
+            ensure!(response.error_code == 0, "batches {from}..{to}, time {time}: {response:?}");
+            ensure!(response.tag.as_ref().is_some_and(|tag| tag.end == source.end(to)), "{response:?}");
             repeated += time;
         }
         several +=
@@ -131,7 +131,7 @@ impl Source {
         for asked in 0..=self.last_epoch() {
             let next = self.epochs.iter().find(|entry| entry.epoch > asked);
             let of = self.epochs.iter().rfind(|entry| entry.epoch <= asked);
-            // For an epoch below the first one, the answer is that epoch, which ends at the start of the first one.
+            // For an epoch below the first one, the response is that epoch, which ends at the start of the first one.
             let expected = (of.map_or(asked, |entry| entry.epoch), next.map_or(end, |entry| entry.start));
             assert_eq!(client.epoch_end(COPY, asked)?, expected, "where epoch {asked} ends");
         }

@@ -5,10 +5,10 @@ use anyhow::{Context, ensure};
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::{Home, Host};
-use verbatim_tests::random::Random;
 
 const ADDRESS_SPACE_BYTES: u64 = 512 << 20;
 const GROWTH_KIB_MAX: u64 = 32 << 10;
@@ -39,15 +39,15 @@ fn invalid_frames_close_the_connection_and_are_logged_once() -> anyhow::Result<(
     ];
     let mut peers = Vec::new();
     for (what, bytes) in hostile {
-        let (peer, answer) = exchange(host.address(), bytes, false).context(*what)?;
-        ensure!(answer.is_empty(), "{what}: answered {answer:02x?}");
+        let (peer, response) = exchange(host.address(), bytes, false).context(*what)?;
+        ensure!(response.is_empty(), "{what}: answered {response:02x?}");
         peers.push(((*what).to_owned(), peer.to_string()));
     }
     // A valid request that is truncated after each byte but the last.
     let whole = request(3, 1, &[0, 0, 0, 1, 0, 4, b's', b'e', b'e', b'n']);
     for len in 1..whole.len() {
-        let (peer, answer) = exchange(host.address(), whole.get(..len).unwrap_or_default(), true)?;
-        ensure!(answer.is_empty(), "cut after {len} bytes: answered {answer:02x?}");
+        let (peer, response) = exchange(host.address(), whole.get(..len).unwrap_or_default(), true)?;
+        ensure!(response.is_empty(), "cut after {len} bytes: answered {response:02x?}");
         peers.push((format!("cut after {len} bytes"), peer.to_string()));
     }
     still_serves(&mut host, "afterwards")?;
@@ -74,7 +74,7 @@ fn the_log_in_json_contains_the_peer() -> anyhow::Result<()> {
 
 #[test]
 fn random_data_and_incomplete_requests_have_no_lasting_effect() -> anyhow::Result<()> {
-    let mut random = Random::announced("random_data_and_incomplete_requests_have_no_lasting_effect")?;
+    let mut random = Random::announced("random_data_and_incomplete_requests_have_no_lasting_effect");
     let (home, mut host) = start()?;
     still_serves(&mut host, "before")?;
     let before_kib = host.status_kib("VmRSS")?;
@@ -131,7 +131,7 @@ fn start() -> anyhow::Result<(Home, Host)> {
 }
 
 /// Sends bytes on a new connection, optionally closes the sending side, and reads until the host closes the
-/// connection. Returns the local address, which identifies the peer in the host's log, and the answer.
+/// connection. Returns the local address, which identifies the peer in the host's log, and the response.
 fn exchange(address: SocketAddr, bytes: &[u8], end: bool) -> anyhow::Result<(SocketAddr, Vec<u8>)> {
     let mut stream = TcpStream::connect(address)?;
     let own = stream.local_addr()?;
@@ -141,13 +141,13 @@ fn exchange(address: SocketAddr, bytes: &[u8], end: bool) -> anyhow::Result<(Soc
     if end {
         let _ = stream.shutdown(Shutdown::Write);
     }
-    let mut answer = Vec::new();
-    match stream.read_to_end(&mut answer) {
+    let mut response = Vec::new();
+    match stream.read_to_end(&mut response) {
         Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
             anyhow::bail!("the host keeps the connection open after {bytes:02x?}")
         }
         // A reset also counts as closed.
-        Ok(_) | Err(_) => Ok((own, answer)),
+        Ok(_) | Err(_) => Ok((own, response)),
     }
 }
 
@@ -159,8 +159,8 @@ fn still_serves(host: &mut Host, when: &str) -> anyhow::Result<()> {
     let client = Client::connect(host.address()).context("a client that behaves")?;
     // This fails without consequences if the topic already exists.
     let _ = client.create_topic("seen", 1, &[]);
-    let answer = client.produce(("seen", 0), None, &batch(0, 0, &["x"])?)?;
-    ensure!(answer.error_code == 0, "{when}: {answer:?}");
+    let response = client.produce(("seen", 0), None, &batch(0, 0, &["x"])?)?;
+    ensure!(response.error_code == 0, "{when}: {response:?}");
     Ok(())
 }
 

@@ -3,20 +3,18 @@
 
 mod commands;
 
+use crate::groups::{committed, try_commit};
 use anyhow::{Context, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use verbatim_client::cluster::{GroupOffset, Partition};
-use verbatim_tests::BesideLog as _;
+use verbatim_protocol::messages::IncrementalAlterConfigsRequest;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
-use verbatim_tests::{programs, run, workspace};
-use verbatim_wire::messages::IncrementalAlterConfigsRequest;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-
-use crate::groups::{committed, try_commit};
+use verbatim_tests::{BesideLog as _, programs, run, workspace};
 
 const RELEASES: [&str; 2] = ["f03f8f7", "b022b56"];
 /// A topic whose batches begin at 100, with a gap and two leader epochs.
@@ -72,9 +70,9 @@ fn a_key_of_the_first_release_is_inactive_until_its_module_is_selected() -> anyh
     let home = home_with_data("f03f8f7")?;
     let stored = |host: &Host| {
         let client = Client::connect(host.address())?;
-        let answer = client.produce(STAGED, None, &batch(0, 0, &[r#"{"card":1}"#])?)?;
-        ensure!(answer.error_code == 0, "{answer:?}");
-        Ok(String::from_utf8_lossy(&client.fetch_all(STAGED, answer.base_offset)?).into_owned())
+        let response = client.produce(STAGED, None, &batch(0, 0, &[r#"{"card":1}"#])?)?;
+        ensure!(response.error_code == 0, "{response:?}");
+        Ok(String::from_utf8_lossy(&client.fetch_all(STAGED, response.base_offset)?).into_owned())
     };
     // The new topic replaces the catalogue of the release, so the second start reads today's.
     for topic in ["new", "newer"] {
@@ -103,8 +101,8 @@ fn an_active_key_of_the_first_release_protects_its_topic_from_another_module() -
     let home = home_with_data("f03f8f7")?.arguments(&["--module", "redact=bundled:exact-mirroring"]);
     let host = home.start()?;
     let (tag, secret) = (order((1, 1), (0, 2), 1), batch(1, 1, &[r#"{"card":2}"#])?);
-    let answer = Client::connect(host.address())?.produce(MASKED, Some(&tag), &secret)?;
-    ensure!(answer.error_code == KAFKA_STORAGE_ERROR, "{answer:?}");
+    let response = Client::connect(host.address())?.produce(MASKED, Some(&tag), &secret)?;
+    ensure!(response.error_code == KAFKA_STORAGE_ERROR, "{response:?}");
     host.stop()?;
     let without_modules = Home::new()?;
     copy(&folder("f03f8f7").join("data"), &without_modules.data())?;
@@ -162,8 +160,8 @@ fn set(
     let topic = AlterConfigsResource::default().with_resource_type(2).with_resource_name(topic.into());
     let request =
         IncrementalAlterConfigsRequest::default().with_resources(vec![topic.with_configs(vec![config])]);
-    let answer = Client::connect(host.address())?.call(&request)?;
-    Ok(answer.responses.first().context("no result")?.error_code)
+    let response = Client::connect(host.address())?.call(&request)?;
+    Ok(response.responses.first().context("no result")?.error_code)
 }
 
 fn copied() -> anyhow::Result<Vec<u8>> {
@@ -186,8 +184,8 @@ fn write(host: &Host, data: &Path) -> anyhow::Result<()> {
         (MASKED, Some(order((0, -1), (0, 1), 1)), batch(0, 1, &[r#"{"card":1}"#])?),
         (NORMAL, None, batch(0, 0, &["a", "b"])?),
     ] {
-        let answer = client.produce(partition, tag.as_ref(), &batches)?;
-        ensure!(answer.error_code == 0, "{partition:?}: {answer:?}");
+        let response = client.produce(partition, tag.as_ref(), &batches)?;
+        ensure!(response.error_code == 0, "{partition:?}: {response:?}");
     }
     ensure!(try_commit(host, &offset(), GROUP)? == [0], "the offset is not committed");
     let module = workspace().join("tests/modules/c/checksum.wasm").display().to_string();
@@ -216,8 +214,8 @@ fn go_on(host: &Host) -> anyhow::Result<()> {
         (MASKED, Some(order((0, -1), (0, 1), 1)), batch(0, 1, &[r#"{"card":1}"#])?, 0),
         (NORMAL, None, batch(0, 0, &["c"])?, 2),
     ] {
-        let answer = client.produce(partition, tag.as_ref(), &batches)?;
-        ensure!((answer.error_code, answer.base_offset) == (0, base), "{partition:?}: {answer:?}");
+        let response = client.produce(partition, tag.as_ref(), &batches)?;
+        ensure!((response.error_code, response.base_offset) == (0, base), "{partition:?}: {response:?}");
     }
     Ok(())
 }

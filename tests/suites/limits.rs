@@ -1,5 +1,5 @@
 //! A host with low limits and clients that use as many resources as possible: readers that request data without
-//! reading it, incomplete requests, and producers that ignore their answers. The memory of the host stays within the
+//! reading it, incomplete requests, and producers that ignore their responses. The memory of the host stays within the
 //! sum in docs/operate/limits.md, and a correct client is served.
 
 mod largest;
@@ -14,16 +14,16 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tokio::net::TcpSocket;
 use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{FetchRequest, ProduceRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::{Request, request};
+use verbatim_sim::Random;
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::TIMESTAMP_MS;
 use verbatim_tests::host::Home;
-use verbatim_tests::random::Random;
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{FetchRequest, ProduceRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::{Request, request};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -54,7 +54,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
 fn memory_used_by_clients_stays_within_the_limits() -> anyhow::Result<()> {
-    let mut random = Random::announced("memory_used_by_clients_stays_within_the_limits")?;
+    let mut random = Random::announced("memory_used_by_clients_stays_within_the_limits");
     let flags = [
         ("--connections-max", CONNECTIONS),
         ("--request-bytes-max", REQUEST_BYTES),
@@ -82,7 +82,7 @@ fn memory_used_by_clients_stays_within_the_limits() -> anyhow::Result<()> {
 
     let half = write(vec![part(0, &large); 4])?;
     let half = half.get(..half.len() / 2).context("a request")?.to_vec();
-    // The answer is large as well: it names a thousand partitions that are not there.
+    // The response is large as well: it names a thousand partitions that are not there.
     let missing = (1..=1_000).map(|index| PartitionProduceData::default().with_index(index));
     let small = batch(&random.bytes(16 * KIB))?;
     let ignored = [write(missing.collect())?.repeat(8), write(vec![part(0, &small)])?].concat();
@@ -114,7 +114,7 @@ fn memory_used_by_clients_stays_within_the_limits() -> anyhow::Result<()> {
         batch: BATCH_BYTES,
         session_partitions: SESSION_PARTITIONS,
         // A reader is granted a quarter of the available memory.
-        answer: FETCH_BUFFERED / 4,
+        response: FETCH_BUFFERED / 4,
     })?;
     let most = u64::try_from(most / KIB)?;
     verbatim_tests::announce(&format!("limits: grew by {growth} KiB of {most} KiB, {rounds} good rounds"));
@@ -129,7 +129,7 @@ struct Limits {
     fetch_buffered: usize,
     batch: usize,
     session_partitions: usize,
-    answer: usize,
+    response: usize,
 }
 
 /// Returns the memory that clients can use, according to the formula in docs/operate/limits.md, plus a margin.
@@ -140,7 +140,7 @@ fn documented(limits: &Limits) -> anyhow::Result<usize> {
         + limits.fetch_buffered
         + 8 * limits.batch
         + 310 * limits.session_partitions
-        + processors * limits.answer
+        + processors * limits.response
         + MARGIN)
 }
 
@@ -154,8 +154,8 @@ impl Good {
     /// Writes a batch and reads it.
     fn round(&mut self) -> anyhow::Result<()> {
         let value = format!("value {}", self.next);
-        let answer = self.client.produce(("good", 0), None, &batch(value.as_bytes())?)?;
-        ensure!((answer.error_code, answer.base_offset) == (0, self.next), "{answer:?}");
+        let response = self.client.produce(("good", 0), None, &batch(value.as_bytes())?)?;
+        ensure!((response.error_code, response.base_offset) == (0, self.next), "{response:?}");
         let fetched = self.client.fetch(("good", 0), self.next)?;
         let found = fetched.records.windows(value.len()).any(|bytes| bytes == value.as_bytes());
         ensure!(fetched.error_code == 0 && found, "offset {}: {fetched:?}", self.next);

@@ -10,12 +10,12 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
 use verbatim_client::cluster::{Cluster, ClusterConfig, Partition};
 use verbatim_client::membership::{Lease, Membership, Ownership};
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use verbatim_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use verbatim_protocol::messages::{GroupId, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest};
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::{announce, not_run, soak, wait_for};
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::join_group_request::JoinGroupRequestProtocol;
-use verbatim_wire::messages::sync_group_request::SyncGroupRequestAssignment;
-use verbatim_wire::messages::{GroupId, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -221,24 +221,24 @@ async fn stranger(address: String, group: &'static str, joined: mpsc::Sender<boo
             JoinGroupRequestProtocol::default().with_name("leases-1".into()).with_metadata(junk.clone()),
         ]);
     loop {
-        let answer = connection.call(&join).await?;
-        join.member_id = answer.member_id.clone();
-        if answer.error_code != 0 {
+        let response = connection.call(&join).await?;
+        join.member_id = response.member_id.clone();
+        if response.error_code != 0 {
             continue;
         }
         let junk =
             |id| SyncGroupRequestAssignment::default().with_member_id(id).with_assignment(junk.clone());
         let sync = SyncGroupRequest::default()
             .with_group_id(group.clone())
-            .with_generation_id(answer.generation_id)
-            .with_member_id(answer.member_id.clone())
-            .with_assignments(answer.members.into_iter().map(|member| junk(member.member_id)).collect());
+            .with_generation_id(response.generation_id)
+            .with_member_id(response.member_id.clone())
+            .with_assignments(response.members.into_iter().map(|member| junk(member.member_id)).collect());
         connection.send(3, &sync).await?;
-        joined.send(answer.leader == answer.member_id)?;
+        joined.send(response.leader == response.member_id)?;
         let beat = HeartbeatRequest::default()
             .with_group_id(group.clone())
-            .with_generation_id(answer.generation_id)
-            .with_member_id(answer.member_id);
+            .with_generation_id(response.generation_id)
+            .with_member_id(response.member_id);
         while connection.call(&beat).await?.error_code == 0 {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }

@@ -18,8 +18,8 @@ fn metrics_include_the_work_of_the_module_and_the_state_of_partitions() -> anyho
     host.create_topic("exact", 1, &[EXACT])?;
     let client = Client::connect(host.address())?;
     let written = batch(5, 3, &["a", "b"])?;
-    let answer = client.produce(("exact", 0), Some(&order((0, -1), (0, 9), 3)), &written)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = client.produce(("exact", 0), Some(&order((0, -1), (0, 9), 3)), &written)?;
+    ensure!(response.error_code == 0, "{response:?}");
     let refused = client.produce(("exact", 0), None, &written)?;
     ensure!(refused.error_code == 44, "{refused:?}");
     let text = get(address, "/metrics")?;
@@ -49,7 +49,7 @@ pub(super) fn get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
     stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: {address}\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }

@@ -11,14 +11,14 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use verbatim_client::cluster::{Cluster, ClusterConfig, Topics};
-use verbatim_tests::answers::Answers;
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::order;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::sources::{EveryKind, partitions};
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::random::Random;
+use verbatim_tests::responses::Responses;
 use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::{run, segments, soak};
 
@@ -36,7 +36,7 @@ type Stretch = [String; 5];
 fn consumers_read_the_same_on_both_sides_and_can_move_at_any_offset() -> anyhow::Result<()> {
     let Some(readers) = readers()? else { return Ok(()) };
     let Some(mover) = tools::find("java-move-at-each-stop")? else { return Ok(()) };
-    let seed = Random::announced("readers_see_the_same_on_both_sides")?.number() >> 1;
+    let seed = Random::announced("readers_see_the_same_on_both_sides").number() >> 1;
     let Some(source) = EveryKind::shared()? else { return Ok(()) };
     let home = Home::new()?;
     let host = home.start()?;
@@ -189,7 +189,7 @@ fn whole_partitions(kafka: &Kafka, isolation: &str) -> anyhow::Result<Vec<Stretc
 fn bounds(kafka: &Kafka, isolation: &str, place: (&str, i32)) -> anyhow::Result<(i64, i64)> {
     let client = Client::connect(first(kafka)?)?;
     let end = match isolation {
-        "read_committed" => Answers::ask(&kafka.addresses(), place, &[])?.last_stable_offset,
+        "read_committed" => Responses::ask(&kafka.addresses(), place, &[])?.last_stable_offset,
         _ => client.latest(place)?.0,
     };
     Ok((client.earliest(place)?.0, end))
@@ -251,8 +251,8 @@ fn declare_source_end(kafka: &Kafka, host: &Host) -> anyhow::Result<i64> {
     let (end, _) = copy.latest(("early", 0))?;
     let mut tag = order((end, epoch_at(&copy, end - 1)?), (0, source_end), source_epoch);
     tag.source_topic_id = id.into_bytes();
-    let answer = copy.produce(("early", 0), Some(&tag), &[])?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = copy.produce(("early", 0), Some(&tag), &[])?;
+    ensure!(response.error_code == 0, "{response:?}");
     Ok(end)
 }
 

@@ -385,8 +385,8 @@ fn a_mirror_inside_a_host_tolerates_a_missing_source() -> anyhow::Result<()> {
     let source = source_home.start()?;
     let more = batch(104, 4, &["payload"])?;
     let order = order((104, 3), (0, 105), 4);
-    let answer = Client::connect(source.address())?.produce(("orders", 0), Some(&order), &more)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = Client::connect(source.address())?.produce(("orders", 0), Some(&order), &more)?;
+    ensure!(response.error_code == 0, "{response:?}");
     copied(105).beside("the host", || host.log())?;
     wait_for("line of the log", PATIENCE, || {
         let output = |line: &str| {
@@ -451,8 +451,8 @@ fn fill(source: &Host) -> anyhow::Result<Vec<u8>> {
     let client = Client::connect(source.address())?;
     let (first, second) = (batch(100, 2, &["payload", "payload"])?, batch(102, 3, &["payload", "payload"])?);
     let written = [first, second].concat();
-    let answer = client.produce(("orders", 0), Some(&order((0, -1), (0, 104), 3)), &written)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = client.produce(("orders", 0), Some(&order((0, -1), (0, 104), 3)), &written)?;
+    ensure!(response.error_code == 0, "{response:?}");
     Ok(written)
 }
 

@@ -1,5 +1,5 @@
 //! Mirrors with lost responses, closed connections, killed processes, and slow or unreachable sources. In the end,
-//! the copy equals its source byte for byte and gives the same answers, without additional data.
+//! the copy equals its source byte for byte and gives the same responses, without additional data.
 //!
 //! `make test` runs 10 rounds and 3 kills with a host as the source, `make soak` 200 and 50 with each source. `VERBATIM_SEED`
 //! reproduces the faults. The sources are a real Kafka broker, and a host with captured logs, which does not need Java.
@@ -14,28 +14,26 @@ use source::{Expected, FLOW, Source};
 use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
-use verbatim_tests::BesideLog as _;
+use verbatim_sim::Random;
 use verbatim_tests::proxy::{Fault, Faults};
-use verbatim_tests::random::Random;
-use verbatim_tests::tools;
+use verbatim_tests::{BesideLog as _, tools};
 
 /// The time limit for copying new data from a growing source, including a restart.
 const PATIENCE: Duration = Duration::from_secs(240);
 
 #[test]
-fn copies_of_kafka_through_lost_answers_and_cut_connections_are_exact() -> anyhow::Result<()> {
+fn copies_of_kafka_through_lost_responses_and_cut_connections_are_exact() -> anyhow::Result<()> {
     if verbatim_tests::left_to_soak("these faults with Apache Kafka as the source") {
         return Ok(());
     }
-    let mut random = Random::announced("copies_of_kafka_through_lost_answers_and_cut_connections_are_exact")?;
+    let mut random = Random::announced("copies_of_kafka_through_lost_answers_and_cut_connections_are_exact");
     let Some(source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     rounds(&source, &mut random)
 }
 
 #[test]
-fn copies_of_a_host_through_lost_answers_and_cut_connections_are_exact() -> anyhow::Result<()> {
-    let mut random =
-        Random::announced("copies_of_a_host_through_lost_answers_and_cut_connections_are_exact")?;
+fn copies_of_a_host_through_lost_responses_and_cut_connections_are_exact() -> anyhow::Result<()> {
+    let mut random = Random::announced("copies_of_a_host_through_lost_answers_and_cut_connections_are_exact");
     rounds(&Source::host()?, &mut random)
 }
 
@@ -44,14 +42,14 @@ fn kills_of_mirror_and_copy_leave_copies_of_kafka_exact() -> anyhow::Result<()> 
     if verbatim_tests::left_to_soak("these kills with Apache Kafka as the source") {
         return Ok(());
     }
-    let mut random = Random::announced("kills_of_mirror_and_copy_leave_copies_of_kafka_exact")?;
+    let mut random = Random::announced("kills_of_mirror_and_copy_leave_copies_of_kafka_exact");
     let Some(mut source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     kills(&mut source, &mut random)
 }
 
 #[test]
 fn kills_of_mirror_and_copy_leave_copies_of_a_host_exact() -> anyhow::Result<()> {
-    let mut random = Random::announced("kills_of_mirror_and_copy_leave_copies_of_a_host_exact")?;
+    let mut random = Random::announced("kills_of_mirror_and_copy_leave_copies_of_a_host_exact");
     kills(&mut Source::host()?, &mut random)
 }
 
@@ -62,7 +60,7 @@ fn rounds(source: &Source, random: &mut Random) -> anyhow::Result<()> {
     let mut done = BTreeMap::new();
     for round in 1..=rounds {
         let seed = random.number();
-        let faults = one_round(source, &expected, &mut Random::seeded(seed));
+        let faults = one_round(source, &expected, &mut Random::new(seed));
         add(&mut done, &faults.with_context(|| format!("round {round} of {rounds}"))?);
     }
     let before = source.done();
@@ -121,7 +119,7 @@ fn kills(source: &mut Source, random: &mut Random) -> anyhow::Result<()> {
     source.halt()?;
     let expected = source.expected(&[FLOW])?;
     expected.iter().try_for_each(Expected::has_more_than_plain_data)?;
-    let whole: Vec<i64> = expected.iter().map(|one| one.answers.high_watermark).collect();
+    let whole: Vec<i64> = expected.iter().map(|one| one.responses.high_watermark).collect();
     verbatim_tests::wait_for("end of the copy", PATIENCE, || {
         mirror.must_run()?;
         Ok((copy.ends(FLOW, 2)? == whole).then_some(()))
@@ -167,7 +165,7 @@ fn a_throttled_source_that_becomes_unreachable_is_copied_exactly() -> anyhow::Re
     if verbatim_tests::left_to_soak("a source with a quota that is restarted") {
         return Ok(());
     }
-    let mut random = Random::announced("a_throttled_source_that_becomes_unreachable_is_copied_exactly")?;
+    let mut random = Random::announced("a_throttled_source_that_becomes_unreachable_is_copied_exactly");
     let Some(mut source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     let Some(configs) = tools::find("kafka-configs")? else { return Ok(()) };
     let bootstrap = source.broker()?.bootstrap();
@@ -192,7 +190,7 @@ fn a_throttled_source_that_becomes_unreachable_is_copied_exactly() -> anyhow::Re
         source.broker()?.start_again(1)?;
         mirror.must_run()?;
         let expected = source.expected(&topics)?;
-        let whole: Vec<i64> = expected.iter().map(|one| one.answers.high_watermark).collect();
+        let whole: Vec<i64> = expected.iter().map(|one| one.responses.high_watermark).collect();
         verbatim_tests::wait_for("end of the copy", PATIENCE, || {
             mirror.must_run()?;
             let ends: Vec<Vec<i64>> = expected

@@ -13,7 +13,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use tempfile::TempDir;
 use verbatim_tests::BesideLog as _;
-use verbatim_tests::client::{Answer, Client, Write};
+use verbatim_tests::client::{Client, Response, Write};
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::wait_for;
@@ -65,8 +65,11 @@ fn a_misbehaving_module_affects_only_its_own_request() -> anyhow::Result<()> {
     }
     let wild = |behaviour| Wild { client: &client, partition: number(behaviour) };
     for attempt in 0..=FAILURES_MAX {
-        let answer = wild(Behaviour::RefusesAfterPlacing).write("a")?;
-        assert_eq!(answer.error_code, ITS_REFUSAL, "a refusal never poisons, attempt {attempt}: {answer:?}");
+        let response = wild(Behaviour::RefusesAfterPlacing).write("a")?;
+        assert_eq!(
+            response.error_code, ITS_REFUSAL,
+            "a refusal never poisons, attempt {attempt}: {response:?}"
+        );
     }
     others_in_the_same_request(&client)?;
     others.finish()?;
@@ -91,9 +94,9 @@ fn a_missing_module_affects_only_its_topics() -> anyhow::Result<()> {
     let home = home.without_arguments();
     let host = home.start()?;
     let client = Client::connect(host.address())?;
-    let answer = Wild { client: &client, partition: 0 }.write("a")?;
-    assert_eq!(answer.error_code, STORAGE_ERROR, "{answer:?}");
-    ensure!(answer.error_message.contains("produce.module=`hostile`"), "{answer:?}");
+    let response = Wild { client: &client, partition: 0 }.write("a")?;
+    assert_eq!(response.error_code, STORAGE_ERROR, "{response:?}");
+    ensure!(response.error_message.contains("produce.module=`hostile`"), "{response:?}");
     assert_eq!(client.produce(("plain", 0), None, &batch(0, 0, &["a"])?)?.error_code, 0);
     let unknown = host.verbatim(&["topic", "create", "t", "--config", "produce.module=hostile"], b"")?;
     ensure!(!unknown.status.success() && unknown.stderr.contains("INVALID_CONFIG (40)"), "{unknown}");
@@ -132,16 +135,16 @@ fn create_topics(host: &Host) -> anyhow::Result<()> {
 fn fails(client: &Client, behaviour: Behaviour) -> anyhow::Result<()> {
     let wild = Wild { client, partition: number(behaviour) };
     for attempt in 0..FAILURES_MAX {
-        let answer = wild.write("poison")?;
-        ensure!(answer.error_code == STORAGE_ERROR, "attempt {attempt}: {answer:?}");
-        let names = answer.error_message.contains(&format!("topic=`wild`, partition=`{}`", wild.partition));
-        ensure!(names, "the text names the partition: {answer:?}");
-        ensure!(answer.tag.as_ref().is_some_and(|tag| tag.end == 0), "nothing is written: {answer:?}");
+        let response = wild.write("poison")?;
+        ensure!(response.error_code == STORAGE_ERROR, "attempt {attempt}: {response:?}");
+        let names = response.error_message.contains(&format!("topic=`wild`, partition=`{}`", wild.partition));
+        ensure!(names, "the text names the partition: {response:?}");
+        ensure!(response.tag.as_ref().is_some_and(|tag| tag.end == 0), "nothing is written: {response:?}");
     }
-    let answer = wild.write("poison")?;
-    ensure!(answer.error_code == INVALID_RECORD, "failed {FAILURES_MAX} times before: {answer:?}");
-    let answer = wild.write("another")?;
-    ensure!(answer.error_code == STORAGE_ERROR, "another batch: {answer:?}");
+    let response = wild.write("poison")?;
+    ensure!(response.error_code == INVALID_RECORD, "failed {FAILURES_MAX} times before: {response:?}");
+    let response = wild.write("another")?;
+    ensure!(response.error_code == STORAGE_ERROR, "another batch: {response:?}");
     assert_eq!(client.latest(("wild", wild.partition))?, (0, -1), "the partition is untouched");
     Ok(())
 }
@@ -153,9 +156,9 @@ fn others_in_the_same_request(client: &Client) -> anyhow::Result<()> {
     let partitions =
         [("wild", number(Behaviour::Traps)), ("wild", i32::try_from(Behaviour::ALL.len())?), ("calm", 1)];
     let writes = partitions.map(|partition| Write { partition, tag: Some(&tag), batches: &bytes });
-    let answers = client.produce_together(&writes)?;
-    let codes: Vec<i16> = answers.iter().map(|answer| answer.error_code).collect();
-    assert_eq!(codes, [STORAGE_ERROR, 0, 0], "{answers:?}");
+    let responses = client.produce_together(&writes)?;
+    let codes: Vec<i16> = responses.iter().map(|response| response.error_code).collect();
+    assert_eq!(codes, [STORAGE_ERROR, 0, 0], "{responses:?}");
     for (topic, partition) in partitions.into_iter().skip(1) {
         assert_eq!(client.fetch_all((topic, partition), 0)?, bytes, "{topic}-{partition}");
     }
@@ -185,7 +188,7 @@ struct Wild<'a> {
 }
 
 impl Wild<'_> {
-    fn write(&self, value: &str) -> anyhow::Result<Answer> {
+    fn write(&self, value: &str) -> anyhow::Result<Response> {
         let tag = order((0, -1), (0, 1), 3);
         self.client.produce(("wild", self.partition), Some(&tag), &batch(0, 3, &[value])?)
     }
@@ -247,8 +250,8 @@ fn go_on(
     while !done.load(Ordering::Relaxed) {
         let tag = exact.then(|| order((count, if count == 0 { -1 } else { 3 }), (0, count + 1), 3));
         let bytes = if exact { batch(count, 3, &["x"])? } else { batch(0, 0, &["x"])? };
-        let answer = client.produce((topic, 0), tag.as_ref(), &bytes)?;
-        ensure!(answer.error_code == 0, "{topic}, batch {count}: {answer:?}");
+        let response = client.produce((topic, 0), tag.as_ref(), &bytes)?;
+        ensure!(response.error_code == 0, "{topic}, batch {count}: {response:?}");
         count += 1;
         written.store(count, Ordering::Relaxed);
     }

@@ -241,8 +241,8 @@ fn kafka_get_offsets(broker: &Broker) -> anyhow::Result<()> {
         .record(verbatim_batch::NewRecord::new(1, 1_700_000_000_000).value(b"2"))
         .build();
     let batch = batch.map_err(|error| anyhow::anyhow!("{error:?}"))?;
-    let answer = broker.client()?.produce(("counted", 1), None, &batch)?;
-    assert_eq!(answer.error_code, 0, "{answer:?}");
+    let response = broker.client()?.produce(("counted", 1), None, &batch)?;
+    assert_eq!(response.error_code, 0, "{response:?}");
 
     let offsets = |time: &str| -> anyhow::Result<BTreeMap<String, String>> {
         let server = ["--bootstrap-server", &broker.bootstrap, "--topic", "counted", "--time", time];

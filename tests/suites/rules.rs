@@ -11,7 +11,7 @@ use std::fs;
 use std::process::Command;
 use tempfile::TempDir;
 use verbatim_batch::{Batch, BatchBuilder, ControlType, NewRecord, Records, frames};
-use verbatim_tests::client::{Answer, Client};
+use verbatim_tests::client::{Client, Response};
 use verbatim_tests::exact::{EXACT, TIMESTAMP_MS, batch, order, repeated, transactional};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::run::{self, Output};
@@ -54,8 +54,8 @@ fn of_producers(client: &Client) -> anyhow::Result<()> {
         BatchBuilder::new(0).producer(7, 0, 0).record(record(0, b"a")).record(record(1, b"drop"));
     // The second write is a retry.
     for _ in 0..2 {
-        let answer = produce(&idempotent.build()?)?;
-        ensure!((answer.error_code, answer.base_offset) == (0, 0), "{answer:?}");
+        let response = produce(&idempotent.build()?)?;
+        ensure!((response.error_code, response.base_offset) == (0, 0), "{response:?}");
     }
     ensure!(
         write(client, "normal", &["drop"])?.error_code == 0 && produce(&repeated("k", 2)?)?.error_code == 0
@@ -83,8 +83,8 @@ fn of_mirrors(client: &Client) -> anyhow::Result<()> {
     verbatim_batch::place(&mut marker, 13, 3)?;
     let batches = [batch(10, 3, &["drop", "a"])?, transactional(12, 3, 9)?, marker.clone()].concat();
     for _ in 0..2 {
-        let answer = client.produce(("exact", 0), Some(&order((0, -1), (0, 14), 3)), &batches)?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        let response = client.produce(("exact", 0), Some(&order((0, -1), (0, 14), 3)), &batches)?;
+        ensure!(response.error_code == 0, "{response:?}");
     }
     assert_eq!(values(client, "exact")?, [(11, "a!".to_owned()), (12, "transactional!".to_owned())]);
     ensure!(client.fetch_all(("exact", 0), 0)?.ends_with(&marker) && client.stable(("exact", 0))? == 14);
@@ -189,7 +189,7 @@ fn a_mirror_continues_with_further_rules_and_verify_names_them() -> anyhow::Resu
     // The rules of a source are not copied.
     folder.at(&source, &["deploy", "suffix.wasm", "--topics", "orders", "--config", KEY])?.success()?;
     let planned = run(&["mirror", "--dry-run"])?;
-    ensure!(format!("{planned}").contains("suffix at the source, again at the"), "{planned}");
+    ensure!(format!("{planned}").contains("suffix at the source, none at the"), "{planned}");
     Ok(())
 }
 
@@ -234,7 +234,7 @@ fn fails(output: anyhow::Result<Output>, expected: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn write(client: &Client, topic: &str, values: &[&str]) -> anyhow::Result<Answer> {
+fn write(client: &Client, topic: &str, values: &[&str]) -> anyhow::Result<Response> {
     client.produce((topic, 0), None, &batch(0, -1, values)?)
 }
 

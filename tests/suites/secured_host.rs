@@ -6,11 +6,10 @@ mod handshakes;
 use anyhow::{Context, ensure};
 use std::fs;
 use std::time::{Duration, Instant};
-use verbatim_tests::BesideLog as _;
+use verbatim_protocol::messages::MetadataRequest;
 use verbatim_tests::client::Client;
 use verbatim_tests::secured_host::{ADMIN, PASSWORD, SESSION_MS, SecuredHost};
-use verbatim_tests::tools;
-use verbatim_wire::messages::MetadataRequest;
+use verbatim_tests::{BesideLog as _, tools};
 
 #[test]
 fn clients_are_identified_by_every_method() -> anyhow::Result<()> {
@@ -73,8 +72,8 @@ fn clients_are_identified_by_every_method() -> anyhow::Result<()> {
 
 /// Returns true if the client may see the topic.
 fn sees(client: &Client) -> anyhow::Result<bool> {
-    let answer = client.call(&MetadataRequest::default().with_topics(None))?;
-    Ok(answer.topics.iter().any(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == "orders")))
+    let response = client.call(&MetadataRequest::default().with_topics(None))?;
+    Ok(response.topics.iter().any(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == "orders")))
 }
 
 #[test]

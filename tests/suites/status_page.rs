@@ -163,7 +163,7 @@ impl Site {
 
     fn notices_that_the_host_is_gone(&mut self) -> anyhow::Result<()> {
         let Some(browser) = &mut self.browser else { return Ok(()) };
-        let look = Look { until: Some("No answer from"), width: WIDTHS[0], ..Look::default() };
+        let look = Look { until: Some("No response from"), width: WIDTHS[0], ..Look::default() };
         let seen = browser.look(&look)?;
         ensure!(seen.text.contains("This is its state of") && seen.text.contains("orders-0"), "{seen:?}");
         Ok(())
@@ -188,8 +188,8 @@ fn fill(source: &Host, batches: usize) -> anyhow::Result<()> {
     let records = batch(0, 0, &[value.as_str(); 100])?;
     for partition in 0..PARTITIONS {
         for _ in 0..batches {
-            let answer = client.produce(("orders", partition), None, &records)?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            let response = client.produce(("orders", partition), None, &records)?;
+            ensure!(response.error_code == 0, "{response:?}");
         }
     }
     Ok(())
@@ -197,8 +197,8 @@ fn fill(source: &Host, batches: usize) -> anyhow::Result<()> {
 
 /// Returns the status that a host or mirror serves on this address.
 fn status(address: SocketAddr) -> anyhow::Result<Value> {
-    let answer = get(address, "/status.json")?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("no body")?;
-    ensure!(head.starts_with("HTTP/1.1 200 "), "{answer}");
+    let response = get(address, "/status.json")?;
+    let (head, body) = response.split_once("\r\n\r\n").context("no body")?;
+    ensure!(head.starts_with("HTTP/1.1 200 "), "{response}");
     Ok(serde_json::from_str(body)?)
 }

@@ -31,82 +31,50 @@ const FILE_LINES_MAX: usize = 500;
 const FUNCTION_LINES_MAX: usize = 70;
 
 /// The workspace crates that the library of each crate may depend on, as shown in docs/embed/architecture.md.
-const KNOWS: &[(&str, &[&str])] = &[
-    ("guest", &["verbatim-kit"]),
-    ("guest/artifact", &[]),
-    ("guest/batch", &[]),
-    ("guest/contract", &["verbatim-batch"]),
-    ("guest/kit", &["verbatim-batch", "verbatim-contract", "verbatim-policy"]),
-    ("guest/policy", &["verbatim-batch", "verbatim-contract"]),
-    ("guest/redact", &["verbatim-kit"]),
+const KNOWS: &[(&str, &str)] = &[
+    ("guest", "kit"),
+    ("guest/artifact", ""),
+    ("guest/batch", ""),
+    ("guest/contract", "batch"),
+    ("guest/kit", "batch contract policy"),
+    ("guest/policy", "batch contract"),
+    ("guest/redact", "kit"),
     (
         "host",
-        &[
-            "verbatim-admin",
-            "verbatim-artifact",
-            "verbatim-batch",
-            "verbatim-broker",
-            "verbatim-client",
-            "verbatim-compression",
-            "verbatim-engine",
-            "verbatim-harness",
-            "verbatim-log",
-            "verbatim-mirror",
-            "verbatim-wire",
-        ],
+        "admin batch broker cli client compression engine harness log mirror modules monitor net protocol wire",
     ),
-    (
-        "host/admin",
-        &["verbatim-batch", "verbatim-broker", "verbatim-client", "verbatim-mirror", "verbatim-wire"],
-    ),
-    (
-        "host/broker",
-        &[
-            "verbatim-batch",
-            "verbatim-compression",
-            "verbatim-contract",
-            "verbatim-engine",
-            "verbatim-log",
-            "verbatim-metadata",
-            "verbatim-wire",
-        ],
-    ),
-    ("host/client", &["verbatim-batch", "verbatim-compression", "verbatim-wire"]),
-    ("host/compression", &["verbatim-batch"]),
-    ("host/engine", &["verbatim-batch", "verbatim-compression", "verbatim-contract"]),
-    (
-        "host/harness",
-        &["verbatim-batch", "verbatim-compression", "verbatim-engine", "verbatim-policy", "verbatim-wire"],
-    ),
-    ("host/log", &["verbatim-batch", "verbatim-contract"]),
-    ("host/metadata", &["verbatim-batch", "verbatim-wire"]),
-    ("host/mirror", &["verbatim-batch", "verbatim-client", "verbatim-compression", "verbatim-wire"]),
-    ("host/wire", &["verbatim-batch", "verbatim-contract"]),
+    ("host/admin", "batch broker client mirror net protocol"),
+    ("host/broker", "batch compression contract engine log metadata monitor net protocol"),
+    ("host/cli", "admin batch broker client engine harness log mirror modules monitor net protocol"),
+    ("host/client", "batch compression contract net protocol"),
+    ("host/compression", "batch"),
+    ("host/engine", "batch compression contract"),
+    ("host/harness", "batch compression engine policy protocol"),
+    ("host/log", "batch contract"),
+    ("host/metadata", "batch net protocol"),
+    ("host/mirror", "batch client compression monitor net protocol"),
+    ("host/modules", "artifact batch broker client compression engine harness log mirror monitor protocol"),
+    ("host/monitor", "net"),
+    ("host/net", "protocol"),
+    ("host/protocol", "contract"),
+    ("host/wire", "client net protocol"),
 ];
 
 /// External crates that only certain crates may use.
-const AT_HOME: &[(&str, &[&str])] = &[
-    ("wasmparser", &["host"]),
-    ("wasmtime", &["host/engine"]),
-    ("wit-bindgen", &["guest/kit"]),
-    ("wit-component", &["guest/artifact", "host"]),
-    ("wit-parser", &["host"]),
-    ("kafka-protocol", &["host/broker", "host/wire"]),
-    ("clap", &["host"]),
+const AT_HOME: &[(&str, &str)] = &[
+    ("wasmparser", "host/modules"),
+    ("wasmtime", "host/engine"),
+    ("wit-bindgen", "guest/kit"),
+    ("wit-component", "guest/artifact host/cli host/modules"),
+    ("wit-parser", "host/cli host/modules"),
+    ("kafka-protocol", "host/broker host/net host/protocol"),
+    ("clap", "host/cli"),
+    ("hyper", "host/monitor host/net"),
     (
         "tokio",
-        &[
-            "host",
-            "host/admin",
-            "host/broker",
-            "host/client",
-            "host/metadata",
-            "host/mirror",
-            "host/wire",
-            "tests",
-        ],
+        "host/admin host/broker host/cli host/client host/metadata host/mirror host/modules host/monitor host/net host/protocol tests tests/sim",
     ),
-    ("zstd", &["host/compression", "tests"]),
+    ("zstd", "host/compression tests"),
 ];
 
 #[test]
@@ -130,15 +98,15 @@ fn dependencies_point_in_one_direction() -> anyhow::Result<()> {
             return Ok(());
         }
         let used = dependencies(text);
-        for (name, rooms) in AT_HOME {
-            let at_home = !used.contains(name) || rooms.contains(&folder.as_str());
-            ensure!(at_home, "{folder} uses {name}, which belongs to {rooms:?}");
+        for (name, users) in AT_HOME {
+            let at_home = !used.contains(name) || users.split(' ').any(|user| user == folder);
+            ensure!(at_home, "{folder} uses {name}, which belongs to {users}");
         }
         let Some((_, known)) = KNOWS.iter().find(|(crate_folder, _)| *crate_folder == folder) else {
             return Ok(());
         };
-        let ours: Vec<&str> = used.into_iter().filter(|name| name.starts_with("verbatim")).collect();
-        ensure!(ours == *known, "{folder} depends on {ours:?}, expected {known:?}");
+        let ours: Vec<&str> = used.into_iter().filter_map(|name| name.strip_prefix("verbatim-")).collect();
+        ensure!(ours.join(" ") == *known, "{folder} depends on {ours:?}, expected {known:?}");
         found.push(folder);
         Ok(())
     })?;
@@ -192,7 +160,7 @@ fn no_file_refers_to_the_development_machine() -> anyhow::Result<()> {
 #[test]
 fn one_file_alone_writes_to_the_terminal() -> anyhow::Result<()> {
     let ways = ["print!(", "println!(", "stdout()", "stderr()", "console::"];
-    let (program, way) = (Path::new("host/src"), Path::new("host/src/cli/terminal.rs"));
+    let (program, way) = (Path::new("host/cli/src"), Path::new("host/cli/src/terminal.rs"));
     let mut seen = 0;
     for_each_file(&["rs"], |path, text| {
         let path = path.strip_prefix(verbatim_tests::workspace())?;

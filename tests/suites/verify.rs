@@ -6,22 +6,21 @@ mod pair;
 mod redacted;
 
 use anyhow::{Context, ensure};
+use pair::{Pair, full, rewritten, whole};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::Duration;
 use verbatim_batch::{HEADER_LEN, place, reseal};
+use verbatim_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use verbatim_protocol::messages::{GroupId, OffsetCommitRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::{Host, free_address};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::programs;
-use verbatim_wire::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use verbatim_wire::messages::{GroupId, OffsetCommitRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
-
-use pair::{Pair, full, rewritten, whole};
 
 #[test]
 fn equal_logs_are_identical_and_each_side_alone_has_the_same_digest() -> anyhow::Result<()> {
@@ -197,10 +196,10 @@ pub(super) fn commit(
         .with_group_id(GroupId(text(group)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let answer = Client::connect(host.address())?.call(&request)?;
+    let response = Client::connect(host.address())?.call(&request)?;
     let codes: Vec<i16> =
-        answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code).collect();
-    ensure!(codes == [0], "{answer:?}");
+        response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code).collect();
+    ensure!(codes == [0], "{response:?}");
     Ok(())
 }
 
@@ -334,11 +333,11 @@ fn the_verifier_works_with_apache_kafka() -> anyhow::Result<()> {
         ensure!(one.len() > HEADER_LEN);
         place(&mut one, 0, -1)?;
         // Brokers do not know a new topic and its leader immediately.
-        let answer = verbatim_tests::wait_for("leader", Duration::from_secs(60), || {
+        let response = verbatim_tests::wait_for("leader", Duration::from_secs(60), || {
             Ok(Some(client.produce(("plain", 0), None, &one)?)
-                .filter(|answer| ![3, 6].contains(&answer.error_code)))
+                .filter(|response| ![3, 6].contains(&response.error_code)))
         })?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        ensure!(response.error_code == 0, "{response:?}");
     }
     let pair = Pair::start()?;
     let written = client.fetch_all(("plain", 0), 0)?;

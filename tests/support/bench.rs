@@ -2,7 +2,6 @@
 
 use crate::client::Client;
 use crate::kafka::Kafka;
-use crate::random::Random;
 use crate::{segments, tools, wait_for};
 use anyhow::{Context as _, ensure};
 use serde::Serialize;
@@ -11,8 +10,9 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::{DeleteTopicsRequest, TopicName};
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::{DeleteTopicsRequest, TopicName};
+use verbatim_sim::Random;
 
 /// The variable with options for Java that override its command line.
 pub const JAVA_OPTIONS: &str = "_JAVA_OPTIONS";
@@ -106,7 +106,7 @@ impl Topic {
 
     /// Creates the lines from which the producer chooses its values.
     fn values(&self) -> String {
-        let mut random = Random::seeded(1);
+        let mut random = Random::new(1);
         let mut text = String::new();
         for _ in 0..5_000 {
             let mut line = String::from("{");
@@ -142,12 +142,12 @@ pub fn create_topic(client: &Client, topic: &str, partitions: u32) -> anyhow::Re
 /// Deletes a topic.
 ///
 /// # Errors
-/// Fails if there is no answer, or one with an error.
+/// Fails if there is no response, or one with an error.
 pub fn delete_topic(client: &Client, topic: &str) -> anyhow::Result<()> {
     let deleted = DeleteTopicState::default().with_name(Some(TopicName(topic.to_owned().into())));
-    let answer =
+    let response =
         client.call(&DeleteTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![deleted]))?;
-    ensure!(answer.responses.iter().all(|topic| topic.error_code == 0), "{answer:?}");
+    ensure!(response.responses.iter().all(|topic| topic.error_code == 0), "{response:?}");
     Ok(())
 }
 

@@ -1,16 +1,16 @@
-//! Captured logs of a real Kafka broker in `tests/captures`, and the answers of that broker about them. The README in
+//! Captured logs of a real Kafka broker in `tests/captures`, and the responses of that broker about them. The README in
 //! that folder describes how they were created.
 
-use crate::answers::{Answers, times_of};
 use crate::kafka::premise::Files;
 use crate::kafka::sources::{EveryKind, SourcePartition, partitions};
+use crate::responses::{Responses, times_of};
 use crate::segments;
 use anyhow::Context;
 use bytes::Bytes;
 use std::fs;
 use std::path::{Path, PathBuf};
-use verbatim_wire::exact_producer::{ExactProducer, SourcePosition, Target, Write};
-use verbatim_wire::tag::EpochEntry;
+use verbatim_client::exact_producer::{ExactProducer, SourcePosition, Target, Write};
+use verbatim_protocol::tag::EpochEntry;
 
 /// Topics that are too large for the repository.
 const NOT_KEPT: &[&str] = &["large", "huge"];
@@ -24,8 +24,8 @@ pub struct Capture {
     pub log: Bytes,
     /// The leader epochs from `leader-epoch-checkpoint`.
     pub epochs: Vec<EpochEntry>,
-    /// The answers of the broker.
-    pub answers: Answers,
+    /// The responses of the broker.
+    pub responses: Responses,
 }
 
 /// Loads all captures, by topic and partition.
@@ -47,12 +47,12 @@ pub fn make(source: &EveryKind) -> anyhow::Result<()> {
         let (folder, index) = (folder(partition), u32::try_from(partition.index)?);
         let log = segments::log_bytes(&source.kafka.data(), partition.topic, index)?;
         let name = (partition.topic, partition.index);
-        let answers = Answers::ask(&source.kafka.addresses(), name, &times_of(&log)?)?;
+        let responses = Responses::ask(&source.kafka.addresses(), name, &times_of(&log)?)?;
         fs::create_dir_all(&folder)?;
         fs::write(folder.join("log"), log)?;
         let checkpoint = segments::folder(&source.kafka.data(), partition.topic, index)?;
         fs::copy(checkpoint.join("leader-epoch-checkpoint"), folder.join("leader-epoch-checkpoint"))?;
-        fs::write(folder.join("answers.json"), serde_json::to_string_pretty(&answers)? + "\n")?;
+        fs::write(folder.join("answers.json"), serde_json::to_string_pretty(&responses)? + "\n")?;
     }
     Ok(())
 }
@@ -66,9 +66,9 @@ impl Capture {
         let mut copy = producer.open(Target::new(self.partition.topic, self.partition.index)).await?;
         let found = copy.found();
         copy.resume_at(found.end, found.last_epoch).await?;
-        let (_, end) = self.answers.ends()?;
+        let (_, end) = self.responses.ends()?;
         let source =
-            SourcePosition { start: self.answers.earliest.offset, end, epoch: self.answers.leader_epoch };
+            SourcePosition { start: self.responses.earliest.offset, end, epoch: self.responses.leader_epoch };
         let write = Write {
             from: found.end,
             batches: self.log.clone(),
@@ -82,7 +82,7 @@ impl Capture {
 
     /// Returns the times that were queried.
     pub fn times(&self) -> Vec<i64> {
-        self.answers.listed.iter().map(|listed| listed.time).filter(|time| *time >= 0).collect()
+        self.responses.listed.iter().map(|listed| listed.time).filter(|time| *time >= 0).collect()
     }
 
     /// Returns the capture as the files from which it was created.
@@ -91,7 +91,7 @@ impl Capture {
             partition: self.partition,
             log: self.log.clone(),
             epochs: self.epochs.clone(),
-            start: self.answers.earliest.offset,
+            start: self.responses.earliest.offset,
         }
     }
 
@@ -99,8 +99,8 @@ impl Capture {
         let folder = folder(partition);
         let log = fs::read(folder.join("log"))?.into();
         let epochs = segments::leader_epochs(&folder)?;
-        let answers = serde_json::from_str(&fs::read_to_string(folder.join("answers.json"))?)?;
-        Ok(Self { partition, log, epochs, answers })
+        let responses = serde_json::from_str(&fs::read_to_string(folder.join("answers.json"))?)?;
+        Ok(Self { partition, log, epochs, responses })
     }
 }
 

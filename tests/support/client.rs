@@ -1,24 +1,24 @@
-//! A synchronous client for exact writes and for reading raw batches, based on the connection in verbatim-wire.
+//! A synchronous client for exact writes and for reading raw batches, based on the connection in verbatim-net.
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use std::net::SocketAddr;
 use tokio::runtime::Runtime;
-use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientConfig, Connection, Security};
-use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::offset_for_leader_epoch_request::{
+use verbatim_net::client::{ClientConfig, Connection, Security};
+use verbatim_protocol::RequestBody;
+use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{
     CreateTopicsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
     ProduceRequest, TopicName,
 };
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::tag::{AnswerTag, RequestTag, answer_tag, set_request_tag};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::tag::{AnswerTag, RequestTag, answer_tag, set_request_tag};
 
 /// The highest versions that identify topics by name. The minimum for Produce is the first version with tagged
 /// fields.
@@ -51,9 +51,9 @@ pub struct Write<'a> {
     pub batches: &'a [u8],
 }
 
-/// The answer to a Produce request for one partition.
+/// The response to a Produce request for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     /// Kafka's error code; 0 for success.
     pub error_code: i16,
     /// The error message; empty if there is none.
@@ -62,11 +62,11 @@ pub struct Answer {
     pub record_errors: Vec<(i32, String)>,
     /// The offset of the first batch.
     pub base_offset: i64,
-    /// The tag of the answer; only present if the request had one.
+    /// The tag of the response; only present if the request had one.
     pub tag: Option<AnswerTag>,
 }
 
-/// The answer to a Fetch request for its only partition.
+/// The response to a Fetch request for its only partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
     /// Kafka's error code; 0 for success.
@@ -101,7 +101,7 @@ impl Client {
     /// Returns the number of brokers that this broker knows.
     ///
     /// # Errors
-    /// Fails if there is no answer.
+    /// Fails if there is no response.
     pub fn brokers(&self) -> anyhow::Result<usize> {
         let nothing = MetadataRequest::default().with_topics(Some(Vec::new()));
         Ok(self.call(&nothing)?.brokers.len())
@@ -110,7 +110,7 @@ impl Client {
     /// Creates a topic with one replica.
     ///
     /// # Errors
-    /// Fails if there is no answer, or one with an error.
+    /// Fails if there is no response, or one with an error.
     pub fn create_topic(&self, topic: &str, partitions: i32, configs: &[(&str, &str)]) -> anyhow::Result<()> {
         let configs = configs.iter().map(|(key, value)| {
             CreatableTopicConfig::default().with_name(text(key)).with_value(Some(text(value)))
@@ -121,8 +121,8 @@ impl Client {
             .with_replication_factor(1)
             .with_configs(configs.collect());
         let request = CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]);
-        let answer = self.call(&request)?;
-        let topic = answer.topics.first().context("no topic in the answer")?;
+        let response = self.call(&request)?;
+        let topic = response.topics.first().context("no topic in the response")?;
         let message = topic.error_message.as_ref().map(ToString::to_string).unwrap_or_default();
         ensure!(topic.error_code == 0, "CreateTopics answered {}: {message}", topic.error_code);
         Ok(())
@@ -131,22 +131,22 @@ impl Client {
     /// Writes batches with acks = all. Without a tag, this is an ordinary write.
     ///
     /// # Errors
-    /// Fails if there is no answer. If the broker refuses the write, the answer contains the error.
+    /// Fails if there is no response. If the broker refuses the write, the response contains the error.
     pub fn produce(
         &self,
         (topic, partition): (&str, i32),
         tag: Option<&RequestTag>,
         batches: &[u8],
-    ) -> anyhow::Result<Answer> {
-        let answers = self.produce_together(&[Write { partition: (topic, partition), tag, batches }])?;
-        answers.into_iter().next().context("no partition in the answer")
+    ) -> anyhow::Result<Response> {
+        let responses = self.produce_together(&[Write { partition: (topic, partition), tag, batches }])?;
+        responses.into_iter().next().context("no partition in the response")
     }
 
-    /// Writes to several partitions in one request with acks = all, and returns the answers in the same order.
+    /// Writes to several partitions in one request with acks = all, and returns the responses in the same order.
     ///
     /// # Errors
-    /// Fails if there is no answer. If the broker refuses a write, its answer contains the error.
-    pub fn produce_together(&self, writes: &[Write<'_>]) -> anyhow::Result<Vec<Answer>> {
+    /// Fails if there is no response. If the broker refuses a write, its response contains the error.
+    pub fn produce_together(&self, writes: &[Write<'_>]) -> anyhow::Result<Vec<Response>> {
         let mut topics: Vec<TopicProduceData> = Vec::new();
         for write in writes {
             let (topic, partition) = write.partition;
@@ -162,15 +162,15 @@ impl Client {
             }
         }
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(topics);
-        let answer = self.send(PRODUCE_VERSIONS, &request)?;
+        let response = self.send(PRODUCE_VERSIONS, &request)?;
         let one = |write: &Write<'_>| {
             let (topic, partition) = write.partition;
-            let topic = answer.responses.iter().find(|answered| answered.name == name(topic));
+            let topic = response.responses.iter().find(|answered| answered.name == name(topic));
             let mut partitions = topic.into_iter().flat_map(|topic| &topic.partition_responses);
             let answered = partitions.find(|answered| answered.index == partition);
-            let answered = answered.with_context(|| format!("no answer for {:?}", write.partition))?;
+            let answered = answered.with_context(|| format!("no response for {:?}", write.partition))?;
             let error_message = answered.error_message.as_ref().map(ToString::to_string).unwrap_or_default();
-            Ok(Answer {
+            Ok(Response {
                 error_code: answered.error_code,
                 error_message,
                 record_errors: answered
@@ -193,7 +193,7 @@ impl Client {
     /// Reads at most one megabyte of batches from an offset on, without waiting for more.
     ///
     /// # Errors
-    /// Fails if there is no answer. If the broker refuses the fetch, the answer contains the error.
+    /// Fails if there is no response. If the broker refuses the fetch, the response contains the error.
     pub fn fetch(&self, (topic, partition): (&str, i32), offset: i64) -> anyhow::Result<Fetched> {
         let partition = FetchPartition::default()
             .with_partition(partition)
@@ -201,10 +201,10 @@ impl Client {
             .with_partition_max_bytes(1 << 20);
         let topic = FetchTopic::default().with_topic(name(topic)).with_partitions(vec![partition]);
         let request = FetchRequest::default().with_max_bytes(1 << 20).with_topics(vec![topic]);
-        let answer = self.send(FETCH_VERSIONS, &request)?;
-        ensure!(answer.error_code == 0, "Fetch answered {}", answer.error_code);
-        let topic = answer.responses.into_iter().next().context("no topic in the answer")?;
-        let partition = topic.partitions.into_iter().next().context("no partition in the answer")?;
+        let response = self.send(FETCH_VERSIONS, &request)?;
+        ensure!(response.error_code == 0, "Fetch answered {}", response.error_code);
+        let topic = response.responses.into_iter().next().context("no topic in the response")?;
+        let partition = topic.partitions.into_iter().next().context("no partition in the response")?;
         Ok(Fetched {
             error_code: partition.error_code,
             high_watermark: partition.high_watermark,
@@ -233,7 +233,7 @@ impl Client {
     /// Returns the high watermark of a partition with its leader epoch.
     ///
     /// # Errors
-    /// Fails if there is no answer, or one with an error.
+    /// Fails if there is no response, or one with an error.
     pub fn latest(&self, partition: (&str, i32)) -> anyhow::Result<(i64, i32)> {
         self.list_offset(partition, LATEST, READ_UNCOMMITTED)
     }
@@ -241,7 +241,7 @@ impl Client {
     /// Returns the last stable offset of a partition.
     ///
     /// # Errors
-    /// Fails if there is no answer, or one with an error.
+    /// Fails if there is no response, or one with an error.
     pub fn stable(&self, partition: (&str, i32)) -> anyhow::Result<i64> {
         Ok(self.list_offset(partition, LATEST, READ_COMMITTED)?.0)
     }
@@ -249,7 +249,7 @@ impl Client {
     /// Returns the log start offset of a partition with its leader epoch.
     ///
     /// # Errors
-    /// Fails if there is no answer, or one with an error.
+    /// Fails if there is no response, or one with an error.
     pub fn earliest(&self, partition: (&str, i32)) -> anyhow::Result<(i64, i32)> {
         self.list_offset(partition, EARLIEST, READ_UNCOMMITTED)
     }
@@ -257,14 +257,14 @@ impl Client {
     /// Returns the epoch and the end offset from OffsetForLeaderEpoch.
     ///
     /// # Errors
-    /// Fails if there is no answer, or one with an error.
+    /// Fails if there is no response, or one with an error.
     pub fn epoch_end(&self, (topic, partition): (&str, i32), epoch: i32) -> anyhow::Result<(i32, i64)> {
         let partition =
             OffsetForLeaderPartition::default().with_partition(partition).with_leader_epoch(epoch);
         let topic = OffsetForLeaderTopic::default().with_topic(name(topic)).with_partitions(vec![partition]);
-        let answer = self.call(&OffsetForLeaderEpochRequest::default().with_topics(vec![topic]))?;
-        let topic = answer.topics.first().context("no topic in the answer")?;
-        let partition = topic.partitions.first().context("no partition in the answer")?;
+        let response = self.call(&OffsetForLeaderEpochRequest::default().with_topics(vec![topic]))?;
+        let topic = response.topics.first().context("no topic in the response")?;
+        let partition = topic.partitions.first().context("no partition in the response")?;
         ensure!(partition.error_code == 0, "OffsetForLeaderEpoch answered {}", partition.error_code);
         Ok((partition.leader_epoch, partition.end_offset))
     }
@@ -272,7 +272,7 @@ impl Client {
     /// Sends a request in the highest version that both sides support.
     ///
     /// # Errors
-    /// Fails if there is no answer.
+    /// Fails if there is no response.
     pub fn call<R: RequestBody>(&self, request: &R) -> anyhow::Result<R::Response> {
         Ok(self.runtime.block_on(self.connection.call(request))?)
     }
@@ -280,7 +280,7 @@ impl Client {
     /// Sends an encoded request, like [`Connection::call_raw`].
     ///
     /// # Errors
-    /// Fails if there is no answer.
+    /// Fails if there is no response.
     pub fn call_raw(&self, api: (i16, i16), body: &[u8]) -> anyhow::Result<Bytes> {
         Ok(self.runtime.block_on(self.connection.call_raw(api, body))?)
     }
@@ -305,9 +305,9 @@ impl Client {
         let topic = ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
         let request =
             ListOffsetsRequest::default().with_replica_id((-1).into()).with_isolation_level(isolation);
-        let answer = self.call(&request.with_topics(vec![topic]))?;
-        let topic = answer.topics.first().context("no topic in the answer")?;
-        let partition = topic.partitions.first().context("no partition in the answer")?;
+        let response = self.call(&request.with_topics(vec![topic]))?;
+        let topic = response.topics.first().context("no topic in the response")?;
+        let partition = topic.partitions.first().context("no partition in the response")?;
         ensure!(partition.error_code == 0, "ListOffsets answered {}", partition.error_code);
         Ok((partition.offset, partition.leader_epoch))
     }

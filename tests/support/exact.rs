@@ -1,7 +1,7 @@
 //! The data of exact writes: batches with chosen offsets and epochs, and the tags that accompany them.
 
 use verbatim_batch::{BatchBuilder, Codec, NewRecord};
-use verbatim_wire::tag::RequestTag;
+use verbatim_protocol::tag::RequestTag;
 
 /// The timestamp of the first record in each batch, in milliseconds.
 pub const TIMESTAMP_MS: i64 = 1_700_000_000_000;

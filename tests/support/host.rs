@@ -291,7 +291,7 @@ impl Host {
         let partitions = partitions.to_string();
         let mut arguments = vec!["topic", "create", name, "--partitions", &partitions];
         arguments.extend(configs.iter().flat_map(|config| ["--config", config]));
-        // A host listens before it has joined its cluster, and the command waits only a few seconds for a first answer.
+        // A host listens before it has joined its cluster, and the command waits only a few seconds for a first response.
         crate::wait_for("answer of the host", PATIENCE, || {
             let output = self.verbatim(&arguments, b"")?;
             if output.stderr.contains("accepts connections but did not respond") {

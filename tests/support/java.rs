@@ -59,7 +59,7 @@ pub(crate) fn run(class: &str, arguments: &[&str], input: &[u8]) -> anyhow::Resu
 pub(crate) struct Dialogue {
     child: Child,
     input: ChildStdin,
-    answers: Receiver<String>,
+    responses: Receiver<String>,
 }
 
 impl Dialogue {
@@ -72,21 +72,21 @@ impl Dialogue {
         let mut child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         let input = child.stdin.take().context("no standard input")?;
         let output = BufReader::new(child.stdout.take().context("no standard output")?);
-        let (sender, answers) = mpsc::channel();
+        let (sender, responses) = mpsc::channel();
         thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Ok(Self { child, input, answers })
+        Ok(Self { child, input, responses })
     }
 
-    /// Returns the answer to a line.
+    /// Returns the response to a line.
     pub(crate) fn ask(&mut self, line: &str) -> anyhow::Result<String> {
         writeln!(self.input, "{line}")?;
         self.input.flush()?;
-        self.answer().with_context(|| format!("no answer to {line}"))
+        self.response().with_context(|| format!("no response to {line}"))
     }
 
     /// Returns the next line of the program.
-    pub(crate) fn answer(&mut self) -> anyhow::Result<String> {
-        Ok(self.answers.recv_timeout(PATIENCE)?)
+    pub(crate) fn response(&mut self) -> anyhow::Result<String> {
+        Ok(self.responses.recv_timeout(PATIENCE)?)
     }
 }
 

@@ -2,7 +2,6 @@
 //!
 //! All errors contain what is needed to understand a failure: the command, its output, and the host's log.
 
-pub mod answers;
 pub mod bench;
 pub mod browser;
 pub mod captures;
@@ -17,7 +16,7 @@ pub mod migration;
 pub mod parts;
 pub mod programs;
 pub mod proxy;
-pub mod random;
+pub mod responses;
 pub mod run;
 pub mod script;
 pub mod secured_host;

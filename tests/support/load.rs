@@ -1,18 +1,17 @@
 //! Clients that write at a fixed rate and measure the latency of each response. Benchmarks use them to measure the
 //! effect of other activity.
 
+use crate::exact;
 use anyhow::{Context as _, ensure};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{ProduceRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
-
-use crate::exact;
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{ProduceRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 
 /// Connections that write to partitions of normal topics, one batch of one kilobyte at a time.
 #[derive(Debug)]
@@ -99,10 +98,10 @@ impl Worker {
         while !*done.borrow() {
             pace.tick().await;
             let began = Instant::now();
-            let answer = self.connection.send(12, &request).await?;
+            let response = self.connection.send(12, &request).await?;
             times.push(began.elapsed().as_secs_f64() * 1_000.0);
-            let code = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-            ensure!(code.is_some_and(|answer| answer.error_code == 0), "{answer:?}");
+            let code = response.responses.first().and_then(|topic| topic.partition_responses.first());
+            ensure!(code.is_some_and(|response| response.error_code == 0), "{response:?}");
         }
         Ok(times)
     }

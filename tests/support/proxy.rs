@@ -6,7 +6,6 @@
 //! behind it must advertise the proxy's address: bind the proxy first, start the broker, then call
 //! [`Proxy::forward_to`].
 
-use crate::random::Random;
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -14,13 +13,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+use verbatim_sim::Random;
 
 /// The maximum frame length; a larger one closes the connection.
 const FRAME_BYTES_MAX: usize = 128 << 20;
 /// The number of bytes that are forwarded at once.
 const PIECE_BYTES: usize = 64 << 10;
 /// The time for which the proxy waits for a further response to discard.
-const MORE_ANSWERS: Duration = Duration::from_millis(20);
+const MORE_RESPONSES: Duration = Duration::from_millis(20);
 
 /// The frequency of faults.
 #[derive(Debug, Clone, Copy)]
@@ -46,22 +46,23 @@ pub enum Fault {
     /// Delays a request.
     DelayRequest,
     /// Discards up to four responses, then closes the connection.
-    LoseAnswers,
+    LoseResponses,
     /// Forwards a part of a response, then closes the connection.
-    CutInAnswer,
+    CutInResponse,
     /// Delays a response.
-    DelayAnswer,
+    DelayResponse,
     /// Forwards a response in small parts with pauses between them.
     Trickle,
 }
 
 impl Fault {
     const IN_REQUESTS: [Self; 3] = [Self::CutInRequest, Self::CutBehindRequest, Self::DelayRequest];
-    const IN_ANSWERS: [Self; 4] = [Self::LoseAnswers, Self::CutInAnswer, Self::DelayAnswer, Self::Trickle];
+    const IN_RESPONSES: [Self; 4] =
+        [Self::LoseResponses, Self::CutInResponse, Self::DelayResponse, Self::Trickle];
 
     /// Returns true if the fault closes the connection.
     fn cuts(self) -> bool {
-        !matches!(self, Self::DelayRequest | Self::DelayAnswer | Self::Trickle)
+        !matches!(self, Self::DelayRequest | Self::DelayResponse | Self::Trickle)
     }
 }
 
@@ -110,7 +111,7 @@ impl Proxy {
         let state = State {
             broker: None,
             faults,
-            random: Random::seeded(seed),
+            random: Random::new(seed),
             done: BTreeMap::new(),
             links: Vec::new(),
             pumps: Vec::new(),
@@ -202,7 +203,7 @@ impl Shared {
                 requests,
                 from: from.try_clone()?,
                 to: to.try_clone()?,
-                random: Random::seeded(seed),
+                random: Random::new(seed),
             };
             state.pumps.push(thread::spawn(move || {
                 // An error in one direction closes the connection.
@@ -245,7 +246,7 @@ impl Pump {
             let frame = self.length()?;
             match self.draw()? {
                 None => self.forward(&frame, frame.total(), None)?,
-                Some(Fault::DelayRequest | Fault::DelayAnswer) => {
+                Some(Fault::DelayRequest | Fault::DelayResponse) => {
                     thread::sleep(self.random.millis(1, 300));
                     self.forward(&frame, frame.total(), None)?;
                 }
@@ -253,12 +254,12 @@ impl Pump {
                     let pause = self.random.millis(1, 10);
                     self.forward(&frame, frame.total(), Some(pause))?;
                 }
-                Some(Fault::CutInRequest | Fault::CutInAnswer) => {
+                Some(Fault::CutInRequest | Fault::CutInResponse) => {
                     let part = usize::try_from(self.random.below(frame.total() as u64)).unwrap_or(0);
                     return self.forward(&frame, part, None);
                 }
                 Some(Fault::CutBehindRequest) => return self.forward(&frame, frame.total(), None),
-                Some(Fault::LoseAnswers) => return self.lose(&frame),
+                Some(Fault::LoseResponses) => return self.lose(&frame),
             }
         }
     }
@@ -274,7 +275,7 @@ impl Pump {
 
     /// Selects the fault for the next frame.
     fn draw(&mut self) -> io::Result<Option<Fault>> {
-        let faults: &[Fault] = if self.requests { &Fault::IN_REQUESTS } else { &Fault::IN_ANSWERS };
+        let faults: &[Fault] = if self.requests { &Fault::IN_REQUESTS } else { &Fault::IN_RESPONSES };
         let mut state = self.shared.lock();
         if self.link.doomed.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::ConnectionAborted.into());
@@ -314,7 +315,7 @@ impl Pump {
         for more in (0..=self.random.below(4)).rev() {
             io::copy(&mut Read::by_ref(&mut self.from).take(body as u64), &mut io::sink())?;
             if more > 0 {
-                self.from.set_read_timeout(Some(MORE_ANSWERS))?;
+                self.from.set_read_timeout(Some(MORE_RESPONSES))?;
                 body = self.length()?.body;
             }
         }
@@ -394,13 +395,13 @@ mod tests {
 
     #[test]
     fn frames_are_forwarded_completely_or_cut_and_a_seed_reproduces_this() -> anyhow::Result<()> {
-        let seed = Random::announced("frames_pass_whole_or_their_connection_is_cut")?.number();
+        let seed = Random::announced("frames_pass_whole_or_their_connection_is_cut").number();
         let (broker, requests) = echo()?;
         let mut runs = Vec::new();
         for _ in 0..2 {
             let proxy = Proxy::bind(seed, Faults { count: 60, one_in: 4 })?;
             proxy.forward_to(broker);
-            let (mut random, mut connection) = (Random::seeded(seed), None);
+            let (mut random, mut connection) = (Random::new(seed), None);
             let before = *requests.lock().unwrap_or_else(PoisonError::into_inner);
             let mut cuts = 0;
             let mut frames = 0;
@@ -411,7 +412,7 @@ mod tests {
             let seen = *requests.lock().unwrap_or_else(PoisonError::into_inner) - before;
             let done = proxy.done();
             ensure!(done.len() == 7, "some faults did not happen: {done:?}");
-            ensure!(seen > frames, "no answer was lost: {seen} requests for {frames} frames, {cuts} cuts");
+            ensure!(seen > frames, "no response was lost: {seen} requests for {frames} frames, {cuts} cuts");
             for _ in 0..50 {
                 ensure!(
                     send(&proxy, &mut connection, &frame(&mut random)?)? == 0,
@@ -428,7 +429,7 @@ mod tests {
     fn a_proxy_without_a_broker_closes_all_connections() -> anyhow::Result<()> {
         let (broker, _) = echo()?;
         let proxy = Proxy::bind(1, Faults::NONE)?;
-        let (mut random, mut connection) = (Random::seeded(1), None);
+        let (mut random, mut connection) = (Random::new(1), None);
         let frame = frame(&mut random)?;
         let mut refused = TcpStream::connect(proxy.address())?;
         ensure!(read(&mut refused).is_err(), "answered without a broker");

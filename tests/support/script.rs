@@ -104,8 +104,8 @@ impl Script {
     pub fn send(&mut self, host: &Client) -> anyhow::Result<()> {
         let (tag, batches) =
             (order(self.sent, (self.start, self.next), 0), std::mem::take(&mut self.batches));
-        let answer = host.produce((&self.topic, self.index), Some(&tag), &batches)?;
-        ensure!(answer.error_code == 0, "{}-{}: {answer:?}", self.topic, self.index);
+        let response = host.produce((&self.topic, self.index), Some(&tag), &batches)?;
+        ensure!(response.error_code == 0, "{}-{}: {response:?}", self.topic, self.index);
         self.sent = (self.next, 0);
         Ok(())
     }

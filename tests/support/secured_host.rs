@@ -1,9 +1,9 @@
 //! A host with a listener for each security protocol, and an authorizer.
 
-use std::fs;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-
+use crate::client::Client;
+use crate::host::{Home, Host, free_address};
+use crate::kafka::secured::make_authority;
+use crate::tools;
 use anyhow::anyhow;
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -11,13 +11,11 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use serde_json::json;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use tempfile::TempDir;
-use verbatim_wire::client::Security;
-
-use crate::client::Client;
-use crate::host::{Home, Host, free_address};
-use crate::kafka::secured::make_authority;
-use crate::tools;
+use verbatim_net::client::Security;
 
 /// The super user, who has a password for PLAIN and SCRAM.
 pub const ADMIN: &str = "admin";

@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use std::fs;
 use std::path::{Path, PathBuf};
 use verbatim_batch::{Batch, FramesEnd, Header, frames};
-use verbatim_wire::tag::EpochEntry;
+use verbatim_protocol::tag::EpochEntry;
 
 /// Returns the folder of a partition.
 ///

@@ -67,7 +67,20 @@ if ! rustc --version | cat - "$here/semver.sh" | cmp -s - "$sources.api/stamp"; 
     rustc --version | cat - "$here/semver.sh" >"$sources.api/stamp"
 fi
 say "reading today's API"
+for name in modules monitor net protocol; do
+    selection="$selection --package verbatim-$name"
+done
 describe "$workspace" "$work/today.api"
+# Each line names a crate, and those to which some of its items have moved.
+while read -r files; do
+    # shellcheck disable=SC2046,SC2086
+    (cd "$work/today.api" && python3 "$here/inline_api.py" $(printf '%s.json ' $files)) || fail "cannot combine $files"
+done <<EOF
+verbatim verbatim_modules
+verbatim_wire verbatim_client verbatim_net verbatim_protocol
+verbatim_broker verbatim_monitor verbatim_protocol
+verbatim_client verbatim_protocol
+EOF
 
 broken=
 for name in $libraries; do

@@ -53,14 +53,14 @@
 //! [`ProducePath`] is the only trait that a module must implement. [`Membership`] is for modules that also
 //! decide which replicas may join the in-sync set, and [`Configuration`] for modules that refuse invalid keys
 //! when they are set. A policy that reads records requests them piece by piece ([`scan`], [`for_each_record`]).
-//! A host provides records only once; [`Again`] lets later rules read them too.
+//! A host provides records only once; [`BufferedRecords`] lets later rules read them too.
 //!
 //! `docs/modules/kit.md` describes how to write, test and deploy a module.
 #![no_std]
 
 extern crate alloc;
 
-mod again;
+mod buffered;
 #[cfg(target_arch = "wasm32")]
 #[doc(hidden)]
 pub mod component;
@@ -72,12 +72,16 @@ pub mod rule;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod testing;
 
+pub use buffered::BufferedRecords;
 pub use verbatim_batch as batch;
 pub use verbatim_contract::*;
 pub use verbatim_policy::ExactMirroring;
 pub use verbatim_policy::records::{Fault, RisingOffsets, refusal as malformed_records};
 
-pub use again::Again;
 pub use config::{items, list, setting};
 pub use records::{for_each_record, plain_records, reserve_within, scan};
 pub use refuse::{numbered, refuse};
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::BufferedRecords as Again;

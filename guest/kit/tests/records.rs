@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use verbatim_kit::batch::{BatchBuilder, HEADER_LEN, NewRecord, Record, Records};
 use verbatim_kit::testing::{Call, Log};
 use verbatim_kit::{
-    Again, Callbacks, ExactMirroring, Fault, Reason, Refusal, Unreadable, for_each_record, malformed_records,
-    plain_records, refuse,
+    BufferedRecords, Callbacks, ExactMirroring, Fault, Reason, Refusal, Unreadable, for_each_record,
+    malformed_records, plain_records, refuse,
 };
 
 type Data = (Option<Vec<u8>>, Option<Vec<u8>>, Vec<(Vec<u8>, Option<Vec<u8>>)>);
@@ -89,7 +89,7 @@ proptest! {
     #[test]
     fn read_records_can_be_read_again(plain in vec(any::<u8>(), 0..200), piece in 1_usize..50, first in 0_u32..150) {
         let mut log = in_pieces(&Log::default().plain_records(&plain), piece);
-        let mut again = Again::new(&mut log, plain.len());
+        let mut again = BufferedRecords::new(&mut log, plain.len());
         let some = again.records(0, first).expect("readable");
         prop_assert!(plain.starts_with(&some));
         for _ in 0..2 {
@@ -108,7 +108,7 @@ fn records_beyond_the_limit_are_neither_kept_nor_read() {
     let refusal = plain_records(0, &mut log.clone(), 99).expect_err("one byte too many");
     assert_eq!((refusal.reason, refusal.batch, refusal.expected), (Reason::BatchTooLarge, Some(0), Some(99)));
     let mut inner = log.clone();
-    let mut again = Again::new(&mut inner, 99);
+    let mut again = BufferedRecords::new(&mut inner, 99);
     assert_eq!(again.records(0, 1000), Err(Unreadable::TooLarge));
 }
 
@@ -117,7 +117,7 @@ fn a_custom_rule_and_the_standard_rules_both_read_the_records() {
     let key_of = |bytes: &[u8], wanted: &[u8]| {
         let call = Call::normal().batch(bytes);
         let mut log = call.log.clone();
-        let mut log = Again::new(&mut log, 1 << 20);
+        let mut log = BufferedRecords::new(&mut log, 1 << 20);
         for_each_record(0, &call.batches[0], &mut log, |record| match record.key {
             Some(key) if key == wanted => Ok(()),
             _ => Err(refuse(Reason::Other(87), "each key is the tenant's", "key", "another").of_batch(0)),

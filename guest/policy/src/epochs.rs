@@ -3,8 +3,8 @@
 use verbatim_contract::{Reason, Refusal};
 
 use crate::MAX_LEADER_EPOCH;
+use crate::base_state::BaseState;
 use crate::case::Case;
-use crate::ground::Ground;
 use crate::{refuse, stored};
 
 /// Checks R27: every epoch is at least 0 and leaves room for one more (87).
@@ -50,9 +50,9 @@ pub(crate) fn source_is_current(case: &Case<'_>) -> Result<(), Refusal> {
 
 /// Checks R28: no batch has an epoch below the last stored or declared entry, or below the batch before it
 /// (74). The first `run` batches are already stored.
-pub(crate) fn never_decrease(case: &Case<'_>, run: usize, ground: &Ground) -> Result<(), Refusal> {
-    let mut least = ground.last_entry.map_or(0, |entry| entry.epoch);
-    let floor = stored::restart(case, ground).unwrap_or(ground.end);
+pub(crate) fn never_decrease(case: &Case<'_>, run: usize, base_state: &BaseState) -> Result<(), Refusal> {
+    let mut least = base_state.last_entry.map_or(0, |entry| entry.epoch);
+    let floor = stored::restart(case, base_state).unwrap_or(base_state.end);
     let mut declared = case.entries.iter().filter(|entry| entry.start >= floor).peekable();
     for (index, batch) in case.numbered().skip(run) {
         while let Some(entry) = declared.next_if(|entry| entry.start <= batch.header.base_offset) {

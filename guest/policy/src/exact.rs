@@ -3,8 +3,8 @@
 
 use verbatim_contract::{Batch, Callbacks, Placement, Refusal};
 
+use crate::base_state::BaseState;
 use crate::case::Case;
-use crate::ground::Ground;
 use crate::stored::{self, Stored};
 use crate::{control, epochs, framing, header, producers, records, replicas, rewind, tag};
 
@@ -28,17 +28,17 @@ pub(crate) fn produce(case: &Case<'_>, log: &mut dyn Callbacks) -> Result<(), Re
         Stored::Everything => return settle(case, case.batches.len(), log),
         Stored::LeadingRun(run) => run,
     };
-    let ground = if run == 0 {
-        let ground = rewind::ground(case, cut)?; // R31
-        stored::position_matches(case, &ground)?; // R22
-        stored::not_diverged(case, &ground, log)?; // R23, R25
-        ground
+    let base_state = if run == 0 {
+        let base_state = rewind::base_state(case, cut)?; // R31
+        stored::position_matches(case, &base_state)?; // R22
+        stored::not_diverged(case, &base_state, log)?; // R23, R25
+        base_state
     } else {
-        Ground::of(case.position)
+        BaseState::of(case.position)
     };
-    tag::agrees_with_log(case, run, &ground, log)?; // R26a
+    tag::agrees_with_log(case, run, &base_state, log)?; // R26a
     epochs::source_is_current(case)?; // R28a
-    epochs::never_decrease(case, run, &ground)?; // R28
+    epochs::never_decrease(case, run, &base_state)?; // R28
     producers::warn_of_open_transaction(case, run, log); // R37
     replicas::enough(case, log)?; // R41
     settle(case, run, log) // R19, R20

@@ -2,8 +2,8 @@
 
 use verbatim_contract::{Callbacks, EpochEntry};
 
+use crate::base_state::BaseState;
 use crate::case::Case;
-use crate::ground::Ground;
 
 /// Returns true if the entry changes nothing: the history contains it, or it is a clamped entry whose epoch
 /// already covers that offset, in the history or in one of the request's batches. The first `run` batches are
@@ -12,10 +12,10 @@ pub(crate) fn is_known(
     entry: &EpochEntry,
     case: &Case<'_>,
     run: usize,
-    ground: &Ground,
+    base_state: &BaseState,
     log: &mut dyn Callbacks,
 ) -> bool {
-    let held = covering(entry.start, ground, log);
+    let held = covering(entry.start, base_state, log);
     if held == Some(*entry) {
         return true;
     }
@@ -33,13 +33,13 @@ pub(crate) fn is_clamped(entry: &EpochEntry, case: &Case<'_>) -> bool {
 }
 
 /// Returns true if a later epoch begins at or below the entry, so that the entry has been replaced since.
-pub(crate) fn is_replaced(entry: &EpochEntry, ground: &Ground, log: &mut dyn Callbacks) -> bool {
-    covering(entry.start, ground, log).is_some_and(|held| held.epoch > entry.epoch)
+pub(crate) fn is_replaced(entry: &EpochEntry, base_state: &BaseState, log: &mut dyn Callbacks) -> bool {
+    covering(entry.start, base_state, log).is_some_and(|held| held.epoch > entry.epoch)
 }
 
 /// Returns the history's entry that covers `offset`. The last entry is passed with the call; others are read
 /// from the preview of a truncation just after the offset.
-fn covering(offset: i64, ground: &Ground, log: &mut dyn Callbacks) -> Option<EpochEntry> {
-    let last = ground.last_entry?;
+fn covering(offset: i64, base_state: &BaseState, log: &mut dyn Callbacks) -> Option<EpochEntry> {
+    let last = base_state.last_entry?;
     if last.start <= offset { Some(last) } else { log.cut(offset.saturating_add(1)).last_entry }
 }

@@ -8,12 +8,12 @@
 
 extern crate alloc;
 
+mod base_state;
 mod case;
 mod control;
 mod epochs;
 mod exact;
 mod framing;
-mod ground;
 mod header;
 mod history;
 mod membership;

@@ -2,8 +2,8 @@
 
 use verbatim_contract::{Callbacks, CutPreview, Reason, Refusal};
 
+use crate::base_state::{BaseState, epoch_left};
 use crate::case::Case;
-use crate::ground::{Ground, epoch_left};
 use crate::{refuse, stored};
 
 /// Returns the state that the requested truncation would leave. `None` if the tag requests none.
@@ -54,9 +54,9 @@ fn changes_nothing(cut: CutPreview) -> bool {
 /// Checks R31 and returns the resulting state of the log. Refuses the truncation if the topic's policy is
 /// `refuse` (44). Requires a source epoch above every removed one, and a target that is not below the log
 /// start and lies between stored batches (87).
-pub(crate) fn ground(case: &Case<'_>, cut: Option<CutPreview>) -> Result<Ground, Refusal> {
+pub(crate) fn base_state(case: &Case<'_>, cut: Option<CutPreview>) -> Result<BaseState, Refusal> {
     let (Some(target), Some(cut)) = (case.request.truncate_to, cut) else {
-        return Ok(Ground::of(case.position));
+        return Ok(BaseState::of(case.position));
     };
     if !case.policy.rewind_truncate {
         return Err(refuse::request(
@@ -97,5 +97,5 @@ pub(crate) fn ground(case: &Case<'_>, cut: Option<CutPreview>) -> Result<Ground,
             ),
         ));
     }
-    Ok(Ground::after_cut(target, &cut))
+    Ok(BaseState::after_cut(target, &cut))
 }

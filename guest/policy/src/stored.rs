@@ -3,8 +3,8 @@
 
 use verbatim_contract::{Callbacks, Comparison, CutPreview, Reason, Refusal};
 
+use crate::base_state::BaseState;
 use crate::case::Case;
-use crate::ground::Ground;
 use crate::{refuse, rewind, tag};
 
 /// The part of a request that has been applied before.
@@ -74,7 +74,7 @@ fn lies_behind_cut(case: &Case<'_>) -> bool {
 }
 
 /// Checks R22: the log ends at the expected offset, under the epoch that the source has there (1).
-pub(crate) fn position_matches(case: &Case<'_>, ground: &Ground) -> Result<(), Refusal> {
+pub(crate) fn position_matches(case: &Case<'_>, base_state: &BaseState) -> Result<(), Refusal> {
     let (end, expected_end) = (case.position.end, case.request.expected_end);
     if expected_end != end {
         return Err(refuse::request(
@@ -83,14 +83,14 @@ pub(crate) fn position_matches(case: &Case<'_>, ground: &Ground) -> Result<(), R
             format_args!("the log ends at {end}, expected end=`{expected_end}`"),
         ));
     }
-    let (before, declared) = (ground.epoch_before, case.request.epoch_before);
+    let (before, declared) = (base_state.epoch_before, case.request.epoch_before);
     if !epoch_before_matches(case, before) {
         return Err(refuse::request(
             Reason::PositionMismatch,
             end,
             format_args!(
                 "the log has leader epoch {before} below offset {}, epoch before=`{declared}`",
-                ground.end
+                base_state.end
             ),
         ));
     }
@@ -106,12 +106,16 @@ pub(crate) fn epoch_before_matches(case: &Case<'_>, ours: i32) -> bool {
 
 /// Checks R23: nothing else is stored at the batches' offsets (87). Also applies R25: an empty log can
 /// restart below its end if the first batch reaches the end.
-pub(crate) fn not_diverged(case: &Case<'_>, ground: &Ground, log: &mut dyn Callbacks) -> Result<(), Refusal> {
+pub(crate) fn not_diverged(
+    case: &Case<'_>,
+    base_state: &BaseState,
+    log: &mut dyn Callbacks,
+) -> Result<(), Refusal> {
     let mut same_until = None;
-    for (index, batch) in case.numbered().take_while(|(_, batch)| batch.header.base_offset < ground.end) {
+    for (index, batch) in case.numbered().take_while(|(_, batch)| batch.header.base_offset < base_state.end) {
         let base = batch.header.base_offset;
         let next = batch.header.next_offset().unwrap_or(i64::MAX);
-        if restart(case, ground).is_some() {
+        if restart(case, base_state).is_some() {
             return Ok(());
         }
         let first = match log.compare(index, base) {
@@ -122,30 +126,30 @@ pub(crate) fn not_diverged(case: &Case<'_>, ground: &Ground, log: &mut dyn Callb
             Comparison::Absent => base,
             Comparison::Differs(first) | Comparison::Overlaps(first) => first,
         };
-        return Err(diverged(index, first, base, ground));
+        return Err(diverged(index, first, base, base_state));
     }
     // The leading batches are stored, but the log continues with a hole or with batches that the request does
     // not hold.
-    same_until.map_or(Ok(()), |(index, base, next)| Err(diverged(index, next, base, ground)))
+    same_until.map_or(Ok(()), |(index, base, next)| Err(diverged(index, next, base, base_state)))
 }
 
 /// Returns the offset at which an empty log restarts below its end (R25). Requires that the first batch
 /// reaches the end.
-pub(crate) fn restart(case: &Case<'_>, ground: &Ground) -> Option<i64> {
+pub(crate) fn restart(case: &Case<'_>, base_state: &BaseState) -> Option<i64> {
     let first = &case.batches.first()?.header;
-    let reaches = first.next_offset().is_some_and(|next| next > ground.end);
-    let is_empty = case.position.start == ground.end;
-    (is_empty && reaches && first.base_offset < ground.end).then_some(first.base_offset)
+    let reaches = first.next_offset().is_some_and(|next| next > base_state.end);
+    let is_empty = case.position.start == base_state.end;
+    (is_empty && reaches && first.base_offset < base_state.end).then_some(first.base_offset)
 }
 
-fn diverged(index: u32, first: i64, base: i64, ground: &Ground) -> Refusal {
+fn diverged(index: u32, first: i64, base: i64, base_state: &BaseState) -> Refusal {
     refuse::batch(
         Reason::Diverged,
         index,
         first,
         format_args!(
             "diverged: the log ends at {} and differs from offset {first} on, baseOffset=`{base}`",
-            ground.end
+            base_state.end
         ),
     )
 }

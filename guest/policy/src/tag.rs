@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use verbatim_contract::{Callbacks, EpochEntry, Reason, Refusal};
 
+use crate::base_state::BaseState;
 use crate::case::Case;
-use crate::ground::Ground;
 use crate::{history, refuse, stored};
 
 /// Checks R26: writes to an exact topic carry a tag and acks = all (44), and come from the topic's recorded
@@ -117,13 +117,15 @@ fn check_entry_positions<'a>(
 pub(crate) fn agrees_with_log(
     case: &Case<'_>,
     run: usize,
-    ground: &Ground,
+    base_state: &BaseState,
     log: &mut dyn Callbacks,
 ) -> Result<(), Refusal> {
-    let floor = stored::restart(case, ground).unwrap_or(ground.end);
+    let floor = stored::restart(case, base_state).unwrap_or(base_state.end);
     let mut not_clamped = Vec::new();
     for entry in case.entries {
-        if entry.start < case.position.start.min(floor) || history::is_known(entry, case, run, ground, log) {
+        if entry.start < case.position.start.min(floor)
+            || history::is_known(entry, case, run, base_state, log)
+        {
             continue;
         }
         if entry.start < floor {
@@ -133,7 +135,7 @@ pub(crate) fn agrees_with_log(
                 format_args!("begins below the end {floor}, but is not in the log's history"),
             ));
         }
-        if let Some(last) = ground.last_entry.filter(|last| entry.epoch <= last.epoch) {
+        if let Some(last) = base_state.last_entry.filter(|last| entry.epoch <= last.epoch) {
             return Err(bad_entry(
                 entry,
                 None,
@@ -150,12 +152,12 @@ pub(crate) fn agrees_with_log(
 /// Returns true if the log's history contains all entries, or entries that replaced them after the request's
 /// batches were stored. Entries below the log start are ignored.
 pub(crate) fn entries_are_held(case: &Case<'_>, log: &mut dyn Callbacks) -> bool {
-    let ground = Ground::of(case.position);
+    let base_state = BaseState::of(case.position);
     let run = case.batches.len();
     case.entries.iter().all(|entry| {
         entry.start < case.position.start
-            || history::is_known(entry, case, run, &ground, log)
-            || (run > 0 && history::is_replaced(entry, &ground, log))
+            || history::is_known(entry, case, run, &base_state, log)
+            || (run > 0 && history::is_replaced(entry, &base_state, log))
     })
 }
 

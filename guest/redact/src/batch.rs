@@ -6,7 +6,8 @@ use verbatim_kit::batch::{ControlKey, Record, RecordHeader, RecordHeaders, Recor
 use verbatim_kit::{Batch, Fault, Reason, Refusal, RisingOffsets, malformed_records, refuse, reserve_within};
 
 use crate::BATCH_BYTES_MAX;
-use crate::json::{DEPTH_MAX, NotJson};
+use crate::json::NotJson;
+use crate::paths::DEPTH_MAX;
 use crate::rules::{Fate, INVALID_JSON, JSON_MASK, MASK, Rules, Value};
 
 /// Kafka's error code for an invalid record.

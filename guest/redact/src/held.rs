@@ -1,11 +1,13 @@
 //! Callbacks that hold back appended batches until the module knows which of them it must redact.
 
-use verbatim_kit::{Again, Callbacks, Comparison, CutPreview, Placement, ProducerState, Replica, Unreadable};
+use verbatim_kit::{
+    BufferedRecords, Callbacks, Comparison, CutPreview, Placement, ProducerState, Replica, Unreadable,
+};
 
 /// Wraps the host's callbacks for the rules that are judged first. Records that these rules read can be read
 /// again, and batches that they append are held back.
 pub(crate) struct Held<'a> {
-    log: Again<'a>,
+    log: BufferedRecords<'a>,
     placements: Vec<(u32, Placement)>,
     too_large: Option<u32>,
 }
@@ -13,7 +15,7 @@ pub(crate) struct Held<'a> {
 impl<'a> Held<'a> {
     /// Creates a wrapper that keeps at most `bytes_max` bytes of records at a time.
     pub(crate) fn new(log: &'a mut dyn Callbacks, bytes_max: usize) -> Self {
-        Self { log: Again::new(log, bytes_max), placements: Vec::new(), too_large: None }
+        Self { log: BufferedRecords::new(log, bytes_max), placements: Vec::new(), too_large: None }
     }
 
     /// Returns the batch that was too large to be read.
@@ -22,7 +24,7 @@ impl<'a> Held<'a> {
     }
 
     /// Returns the host's callbacks with the records read so far, and the placements of the held batches.
-    pub(crate) fn into_parts(self) -> (Again<'a>, Vec<(u32, Placement)>) {
+    pub(crate) fn into_parts(self) -> (BufferedRecords<'a>, Vec<(u32, Placement)>) {
         (self.log, self.placements)
     }
 }

@@ -7,10 +7,7 @@
 
 use std::ops::Range;
 
-use crate::paths::{Paths, Way};
-
-/// The maximum nesting depth of arrays and objects.
-pub(crate) const DEPTH_MAX: usize = 128;
+use crate::paths::{DEPTH_MAX, Paths, Way};
 
 /// The first byte of the prefix that a schema registry's serializers write. It cannot begin a JSON text. Four
 /// bytes with the schema's id follow it.

@@ -13,8 +13,8 @@ mod paths;
 mod rules;
 
 use verbatim_kit::{
-    Again, Batch, Callbacks, Configuration, Description, EpochEntry, ExactMirroring, Membership, Placement,
-    Policy, Position, ProducePath, Reason, Refusal, Replica, Request, description, refuse,
+    Batch, BufferedRecords, Callbacks, Configuration, Description, EpochEntry, ExactMirroring, Membership,
+    Placement, Policy, Position, ProducePath, Reason, Refusal, Replica, Request, description, refuse,
 };
 
 use batch::Redacted;
@@ -85,7 +85,7 @@ fn redact(
     policy: &Policy,
     (index, batch): (u32, &Batch),
     placement: Placement,
-    log: &mut Again<'_>,
+    log: &mut BufferedRecords<'_>,
 ) -> Result<(), Refusal> {
     if batch.header.record_count == 0 {
         log.append(index, placement);

@@ -1,7 +1,5 @@
 //! Paths to fields of a JSON text.
 
-use crate::json::DEPTH_MAX;
-
 /// The maximum number of paths in a rule.
 pub(crate) const PATHS_MAX: usize = 64;
 
@@ -198,6 +196,9 @@ fn beginning(name: &str) -> u64 {
 fn length_bit(name: &str) -> u64 {
     1 << name.len().min(63)
 }
+
+/// The maximum nesting depth of arrays and objects.
+pub(crate) const DEPTH_MAX: usize = 128;
 
 #[cfg(test)]
 mod tests {

@@ -9,20 +9,18 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::MirrorError;
-use verbatim_wire::client::{ClientConfig, ClientError, Connection, Security};
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::DescribeConfigsRequest;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::metadata_response::MetadataResponseBroker;
-use verbatim_wire::protocol::StrBytes;
-
-use super::patience::Temporary;
+use verbatim_net::client::{ClientConfig, ClientError, Connection, Security};
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::metadata_response::MetadataResponseBroker;
+use verbatim_protocol::messages::{DescribeConfigsRequest, MetadataRequest, MetadataResponse};
+use verbatim_protocol::protocol::StrBytes;
 
 /// The time limit for establishing a connection, and for each response.
 pub const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// The client id, which the quotas and logs of both clusters refer to.
 const CLIENT_ID: &str = "verbatim-mirror";
-/// The resource types in requests about settings, and the source of a topic's own settings in their answers.
+/// The resource types in requests about settings, and the source of a topic's own settings in their responses.
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
 const BROKER: i8 = 4;
 const FROM_TOPIC: i8 = 1;
@@ -206,6 +204,16 @@ pub fn check(code: i16, text: Option<&StrBytes>) -> anyhow::Result<()> {
     })
 }
 
+/// Returns the brokers and the controller of a cluster, without topics.
+pub async fn brokers(broker: &Connection) -> Result<MetadataResponse, ClientError> {
+    broker.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await
+}
+
+/// Returns the same as [`brokers`], and all topics.
+pub(crate) async fn all_topics(broker: &Connection) -> Result<MetadataResponse, ClientError> {
+    broker.call(&MetadataRequest::default().with_topics(None)).await
+}
+
 /// Connects to a broker that Metadata lists.
 pub(crate) async fn connect_listed(
     broker: &MetadataResponseBroker,
@@ -235,9 +243,9 @@ pub async fn own_properties(
             .with_configuration_keys(None)
     };
     let request = DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
-    let answer = broker.call(&request).await?;
+    let response = broker.call(&request).await?;
     let properties = |name: &&str| {
-        let result = answer.results.iter().find(|result| result.resource_name.as_str() == *name);
+        let result = response.results.iter().find(|result| result.resource_name.as_str() == *name);
         let result = result.context("the broker's response contains no topic")?;
         check(result.error_code, result.error_message.as_ref())?;
         let own = result.configs.iter().filter(|row| row.config_source == FROM_TOPIC);
@@ -249,3 +257,8 @@ pub async fn own_properties(
     };
     Ok(names.iter().map(properties).collect())
 }
+
+/// A failure that may pass.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Temporary(pub(crate) String);

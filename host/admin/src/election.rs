@@ -10,12 +10,11 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde::Serialize;
 use verbatim_mirror::selection::Selection;
-use verbatim_wire::client::Connection;
-use verbatim_wire::messages::MetadataRequest;
+use verbatim_net::client::Connection;
 
 use crate::Notify;
-use crate::connect::{Bootstrap, connect};
-use crate::patience::{Temporary, connect_again, patiently};
+use crate::connect::{self, Bootstrap, Temporary, connect};
+use crate::patience::{connect_again, patiently};
 use crate::status::logs::Named;
 use crate::status::survey::survey;
 use crate::status::{CopyStatus, Kind, ReplicaStatus, State, Status, listed};
@@ -72,7 +71,7 @@ pub async fn elect(
     options: &ElectionOptions,
     notify: Notify<'_>,
 ) -> anyhow::Result<Vec<Election>> {
-    // After a lost answer, the next attempt finds a leader. The results must still include the partition.
+    // After a lost response, the next attempt finds a leader. The results must still include the partition.
     let mut elections = Elections::new();
     let attempt = async |first: &Connection| {
         let mut status = survey(bootstrap, first).await?;
@@ -187,7 +186,7 @@ async fn connect_host(bootstrap: &Bootstrap, status: &Status) -> anyhow::Result<
 /// Records the leaders that the controller has chosen.
 async fn confirm(broker: &Connection, elections: &mut Elections) -> anyhow::Result<()> {
     for _ in 0..CONFIRMATIONS_MAX {
-        for topic in broker.call(&MetadataRequest::default().with_topics(None)).await?.topics {
+        for topic in connect::all_topics(broker).await?.topics {
             let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
             for partition in topic.partitions.iter().filter(|partition| partition.leader_id.0 >= 0) {
                 let election = elections.get_mut(&(name.clone(), partition.partition_index));

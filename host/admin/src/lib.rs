@@ -5,10 +5,12 @@
 //! - [`promotion`]: turns copies into ordinary topics.
 //! - [`status`]: the brokers of a cluster, and the replicas of its copies.
 //! - [`election`]: gives leaders to copies that have none.
+//! - [`topics`], [`append`]: single topics, and writes to exact ones.
 //! - [`connect`], [`patience`]: connections to single brokers, and the repetition of requests.
 //!
 //! Errors are messages for operators, with the cause and the remedy. They name the options of the command.
 
+pub mod append;
 pub mod connect;
 pub mod election;
 pub mod migration;
@@ -17,9 +19,7 @@ pub mod patience;
 pub mod promotion;
 pub mod status;
 pub mod stranded;
-
-/// The topic in which hosts record their copies.
-const RECORDS: &str = "__verbatim";
+pub mod topics;
 
 /// A receiver of messages about work that is in progress.
 pub type Notify<'a> = &'a (dyn Fn(&str) + Send + Sync);

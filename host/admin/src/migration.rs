@@ -48,12 +48,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use verbatim_client::BoxFuture;
 
+use clusters::Clusters;
 pub use config::{HostOptions, MigrationConfig};
-pub use plan::{Plan, PlannedHost, PlannedTopic, Step};
+pub use host::PlannedHost;
+pub use plan::{Plan, PlannedTopic, Step};
 pub use report::{MovedTopic, Report, Stopped};
 pub use status::{Phase, Replicas, Status};
-
-use clusters::Clusters;
 
 /// A migration in one direction.
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo};
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 
 /// The replica id with which a leader also reports records that are not replicated yet, and that of consumers.
 const DEBUGGING: i32 = -2;
@@ -70,7 +70,7 @@ async fn list(
         asked.push(async move { cluster.call_broker(leader, "ListOffsets", 2, &request, |_| 0).await });
     }
     let mut answered = BTreeMap::new();
-    for topic in try_join_all(asked).await?.into_iter().flat_map(|answer| answer.topics) {
+    for topic in try_join_all(asked).await?.into_iter().flat_map(|response| response.topics) {
         let found = topic.partitions.iter().filter(|one| one.error_code == 0 && one.offset >= 0);
         answered.extend(found.map(|one| {
             (Partition { topic: topic.name.to_string(), index: one.partition_index }, one.offset)

@@ -4,22 +4,17 @@ use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 use verbatim_client::cluster::ClusterError;
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::{ClientError, Connection};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::ApiKey;
 
 use crate::Notify;
-use crate::connect::{Bootstrap, connect};
+use crate::connect::{Bootstrap, Temporary, connect};
 
 /// The time from the first failure until a command gives up. A controller fences a broker after nine seconds by default.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// The first and the longest pause.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-
-/// A failure that may pass.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Temporary(pub(crate) String);
 
 /// Returns true if a later attempt may succeed without any change by an operator.
 pub fn is_temporary(error: &anyhow::Error) -> bool {

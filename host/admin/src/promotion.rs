@@ -16,17 +16,16 @@ use anyhow::{Context as _, ensure};
 use verbatim_mirror::inventory::Note;
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::selection::Selection;
-use verbatim_wire::names::first_of;
-
-pub use request::Accepted;
-pub use results::{Promoted, Promotions};
+use verbatim_protocol::names::first_of;
 
 use crate::Notify;
 use crate::connect::{Bootstrap, connect};
 use direct::Direct;
 use hosts::Hosts;
 use progress::{Progress, Rules};
+pub use request::Accepted;
 use request::{ALLOW_MISSING, Outcome, Refusal};
+pub use results::{Promoted, Promotions};
 use select::Selected;
 use source::Compared;
 

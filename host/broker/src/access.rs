@@ -10,8 +10,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::Principal;
+use verbatim_net::server::Principal;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::acls::{Acl, Acls, CLUSTER, Client, Operation, Resource};
 use crate::config::Authorizer;

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use verbatim_log::folder::DataFolder;
 use verbatim_log::{DiskIo, Io, LogError};
-use verbatim_wire::server::{ConfigError, Server};
+use verbatim_net::server::{ConfigError, Server};
 
 use crate::api::Apis;
 use crate::catalogue::{Catalogue, CatalogueError, Membership, State, Topic};
@@ -29,7 +29,7 @@ use crate::listeners::Listener;
 use crate::metrics::{self, Endpoint, Monitor};
 use crate::partition::{self, Appender, Folder, Judges, Partitions, Setup, Worker, compaction, retention};
 use crate::reconciler::Reconciler;
-use crate::topics::{Choosing, Topics};
+use crate::topics::{ModuleUsage, Topics};
 
 /// The interval at which idle producers are removed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(600);
@@ -141,11 +141,11 @@ impl Broker {
         let endpoints: Vec<_> = config.listen.iter().map(Listener::endpoint).collect();
         let cluster = cluster::join(&config, &catalogue, &endpoints, waits).await?;
         let known = catalogue.snapshot();
-        let (groups, keeper) = Groups::start(&config, folder.path(), Arc::clone(&io), |topic| {
+        let (groups, offset_store) = Groups::start(&config, folder.path(), Arc::clone(&io), |topic| {
             known.topics.values().any(|known| known.id == topic)
         })?;
         let (counters, appenders, mut threads) = start_threads(&config, (&judges, cluster.as_deref()), &io)?;
-        threads.push(keeper);
+        threads.push(offset_store);
         let (config, catalogue, groups) = (Arc::new(config), catalogue, Arc::new(groups));
         let images = cluster.as_ref().map(|cluster| cluster.member.images());
         let partitions = Arc::new(Partitions::new(folder, io, appenders, images));
@@ -171,7 +171,9 @@ impl Broker {
         });
         let monitor = Arc::new(Monitor::new(Arc::clone(&host)));
         // Start the endpoint before the partitions are opened, so that monitoring can observe the start.
-        let endpoint = metrics_listener.map(|listener| Endpoint::start(listener, &monitor));
+        let endpoint = metrics_listener.map(|listener| {
+            Endpoint::start(listener, host.config.metrics_protection.clone(), Arc::<Monitor>::clone(&monitor))
+        });
         if let Err(error) = open_all(&host).await {
             if let Some(endpoint) = endpoint {
                 endpoint.end().await;
@@ -217,18 +219,18 @@ impl Broker {
     /// every partition, so a thread that serves requests should not call it often.
     #[must_use]
     pub fn metrics_text(&self) -> String {
-        self.monitor.text()
+        verbatim_monitor::open_metrics(Arc::<Monitor>::clone(&self.monitor))
     }
 
     /// Adds metrics that are shown after the host's own until the host is shut down.
-    pub fn add_metrics(&self, more: Arc<dyn metrics::More>) {
+    pub fn add_metrics(&self, more: Arc<dyn metrics::MetricsSource>) {
         self.monitor.add(more);
     }
 
     /// Returns a handle that reports at any time which topics use which module.
     #[must_use]
-    pub fn choosing(&self) -> Choosing {
-        Choosing::new(&self.host.topics)
+    pub fn choosing(&self) -> ModuleUsage {
+        ModuleUsage::new(&self.host.topics)
     }
 
     /// Returns the cluster id, which is chosen when the data folder is created.
@@ -295,7 +297,7 @@ impl Broker {
         for appender in &host.partitions.appenders {
             appender.stop().await;
         }
-        host.groups.keeper().stop();
+        host.groups.offset_store().stop();
         let joined = tokio::task::spawn_blocking(move || {
             for thread in threads {
                 if thread.join().is_err() {
@@ -481,7 +483,7 @@ async fn flush_periodically(host: Weak<Host>) {
                 return;
             }
         }
-        running.groups.keeper().flush();
+        running.groups.offset_store().flush();
         let interval = running.config.flush_interval;
         drop(running);
         tokio::time::sleep(interval).await;

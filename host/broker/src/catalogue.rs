@@ -1,4 +1,4 @@
-//! The catalogue: names, ids, partitions and properties of topics, and the cluster id, producer ids, client
+//! The catalogue: names, ids, partitions and configs of topics, and the cluster id, producer ids, client
 //! quotas and ACLs of the host.
 //!
 //! It is stored in `catalogue`, a small checked JSON file in the data folder with a second copy beside it.
@@ -13,6 +13,7 @@ pub mod properties;
 pub(crate) mod settings;
 mod stored;
 mod topic;
+pub(crate) mod values;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -22,12 +23,12 @@ use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use verbatim_log::{Io, LogError};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::names::{TOPIC_NAME_LEN_MAX, is_topic_name};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::names::{TOPIC_NAME_LEN_MAX, is_topic_name};
 
-use self::settings::Values;
 use self::stored::{decode, encode, store};
 pub(crate) use self::topic::{PartitionId, State, Topic};
+use self::values::Values;
 use crate::acls::Acls;
 use crate::errors::ApiError;
 use crate::quotas::rates::Rates;
@@ -37,7 +38,7 @@ use crate::users::Users;
 pub(crate) const FILE: &str = "catalogue";
 /// The kind and version of the file. Newer versions are refused.
 const FORMAT: duplicated::Format = ("catalogue", 1);
-/// The maximum size of the properties of all topics in bytes. Each change writes all of them.
+/// The maximum size of the configs of all topics in bytes. Each change writes all of them.
 const PROPERTIES_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of names in [`Snapshot::deleted_special`]. When it is reached, no topic is auto-created
 /// any more.
@@ -89,7 +90,7 @@ pub(crate) struct Snapshot {
     pub(crate) incomplete: BTreeSet<PartitionId>,
     /// The replication factors of partitions that leave a host with fewer replicas, until they have all of them again.
     pub(crate) reduced: BTreeMap<PartitionId, usize>,
-    /// Names of deleted topics that must not be auto-created without their properties. See
+    /// Names of deleted topics that must not be auto-created without their configs. See
     /// [`Topic::needs_properties`].
     deleted_special: BTreeSet<String>,
 }
@@ -118,7 +119,7 @@ impl Snapshot {
         self.topics.values().filter(|topic| topic.is_visible())
     }
 
-    /// Checks the total size of all properties after a change of one topic's properties.
+    /// Checks the total size of all configs after a change of one topic's configs.
     ///
     /// # Errors
     /// Returns POLICY_VIOLATION with length and expectation.

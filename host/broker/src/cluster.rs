@@ -34,16 +34,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 use verbatim_metadata::Member;
-use verbatim_wire::client::ClientConfig;
-use verbatim_wire::error::ErrorCode;
-
-use self::peers::Peers;
-use self::placement::Placement;
-use self::producer_ids::Reserved;
-use self::records::{Change, CopyRecords};
-use crate::catalogue::Topic;
-use crate::config::Authorizer;
-use crate::errors::ApiError;
+use verbatim_net::client::ClientConfig;
+use verbatim_protocol::error::ErrorCode;
 
 pub(crate) use self::copy::{CopyRecord, PROMOTION_MARGIN, Stage};
 #[cfg(test)]
@@ -58,11 +50,18 @@ pub(crate) use self::join::{check_join, hand_over, join};
 pub use self::leave::{Departure, LeaveError};
 pub(crate) use self::modules::Loader;
 pub use self::modules::Previous;
+use self::peers::Peers;
+use self::placement::Placement;
 pub(crate) use self::placement::{Election, Refused};
+use self::producer_ids::Reserved;
 pub use self::records::modules::Distribution;
+use self::records::{Change, CopyRecords};
 pub(crate) use self::records::{Records, TOPIC};
 pub(crate) use self::security::follow as follow_security;
 pub(crate) use self::settings::has_settings_of_copies;
+use crate::catalogue::Topic;
+use crate::config::Authorizer;
+use crate::errors::ApiError;
 
 /// The cluster that this host has joined.
 pub(crate) struct Cluster {
@@ -201,7 +200,7 @@ impl Cluster {
         !self.has_denied.swap(true, Ordering::Relaxed)
     }
 
-    /// Records changed properties of a copy.
+    /// Records changed configs of a copy.
     pub(crate) async fn alter(&self, topic: &Topic) -> Result<(), ApiError> {
         let Some(record) = self.copy(topic.id) else { return Ok(()) };
         if record.properties == topic.values {

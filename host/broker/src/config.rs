@@ -1,11 +1,11 @@
-//! The configuration of the host. Topic properties are in `properties`.
+//! The configuration of the host. Topic configs are in `properties`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use verbatim_wire::client::Security;
-use verbatim_wire::server::{self, ConfigError, Protection, Server};
+use verbatim_net::client::Security;
+use verbatim_net::server::{self, ConfigError, Protection, Server};
 
 use crate::listeners::Listener;
 use crate::throttle;

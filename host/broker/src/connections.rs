@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
-use verbatim_wire::server::InFlight;
+use verbatim_net::server::InFlight;
 
 use crate::config::Limits;
 use crate::fetch::memory::FetchMemory;

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use verbatim_wire::server::{Event, RefusedBy};
-use verbatim_wire::{APIS, ApiKey};
+use verbatim_net::server::{Event, RefusedBy};
+use verbatim_protocol::{APIS, ApiKey};
 
 use self::cells::{Cell, Count};
 use self::requests::ApiCounters;

@@ -1,7 +1,7 @@
 //! Converts failures of the broker to Kafka's error codes. All conversions are in this file.
 
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 /// The maximum length of an error message in bytes. Messages quote the request and may be repeated for each
 /// partition, and strings are limited to 32,767 bytes in older versions.

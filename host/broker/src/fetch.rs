@@ -13,7 +13,7 @@ use bytes::Bytes;
 use verbatim_batch::{Codec, frames};
 use verbatim_contract::EpochAnswer;
 use verbatim_log::{AbortedTransaction, ReadError, View};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use self::replica::Replica;
 use crate::errors::ApiError;
@@ -22,7 +22,7 @@ use crate::partition::Reader;
 /// The first Fetch version with support for zstd (R47).
 const ZSTD_FROM: i16 = 10;
 
-/// The maximum distance between the first and the last offset in an answer to a follower.
+/// The maximum distance between the first and the last offset in a response to a follower.
 const OFFSETS_MAX: i64 = i32::MAX as i64;
 
 /// The first Fetch version with the epoch of the last fetched batch, whose responses can report a diverging epoch.
@@ -33,7 +33,7 @@ pub(crate) const IDS_FROM: i16 = 13;
 
 /// The part of a Fetch request for one partition.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ask {
+pub(crate) struct PartitionFetch {
     /// The Fetch version.
     pub(crate) version: i16,
     /// The leader epoch that the client knows, or -1.
@@ -52,7 +52,7 @@ pub(crate) struct Ask {
     pub(crate) replica: Option<Replica>,
 }
 
-impl Ask {
+impl PartitionFetch {
     /// Returns the offset at which reading ends.
     pub(crate) fn bound(&self, view: &View) -> i64 {
         match (self.replica, self.committed) {
@@ -77,14 +77,14 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    fn empty(view: Arc<View>, ask: Ask) -> Self {
+    fn empty(view: Arc<View>, ask: PartitionFetch) -> Self {
         Self { view, records: Bytes::new(), aborted: ask.committed.then(Vec::new), diverging: None }
     }
 }
 
 /// The result of the checks before a read.
 #[derive(Debug)]
-pub(crate) enum Ruled {
+pub(crate) enum ReadDecision {
     /// Nothing has to be read, and this is the result.
     Done(Part),
     /// Batches below this offset may be read.
@@ -96,7 +96,7 @@ pub(crate) enum Ruled {
 ///
 /// # Errors
 /// Returns 3 or 100, 56, 74, 75, 1 or 78.
-pub(crate) fn rule(reader: &Reader, ask: Ask) -> Result<Ruled, ApiError> {
+pub(crate) fn rule(reader: &Reader, ask: PartitionFetch) -> Result<ReadDecision, ApiError> {
     if reader.is_deleted() {
         let code = if ask.version < IDS_FROM {
             ErrorCode::UnknownTopicOrPartition
@@ -118,12 +118,12 @@ pub(crate) fn rule(reader: &Reader, ask: Ask) -> Result<Ruled, ApiError> {
         return Err(out_of_range(&view, ask.offset));
     }
     if ask.last_epoch >= 0 {
-        let answer = reader.epoch_end(ask.last_epoch);
-        if answer == EpochAnswer::UNDEFINED {
+        let response = reader.epoch_end(ask.last_epoch);
+        if response == EpochAnswer::UNDEFINED {
             return Err(out_of_range(&view, ask.offset));
         }
-        if answer.epoch < ask.last_epoch || answer.end < ask.offset {
-            return Ok(Ruled::Done(Part { diverging: Some(answer), ..Part::empty(view, ask) }));
+        if response.epoch < ask.last_epoch || response.end < ask.offset {
+            return Ok(ReadDecision::Done(Part { diverging: Some(response), ..Part::empty(view, ask) }));
         }
     }
     if ask.offset > view.high_watermark {
@@ -137,7 +137,11 @@ pub(crate) fn rule(reader: &Reader, ask: Ask) -> Result<Ruled, ApiError> {
         return Err(out_of_range(&view, ask.offset));
     }
     let bound = ask.bound(&view);
-    Ok(if ask.offset >= bound { Ruled::Done(Part::empty(view, ask)) } else { Ruled::Read(bound) })
+    Ok(if ask.offset >= bound {
+        ReadDecision::Done(Part::empty(view, ask))
+    } else {
+        ReadDecision::Read(bound)
+    })
 }
 
 /// Reads stored batches below `bound`, blocking on the disk. With `min_one`, the first batch is returned
@@ -145,7 +149,12 @@ pub(crate) fn rule(reader: &Reader, ask: Ask) -> Result<Ruled, ApiError> {
 ///
 /// # Errors
 /// Returns 1, 56 or 76.
-pub(crate) fn read(reader: &Reader, ask: Ask, bound: i64, min_one: bool) -> Result<Part, ApiError> {
+pub(crate) fn read(
+    reader: &Reader,
+    ask: PartitionFetch,
+    bound: i64,
+    min_one: bool,
+) -> Result<Part, ApiError> {
     let fetched =
         reader.log.read(ask.offset, ask.max_bytes, bound, min_one).map_err(|error| match error {
             ReadError::OutOfRange { .. } => ApiError::new(ErrorCode::OffsetOutOfRange, error.to_string()),
@@ -162,7 +171,7 @@ pub(crate) fn read(reader: &Reader, ask: Ask, bound: i64, min_one: bool) -> Resu
     let mut bytes = fetched.bytes;
     for frame in frames(&bytes.clone()) {
         let Some(header) = frame.header() else { continue };
-        // Stock followers refuse more offsets in one answer.
+        // Stock followers refuse more offsets in one response.
         if ask.replica.is_some()
             && header.last_offset().is_some_and(|last| last.saturating_sub(ask.offset) > OFFSETS_MAX)
             && end > ask.offset

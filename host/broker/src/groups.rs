@@ -7,7 +7,7 @@
 //! - [`group`], [`rebalance`] and [`coordinator`] implement the state of members and generations without a
 //!   clock or waiting. The current time is a parameter, and due responses are returned.
 //! - [`runner`] adds the clock and the requests that wait for a response.
-//! - [`offsets`] and [`generation`] define the stored data, [`journal`] its files, and [`keeper`] the thread
+//! - [`offsets`] and [`generation`] define the stored data, [`journal`] its files, and [`store`] the thread
 //!   that writes them.
 //! - This file combines members and offsets.
 
@@ -15,9 +15,9 @@ pub(crate) mod coordinator;
 mod generation;
 pub(crate) mod group;
 mod journal;
-pub(crate) mod keeper;
 mod member;
 pub(crate) mod messages;
+pub(crate) mod offset_store;
 pub(crate) mod offsets;
 mod rebalance;
 mod runner;
@@ -34,13 +34,13 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 use verbatim_log::{Io, LogError};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::names::RECEIPT_PREFIX;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use self::coordinator::{Bounds, Keep};
 use self::group::{Group, Rules};
-use self::keeper::{Keeper, Kept, Setup};
-use self::messages::{Answer, Join, Leaving, Sync, Who};
+use self::messages::{Join, Leaving, Response, Sync, Who};
+use self::offset_store::{Kept, OffsetStore, Setup};
 use self::offsets::{Change, Committed, OfGroup, Stored};
 use self::runner::{Runner, millis};
 use crate::catalogue::{Catalogue, PartitionId};
@@ -66,7 +66,7 @@ pub(crate) struct Groups {
     begun_ms: i64,
     retention_ms: i64,
     runner: Arc<Runner>,
-    keeper: Keeper,
+    offset_store: OffsetStore,
 }
 
 impl Groups {
@@ -83,7 +83,7 @@ impl Groups {
     ) -> Result<(Self, JoinHandle<()>), LogError> {
         let limits = &config.limits;
         let setup = Setup { flush: config.flush, bytes_max: limits.group_offsets_bytes_max };
-        let (keeper, thread) = Keeper::start(data, io, setup, is_known)?;
+        let (offset_store, thread) = OffsetStore::start(data, io, setup, is_known)?;
         let rules = Rules {
             members_max: limits.group_members_max,
             initial_delay_ms: millis(config.group_initial_rebalance_delay),
@@ -93,8 +93,8 @@ impl Groups {
         let groups = Self {
             begun_ms: now_ms(),
             retention_ms: i64::try_from(config.group_offsets_retention.as_millis()).unwrap_or(i64::MAX),
-            runner: Arc::new_cyclic(|runner| Runner::new(rules, bounds, keep(&keeper, runner))),
-            keeper,
+            runner: Arc::new_cyclic(|runner| Runner::new(rules, bounds, keep(&offset_store, runner))),
+            offset_store,
         };
         Ok((groups, thread))
     }
@@ -102,24 +102,24 @@ impl Groups {
     /// Restores the members from before the restart with full session timeouts. Must be called immediately
     /// before the host accepts requests.
     pub(crate) fn resume(&self) {
-        let offsets = self.keeper.offsets();
+        let offsets = self.offset_store.offsets();
         for (group, generation) in offsets.generations() {
             self.runner.act(|coordinator, now, _| coordinator.restore(now, group, generation));
         }
     }
 
     /// Returns the store of committed offsets.
-    pub(crate) fn keeper(&self) -> &Keeper {
-        &self.keeper
+    pub(crate) fn offset_store(&self) -> &OffsetStore {
+        &self.offset_store
     }
 
     /// Handles JoinGroup. The response is sent when the new generation begins.
-    pub(crate) fn join(&self, group: &str, join: &Join) -> oneshot::Receiver<Answer> {
+    pub(crate) fn join(&self, group: &str, join: &Join) -> oneshot::Receiver<Response> {
         self.runner.ask(|coordinator, now, token, due| coordinator.join(now, group, join, token, due))
     }
 
     /// Handles SyncGroup. The response is sent when the leader's assignment is available.
-    pub(crate) fn sync(&self, group: &str, who: Who<'_>, sync: Sync) -> oneshot::Receiver<Answer> {
+    pub(crate) fn sync(&self, group: &str, who: Who<'_>, sync: Sync) -> oneshot::Receiver<Response> {
         self.runner.ask(|coordinator, now, token, due| coordinator.sync(now, group, who, sync, token, due))
     }
 
@@ -153,7 +153,7 @@ impl Groups {
         judge: impl FnOnce(&mut Group, u64) -> Result<Option<Change>, ErrorCode>,
     ) -> Result<Option<Kept>, ErrorCode> {
         coordinator::check_id(group)?;
-        let reservation = self.keeper.reserve().await;
+        let reservation = self.offset_store.reserve().await;
         self.runner.act(|coordinator, now, _| {
             coordinator.alone(now, group, |members| {
                 Ok(judge(members, now)?.map(|change| reservation.submit(change)))
@@ -173,7 +173,7 @@ impl Groups {
 
     /// Deletes a group without members and its offsets.
     pub(crate) async fn delete(&self, group: &str) -> Result<Option<Kept>, ErrorCode> {
-        let has_offsets = self.keeper.offsets().group(group).is_some();
+        let has_offsets = self.offset_store.offsets().group(group).is_some();
         self.change(group, |members, _| {
             let was_there = members.clear()?;
             let change = || Change::ForgetGroup { group: group.to_owned() };
@@ -184,10 +184,12 @@ impl Groups {
 
     /// Removes the committed offsets of a deleted topic.
     pub(crate) async fn forget_topic(&self, topic: Uuid) {
-        if !self.keeper.offsets().has_topic(topic) {
+        if !self.offset_store.offsets().has_topic(topic) {
             return;
         }
-        if let Err(error) = keeper::kept(self.keeper.begin(Change::forget_topic(topic)).await).await {
+        if let Err(error) =
+            offset_store::kept(self.offset_store.begin(Change::forget_topic(topic)).await).await
+        {
             tracing::error!(%error, "the committed offsets of a deleted topic cannot be removed now; the next start removes them");
         }
     }
@@ -197,9 +199,11 @@ impl Groups {
     async fn expire(&self, copies: &HashMap<Uuid, i64>) -> Result<(), ApiError> {
         let now = now_ms();
         let until = now.saturating_sub(self.retention_ms);
-        let groups: Vec<Arc<str>> = self.keeper.offsets().groups().map(|(id, _)| Arc::clone(id)).collect();
+        let groups: Vec<Arc<str>> =
+            self.offset_store.offsets().groups().map(|(id, _)| Arc::clone(id)).collect();
         for group in groups {
-            let old = self.keeper.offsets().group(&group).map(|offsets| self.expired(&group, offsets, now));
+            let old =
+                self.offset_store.offsets().group(&group).map(|offsets| self.expired(&group, offsets, now));
             let mut old = old.unwrap_or_default();
             if self.is_mirrored(&group) {
                 // The source decides how long they live, also while it cannot be reached.
@@ -214,17 +218,17 @@ impl Groups {
                 Ok(members.is_unused().then(|| Change::forget(group.to_string(), old, Some(until))))
             };
             if let Ok(Some(pending)) = self.change(&group, judge).await {
-                keeper::kept(pending).await?;
+                offset_store::kept(pending).await?;
             }
         }
-        let is_empty = |group: &str| self.keeper.offsets().group(group).is_none();
+        let is_empty = |group: &str| self.offset_store.offsets().group(group).is_none();
         self.runner.coordinator().forget_unused(is_empty);
         Ok(())
     }
 
     /// Returns true if a mirror has committed offsets for this group.
     fn is_mirrored(&self, group: &str) -> bool {
-        let has_receipt = || self.keeper.offsets().group(&format!("{RECEIPT_PREFIX}{group}")).is_some();
+        let has_receipt = || self.offset_store.offsets().group(&format!("{RECEIPT_PREFIX}{group}")).is_some();
         group.starts_with(RECEIPT_PREFIX) || has_receipt()
     }
 
@@ -245,8 +249,8 @@ impl Groups {
 }
 
 /// Returns the function that stores generations and reports the results to the groups.
-fn keep(keeper: &Keeper, runner: &Weak<Runner>) -> Keep {
-    let (take, runner) = (keeper.submitter(), Weak::clone(runner));
+fn keep(offset_store: &OffsetStore, runner: &Weak<Runner>) -> Keep {
+    let (take, runner) = (offset_store.submitter(), Weak::clone(runner));
     Box::new(move |group, ticket, generation| {
         let change = Change::Generation { group: group.to_string(), generation };
         let (runner, group) = (Weak::clone(&runner), Arc::clone(group));

@@ -9,8 +9,8 @@ use kafka_protocol::messages::BrokerId;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use verbatim_metadata::Endpoint;
-use verbatim_wire::ApiKey;
-use verbatim_wire::server::Principal;
+use verbatim_net::server::Principal;
+use verbatim_protocol::ApiKey;
 
 use crate::access::Access;
 use crate::acls::Operation;

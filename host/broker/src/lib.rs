@@ -25,12 +25,12 @@ mod fetch;
 mod groups;
 mod host;
 mod listeners;
-#[cfg(test)]
-mod lockstep;
 pub mod metrics;
 mod partition;
 mod quotas;
 mod reconciler;
+#[cfg(test)]
+mod tests;
 mod throttle;
 mod topic_id;
 mod topics;
@@ -43,7 +43,11 @@ pub use cluster::{Departure, Distribution, LeaveError, MembershipError, Previous
 pub use config::{Authorizer, Config, FlushPolicy, Join, Limits};
 pub use dry_run::DryRun;
 pub use listeners::Listener;
-pub use partition::OwnPartition;
+pub use partition::LocalPartition;
 pub use partition::judges::{Judges, NativeJudges};
 pub use topic_id::{format as format_topic_id, parse as parse_topic_id};
-pub use topics::{Choosing, MirrorClient, TopicKeys};
+pub use topics::{MirrorClient, ModuleUsage, TopicKeys};
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{LocalPartition as OwnPartition, ModuleUsage as Choosing};

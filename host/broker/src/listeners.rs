@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use verbatim_metadata::Endpoint;
-use verbatim_wire::server::{ConfigError, Protection};
+use verbatim_net::server::{ConfigError, Protection};
 
 /// The name of a listener for which none is configured, as in Kafka.
 const DEFAULT_NAME: &str = "PLAINTEXT";

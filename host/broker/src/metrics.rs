@@ -1,11 +1,10 @@
 //! Metrics, health and status of a host, served as `/metrics`, `/healthz` and `/readyz`, and as a status page.
 //!
-//! [`FAMILIES`] lists all metrics. `collect` writes them as text on request, `http` implements the listener,
-//! and `health` reports the state of the host. `page` contains the status page, and `status` its data. The
-//! host counts in `counters`.
+//! [`FAMILIES`] lists all metrics. `collect` writes them on request, `health` reports the state of the host, and `status`
+//! its sections of the status page. The host counts in `counters`, and [`verbatim_monitor`] serves the results.
 //!
 //! **Extensions.** A program that has other functions besides the host, such as a mirror, can add its own
-//! metrics and a section of the status page by passing a [`More`] to [`Broker::add_metrics`](crate::Broker::add_metrics). A
+//! metrics and a section of the status page by passing a [`MetricsSource`] to [`Broker::add_metrics`](crate::Broker::add_metrics). A
 //! program without a host can start its own [`Endpoint`].
 //!
 //! **Limits.** The values of labels are known at compile time, except for topic names. At most
@@ -15,23 +14,28 @@
 mod collect;
 mod families;
 mod health;
-mod http;
-mod page;
 mod process;
 mod status;
 
+use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-pub use self::collect::{More, Out, Series};
-pub use self::families::{FAMILIES, Family, Kind};
-pub use self::http::Endpoint;
-pub use self::status::{Listed, Problem, Section, quoted};
+pub use verbatim_monitor::{
+    Endpoint, Family, Kind, Listed, MetricsSource, MetricsWriter, Problem, Section, Series, quoted,
+};
+use verbatim_monitor::{Health, Site};
+
+pub use self::families::FAMILIES;
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{MetricsSource as More, MetricsWriter as Out};
 use crate::host::Host;
 
 /// A host with the additional metrics of other components.
 pub(crate) struct Monitor {
     host: Arc<Host>,
-    more: Mutex<Vec<Arc<dyn More>>>,
+    more: Mutex<Vec<Arc<dyn MetricsSource>>>,
 }
 
 impl Monitor {
@@ -40,17 +44,29 @@ impl Monitor {
     }
 
     /// Adds metrics of another component.
-    pub(crate) fn add(&self, more: Arc<dyn More>) {
+    pub(crate) fn add(&self, more: Arc<dyn MetricsSource>) {
         self.more.lock().unwrap_or_else(PoisonError::into_inner).push(more);
     }
 
-    fn more(&self) -> Vec<Arc<dyn More>> {
+    fn more(&self) -> Vec<Arc<dyn MetricsSource>> {
         self.more.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
+}
 
-    /// Returns the metrics for programs that publish them by other means.
-    pub(crate) fn text(self: &Arc<Self>) -> String {
-        // Writing to a string does not fail.
-        collect::text(self, collect::Format::OpenMetrics).unwrap_or_default()
+impl Site for Monitor {
+    fn write(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
+        collect::write(self, out)
+    }
+
+    fn sections(&self) -> serde_json::Result<Vec<Section>> {
+        status::sections(self)
+    }
+
+    fn alive(&self) -> Health {
+        health::alive(&self.host)
+    }
+
+    fn ready(&self) -> Health {
+        health::ready(&self.host)
     }
 }

@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use uuid::Uuid;
-use verbatim_wire::names::first_of;
+use verbatim_protocol::names::first_of;
 
 use self::action::{Action, Step};
 use self::facts::{Ends, Facts};

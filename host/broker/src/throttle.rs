@@ -5,7 +5,7 @@
 //! of [`mute`] stops reading from its connection for the same time (KIP-219). If there are several reasons to
 //! throttle a client, the longest time is used.
 //!
-//! [`Reply::muted`]: verbatim_wire::server::Reply::muted
+//! [`Reply::muted`]: verbatim_net::server::Reply::muted
 
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;

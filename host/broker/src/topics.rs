@@ -6,11 +6,11 @@
 //! until its folders are removed. At startup, the host removes topics in either state.
 
 mod candidate;
-mod choosing;
 mod copies;
 mod deployment;
 mod locks;
 mod mirrors;
+mod module_usage;
 mod modules;
 pub(crate) mod promotion;
 
@@ -19,17 +19,18 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 use uuid::Uuid;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
-pub use self::choosing::{Choosing, TopicKeys};
 pub(crate) use self::locks::Locked;
 use self::locks::Locks;
 pub use self::mirrors::MirrorClient;
 use self::mirrors::Mirrors;
+pub use self::module_usage::{ModuleUsage, TopicKeys};
 pub(crate) use self::modules::check_module;
 use self::promotion::Progress;
 use crate::catalogue::properties::{self, PROPERTIES};
-use crate::catalogue::settings::{self, Settings, Values};
+use crate::catalogue::settings::{self, Settings};
+use crate::catalogue::values::{Values, text};
 use crate::catalogue::{self, Catalogue, PartitionId, Snapshot, State, Topic, module_keys};
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -46,7 +47,7 @@ pub(crate) struct NewTopic {
     pub(crate) partitions: i32,
     /// The number of replicas. In a cluster, the host itself does not count.
     pub(crate) replicas: usize,
-    /// Its own properties.
+    /// Its own configs.
     pub(crate) values: Values,
 }
 
@@ -195,7 +196,7 @@ impl Topics {
         Ok(topic)
     }
 
-    /// Changes a topic's properties. `edit` modifies them.
+    /// Changes a topic's configs. `edit` modifies them.
     pub(crate) async fn alter(
         &self,
         change: Change<'_>,
@@ -274,7 +275,7 @@ impl Topics {
         opened
     }
 
-    /// Records changed properties in the cluster, then applies them on this host.
+    /// Records changed configs in the cluster, then applies them on this host.
     async fn apply(&self, topic: Topic) -> Result<(), ApiError> {
         if let Some(cluster) = &self.cluster {
             cluster.alter(&topic).await?;
@@ -432,21 +433,21 @@ fn check_change(
 ) -> Result<(), ApiError> {
     let was_exact = topic.settings.exact;
     if !was_exact && settings.exact {
-        let text = format!("topic property {} can only be set at creation", properties::EXACT);
+        let text = format!("topic config {} can only be set at creation", properties::EXACT);
         return Err(ApiError::config(text));
     }
     for property in PROPERTIES {
-        if settings::text(&topic.values, property.name) == settings::text(values, property.name) {
+        if text(&topic.values, property.name) == text(values, property.name) {
             continue;
         }
         match property.change {
             properties::Change::AtCreation => {
-                let text = format!("topic property {} can only be set at creation", property.name);
+                let text = format!("topic config {} can only be set at creation", property.name);
                 return Err(ApiError::config(text));
             }
             properties::Change::ShapesData if was_exact && settings.exact && !by_mirror => {
                 let text = format!(
-                    "topic property {} of an exact topic can only be changed by its mirror, topic=`{}`",
+                    "topic config {} of an exact topic can only be changed by its mirror, topic=`{}`",
                     property.name, topic.name
                 );
                 return Err(ApiError::policy(text));

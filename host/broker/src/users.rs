@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
-use verbatim_wire::server::{ScramKeys, ScramMechanism};
+use verbatim_net::server::{ScramKeys, ScramMechanism};
 
 /// The keys that verify the passwords of users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,58 +9,60 @@
 
 mod acls;
 mod allowance;
-mod ask;
+pub(crate) mod ask;
+mod cache;
 mod call;
-mod epochs;
 mod gap;
 mod groups;
 mod identity;
-mod known;
-mod link;
+pub(crate) mod link;
 mod many_groups;
 mod metadata;
-mod pulse;
+mod probe;
 mod settings;
 mod share_groups;
 mod sizes;
-mod topic_id;
-mod tries;
-mod types;
+pub(crate) mod tries;
+pub(crate) mod types;
 mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use verbatim_wire::ErrorCode;
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::tag::EpochEntry;
+pub use probe::{BrokerProber, ProbeResult};
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::tag::EpochEntry;
+pub use verbatim_protocol::topic_id::format as id_text;
 
 use crate::BoxFuture;
+use crate::exact_producer::EpochEnd;
 use crate::fetch::Formats;
-use identity::Identity;
-use known::Known;
-use link::Link;
-use metadata::Asked;
-use tries::Tries;
-
 pub use acls::{Acl, Outcome};
-pub(crate) use allowance::Allowance;
-pub(crate) use gap::{NO_DATA, REMOTE_WAIT_MAX};
+pub use cache::LEFT_OUT;
+use cache::MetadataCache;
 pub use groups::GroupOffset;
+use identity::Identity;
 pub use identity::check_member;
-pub use known::LEFT_OUT;
+use link::Link;
 pub use many_groups::{GroupListing, ListedGroup};
-pub use pulse::{Pulse, Pulses};
+use metadata::Asked;
 pub use settings::{Setting, TopicSettings};
-pub use topic_id::id_text;
-pub(crate) use tries::{Fault, is_passing};
+use tries::Tries;
 pub use types::{
     At, Broker, ClusterConfig, ClusterError, ListedOffset, Partition, PartitionInfo, Producer, TopicConfig,
     TopicInfo, Topics,
 };
 pub use users::Quota;
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{BrokerProber as Pulses, ProbeResult as Pulse};
+pub(crate) use allowance::Allowance;
+pub(crate) use gap::{NO_DATA, REMOTE_WAIT_MAX};
+pub(crate) use tries::Fault;
+pub(crate) use types::is_passing;
 
 /// The maximum number of topics in one request for a property.
 const TOPICS_MAX: usize = 1_000;
@@ -76,7 +78,7 @@ struct Inner {
     config: ClusterConfig,
     /// The bootstrap addresses, used again when no known broker answers.
     bootstrap: Vec<Arc<Link>>,
-    known: Mutex<Known>,
+    known: Mutex<MetadataCache>,
     asked: Asked,
     identity: Identity,
     /// Selects the broker for the next request that any broker can answer.
@@ -141,7 +143,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the reason why the last answer to [`Topics::All`] lacks topics that the cluster reported, or
+    /// Returns the reason why the last response to [`Topics::All`] lacks topics that the cluster reported, or
     /// `None` if it is complete. Topics whose names Apache Kafka does not allow are always omitted.
     pub fn topics_left_out(&self) -> Option<String> {
         self.known().left_out()
@@ -185,7 +187,7 @@ impl Cluster {
                 partition,
                 ask::list_offsets_version_min(at, read_committed),
                 |leader, _| ask::list_offsets(partition, leader.leader_epoch, at, read_committed),
-                |answer| ask::listed(answer, partition),
+                |response| ask::listed(response, partition),
             )
             .await
         })
@@ -224,7 +226,7 @@ impl Cluster {
                 partition,
                 0,
                 |leader, _| ask::epoch_end(partition, leader.leader_epoch, epoch),
-                |answer| ask::ended(&answer, partition),
+                |response| ask::ended(&response, partition),
             )
             .await
         })
@@ -244,7 +246,7 @@ impl Cluster {
             partition,
             ask::EPOCH_END_FENCED_FROM,
             |_, _| ask::epoch_end(partition, leader_epoch, epoch),
-            |answer| match ask::ended(&answer, partition) {
+            |response| match ask::ended(&response, partition) {
                 Err(code) if ask::is_other_epoch(code) => Ok(None),
                 ended => ended.map(Some),
             },
@@ -282,10 +284,10 @@ impl Cluster {
     ) -> BoxFuture<'a, Result<BTreeMap<String, TopicConfig>, ClusterError>> {
         Box::pin(async move {
             let what = format!("DescribeConfigs of topic {topic}");
-            let code = |answer: &_| ask::described_code(answer);
-            let answer = self.call_any(&what, 1, &ask::describe_configs(&[topic], None), code).await?;
-            match ask::described_code(&answer) {
-                0 => Ok(ask::described(answer)),
+            let code = |response: &_| ask::described_code(response);
+            let response = self.call_any(&what, 1, &ask::describe_configs(&[topic], None), code).await?;
+            match ask::described_code(&response) {
+                0 => Ok(ask::described(response)),
                 3 => Err(ClusterError::Unknown(format!("topic {topic}"))),
                 code => Err(ClusterError::Refused { what, code }),
             }
@@ -306,9 +308,9 @@ impl Cluster {
             let mut values = BTreeMap::new();
             for topics in topics.chunks(TOPICS_MAX) {
                 let what = format!("DescribeConfigs of {} topics", topics.len());
-                let answer =
+                let response =
                     self.call_any(&what, 1, &ask::describe_configs(topics, Some(name)), |_| 0).await?;
-                for topic in answer.results {
+                for topic in response.results {
                     let value = topic.configs.into_iter().find(|config| config.name.as_str() == name);
                     if let Some(value) = value.and_then(|config| config.value) {
                         values.insert(topic.resource_name.to_string(), value.to_string());
@@ -359,7 +361,7 @@ impl Cluster {
                 partition,
                 0,
                 |_, _| ask::describe_producers(partition),
-                |answer| ask::producers(answer, partition),
+                |response| ask::producers(response, partition),
             )
             .await
         })
@@ -367,7 +369,7 @@ impl Cluster {
 
     /// Returns the reason why a partition is offline, if a broker reports one. An offline partition has no
     /// leader that could be asked. A Verbatim host, whose partitions have no other replicas, reports the
-    /// reason in its answer to DescribeProducers.
+    /// reason in its response to DescribeProducers.
     pub fn offline<'a>(&'a self, partition: &'a Partition) -> BoxFuture<'a, Option<String>> {
         Box::pin(
             async move { ask::offline(self.ask_any(0, &ask::describe_producers(partition)).await.ok()?) },
@@ -423,7 +425,7 @@ impl Cluster {
         Tries::new(&self.inner.config, what)
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, MetadataCache> {
         self.inner.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,7 +11,7 @@
 //!
 //! ```no_run
 //! use verbatim_client::cluster::{Cluster, ClusterConfig, Partition};
-//! use verbatim_client::fetch::{FetchConfig, Fetcher, Place};
+//! use verbatim_client::fetch::{FetchConfig, Fetcher, FetchPosition};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let cluster = Cluster::new(ClusterConfig::new(["localhost:9092"]));
@@ -19,7 +19,7 @@
 //! let leader_epoch = cluster.partition(&orders, false).await?.leader_epoch;
 //!
 //! let fetcher = Fetcher::start(cluster, FetchConfig::default());
-//! let mut followed = fetcher.follow(orders, Place { offset: 0, last_epoch: -1 }, leader_epoch);
+//! let mut followed = fetcher.follow(orders, FetchPosition { offset: 0, last_epoch: -1 }, leader_epoch);
 //! while let Ok(piece) = followed.next().await {
 //!     println!("{} bytes, high watermark {}", piece.batches.len(), piece.leader.high_watermark);
 //! }
@@ -31,7 +31,7 @@
 //! another one. If memory runs short, a piece that its reader does not take is dropped, and fetched again on
 //! demand.
 //!
-//! With a [rate limit](FetchConfig::bytes_per_second), each connection pauses after an answer until the rate
+//! With a [rate limit](FetchConfig::bytes_per_second), each connection pauses after a response until the rate
 //! is met. Answers are then smaller, so that every partition and broker is served several times a second, as
 //! far as the batch sizes allow.
 //!
@@ -47,25 +47,27 @@
 //! fetcher sends OffsetForLeaderEpoch under the same leader epoch to verify that the log reaches the
 //! position. Before Fetch v9 (Apache Kafka before 2.1), no end is ever proved.
 //!
-//! Before Fetch v13 (Apache Kafka before 3.1), requests name topics instead of their ids. After each answer with new data,
+//! Before Fetch v13 (Apache Kafka before 3.1), requests name topics instead of their ids. After each response with new data,
 //! the fetcher then asks the broker for the topic's id or, if there is none, fetches the previous batch again.
 //!
 //! A partition that returns no data below its end may be in remote storage. It is fetched over a third connection, with
 //! a wait time that doubles from half a second to 16 seconds.
 
 mod absence;
-mod board;
 mod broker;
+mod epochs;
+mod examine;
 mod exchange;
 mod finding;
 mod frames;
-mod holder;
+mod incarnation;
 mod legacy;
+mod memory;
 mod once;
-mod pace;
-mod room;
+mod rate_limiter;
 mod settle;
 mod shared;
+mod states;
 mod witness;
 
 use std::num::NonZeroU64;
@@ -73,26 +75,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use rate_limiter::RateLimiter;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::cluster::{Cluster, ClusterError, Partition};
-use holder::Holder;
+use incarnation::BrokerIncarnation;
+pub use memory::MemoryPermit;
+pub use once::{FetchOnce, Fetched};
 use shared::{Inner, Taken};
 
-pub(crate) use exchange::Formats;
-pub use once::{FetchOnce, Fetched};
-pub use pace::Pace;
-pub use room::Room;
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{
+    FetchPosition as Place, FetchedBatches as Piece, MemoryPermit as Room, PartitionStream as Followed,
+    RateLimiter as Pace,
+};
+pub(crate) use crate::cluster::types::Formats;
 
 /// Settings of a fetcher.
 #[derive(Debug, Clone)]
 pub struct FetchConfig {
     /// The time for which a broker may wait for data.
     pub wait_max: Duration,
-    /// Maximum size of an answer in bytes. A single larger batch is returned whole (KIP-74).
+    /// Maximum size of a response in bytes. A single larger batch is returned whole (KIP-74).
     pub answer_bytes_max: usize,
-    /// Maximum size of one partition's data in an answer, in bytes. A single larger batch is returned whole.
+    /// Maximum size of one partition's data in a response, in bytes. A single larger batch is returned whole.
     pub partition_bytes_max: usize,
     /// Maximum size of all fetched batches that are not yet released, in bytes. It may be exceeded by one
     /// batch per broker.
@@ -117,7 +125,7 @@ impl Default for FetchConfig {
 
 /// A reader's position: the next offset, and the leader epoch of the data before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct FetchPosition {
     /// The next offset.
     pub offset: i64,
     /// The leader epoch of the last read batch, just below `offset`; -1 if unknown, which disables truncation
@@ -125,12 +133,12 @@ pub struct Place {
     pub last_epoch: i32,
 }
 
-/// The state of a leader's log, from a fetch answer.
+/// The state of a leader's log, from a fetch response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leader {
     /// The leader epoch that the leader accepted for the request; -1 if the cluster has no leader epochs.
     pub epoch: i32,
-    /// The log start offset; -1 if the answer does not contain it (before Fetch v5).
+    /// The log start offset; -1 if the response does not contain it (before Fetch v5).
     pub log_start: i64,
     /// The high watermark.
     pub high_watermark: i64,
@@ -138,9 +146,9 @@ pub struct Leader {
     pub last_stable_offset: i64,
 }
 
-/// The data of one partition from one fetch answer.
+/// The data of one partition from one fetch response.
 #[derive(Debug)]
-pub struct Piece {
+pub struct FetchedBatches {
     /// Whole batches with correct checksums and ascending offsets, unchanged unless they were
     /// [converted](Cluster::converting). The first one may begin below the position but does not end below it.
     /// An incomplete last batch is removed. Empty if there is no new data.
@@ -158,10 +166,10 @@ pub struct Piece {
     /// the fetcher [reads committed data](Fetcher::start_committed).
     pub aborted: Vec<(i64, i64)>,
     /// Accounts for the memory of the batches. Keep it as long as the batches.
-    pub room: Room,
+    pub room: MemoryPermit,
 }
 
-/// The reason why a followed partition is not fetched until [`Followed::resume`] is called.
+/// The reason why a followed partition is not fetched until [`PartitionStream::resume`] is called.
 #[derive(Debug, Clone)]
 pub enum Stop {
     /// The log was truncated below the position.
@@ -181,7 +189,7 @@ pub enum Stop {
     /// The broker process may not contain the data that was read. It was restarted, became the leader since,
     /// or cannot be distinguished from such a process because all connections to it were lost. Without topic ids, also
     /// if no batch shows that the topic is still the same. Compare both
-    /// sides, then [continue](Followed::resume_since). Only reported to readers that passed the time of their
+    /// sides, then [continue](PartitionStream::resume_since). Only reported to readers that passed the time of their
     /// last comparison.
     Interrupted,
     /// The topic was deleted, or another topic has its name (with a different id or, without ids, different batches).
@@ -200,7 +208,7 @@ pub struct Fetcher {
 
 /// A followed partition. Dropping it ends the fetching.
 #[derive(Debug)]
-pub struct Followed {
+pub struct PartitionStream {
     inner: Arc<Inner>,
     line: u64,
     news: Arc<tokio::sync::Notify>,
@@ -220,7 +228,7 @@ impl Fetcher {
 
     /// Follows a partition from a position, under the leader epoch that [`Cluster::partition`] or
     /// [`Cluster::epochs`] returned. Accepts whatever topic id the name has at the first fetch.
-    pub fn follow(&self, partition: Partition, place: Place, leader_epoch: i32) -> Followed {
+    pub fn follow(&self, partition: Partition, place: FetchPosition, leader_epoch: i32) -> PartitionStream {
         self.follow_topic(partition, Uuid::nil(), place, leader_epoch)
     }
 
@@ -230,9 +238,9 @@ impl Fetcher {
         &self,
         partition: Partition,
         topic_id: Uuid,
-        place: Place,
+        place: FetchPosition,
         leader_epoch: i32,
-    ) -> Followed {
+    ) -> PartitionStream {
         self.start_at(partition, topic_id, (place, leader_epoch), None)
     }
 
@@ -243,34 +251,34 @@ impl Fetcher {
         &self,
         partition: Partition,
         topic_id: Uuid,
-        place: Place,
+        place: FetchPosition,
         leader_epoch: i32,
         compared: Instant,
-    ) -> Followed {
-        self.start_at(partition, topic_id, (place, leader_epoch), Some(Holder::at(compared)))
+    ) -> PartitionStream {
+        self.start_at(partition, topic_id, (place, leader_epoch), Some(BrokerIncarnation::at(compared)))
     }
 
     fn start_at(
         &self,
         partition: Partition,
         topic_id: Uuid,
-        start: (Place, i32),
-        holder: Option<Holder>,
-    ) -> Followed {
-        let (line, news) = self.inner.shared.follow(partition, topic_id, start, holder);
-        Followed { inner: Arc::clone(&self.inner), line, news }
+        start: (FetchPosition, i32),
+        incarnation: Option<BrokerIncarnation>,
+    ) -> PartitionStream {
+        let (line, news) = self.inner.shared.follow(partition, topic_id, start, incarnation);
+        PartitionStream { inner: Arc::clone(&self.inner), line, news }
     }
 }
 
-impl Followed {
+impl PartitionStream {
     /// Waits for the next piece. Returns a piece without batches whenever a leader answers without new data,
     /// so about every [`FetchConfig::wait_max`]; it reports the state of the leader's log. Cancel safe.
     ///
     /// A batch with an incorrect checksum is fetched once more before the partition stops.
     ///
     /// # Errors
-    /// The reason for a stop, repeated until [`Followed::resume`] is called.
-    pub async fn next(&mut self) -> Result<Piece, Stop> {
+    /// The reason for a stop, repeated until [`PartitionStream::resume`] is called.
+    pub async fn next(&mut self) -> Result<FetchedBatches, Stop> {
         loop {
             match self.inner.shared.take(self.line) {
                 Taken::Piece(piece) => return Ok(piece),
@@ -281,24 +289,24 @@ impl Followed {
     }
 
     /// Continues at another position or under another leader epoch. Drops the data that was fetched ahead.
-    pub fn resume(&mut self, place: Place, leader_epoch: i32) {
+    pub fn resume(&mut self, place: FetchPosition, leader_epoch: i32) {
         self.inner.shared.resume(self.line, place, leader_epoch, None);
     }
 
-    /// Calls [`Followed::resume`]. Earlier releases use this name.
+    /// Calls [`PartitionStream::resume`]. Earlier releases use this name.
     #[doc(hidden)]
-    pub fn go_on(&mut self, place: Place, leader_epoch: i32) {
+    pub fn go_on(&mut self, place: FetchPosition, leader_epoch: i32) {
         self.resume(place, leader_epoch);
     }
 
-    /// Does the same as [`Followed::resume`], after verifying that the source contains the data that was
+    /// Does the same as [`PartitionStream::resume`], after verifying that the source contains the data that was
     /// read, with requests sent at or after this time.
-    pub fn resume_since(&mut self, place: Place, leader_epoch: i32, compared: Instant) {
-        self.inner.shared.resume(self.line, place, leader_epoch, Some(Holder::at(compared)));
+    pub fn resume_since(&mut self, place: FetchPosition, leader_epoch: i32, compared: Instant) {
+        self.inner.shared.resume(self.line, place, leader_epoch, Some(BrokerIncarnation::at(compared)));
     }
 }
 
-impl Drop for Followed {
+impl Drop for PartitionStream {
     fn drop(&mut self) {
         self.inner.shared.leave(self.line);
     }

@@ -9,7 +9,7 @@
 //!   (KIP-320).
 //! - [`reader`]: returns single records with leader epochs and positions.
 //!
-//! Beside them, [`membership`] shares partitions among several programs through a consumer group.
+//! Beside them, [`exact_producer`] writes batches at offsets of your choice, and [`membership`] shares partitions among several programs through a consumer group.
 //!
 //! The following program prints the leader and the end offset of every partition:
 //!
@@ -30,11 +30,11 @@
 //! }
 //! ```
 //!
-//! The messages of all requests are in [`verbatim_wire::messages`], and connections are configured by
-//! [`ClientConfig`](verbatim_wire::client::ClientConfig), including TLS and SASL. To write batches at offsets
-//! of your choice, use [`ExactProducer`](verbatim_wire::exact_producer::ExactProducer).
+//! The messages of all requests are in [`verbatim_protocol::messages`], and connections are configured by
+//! [`ClientConfig`](verbatim_net::client::ClientConfig), including TLS and SASL.
 
 pub mod cluster;
+pub mod exact_producer;
 pub mod fetch;
 pub mod membership;
 pub mod reader;
@@ -44,9 +44,6 @@ use std::pin::Pin;
 /// The future of a request. Boxed, so that its code is compiled with this crate and not again with each crate
 /// that sends the request.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
-#[cfg(test)]
-mod testing;
 
 /// Compiles the example in the guide.
 #[cfg(doctest)]

@@ -54,7 +54,7 @@ use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::{At, Cluster, ClusterError, ListedOffset, Partition};
-use crate::fetch::{Fetcher, Piece};
+use crate::fetch::{FetchedBatches, Fetcher};
 use aborted::AbortedTransactions;
 use records::Walk;
 use task::{News, Task, What};
@@ -101,7 +101,7 @@ struct Current {
     partition: Arc<Partition>,
     walk: Walk,
     /// Keeps the memory accounted for.
-    _piece: Piece,
+    _piece: FetchedBatches,
 }
 
 impl Reader {

@@ -2,7 +2,7 @@ use std::io;
 
 use verbatim_batch::Codec;
 
-/// The reason why records cannot be inflated. Repeated attempts return the same error.
+/// The reason why records cannot be decompressed. Repeated attempts return the same error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InflateError {
     /// The payload does not follow the codec's format or is incomplete.
@@ -13,8 +13,8 @@ pub enum InflateError {
         /// The defect.
         reason: String,
     },
-    /// The records exceed the limit, or inflating them would take more memory than the limit allows.
-    #[error("{codec} payload inflates to more than the limit, limit=`{limit_bytes}`")]
+    /// The records exceed the limit, or decompressing them would take more memory than the limit allows.
+    #[error("{codec} payload decompresses to more than the limit, limit=`{limit_bytes}`")]
     TooLarge {
         /// The codec named by the batch.
         codec: Codec,

@@ -7,14 +7,14 @@ use crate::lz4::Lz4;
 use crate::snappy::Snappy;
 use crate::zstd::Zstd;
 
-/// The default limit for the inflated size of a batch's records, in bytes.
+/// The default limit for the decompressed size of a batch's records, in bytes.
 pub const DEFAULT_LIMIT_BYTES: usize = 64 << 20;
 /// The maximum size of a piece returned by [`Inflater::next_piece`].
 pub const PIECE_MAX_BYTES: usize = 1 << 20;
 
 const FIRST_READ_BYTES: usize = 4 << 10;
 
-/// Inflates the records of a batch.
+/// Decompresses the records of a batch.
 ///
 /// gzip and zstd are read as streams, and lz4 block by block. A snappy block must be held as a whole and can
 /// be as large as the limit.
@@ -48,11 +48,11 @@ enum Source {
 }
 
 impl Inflater {
-    /// Starts to inflate `payload`, the data after the header of a batch with these attributes. The limit
-    /// applies to the inflated size. Uncompressed payloads have no limit.
+    /// Starts to decompress `payload`, the data after the header of a batch with these attributes. The limit
+    /// applies to the decompressed size. Uncompressed payloads have no limit.
     ///
     /// # Errors
-    /// Fails if the codec is unknown, or if the first bytes of the payload show that it cannot be inflated.
+    /// Fails if the codec is unknown, or if the first bytes of the payload show that it cannot be decompressed.
     pub fn new(attributes: Attributes, payload: Bytes, limit_bytes: usize) -> Result<Self, InflateError> {
         let codec = attributes.codec().map_err(|number| InflateError::UnknownCodec { number })?;
         let source =
@@ -64,7 +64,7 @@ impl Inflater {
     /// exceeds [`PIECE_MAX_BYTES`], and nothing after the end (or if `max_bytes` is 0).
     ///
     /// # Errors
-    /// Fails if the payload is corrupt or inflates beyond the limit. Later calls return the same error.
+    /// Fails if the payload is corrupt or decompresses beyond the limit. Later calls return the same error.
     pub fn next_piece(&mut self, max_bytes: usize) -> Result<Bytes, InflateError> {
         let max_bytes = max_bytes.min(PIECE_MAX_BYTES);
         if let Source::Plain(rest) = &mut self.source {
@@ -140,10 +140,10 @@ impl Inflater {
     }
 }
 
-/// Inflates all records of a batch at once; see [`Inflater::new`]. Does not copy an uncompressed payload.
+/// Decompresses all records of a batch at once; see [`Inflater::new`]. Does not copy an uncompressed payload.
 ///
 /// # Errors
-/// Fails if the codec is unknown, or if the payload is corrupt or inflates beyond the limit.
+/// Fails if the codec is unknown, or if the payload is corrupt or decompresses beyond the limit.
 pub fn inflate(attributes: Attributes, payload: Bytes, limit_bytes: usize) -> Result<Bytes, InflateError> {
     Inflater::new(attributes, payload, limit_bytes)?.rest()
 }

@@ -18,7 +18,7 @@ const EXPANSION: usize = 255;
 const EXPANSION_SLACK_BYTES: usize = 64;
 
 /// Reads a frame of independent blocks, block by block. The library's own reader accepts a frame without its
-/// end, so the framing is read here, and the library only inflates blocks.
+/// end, so the framing is read here, and the library only decompresses blocks.
 pub(crate) struct Lz4 {
     rest: Bytes,
     block_max_bytes: usize,

@@ -32,7 +32,7 @@ impl Snappy {
                 return Err(Fault::ended());
             }
             let whole = std::mem::take(&mut snappy.rest);
-            snappy.inflate_block(&whole)?;
+            snappy.decompress_block(&whole)?;
         }
         Ok(snappy)
     }
@@ -63,7 +63,7 @@ impl Snappy {
         is_there
     }
 
-    /// Inflates the next block. Returns false at the end.
+    /// Decompresses the next block. Returns false at the end.
     fn next_block(&mut self) -> Result<bool, Fault> {
         loop {
             let Some(length) = self.rest.first_chunk().copied() else { return Ok(false) };
@@ -85,18 +85,18 @@ impl Snappy {
                 return Err(Fault::ended());
             }
             let block = self.rest.split_to(len);
-            self.inflate_block(&block)?;
+            self.decompress_block(&block)?;
             return Ok(true);
         }
     }
 
-    fn inflate_block(&mut self, packed: &[u8]) -> Result<(), Fault> {
+    fn decompress_block(&mut self, packed: &[u8]) -> Result<(), Fault> {
         let declared = decompress_len(packed).map_err(Fault::corrupt)?;
         self.limit_left = self.limit_left.checked_sub(declared).ok_or(Fault::TooLarge)?;
         let (numerator, denominator) = EXPANSION;
         if declared > packed.len().saturating_mul(numerator) / denominator {
             return Err(Fault::corrupt(format!(
-                "{} bytes cannot inflate to the declared length, length=`{declared}`",
+                "{} bytes cannot decompress to the declared length, length=`{declared}`",
                 packed.len()
             )));
         }

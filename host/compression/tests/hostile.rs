@@ -1,4 +1,4 @@
-//! Payloads that inflate to far more than the limit, or only declare it. They must be refused without using
+//! Payloads that decompress to far more than the limit, or only declare it. They must be refused without using
 //! much memory.
 //!
 //! This test has its own program, because it measures the memory of the whole process.
@@ -114,7 +114,7 @@ fn declared() -> Vec<(&'static str, Codec, Bytes, Verdict)> {
     .into()
 }
 
-/// Returns payloads that actually inflate beyond the limit, and the memory that reading them in pieces may
+/// Returns payloads that actually decompress beyond the limit, and the memory that reading them in pieces may
 /// take.
 fn bombs() -> Vec<(&'static str, Codec, Bytes, usize)> {
     let mut zstd = zstd::stream::read::Encoder::new(std::io::repeat(0).take(GIB as u64), 3).unwrap();

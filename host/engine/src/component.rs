@@ -21,6 +21,6 @@ mod ticker;
 pub use compiler::Compiler;
 pub use engine::{Engine, EngineSettings};
 pub use instance::Instance;
-pub use limits::{Budgets, Limits};
+pub use limits::{Budgets, CONTRACT_VERSION, Limits, MAX_MODULE_LEN};
 pub use load_error::LoadError;
-pub use module::{CONTRACT_VERSION, Inspection, MAX_MODULE_LEN, Module, is_spoken};
+pub use module::{Inspection, Module, supports_contract_version};

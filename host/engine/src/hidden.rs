@@ -6,13 +6,13 @@
 //! again or, if the topic does not allow that, refuses the batch. In all other cases every byte is stored as
 //! received.
 
-use verbatim_batch::{Codec, HEADER_LEN};
-use verbatim_compression::Inflater;
+use verbatim_batch::Codec;
 use verbatim_contract::{Placement, Reason, Refusal};
 
 use crate::Incoming;
 use crate::rewrite::{NotRewritten, Rewritten};
-use crate::stage::{Settlement, Stage};
+use crate::settlement::Settlement;
+use crate::stage::Stage;
 
 /// Kafka's error code for a request that a topic's policy forbids.
 pub(crate) const POLICY_VIOLATION: u16 = 44;
@@ -50,14 +50,6 @@ impl Stage {
             Settlement::Duplicate(_) | Settlement::Rewrite(..) => None,
         }
     }
-}
-
-/// Returns true if the batch inflates to exactly these records and has no hidden bytes.
-pub(crate) fn contains_only(batch: &Incoming, records: &[u8]) -> bool {
-    let payload = batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..);
-    Inflater::new(batch.facts.header.attributes, payload, records.len()).is_ok_and(|mut inflater| {
-        inflater.rest().is_ok_and(|found| found == records) && !inflater.has_hidden_bytes()
-    })
 }
 
 pub(crate) fn may_not_compress(index: u32) -> Refusal {

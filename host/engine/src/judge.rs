@@ -1,11 +1,10 @@
 //! The interface of everything that judges requests.
 
-use std::any::Any;
-
 use verbatim_contract::{Description, Position, Replica};
 
+use crate::judged::Judged;
 use crate::review::review;
-use crate::{Call, Denied, Failure, Misconfigured, Partition, Plan, RefusedRecord, Stamp};
+use crate::{Call, Denied, Failure, Misconfigured, Partition, RefusedRecord, Stamp};
 
 /// Judges Produce requests. Each append thread has its own judge and calls it synchronously.
 pub trait Judge<P: Partition> {
@@ -62,27 +61,6 @@ pub trait Judge<P: Partition> {
     /// Returns the stamp of the module that judged last, if modules can be swapped.
     fn judged_by(&self) -> Option<Stamp> {
         None
-    }
-}
-
-/// The result of judging a call.
-#[derive(Debug)]
-pub struct Judged<P> {
-    /// The call, returned unchanged.
-    pub call: Call,
-    /// The partition, returned unchanged.
-    pub partition: P,
-    /// The plan to apply, or the reason why there is none.
-    pub verdict: Result<Plan, Denied>,
-}
-
-impl Judged<Box<dyn Partition>> {
-    /// Restores the type that the partition had before the caller boxed it.
-    pub(crate) fn unboxed<P: Partition>(self) -> Judged<P> {
-        let partition: Box<dyn Any> = self.partition;
-        #[expect(clippy::expect_used, reason = "a stage returns the box that it received")]
-        let partition = *partition.downcast().expect("the partition has kept its type");
-        Judged { call: self.call, partition, verdict: self.verdict }
     }
 }
 

@@ -57,7 +57,7 @@
 //! # Swapping
 //!
 //! A [`Slot`] is a named place for a module. [`Slot::follower`] creates a judge for each append thread. This
-//! [`Follower`] judges every call with the module in service at the start of the call. [`Slot::switch`] puts
+//! [`SlotJudge`] judges every call with the module in service at the start of the call. [`Slot::switch`] puts
 //! another module into service. No call is lost or judged twice, and every call that starts after `switch`
 //! has returned is judged by the new module.
 //!
@@ -117,7 +117,7 @@
 //!
 //! A module can neither stop the host nor exhaust its memory. **Time:** a call may use 2 ms of its thread's
 //! processor time, plus 4 ms for each 32 KiB passed to the module and 200 ns for each record in them. This
-//! includes the start of an instance ([`Failure::Deadline`]), but not the time in which the host inflates and
+//! includes the start of an instance ([`Failure::Deadline`]), but not the time in which the host decompresses and
 //! compresses records. Rules and unoptimized builds get more ([`Budgets`]). Compile untrusted modules in a process with limits: [`Compiler`]. **Memory:**
 //! [`Limits`] restrict memory, tables and the data returned by one call. **Logging:** a module may write
 //! [`MAX_TRACE_LINES`] lines of [`MAX_TRACE_LEN`] bytes at once, and ten lines a second. If a module fails,
@@ -132,6 +132,7 @@ mod failure;
 mod former;
 mod hidden;
 mod judge;
+mod judged;
 mod labels;
 mod memory;
 mod native;
@@ -142,7 +143,9 @@ mod records;
 mod refusal_code;
 mod review;
 mod rewrite;
+mod settlement;
 mod stage;
+mod stamp;
 mod swap;
 mod verify;
 
@@ -151,13 +154,14 @@ pub use verbatim_contract as contract;
 pub use call::{Call, Incoming, MAX_BATCHES};
 pub use component::{
     Budgets, CONTRACT_VERSION, Compiler, Engine, EngineSettings, Inspection, Instance, Limits, LoadError,
-    MAX_MODULE_LEN, Module, is_spoken,
+    MAX_MODULE_LEN, Module, supports_contract_version,
 };
 pub use digest::Digest;
 pub use failure::{Broken, Denied, Failure, Invariant, Misconfigured};
 #[doc(hidden)]
 pub use former::Source;
-pub use judge::{Judge, Judged, NotJoined, may_join};
+pub use judge::{Judge, NotJoined, may_join};
+pub use judged::Judged;
 pub use labels::{FAILURE_LABELS, REASON_LABELS, failure_place, reason_label, reason_place};
 pub use memory::{Aborted, Memory, Producers, Stored};
 pub use native::Native;
@@ -171,10 +175,16 @@ pub use refusal_code::{Code, denied_code, failure_code, poisoned_code, refusal_c
 pub use review::{MAX_REFUSED_RECORDS, RefusedRecord};
 pub use rewrite::MAX_REWRITTEN_LEN;
 pub use stage::{MAX_KEY_LEN, MAX_PIECE_LEN, MAX_TRACE_LEN, MAX_TRACE_LINES};
-pub(crate) use swap::TopicId;
 pub use swap::{
-    Before, Bound, Cause, Counts, Difference, Event, Follower, Generation, MAX_DIFFERENCES, MAX_HISTORY,
-    MAX_PROBES, MAX_QUEUED_BYTES, MAX_TAPE_LEN, NoRollback, ROLLBACK_WINDOW, Recorded, Replay, RolledBack,
-    Said, Shadow, ShadowEnd, ShadowError, ShadowReport, Slot, SlotSettings, Stamp, TIME_BOUNDS_NS, TakenBack,
-    Tape, Times, Witness,
+    Before, Bound, CallRecording, Cause, Counts, Difference, Event, Generation, MAX_DIFFERENCES, MAX_HISTORY,
+    MAX_PROBES, MAX_QUEUED_BYTES, MAX_TAPE_LEN, NoRollback, ROLLBACK_WINDOW, Recorded, Replay,
+    RollbackReason, RolledBack, Shadow, ShadowEnd, ShadowError, ShadowReport, Slot, SlotJudge, SlotSettings,
+    Stamp, TIME_BOUNDS_NS, Times, VerdictSummary, Witness,
+};
+
+// The names of earlier releases.
+#[doc(hidden)]
+pub use self::{
+    CallRecording as Tape, RollbackReason as TakenBack, SlotJudge as Follower, VerdictSummary as Said,
+    supports_contract_version as is_spoken,
 };

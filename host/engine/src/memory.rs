@@ -44,7 +44,7 @@ pub struct Memory {
     pub source: Option<SourcePosition>,
     /// The lines that the module wrote to the log.
     pub lines: Vec<String>,
-    /// The function that inflates records. The default supports no codec.
+    /// The function that decompresses records. The default supports no codec.
     pub inflate: Inflate,
     /// The function that compresses the records of a rewritten batch. The default supports no codec.
     pub compress: Compress,

@@ -3,11 +3,11 @@
 use std::any::Any;
 
 use bytes::Bytes;
-use verbatim_batch::Codec;
+use verbatim_batch::{Codec, HEADER_LEN};
+use verbatim_compression::Inflater;
 use verbatim_contract::{Comparison, CutPreview, ProducerState, Replica, Unreadable};
 
 use crate::Incoming;
-use crate::hidden::contains_only;
 
 /// A partition against which a request is judged. All methods answer for the state before the request and
 /// change nothing visible to readers. The broker writes only what a [`Plan`](crate::Plan) says, after the
@@ -18,7 +18,7 @@ use crate::hidden::contains_only;
 pub trait Partition: Any + Send {
     /// Compares a batch with the batches stored in its offset range, assuming that its base offset is
     /// `base_offset`. Returns `Same` only if the stored bytes equal [`Incoming::bytes`]. For `Differs`,
-    /// `verbatim_batch::first_difference` finds the offset. Holes store nothing, and a range entirely below
+    /// `verbatim_batch::first_difference` finds the offset. Gaps store nothing, and a range entirely below
     /// the log start is `Absent`. For a batch stored with [`Placed::received`](crate::Placed::received), the
     /// comparison uses that digest and [`Incoming::digest`] instead of the bytes; if they differ, `Differs`
     /// contains the base offset.
@@ -35,7 +35,7 @@ pub trait Partition: Any + Send {
     /// Returns all replicas, including the broker that runs the module.
     fn replicas(&mut self) -> Vec<Replica>;
 
-    /// Returns the next piece of a batch's inflated records, at most `max` bytes; an empty piece marks the
+    /// Returns the next piece of a batch's decompressed records, at most `max` bytes; an empty piece marks the
     /// end. `index` is the batch's position in the request. The partition must remember how far each batch
     /// has been read; [`RecordReader`](crate::RecordReader) does this.
     ///
@@ -43,7 +43,7 @@ pub trait Partition: Any + Send {
     /// Fails if the records cannot be read. Repeated calls must return the same error.
     fn records(&mut self, index: u32, batch: &Incoming, max: u32) -> Result<Vec<u8>, Unreadable>;
 
-    /// Returns all inflated records of a batch, independently of the progress of [`Self::records`]. Called
+    /// Returns all decompressed records of a batch, independently of the progress of [`Self::records`]. Called
     /// for batches that are rewritten.
     ///
     /// # Errors
@@ -55,7 +55,7 @@ pub trait Partition: Any + Send {
     /// [`Self::records`] has returned all records of the batch, if a module judges their content. Such a
     /// batch is compressed again or refused.
     ///
-    /// The default inflates the batch again and examines it. It returns true unless the result equals that of
+    /// The default decompresses the batch again and examines it. It returns true unless the result equals that of
     /// [`Self::inflated`]. Implement this method to save that work, for example with
     /// [`RecordReader::has_hidden_bytes`](crate::RecordReader::has_hidden_bytes).
     fn has_hidden_bytes(&mut self, index: u32, batch: &Incoming) -> bool {
@@ -93,4 +93,12 @@ pub fn keys_of<'a>(
     let own =
         all.into_iter().filter(|(key, _)| key.strip_prefix(module).is_some_and(|rest| rest.starts_with('.')));
     own.map(|(key, value)| (key.clone(), value.clone())).collect()
+}
+
+/// Returns true if the batch decompresses to exactly these records and has no hidden bytes.
+pub(crate) fn contains_only(batch: &Incoming, records: &[u8]) -> bool {
+    let payload = batch.bytes.slice(HEADER_LEN.min(batch.bytes.len())..);
+    Inflater::new(batch.facts.header.attributes, payload, records.len()).is_ok_and(|mut inflater| {
+        inflater.rest().is_ok_and(|found| found == records) && !inflater.has_hidden_bytes()
+    })
 }

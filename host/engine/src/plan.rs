@@ -53,7 +53,7 @@ impl Plan {
         &self.duplicates
     }
 
-    /// Returns the resulting log end. It lies above the last batch if the request declares a hole at the
+    /// Returns the resulting log end. It lies above the last batch if the request declares a gap at the
     /// tail.
     #[must_use]
     pub fn end(&self) -> i64 {

@@ -8,10 +8,10 @@ use verbatim_contract::Unreadable;
 
 use crate::Incoming;
 
-/// A function that inflates compressed records within the caller's own limits.
+/// A function that decompresses compressed records within the caller's own limits.
 pub type Inflate = fn(Codec, &[u8]) -> Result<Inflated, Unreadable>;
 
-/// The inflated records of a batch.
+/// The decompressed records of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inflated {
     /// The uncompressed records.
@@ -33,7 +33,7 @@ pub struct RecordReader {
 
 impl RecordReader {
     /// Returns the next piece of batch `index`, at most `max` bytes; an empty piece marks the end. The first
-    /// call inflates the batch.
+    /// call decompresses the batch.
     ///
     /// # Errors
     /// Returns the error of `inflate`, or an error for an unknown codec.
@@ -66,13 +66,13 @@ impl RecordReader {
         !self.batches.is_empty()
     }
 
-    /// Discards the inflated records. Call this after each request.
+    /// Discards the decompressed records. Call this after each request.
     pub fn clear(&mut self) {
         self.batches.clear();
     }
 }
 
-/// Returns all inflated records of a batch, for implementations of
+/// Returns all decompressed records of a batch, for implementations of
 /// [`Partition::inflated`](crate::Partition::inflated).
 ///
 /// # Errors

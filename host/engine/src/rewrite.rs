@@ -111,7 +111,7 @@ impl Rewritten {
     }
 }
 
-/// Returns the received records of a batch, inflated. Control batches are never rewritten.
+/// Returns the received records of a batch, decompressed. Control batches are never rewritten.
 fn received(index: u32, batch: &Incoming, partition: &mut dyn Partition) -> Result<Bytes, NotRewritten> {
     let attributes = batch.facts.header.attributes;
     if attributes.is_control() {
@@ -187,7 +187,7 @@ fn malformed(index: u32, which: &str, error: RecordError) -> Broken {
 fn unreadable(index: u32, why: Unreadable) -> NotRewritten {
     let (invariant, text) = match why {
         Unreadable::TooLarge => return too_large(index, None),
-        Unreadable::Corrupt => (Invariant::Validated, "its records cannot be inflated"),
+        Unreadable::Corrupt => (Invariant::Validated, "its records cannot be decompressed"),
         Unreadable::UnknownCodec => (Invariant::Validated, "its codec is unknown"),
     };
     Broken::new(invariant, format!("batch {index} cannot be rewritten: {text}")).into()
@@ -200,7 +200,7 @@ pub(crate) fn too_large(index: u32, len: Option<usize>) -> NotRewritten {
         batch: Some(index),
         expected: i64::try_from(MAX_REWRITTEN_LEN).ok(),
         text: format!(
-            "batch {index}: rewritten records may have at most {MAX_REWRITTEN_LEN} bytes when inflated, \
+            "batch {index}: rewritten records may have at most {MAX_REWRITTEN_LEN} bytes when decompressed, \
              length=`{len}`"
         ),
     })

@@ -8,6 +8,7 @@ use verbatim_contract::{
 };
 
 use crate::rewrite::{MAX_REWRITTEN_LEN, NotRewritten, Rewritten};
+use crate::settlement::Settlement;
 use crate::{Broken, Call, Denied, Failure, Incoming, Invariant, Judged, Partition, verify};
 
 /// The maximum length of a trace line in bytes. Longer lines are truncated at a character boundary.
@@ -21,14 +22,6 @@ pub const MAX_PIECE_LEN: u32 = 1 << 20;
 pub const MAX_KEY_LEN: usize = 255;
 
 const TRACE_LINES_PER_SECOND: i64 = 10;
-
-/// The way in which a batch was settled.
-#[derive(Clone, Debug)]
-pub(crate) enum Settlement {
-    Append(Placement),
-    Duplicate(i64),
-    Rewrite(Placement, Box<Rewritten>),
-}
 
 /// The number of bytes that a module has requested during a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,8 +51,8 @@ pub(crate) struct Stage {
     too_large: Option<Refusal>,
     /// The total size of rewritten records in their stored form.
     rewritten: usize,
-    /// Batches whose records are being inflated.
-    inflating: BTreeSet<u32>,
+    /// Batches whose records are being decompressed.
+    decompressing: BTreeSet<u32>,
     /// Batches that the module has read completely.
     read: BTreeSet<u32>,
     /// The topic's settings that the module has read.
@@ -79,7 +72,7 @@ impl Stage {
             broken: None,
             too_large: None,
             rewritten: 0,
-            inflating: BTreeSet::new(),
+            decompressing: BTreeSet::new(),
             read: BTreeSet::new(),
             settings: BTreeSet::new(),
             handed_over: HandedOver::default(),
@@ -97,10 +90,10 @@ impl Stage {
     }
 
     /// Returns true if this is the first request for the records of batch `index`, which must then be
-    /// inflated.
-    pub(crate) fn starts_inflating(&mut self, index: u32) -> bool {
+    /// decompressed.
+    pub(crate) fn starts_decompressing(&mut self, index: u32) -> bool {
         let codec = self.incoming(index).map(|batch| batch.facts.header.attributes.codec());
-        codec.is_some_and(|codec| codec != Ok(Codec::None)) && self.inflating.insert(index)
+        codec.is_some_and(|codec| codec != Ok(Codec::None)) && self.decompressing.insert(index)
     }
 
     /// Returns batch `index` if comparing it requires a digest that has not been computed yet.
@@ -205,7 +198,7 @@ impl Callbacks for Stage {
     }
 
     fn rewrite(&mut self, index: u32, placement: Placement, records: Vec<u8>) {
-        // Each batch is inflated and compressed at most once, however often a module asks for it.
+        // Each batch is decompressed and compressed at most once, however often a module asks for it.
         let is_settled = usize::try_from(index)
             .ok()
             .and_then(|index| self.settled.get(index))

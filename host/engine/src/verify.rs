@@ -6,7 +6,7 @@ mod normal;
 
 use verbatim_batch::HEADER_LEN;
 
-use crate::stage::Settlement;
+use crate::settlement::Settlement;
 use crate::{Broken, Call, Incoming, Invariant, Partition, Plan};
 
 /// The magic byte of record batch v2, the only format that is stored.

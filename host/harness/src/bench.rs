@@ -15,9 +15,8 @@ use crate::batch::{self, Named};
 use crate::contract::fitting_request;
 use crate::format::{BatchSpec, LogSpec, Mode, PolicySpec, RecordSpec};
 use crate::reason::reason_name;
-use crate::run::supported;
 use crate::sample::{self, Sample};
-use crate::state;
+use crate::state::{self, supported};
 
 /// The number of records in each batch that [`bench()`] uses.
 pub const BENCH_RECORDS: usize = 100;

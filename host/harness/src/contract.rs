@@ -20,14 +20,13 @@ use verbatim_engine::contract::{Description, Framing, Refusal};
 use verbatim_engine::{Call, Denied, Failure, Judge, Memory, Plan};
 
 use crate::format::Mode;
-use crate::random::{self, Sent, Tape};
+use crate::random::{self, Choices, Sent};
 use crate::reason::reason_name;
 use crate::report::{Difference, Outcome, Report};
-use crate::run::supported;
+pub(crate) use crate::state::fitting_request;
+use crate::state::supported;
 use crate::subject::Subject;
 use ask::Ask;
-
-pub(crate) use ask::fitting_request;
 
 /// The default seed for random requests, which makes runs repeatable.
 pub const DEFAULT_SEED: u64 = 1;
@@ -164,14 +163,14 @@ fn random_asks(mode: Mode, seed: u64) -> Vec<Ask> {
     // At least a third of the topics have each mode.
     for case in 0..u64::MAX {
         let numbers = random::numbers(seed, case);
-        let mut tape = Tape::new(&numbers);
-        let log = random::log(&mut tape);
+        let mut choices = Choices::new(&numbers);
+        let log = random::log(&mut choices);
         if log.policy.exact != (mode == Mode::Exact) {
             continue;
         }
         let mut sent: Vec<Sent> = Vec::new();
         for _ in 0..RANDOM_REQUESTS {
-            let one = random::request(&mut tape, &log, &sent);
+            let one = random::request(&mut choices, &log, &sent);
             let (request, entries, records) = one.clone();
             sent.push(one);
             asks.push(Ask { what: format!("case {case}"), log: log.clone(), request, entries, records });

@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
-use crate::record_case::RecordCaseSpec;
-
 /// The mode of the topic in a scenario.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq, Hash)]
 #[serde(rename_all = "kebab-case")]
@@ -304,4 +302,42 @@ pub(crate) struct JoinSpec {
 
 fn yes() -> bool {
     true
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(crate) struct RecordCaseSpec {
+    pub(crate) name: String,
+    /// The module's own keys, in addition to those of the file.
+    #[serde(default)]
+    pub(crate) config: BTreeMap<String, String>,
+    pub(crate) key: Option<String>,
+    pub(crate) value: Option<String>,
+    pub(crate) value_hex: Option<String>,
+    /// Pairs of name and value.
+    #[serde(default)]
+    pub(crate) headers: Vec<(String, String)>,
+    pub(crate) timestamp: Option<i64>,
+    pub(crate) expect: Expect,
+    /// A part of the refusal's message.
+    pub(crate) message: Option<String>,
+    pub(crate) becomes: Option<Becomes>,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Expect {
+    Accept,
+    Refuse,
+    Change,
+    Drop,
+}
+
+/// The parts of a changed record that differ from the original one.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(crate) struct Becomes {
+    pub(crate) key: Option<String>,
+    pub(crate) value: Option<String>,
+    pub(crate) headers: Option<Vec<(String, String)>>,
 }

@@ -1,51 +1,11 @@
 //! The tables `[[record]]` of scenario files: one record and the verdict that it must get.
 
-use std::collections::BTreeMap;
-
-use serde::Deserialize;
 use verbatim_engine::{Judge, Memory};
 
+use crate::format::{Expect, RecordCaseSpec};
 use crate::hex;
 use crate::report::Difference;
 use crate::sample::{Fate, Sample};
-
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub(crate) struct RecordCaseSpec {
-    pub(crate) name: String,
-    /// The module's own keys, in addition to those of the file.
-    #[serde(default)]
-    pub(crate) config: BTreeMap<String, String>,
-    key: Option<String>,
-    value: Option<String>,
-    value_hex: Option<String>,
-    /// Pairs of name and value.
-    #[serde(default)]
-    headers: Vec<(String, String)>,
-    timestamp: Option<i64>,
-    expect: Expect,
-    /// A part of the refusal's message.
-    message: Option<String>,
-    becomes: Option<Becomes>,
-}
-
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
-#[serde(rename_all = "kebab-case")]
-enum Expect {
-    Accept,
-    Refuse,
-    Change,
-    Drop,
-}
-
-/// The parts of a changed record that differ from the original one.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, rename_all = "kebab-case")]
-struct Becomes {
-    key: Option<String>,
-    value: Option<String>,
-    headers: Option<Vec<(String, String)>>,
-}
 
 #[derive(Debug)]
 pub(crate) struct RecordCase {

@@ -7,7 +7,8 @@ use verbatim_engine::{Judge, Memory, NotJoined};
 use crate::check;
 use crate::format::{JoinSpec, Mode};
 use crate::report::{Difference, Outcome, Report};
-use crate::suite::{Scenario, Suite, replica};
+use crate::state::{replica, supported};
+use crate::suite::{Scenario, Suite};
 
 /// Runs every scenario on its own log, except those for modes that the judge does not support. Reports all
 /// differences and never stops early.
@@ -32,13 +33,6 @@ pub fn run(suite: &Suite, judge: &mut dyn Judge<Memory>) -> Report {
         report.tests.push(outcome.timed(begun.elapsed()));
     }
     report
-}
-
-/// Returns the modes that a judge supports according to its description.
-pub(crate) fn supported(judge: &dyn Judge<Memory>) -> Vec<Mode> {
-    let description = judge.describe();
-    let modes = [(Mode::Exact, description.supports_exact), (Mode::Normal, description.supports_normal)];
-    modes.into_iter().filter(|(_, supported)| *supported).map(|(mode, _)| mode).collect()
 }
 
 fn run_one(scenario: &Scenario, judge: &mut dyn Judge<Memory>) -> Vec<Difference> {

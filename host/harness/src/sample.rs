@@ -9,8 +9,7 @@ use verbatim_engine::{Denied, Judge, Memory, Placed};
 use crate::batch::{Named, TIMESTAMP_MS};
 use crate::contract::fitting_request;
 use crate::format::{LogSpec, Mode, PolicySpec, Rewrite};
-use crate::run::supported;
-use crate::state;
+use crate::state::{self, supported};
 
 /// A record of the module's author.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,16 +1,15 @@
 //! Builds topics, logs and requests from their descriptions.
 
 use bytes::Bytes;
-use verbatim_batch::{Codec, Header};
-use verbatim_compression::{DEFAULT_LIMIT_BYTES, InflateError, Inflater};
-use verbatim_engine::contract::{EpochEntry, EpochHistory, Framing, Policy, Request, Unreadable};
-use verbatim_engine::{Inflated, Memory};
-use verbatim_wire::tag::RequestTag;
+use verbatim_batch::Header;
+use verbatim_engine::contract::{EpochEntry, EpochHistory, Framing, Policy, Replica, Request};
+use verbatim_engine::{Judge, Memory};
+use verbatim_protocol::tag::RequestTag;
 
 use crate::batch::{self, Named};
-use crate::format::{LogSpec, Mode, PolicySpec, RequestSpec, Rewind, Rewrite, TagSpec};
+use crate::codecs::{compress, inflate};
+use crate::format::{LogSpec, Mode, PolicySpec, ReplicaSpec, RequestSpec, Rewind, Rewrite, TagSpec};
 use crate::hex;
-use crate::suite::replica;
 
 /// The clock of the requests, ten seconds after the records' timestamps.
 pub(crate) const NOW_MS: i64 = 1_700_000_010_000;
@@ -20,37 +19,6 @@ pub(crate) const API_VERSION: i16 = 13;
 const MAX_MESSAGE_BYTES: u32 = 1_048_588;
 const SEGMENT_BYTES: u32 = 1 << 30;
 const AFTER_MAX_MS: i64 = 3_600_000;
-
-/// Inflates records within the default limit, for [`Memory::inflate`].
-///
-/// # Errors
-/// Fails if the payload is corrupt or inflates beyond the limit.
-pub fn inflate(codec: Codec, payload: &[u8]) -> Result<Inflated, Unreadable> {
-    inflate_within(DEFAULT_LIMIT_BYTES, codec, payload)
-}
-
-/// Inflates records within this limit, in bytes.
-pub(crate) fn inflate_within(limit: usize, codec: Codec, payload: &[u8]) -> Result<Inflated, Unreadable> {
-    let attributes = verbatim_batch::Attributes::default().with_codec(codec);
-    let inflated =
-        Inflater::new(attributes, Bytes::copy_from_slice(payload), limit).and_then(|mut inflater| {
-            let records = inflater.rest()?;
-            Ok(Inflated { records, has_hidden_bytes: inflater.has_hidden_bytes() })
-        });
-    inflated.map_err(|error| match error {
-        InflateError::Corrupt { .. } => Unreadable::Corrupt,
-        InflateError::TooLarge { .. } => Unreadable::TooLarge,
-        InflateError::UnknownCodec { .. } => Unreadable::UnknownCodec,
-    })
-}
-
-/// Compresses records, for [`Memory::compress`].
-///
-/// # Errors
-/// Fails if the codec's library fails.
-pub fn compress(codec: Codec, plain: &[u8]) -> Result<Vec<u8>, String> {
-    verbatim_compression::deflate(codec, plain).map_err(|error| error.to_string())
-}
 
 /// Returns the log before the first request.
 pub(crate) fn log(mode: Mode, policy: &PolicySpec, spec: &LogSpec, named: &Named) -> Result<Memory, String> {
@@ -179,5 +147,38 @@ fn none_declared(expected_end: i64) -> RequestTag {
         end_to: None,
         truncate_to: None,
         entries: Vec::new(),
+    }
+}
+
+pub(crate) fn replica(spec: ReplicaSpec) -> Replica {
+    Replica { id: spec.id, in_sync: spec.in_sync, online: spec.online }
+}
+
+/// Returns the modes that a judge supports according to its description.
+pub(crate) fn supported(judge: &dyn Judge<Memory>) -> Vec<Mode> {
+    let description = judge.describe();
+    let modes = [(Mode::Exact, description.supports_exact), (Mode::Normal, description.supports_normal)];
+    modes.into_iter().filter(|(_, supported)| *supported).map(|(mode, _)| mode).collect()
+}
+
+/// Returns a request that fits the state of the log. On an exact topic, its source begins at 0 and is far
+/// ahead.
+pub(crate) fn fitting_request(log: &Memory) -> Request {
+    let exact = log.policy.exact;
+    Request {
+        now_ms: NOW_MS,
+        acks: -1,
+        api_version: API_VERSION,
+        transactional: false,
+        framing: Framing::Complete,
+        has_tag: exact,
+        source_topic_matches: true,
+        expected_end: if exact { log.end } else { 0 },
+        epoch_before: if exact { log.epochs.before(log.end) } else { 0 },
+        source_start: 0,
+        source_end: if exact { i64::MAX } else { 0 },
+        source_epoch: if exact { 100 } else { 0 },
+        end_to: None,
+        truncate_to: None,
     }
 }

@@ -1,17 +1,16 @@
 //! Loads scenario files and prepares them for execution.
 
 use std::collections::HashSet;
-use std::fmt;
-use std::fs;
 use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
 use bytes::Bytes;
 use verbatim_engine::Memory;
-use verbatim_engine::contract::{EpochEntry, Replica, Request};
+use verbatim_engine::contract::{EpochEntry, Request};
 
 use crate::batch::{self, Named};
-use crate::format::{ExpectSpec, File, JoinSpec, Mode, ReplicaSpec, RequestSpec, ScenarioSpec};
-use crate::record_case::{RecordCase, RecordCaseSpec};
+use crate::format::{ExpectSpec, File, JoinSpec, Mode, RecordCaseSpec, RequestSpec, ScenarioSpec};
+use crate::record_case::RecordCase;
 use crate::{hex, sample, state};
 
 /// The name of a suite that was loaded from files.
@@ -169,7 +168,7 @@ pub fn load(path: &Path) -> Result<Suite, LoadError> {
 }
 
 fn load_file(path: &Path) -> Result<Vec<Scenario>, Problem> {
-    parse(path, &verbatim_wire::files::read_text(path).map_err(Problem::Read)?)
+    parse(path, &verbatim_protocol::files::read_text(path).map_err(Problem::Read)?)
 }
 
 fn parse(path: &Path, text: &str) -> Result<Vec<Scenario>, Problem> {
@@ -251,8 +250,4 @@ fn prepared(spec: RequestSpec, named: &Named) -> Result<Prepared, String> {
     records.extend(hex::decode(spec.tail.as_deref().unwrap_or_default())?);
     let (request, entries) = state::request(&spec)?;
     Ok(Prepared { request, entries, records: Bytes::from(records), expect: spec.expect })
-}
-
-pub(crate) fn replica(spec: ReplicaSpec) -> Replica {
-    Replica { id: spec.id, in_sync: spec.in_sync, online: spec.online }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use verbatim_batch::{HEADER_LEN, Header};
 
-use crate::segment::{self, Names};
-use crate::walk::{LARGE_WINDOW, Step, Stored, Walk, disorder};
+use crate::format::segment::{self, Names};
+use crate::format::walk::{LARGE_WINDOW, Step, Stored, Walk, disorder};
 use crate::{File, Io, LogError};
 
 /// One stored batch.

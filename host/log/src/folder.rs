@@ -7,9 +7,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub use crate::checked::{atomic_replace, read_checked};
-
-use crate::checked::{read_whole, remove_file, replace_file, restore_checked, sync_parent};
+pub use crate::format::checked::{atomic_replace, read_checked};
+use crate::format::checked::{read_whole, remove_file, replace_file, restore_checked, sync_parent};
 use crate::{Io, Lock, LogError};
 
 /// The newest supported layout of a data folder.
@@ -128,7 +127,7 @@ pub fn remove_partition(io: &dyn Io, folder: &Path) -> Result<(), LogError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         names => names.map_err(LogError::io("list", folder))?,
     };
-    remove_file(io, &folder.join(crate::facts::FILE))?;
+    remove_file(io, &folder.join(crate::format::checkpoint::FILE))?;
     io.sync_folder(folder).map_err(LogError::io("sync the folder", folder))?;
     for name in names {
         remove_file(io, &folder.join(name))?;

@@ -1,74 +1,23 @@
 //! The interface of the log for its owner.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use verbatim_contract::{Comparison, CutPreview, EpochHistory, Position, ProducerState, SourcePosition};
 
-use crate::compact::progress::Progress;
-use crate::facts::{Checkpoint, Facts};
-use crate::flushed::Flushed;
-use crate::producers::Producers;
-use crate::received::Received;
-use crate::segment::{Names, Segment};
-use crate::source::SourceFile;
+use crate::format::checkpoint::{Checkpoint, PartitionCheckpoint};
+use crate::format::flushed::Flushed;
+use crate::format::producers::Producers;
+use crate::format::received::Received;
+use crate::format::segment::{Names, Segment};
+use crate::format::source::SourceFile;
+use crate::read::compare;
+use crate::recover::open::{self, Recovery};
+use crate::state::{Log, Progress};
 use crate::view::Published;
-use crate::{ApplyError, Commit, Config, Io, LogError, LogReader, Removed, Retention, View, compare, open};
-
-/// The result of opening a log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Recovery {
-    /// Whether the log was closed cleanly, so that no scan was necessary.
-    pub clean: bool,
-    /// The number of scanned segment bytes. The scan includes checksums.
-    pub scanned_bytes: u64,
-    /// The number of bytes truncated from a torn tail.
-    pub cut_bytes: u64,
-    /// The resulting log end offset.
-    pub end: i64,
-    /// Whether the partition had been promoted earlier. It is then opened as a normal partition, although the
-    /// configuration says that it is exact.
-    pub promoted: bool,
-}
-
-/// One partition's log, owned by one thread.
-pub struct Log {
-    pub(crate) io: Arc<dyn Io>,
-    pub(crate) folder: PathBuf,
-    pub(crate) config: Config,
-    pub(crate) facts: Facts,
-    /// Whether the file of the facts differs from `facts`. No other write is allowed until it has been
-    /// replaced.
-    pub(crate) owed: bool,
-    pub(crate) source: SourceFile,
-    /// The segments in offset order. There is always at least one, and the last one grows.
-    pub(crate) segments: Vec<Arc<Segment>>,
-    /// The published form of `segments`.
-    pub(crate) listed: Arc<[Arc<Segment>]>,
-    /// The total size of the published segments except the last one.
-    pub(crate) listed_bytes: u64,
-    /// See [`Published::largest`].
-    pub(crate) largest: Arc<[i64]>,
-    /// Base offsets of unused segments that are removed after the commit.
-    pub(crate) unused: Vec<i64>,
-    pub(crate) producers: Producers,
-    pub(crate) end: i64,
-    /// The end of the last batch. Lower than the start if there is none.
-    pub(crate) batches_end: i64,
-    /// The end at the last flush or truncation.
-    pub(crate) durable_end: i64,
-    pub(crate) high_watermark: i64,
-    /// Whether the last segment contains data that is not durable.
-    pub(crate) dirty: bool,
-    /// The mark of flushed bytes, as last written since the log was opened.
-    pub(crate) flushed: Option<Flushed>,
-    pub(crate) progress: Progress,
-    pub(crate) generation: u64,
-    pub(crate) offline: Option<Arc<str>>,
-    pub(crate) shared: Arc<ArcSwap<Published>>,
-}
+use crate::{ApplyError, Commit, Config, Io, LogError, LogReader, Removed, Retention, View};
 
 impl Log {
     /// Returns true if the folder contains a log that [`Self::open`] can open. An incomplete [`Self::create`]
@@ -106,7 +55,7 @@ impl Log {
     /// # Errors
     /// See [`ApplyError`]: the log is unchanged, in the state after the truncation, or offline.
     pub fn apply(&mut self, commit: &Commit<'_>) -> Result<(), ApplyError> {
-        crate::append::apply(self, commit)
+        crate::write::append::apply(self, commit)
     }
 
     /// Makes everything that was applied durable. Does nothing if there are no pending changes.
@@ -161,7 +110,7 @@ impl Log {
     /// Returns [`ApplyError::Invalid`] on an exact partition, which has the epochs of its source, and for an
     /// epoch below the highest known one. Otherwise fails as [`Self::apply`] does.
     pub fn begin_epoch(&mut self, epoch: Option<i32>) -> Result<i32, ApplyError> {
-        crate::append::begin_epoch(self, epoch)
+        crate::write::append::begin_epoch(self, epoch)
     }
 
     /// Returns the current position of the log.
@@ -191,7 +140,7 @@ impl Log {
     }
 
     /// Compares a batch, including its header, with the data stored at `base`. All bytes except the base
-    /// offset count. Holes and offsets below the start contain nothing. Where the log was compacted, a batch also counts as
+    /// offset count. Gaps and offsets below the start contain nothing. Where the log was compacted, a batch also counts as
     /// stored if compaction can have removed it or left the stored one.
     ///
     /// # Errors
@@ -303,7 +252,7 @@ impl Log {
     /// # Errors
     /// Fails as a truncation by [`Self::apply`] does.
     pub fn clear(&mut self, start: i64) -> Result<(), ApplyError> {
-        crate::append::clear(self, start)
+        crate::write::append::clear(self, start)
     }
 
     /// Removes old segments by size and by time, as Kafka does. If even the last segment is due, an empty one
@@ -314,7 +263,7 @@ impl Log {
     /// Returns [`ApplyError::Invalid`] on an exact log, to which retention does not apply. Otherwise fails as
     /// [`Self::apply`] does.
     pub fn retain(&mut self, now_ms: i64, retention: &Retention) -> Result<Removed, ApplyError> {
-        crate::retain::retain(self, now_ms, retention)
+        crate::write::retain::retain(self, now_ms, retention)
     }
 
     /// Turns an exact partition into a normal one. The new epoch is one above both the shown epoch and
@@ -326,7 +275,7 @@ impl Log {
     /// # Errors
     /// Fails as [`Self::apply`] does.
     pub fn promote(&mut self, epoch_floor: i32) -> Result<i32, ApplyError> {
-        crate::append::promote(self, epoch_floor)
+        crate::write::append::promote(self, epoch_floor)
     }
 
     /// Replaces all settings except `exact`, `keeps_received` and `topic_id`, which cannot change while the
@@ -343,7 +292,7 @@ impl Log {
     }
 
     /// Performs [`Self::close`], but writes the files through another file system, such as
-    /// [`crate::Together`].
+    /// [`crate::DeferredSync`].
     ///
     /// # Errors
     /// Fails as [`Self::close`] does.
@@ -365,7 +314,7 @@ impl Log {
         self.write_snapshot(&Names::new(&self.folder, self.end).producers)?;
         self.source.sync()?;
         let checkpoint = Checkpoint { end: self.end, segment: last.base, length: last.length() };
-        let facts = Facts { checkpoint: Some(checkpoint), ..self.facts.clone() };
+        let facts = PartitionCheckpoint { checkpoint: Some(checkpoint), ..self.facts.clone() };
         facts.write(&*self.io, &self.folder)?;
         self.export_epochs();
         Ok(())
@@ -377,7 +326,7 @@ impl Log {
         io: Arc<dyn Io>,
         folder: &Path,
         config: Config,
-        (facts, source): (Facts, SourceFile),
+        (facts, source): (PartitionCheckpoint, SourceFile),
         segments: Vec<Arc<Segment>>,
         producers: Producers,
         end: i64,

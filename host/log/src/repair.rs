@@ -8,23 +8,25 @@
 
 mod digests;
 mod offsets;
-mod sift;
+mod segment_scan;
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::checked::{remove_file, replace_file, sync_parent, write_file};
-use crate::facts::{self, Facts};
-use crate::flushed::Flushed;
+use crate::format::checked::{remove_file, replace_file, sync_parent, write_file};
+use crate::format::checkpoint::{self, PartitionCheckpoint};
+use crate::format::flushed::Flushed;
+use crate::format::listing::offsets;
+use crate::format::received;
+use crate::format::seek::Seek;
+use crate::format::segment::{Names, open_file};
+use crate::format::walk::LARGE_WINDOW;
 use crate::io::{read_full, write_all};
-use crate::open::open_file;
-use crate::seek::Seek;
-use crate::segment::{self, Names};
-use crate::walk::LARGE_WINDOW;
-use crate::{Io, Lock, LogError, folder, missing, received};
-
-use sift::{Bounds, Change, Sifted};
+use crate::recover::missing;
+use crate::{Io, Lock, LogError, folder};
+use offsets::Bounds;
+use segment_scan::{Change, Scanned};
 
 /// The damage in a partition's files and its repair.
 pub struct Repair {
@@ -34,7 +36,7 @@ pub struct Repair {
     segments: Vec<Segment>,
     /// Segments of which only the indexes are left.
     missing: Vec<Names>,
-    facts: Facts,
+    facts: PartitionCheckpoint,
     /// Whether the file of the facts must be written.
     writes_facts: bool,
     /// The lock of the data folder that contains the partition, held until the repair is done.
@@ -76,17 +78,18 @@ impl Repair {
     /// cannot be opened without it.
     pub fn examine(folder: &Path, io: Arc<dyn Io>) -> Result<Self, LogError> {
         let lock = folder::lock_of(&*io, folder)?;
-        let (facts, restored) = Facts::read_or_restore(&*io, folder)?.ok_or_else(|| LogError::Folder {
-            folder: folder.to_owned(),
-            detail: format!(
-                "expected a partition's folder, such as DATA/orders-0, that holds {}",
-                facts::FILE
-            ),
-        })?;
+        let (facts, restored) =
+            PartitionCheckpoint::read_or_restore(&*io, folder)?.ok_or_else(|| LogError::Folder {
+                folder: folder.to_owned(),
+                detail: format!(
+                    "expected a partition's folder, such as DATA/orders-0, that holds {}",
+                    checkpoint::FILE
+                ),
+            })?;
         let mut findings = Vec::new();
         if restored {
             let (file, detail) =
-                (folder.join(facts::FILE), "one byte is damaged: restored with the checksum".to_owned());
+                (folder.join(checkpoint::FILE), "one byte is damaged: restored with the checksum".to_owned());
             findings.push(Finding::new(file, 0, detail));
         }
         let (folder, segments, missing) = (folder.to_owned(), Vec::new(), Vec::new());
@@ -128,7 +131,7 @@ impl Repair {
         }
         // A shortened segment matches neither of them. The next start scans the whole last segment.
         if self.facts.checkpoint.is_some() {
-            Facts { checkpoint: None, ..self.facts.clone() }.write(io, &self.folder)?;
+            PartitionCheckpoint { checkpoint: None, ..self.facts.clone() }.write(io, &self.folder)?;
         }
         Flushed::forget(io, &self.folder)?;
         io.sync_folder(&self.folder).map_err(LogError::io("sync the folder", &self.folder))?;
@@ -138,7 +141,7 @@ impl Repair {
     fn examine_segments(&mut self) -> Result<(), LogError> {
         let io = Arc::clone(&self.io);
         let files = io.list(&self.folder).map_err(LogError::io("list", &self.folder))?;
-        let bases = segment::offsets(&files, ".log");
+        let bases = offsets(&files, ".log");
         let mut last = None;
         for missing in missing::find(&*io, &self.folder, &self.facts, &files)? {
             let finding = Finding::new(missing.names.log.clone(), 0, missing.detail());
@@ -164,13 +167,16 @@ impl Repair {
                 start: self.facts.start,
                 epochs: &self.facts.epochs,
             };
-            let sifted =
-                sift::sift(&Seek::new(&*file, &names.log, length), bounds, self.facts.keeps_received)?;
+            let scanned = segment_scan::scan(
+                &Seek::new(&*file, &names.log, length),
+                bounds,
+                self.facts.keeps_received,
+            )?;
             if length == 0 && next.is_none() && base > end {
                 // If the batches before it are removed, only the name of this segment indicates the log end.
                 self.keep_end(base);
             }
-            end = sifted.end;
+            end = scanned.end;
             if let Some(known) = known.filter(|known| known.length > length) {
                 let lost = known.length - length;
                 let detail = format!(
@@ -183,7 +189,7 @@ impl Repair {
             if let Some(known) = known.filter(|known| known.end > end) {
                 self.keep_end(known.end);
             }
-            self.take(names, sifted)?;
+            self.take(names, scanned)?;
         }
         Ok(())
     }
@@ -197,21 +203,21 @@ impl Repair {
         }
     }
 
-    fn take(&mut self, names: Names, sifted: Sifted) -> Result<(), LogError> {
-        for change in &sifted.changes {
+    fn take(&mut self, names: Names, scanned: Scanned) -> Result<(), LogError> {
+        for change in &scanned.changes {
             let finding = Finding::new(names.log.clone(), change.position, change.detail.clone());
             self.findings.push(Finding { removed: change.removed, is_sound: change.is_sound, ..finding });
         }
         let mut digests = None;
-        if self.facts.keeps_received && sifted.end > self.facts.start {
+        if self.facts.keeps_received && scanned.end > self.facts.start {
             let path = received::path(&names.log);
-            if let Some((bytes, detail)) = digests::restored(&*self.io, &path, &sifted.kept)? {
+            if let Some((bytes, detail)) = digests::restored(&*self.io, &path, &scanned.kept)? {
                 self.findings.push(Finding::new(path, 0, detail));
                 digests = Some(bytes);
             }
         }
-        if !sifted.changes.is_empty() || digests.is_some() {
-            self.segments.push(Segment { names, changes: sifted.changes, digests });
+        if !scanned.changes.is_empty() || digests.is_some() {
+            self.segments.push(Segment { names, changes: scanned.changes, digests });
         }
         Ok(())
     }

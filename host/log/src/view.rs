@@ -5,20 +5,7 @@ use std::sync::Arc;
 use verbatim_batch::Header;
 use verbatim_contract::{EpochHistory, SourcePosition};
 
-use crate::segment::Segment;
-
-/// An aborted transaction, as stored in Kafka's transaction index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AbortedTransaction {
-    /// The producer.
-    pub producer_id: i64,
-    /// First offset of the transaction.
-    pub first_offset: i64,
-    /// Offset of its abort marker.
-    pub last_offset: i64,
-    /// The last stable offset immediately after the marker.
-    pub last_stable_offset: i64,
-}
+use crate::format::segment::Segment;
 
 /// The positions of a log at one moment. Published after every change.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use verbatim_metadata::{Endpoint, JoinConfig, Member};
-use verbatim_wire::client::ClientConfig;
+use verbatim_net::client::ClientConfig;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {

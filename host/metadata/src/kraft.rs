@@ -29,18 +29,18 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use uuid::Uuid;
-use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::{BrokerId, UnregisterBrokerRequest};
+use verbatim_net::client::{ClientConfig, ClientError, Connection};
+use verbatim_protocol::RequestBody;
+use verbatim_protocol::messages::{BrokerId, UnregisterBrokerRequest};
+use verbatim_protocol::protocol::StrBytes;
 
 use crate::Image;
 use crate::image::Broker;
-use follow::Identity;
-use session::Pulse;
-
 pub use envelope::Client;
 pub use errors::{JoinError, MemberError};
 pub use features::Features;
+use follow::Identity;
+use session::HeartbeatTask;
 pub use session::Session;
 
 /// The time for which a request is repeated with other controllers.
@@ -97,15 +97,15 @@ pub struct Endpoint {
 
 /// This host as a registered broker of a cluster. Dropping it ends the session like a crash.
 pub struct Member {
-    pulse: Arc<Pulse>,
+    heartbeats: Arc<HeartbeatTask>,
     failure: watch::Receiver<Option<MemberError>>,
-    heartbeats: AbortHandle,
+    beating: AbortHandle,
     tasks: Mutex<JoinSet<()>>,
 }
 
 impl std::fmt::Debug for Member {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Member").field("identity", &self.pulse.identity).finish_non_exhaustive()
+        formatter.debug_struct("Member").field("identity", &self.heartbeats.identity).finish_non_exhaustive()
     }
 }
 
@@ -148,7 +148,7 @@ impl Member {
     /// Returns the current metadata of the cluster.
     #[must_use]
     pub fn image(&self) -> Arc<Image> {
-        self.pulse.image()
+        self.heartbeats.image()
     }
 
     /// Returns true if the metadata was complete a moment ago. It is outdated after this process was paused, or while no controller answers.
@@ -160,67 +160,67 @@ impl Member {
     /// Returns a moment for which the result of a following call of [`Self::image`] is complete.
     #[must_use]
     pub fn as_of(&self) -> Instant {
-        self.pulse.progress.moments().complete
+        self.heartbeats.progress.moments().complete
     }
 
     /// Returns true if the metadata has been outdated for long, and stock brokers have newer metadata or cannot be reached. While the
     /// whole cluster has no controller, the metadata of this host is as good as theirs.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
-        let moments = *self.pulse.progress.moments();
+        let moments = *self.heartbeats.progress.moments();
         moments.complete.max(moments.shared).elapsed() >= MISLEADING_AFTER
     }
 
     /// Returns a receiver of all future metadata.
     #[must_use]
     pub fn images(&self) -> watch::Receiver<Arc<Image>> {
-        self.pulse.images.clone()
+        self.heartbeats.images.clone()
     }
 
     /// Returns the current session at the controller.
     #[must_use]
     pub fn session(&self) -> Session {
-        *self.pulse.session.borrow()
+        *self.heartbeats.session.borrow()
     }
 
     /// Returns the id of the cluster.
     #[must_use]
     pub fn cluster_id(&self) -> &str {
-        &self.pulse.identity.cluster_id
+        &self.heartbeats.identity.cluster_id
     }
 
     /// Returns the node id of this host.
     #[must_use]
     pub fn node(&self) -> i32 {
-        self.pulse.identity.node
+        self.heartbeats.identity.node
     }
 
     /// Returns the listeners of this host, in the order of [`JoinConfig::endpoints`].
     #[must_use]
     pub fn endpoints(&self) -> &[Endpoint] {
-        &self.pulse.endpoints
+        &self.heartbeats.endpoints
     }
 
     /// Returns the id of this host's data folder.
     #[must_use]
     pub fn directory(&self) -> Uuid {
-        self.pulse.identity.directory
+        self.heartbeats.identity.directory
     }
 
     /// Asks the controller to let the host lead partitions, and waits until it does.
     pub async fn serve(&self) {
-        self.pulse.wish(|wishes| wishes.fenced = false, |session| !session.fenced).await;
+        self.heartbeats.wish(|wishes| wishes.fenced = false, |session| !session.fenced).await;
     }
 
     /// Reports that the disk has failed. The controller then elects other leaders, until the host is started again.
     pub async fn report_failure(&self) {
-        self.pulse.wish(|wishes| wishes.failed = true, |session| session.wishes.failed).await;
+        self.heartbeats.wish(|wishes| wishes.failed = true, |session| session.wishes.failed).await;
     }
 
     /// Hands over all partitions that have other in-sync replicas, and waits until the host may stop. Returns the epoch for
     /// [`JoinConfig::previous_epoch`].
     pub async fn shut_down(&self) -> i64 {
-        self.pulse.wish(|wishes| wishes.shut_down = true, |session| session.may_stop).await;
+        self.heartbeats.wish(|wishes| wishes.shut_down = true, |session| session.may_stop).await;
         self.restore_cordons().await;
         self.session().epoch
     }
@@ -232,10 +232,10 @@ impl Member {
         failed.unwrap_or_else(|| MemberError::Metadata("the task has ended".to_owned()))
     }
 
-    /// Sends a request to the active controller. `code` returns the error code of an answer.
+    /// Sends a request to the active controller. `code` returns the error code of a response.
     ///
     /// # Errors
-    /// The error of the last attempt. Error codes in the answer are left to the caller.
+    /// The error of the last attempt. Error codes in the response are left to the caller.
     pub async fn call<R: RequestBody + Sync>(
         &self,
         request: &R,
@@ -244,7 +244,7 @@ impl Member {
     where
         R::Response: Send,
     {
-        Ok(self.pulse.controllers.call(request, PATIENCE, code).await?)
+        Ok(self.heartbeats.controllers.call(request, PATIENCE, code).await?)
     }
 
     /// Opens a separate connection to the active controller.
@@ -252,7 +252,7 @@ impl Member {
     /// # Errors
     /// The controller cannot be reached.
     pub async fn connect(&self) -> Result<Connection, MemberError> {
-        Ok(self.pulse.controllers.connect().await?)
+        Ok(self.heartbeats.controllers.connect().await?)
     }
 
     /// Registers a second broker at the address of this host, and waits until the metadata contains it. It stays fenced, and is
@@ -262,17 +262,24 @@ impl Member {
     /// # Errors
     /// The controller cannot be reached or refuses the request.
     pub async fn register_spare(&self, node: i32) -> Result<(), MemberError> {
-        let identity = Identity { node, directory: Uuid::new_v4(), ..self.pulse.identity.clone() };
-        let request = session::registration(&identity, &self.pulse.endpoints, &self.pulse.best_rack(), -1);
-        let answer = self.call(&request, |answer| answer.error_code).await?;
-        if answer.error_code != 0 {
-            return Err(MemberError::Refused { what: "to register a spare broker", code: answer.error_code });
+        let identity = Identity { node, directory: Uuid::new_v4(), ..self.heartbeats.identity.clone() };
+        let request =
+            session::registration(&identity, &self.heartbeats.endpoints, &self.heartbeats.best_rack(), -1);
+        let response = self.call(&request, |response| response.error_code).await?;
+        if response.error_code != 0 {
+            return Err(MemberError::Refused {
+                what: "to register a spare broker",
+                code: response.error_code,
+            });
         }
-        let spare =
-            Broker { epoch: answer.broker_epoch, directories: vec![identity.directory], ..Broker::default() };
+        let spare = Broker {
+            epoch: response.broker_epoch,
+            directories: vec![identity.directory],
+            ..Broker::default()
+        };
         // A registration cannot contain a cordon.
         if features::has_cordons(&self.image()) {
-            self.pulse.set_cordon(node, &spare, true).await?;
+            self.heartbeats.set_cordon(node, &spare, true).await?;
         }
         let mut images = self.images();
         let known =
@@ -288,8 +295,8 @@ impl Member {
     /// The controller cannot be reached or refuses the request.
     pub async fn leave(&self) -> Result<(), MemberError> {
         // A heartbeat after the removal would register the host again.
-        self.heartbeats.abort();
-        self.unregister(self.pulse.identity.node).await
+        self.beating.abort();
+        self.unregister(self.heartbeats.identity.node).await
     }
 
     /// Removes a broker's registration from the cluster. It must not have a session any more.
@@ -298,9 +305,18 @@ impl Member {
     /// The controller cannot be reached or refuses the request.
     pub async fn unregister(&self, node: i32) -> Result<(), MemberError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(node));
-        match self.call(&request, |answer| answer.error_code).await?.error_code {
+        match self.call(&request, |response| response.error_code).await?.error_code {
             0 => Ok(()),
             code => Err(MemberError::Refused { what: "to remove a registration", code }),
         }
     }
+}
+
+/// Returns true if another node, or a later attempt, may succeed.
+pub(crate) fn is_passing(error: &ClientError) -> bool {
+    matches!(error, ClientError::Connect { .. } | ClientError::Closed { .. } | ClientError::Timeout { .. })
+}
+
+pub(crate) fn text(text: &str) -> StrBytes {
+    StrBytes::from_string(text.to_owned())
 }

@@ -4,13 +4,13 @@ use std::collections::HashSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Semaphore;
-use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientConfig, ClientError, Connection};
+use verbatim_net::client::{ClientConfig, ClientError, Connection};
+use verbatim_protocol::RequestBody;
 
 /// The maximum number of concurrent requests, and of idle connections beyond the first one to each node.
 const CONNECTIONS_MAX: usize = 8;
-/// The maximum size of an answer in bytes.
-const ANSWER_BYTES_MAX: usize = 32 << 20;
+/// The maximum size of a response in bytes.
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
 
 /// Connections that carry one request at a time. A node closes a connection after an invalid request, which must affect neither
 /// other clients nor the host's own requests.
@@ -25,7 +25,7 @@ impl Pool {
     /// Creates an empty pool.
     #[must_use]
     pub fn new(client: ClientConfig) -> Self {
-        let client = ClientConfig { answer_bytes_max: ANSWER_BYTES_MAX, ..client };
+        let client = ClientConfig { answer_bytes_max: RESPONSE_BYTES_MAX, ..client };
         Self { client, turns: Semaphore::new(CONNECTIONS_MAX), idle: Mutex::default() }
     }
 
@@ -46,12 +46,12 @@ impl Pool {
             Some((_, connection)) => connection,
             None => Connection::connect(address, self.client.clone()).await?,
         };
-        let answer = connection.send(connection.version_of(R::KEY)?.min(version), request).await?;
+        let response = connection.send(connection.version_of(R::KEY)?.min(version), request).await?;
         let mut idle = self.idle();
         idle.insert(0, (address.to_owned(), connection));
         idle.retain(|(_, connection)| !connection.is_closed());
         trim(&mut idle);
-        Ok(answer)
+        Ok(response)
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(String, Connection)>> {

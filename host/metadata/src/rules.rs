@@ -36,8 +36,8 @@ pub fn diverging_end<E: Ord + Copy, O: Ord>(
     before: Option<E>,
     end_of: impl Fn(E) -> EpochEnd<E, O>,
 ) -> Option<EpochEnd<E, O>> {
-    let answer = end_of(before.map_or(last, |before| before.min(last)));
-    (answer.epoch != last || answer.end < *offset).then_some(answer)
+    let response = end_of(before.map_or(last, |before| before.min(last)));
+    (response.epoch != last || response.end < *offset).then_some(response)
 }
 
 /// Returns the position that a fetch from `offset` proves (rule 7).

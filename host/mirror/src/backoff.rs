@@ -21,8 +21,8 @@ pub(crate) struct Backoff {
 impl Backoff {
     /// Counts a failure and returns the pause after it.
     pub(crate) fn fail(&mut self) -> Duration {
-        let longest = FIRST.saturating_mul(1_u32 << self.failures.min(20)).min(LONGEST);
         self.failures = self.failures.saturating_add(1);
+        let longest = verbatim_net::backoff::pause(self.failures, FIRST, LONGEST);
         let quarter = u64::try_from(longest.as_millis()).unwrap_or(u64::MAX) / 4;
         let random = RandomState::new().build_hasher().finish();
         let less = random.checked_rem(quarter.saturating_add(1)).unwrap_or(0);

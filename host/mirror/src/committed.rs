@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use verbatim_batch::{HEADER_LEN, Header, Record, Records, TimestampType, frames};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition};
+use verbatim_client::fetch::{FetchOnce, FetchPosition, Stop};
 use verbatim_client::reader::visible_batches;
 use verbatim_compression::{DEFAULT_LIMIT_BYTES, inflate};
 
-use crate::cluster::{Cluster, ClusterError, Partition};
-use crate::fetch::{FetchOnce, Place, Stop};
-
-/// The sizes of the first answer of a scan and of the largest one. Most scans need only one batch.
+/// The sizes of the first response of a scan and of the largest one. Most scans need only one batch.
 const FIRST_BYTES: usize = 16 * 1024;
-const ANSWER_BYTES: usize = 1024 * 1024;
+const RESPONSE_BYTES: usize = 1024 * 1024;
 
 /// The only header of a filler in a gap of a compacted topic.
 pub(crate) const FILLER: &[u8] = b"__filler";
@@ -29,11 +28,11 @@ pub(crate) struct Batch {
     pub(crate) is_visible: bool,
 }
 
-/// Splits a fetch answer with these aborted transactions.
-pub(crate) fn batches(answer: &Bytes, aborted: &[(i64, i64)]) -> VecDeque<Batch> {
-    let all = frames(answer).zip(visible_batches(answer, aborted)).filter_map(|(frame, is_visible)| {
+/// Splits a fetch response with these aborted transactions.
+pub(crate) fn batches(response: &Bytes, aborted: &[(i64, i64)]) -> VecDeque<Batch> {
+    let all = frames(response).zip(visible_batches(response, aborted)).filter_map(|(frame, is_visible)| {
         let header = frame.header()?;
-        Some(Batch { header, payload: answer.slice_ref(frame.bytes().get(HEADER_LEN..)?), is_visible })
+        Some(Batch { header, payload: response.slice_ref(frame.bytes().get(HEADER_LEN..)?), is_visible })
     });
     all.collect()
 }
@@ -176,7 +175,7 @@ impl<'a> Scan<'a> {
 
     async fn fetch(&mut self) -> Result<(), Stop> {
         let how = FetchOnce { wait: Duration::ZERO, bytes_max: self.bytes_max, read_committed: true };
-        let place = Place { offset: self.range.start, last_epoch: -1 };
+        let place = FetchPosition { offset: self.range.start, last_epoch: -1 };
         let mut epoch =
             self.cluster.partition(self.partition, false).await.map_err(Stop::Failed)?.leader_epoch;
         let fetched = loop {
@@ -195,7 +194,7 @@ impl<'a> Scan<'a> {
         }
         self.fetched = batches(&fetched.batches, &fetched.aborted);
         self.range.start = if self.fetched.is_empty() { self.range.end } else { fetched.next.offset };
-        self.bytes_max = self.bytes_max.saturating_mul(8).min(ANSWER_BYTES);
+        self.bytes_max = self.bytes_max.saturating_mul(8).min(RESPONSE_BYTES);
         Ok(())
     }
 }

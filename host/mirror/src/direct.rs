@@ -23,16 +23,14 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use verbatim_wire::topic_properties::REWRITE;
+use verbatim_protocol::topic_properties::REWRITE;
+
+pub use verbatim_protocol::names::STATE_TOPIC;
 
 pub use additions::Additions;
 pub use admission::{Admission, Refusal, Remote};
 pub use copies::{Copies, Described};
 pub use promotion::{DirectCopy, NotPromoted, Promoted, Promoter, PromotionOptions, Promotions, Role};
-
-/// The compacted topic with the state of all direct copies in a cluster. The consumer group of the mirrors has the same name,
-/// and their transactional ids begin with it.
-pub const STATE_TOPIC: &str = "__verbatim_direct";
 
 /// A mirror writes only while its view of the state topic is younger than this, so that it cannot miss a promotion.
 pub(crate) const WRITE_LEASE: Duration = Duration::from_secs(2);

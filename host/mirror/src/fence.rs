@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Acl, Cluster, ClusterError};
 
-use crate::cluster::{Acl, Cluster, ClusterError};
-use crate::direct::protection::{self, EVERYONE, probe};
+use crate::denials::{self, EVERYONE, change, probe};
 
 /// The principal of the ACL that marks a fence.
 pub const MARKER: &str = "User:__verbatim_fence";
@@ -58,8 +58,8 @@ pub fn set<'a>(cluster: &'a Cluster, topics: &'a [&'a str]) -> BoxFuture<'a, Res
         let found = cluster.acls().await?;
         let open = topics.iter().filter(|topic| !found.contains(&denial(topic)));
         let (markers, denials): (Vec<_>, Vec<_>) = open.map(|topic| (marker(topic), denial(topic))).unzip();
-        protection::change(cluster, true, &markers).await?;
-        protection::change(cluster, true, &denials).await?;
+        change(cluster, true, &markers).await?;
+        change(cluster, true, &denials).await?;
         probe::await_change(cluster, &denials, true).await;
         Ok(())
     })
@@ -74,8 +74,8 @@ pub fn lift<'a>(cluster: &'a Cluster, topics: &'a [&'a str]) -> BoxFuture<'a, Re
         let all = fenced(cluster).await?;
         let fenced = topics.iter().filter(|topic| all.contains(**topic));
         let (markers, denials): (Vec<_>, Vec<_>) = fenced.map(|topic| (marker(topic), denial(topic))).unzip();
-        protection::change(cluster, false, &denials).await?;
-        protection::change(cluster, false, &markers).await?;
+        change(cluster, false, &denials).await?;
+        change(cluster, false, &markers).await?;
         probe::await_change(cluster, &markers, false).await;
         Ok(())
     })
@@ -90,11 +90,11 @@ pub(crate) fn hide(acls: &mut BTreeSet<Acl>) {
 }
 
 pub(crate) fn marker(topic: &str) -> Acl {
-    protection::denial(topic, MARKER)
+    denials::denial(topic, MARKER)
 }
 
 pub(crate) fn denial(topic: &str) -> Acl {
-    protection::denial(topic, EVERYONE)
+    denials::denial(topic, EVERYONE)
 }
 
 fn marked(acls: &BTreeSet<Acl>) -> BTreeSet<String> {

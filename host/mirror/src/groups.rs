@@ -6,20 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::names::RECEIPT_PREFIX;
-
-use crate::cluster::{
+use verbatim_client::cluster::{
     Cluster, ClusterConfig, ClusterError, GroupListing, GroupOffset, ListedGroup, Partition, Topics,
 };
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::names::RECEIPT_PREFIX;
+
 use crate::concurrently;
 use crate::inventory::{ALL, Item, Kind, State};
 use crate::selection::Patterns;
-
 pub(crate) use receipt::{Receipt, receipt_group};
 
-/// The time limit for an answer. A broker that does not answer delays all groups by this time.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// The time limit for a response. A broker that does not answer delays all groups by this time.
+const RESPONSE_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of share groups that are requested at the same time.
 const SHARE_GROUPS_MAX: usize = 32;
 /// The protocol of share groups.
@@ -32,7 +31,7 @@ pub(crate) type Offsets = BTreeMap<Partition, GroupOffset>;
 
 /// A group at one side.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Found {
+pub(crate) struct GroupState {
     /// The id of its coordinator.
     pub(crate) node: i32,
     /// Its entry in the list of groups, if it has one.
@@ -41,7 +40,7 @@ pub(crate) struct Found {
 }
 
 /// The result for each group.
-pub(crate) type ByGroup = BTreeMap<String, Result<Found, ClusterError>>;
+pub(crate) type ByGroup = BTreeMap<String, Result<GroupState, ClusterError>>;
 
 /// The groups that one side lists.
 #[derive(Debug)]
@@ -75,11 +74,11 @@ pub(crate) struct AtTarget {
 /// Returns a client for requests about groups. It gives up early, because the callers repeat whole rounds.
 pub(crate) fn client(config: &ClusterConfig) -> Cluster {
     let mut config = ClusterConfig { attempts_max: 1, ..config.clone() };
-    config.client.answer_max = config.client.answer_max.min(ANSWER_MAX);
+    config.client.answer_max = config.client.answer_max.min(RESPONSE_MAX);
     Cluster::new(config)
 }
 
-impl Found {
+impl GroupState {
     pub(crate) fn is_share_group(&self) -> bool {
         self.protocol() == SHARE
     }
@@ -177,7 +176,7 @@ async fn find(cluster: &Cluster, listing: &GroupListing, groups: &[&str]) -> ByG
         match listing.groups.get(*group) {
             Some(listed) => {
                 let found =
-                    Found { node: listed.node, listed: Some(listed.clone()), offsets: Offsets::new() };
+                    GroupState { node: listed.node, listed: Some(listed.clone()), offsets: Offsets::new() };
                 all.insert((*group).to_owned(), Ok(found));
             }
             None => unlisted.push(*group),
@@ -187,7 +186,7 @@ async fn find(cluster: &Cluster, listing: &GroupListing, groups: &[&str]) -> ByG
     for (group, node) in unlisted.iter().zip(cluster.coordinators(asked, &unlisted).await) {
         let found = node.and_then(|node| match listing.failures.get(&node) {
             Some(error) => Err(error.clone()),
-            None => Ok(Found { node, ..Found::default() }),
+            None => Ok(GroupState { node, ..GroupState::default() }),
         });
         all.insert((*group).to_owned(), found);
     }

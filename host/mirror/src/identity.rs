@@ -1,7 +1,7 @@
 //! Checks that source and target are two clusters.
 
-use crate::cluster::{Cluster, ClusterError, TopicInfo, Topics};
-use crate::verify::Side;
+use serde::{Deserialize, Serialize};
+use verbatim_client::cluster::{Cluster, ClusterError, TopicInfo, Topics};
 
 /// The evidence that both sides are one cluster.
 #[derive(Debug)]
@@ -52,5 +52,34 @@ impl std::fmt::Display for Same {
             Self::Topic(topic) => write!(out, "topic {topic} has the same id at both"),
             Self::Cluster(fact) => out.write_str(fact),
         }
+    }
+}
+
+/// One of the two clusters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Side {
+    /// The cluster that was copied.
+    Source,
+    /// The cluster with the copies.
+    Target,
+}
+
+impl Side {
+    /// Returns the other side.
+    pub const fn other(self) -> Self {
+        match self {
+            Self::Source => Self::Target,
+            Self::Target => Self::Source,
+        }
+    }
+}
+
+impl std::fmt::Display for Side {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Source => "source",
+            Self::Target => "target",
+        })
     }
 }

@@ -10,8 +10,7 @@ use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
-
-use crate::cluster::ClusterError;
+use verbatim_client::cluster::ClusterError;
 
 pub use notes::Note;
 
@@ -48,15 +47,15 @@ pub enum State {
     Excluded,
     /// The configuration pauses it.
     Paused,
-    /// The destination has it.
+    /// The target has it.
     Copied,
     /// In a dry run: the mirror would copy it.
     Planned,
     /// The copy was promoted.
     Promoted,
-    /// The group has been used at the destination, so the source no longer decides.
+    /// The group has been used at the target, so the source no longer decides.
     Moved,
-    /// The destination differs, because the user wants this or because the destination has no equivalent.
+    /// The target differs, because the user wants this or because the target has no equivalent.
     Different,
     /// It is not copied yet.
     Pending,
@@ -66,7 +65,7 @@ pub enum State {
     Unknown,
     /// A permission is missing.
     Denied,
-    /// The destination does not support it.
+    /// The target does not support it.
     Unsupported,
     /// It is not copied until an operator acts.
     Failed,
@@ -96,7 +95,7 @@ pub struct Item {
     /// The source's value of a setting.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_value: Option<String>,
-    /// The destination's value of a setting that the user has chosen, or that the mirror has yet to change.
+    /// The target's value of a setting that the user has chosen, or that the mirror has yet to change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_value: Option<String>,
     /// The sentence for people, if the general one does not fit.
@@ -295,7 +294,7 @@ mod tests {
             assert_eq!(serde_json::to_value(state).ok(), Some(state.name().into()));
         }
         let mut item = Item::topic("a", Copied);
-        item.outdate("no answer");
+        item.outdate("no response");
         assert!(item.state == Unknown && item.confirmed_ms.is_some());
     }
 }

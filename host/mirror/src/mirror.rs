@@ -1,7 +1,7 @@
 //! Copies topics from any Kafka-compatible source into a Verbatim host, byte for byte, or [directly](crate::direct) into any
 //! Kafka cluster. The rest of this page describes the former.
 //!
-//! The destination's log is the only checkpoint. A mirror stores no state of its own, so it can be stopped,
+//! The target's log is the only checkpoint. A mirror stores no state of its own, so it can be stopped,
 //! killed and started anywhere at any time.
 //!
 //! ```no_run
@@ -23,7 +23,7 @@
 //! ```
 //!
 //! **Data flow**: a [`Fetcher`](verbatim_client::fetch::Fetcher) returns raw batches, the partition's task
-//! selects the new ones, and an [exact producer](verbatim_wire::exact_producer) writes them with many
+//! selects the new ones, and an [exact producer](verbatim_client::exact_producer) writes them with many
 //! requests in flight. Fetched batches count towards [`MirrorConfig::buffered_bytes_max`] until they are
 //! acknowledged.
 //!
@@ -35,10 +35,10 @@
 //! state](state::State) with a reason and a remedy until the mirror is restarted. Other partitions continue.
 //! Temporary errors are retried after pauses that double from 100 ms to 30 s.
 //!
-//! **Topics at the destination**: the mirror creates a missing topic as an exact copy of the source topic
+//! **Topics at the target**: the mirror creates a missing topic as an exact copy of the source topic
 //! (identified by its id) with the same number of partitions, and adds partitions later if necessary. It
 //! copies the effective settings for retention, compaction, batch size, timestamps and compression, and those that
-//! the source's topic overrides. Other properties can be [specified for new topics](TargetConfig). The
+//! the source's topic overrides. Other configs can be [specified for new topics](TargetConfig). The
 //! [inventory](Mirror::inventory) has the differences that remain. The mirror checks an existing topic before the
 //! first write. It re-creates a copy that is deleted while it is mirrored only in a Kafka cluster.
 
@@ -46,16 +46,17 @@ mod aligning;
 mod audit;
 mod comparing;
 mod config;
+mod context;
 mod copying;
 mod discover;
 mod error;
 mod groups;
 mod left_out;
 mod lineage;
-mod links;
 mod monitor;
 mod overlap;
 mod partition;
+mod partition_error;
 mod peek;
 mod placing;
 mod plan;
@@ -72,7 +73,6 @@ mod task;
 mod tombstones;
 mod topic;
 mod tries;
-mod trouble;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,9 +89,9 @@ pub use plan::{
 pub use security::{SecurityAction, SecurityChange};
 
 use crate::inventory::Inventory;
-use links::Links;
+use context::MirrorContext;
 use state::{Event, Snapshot};
-use status::Board;
+use status::StatusRegistry;
 use supervisor::Supervisor;
 
 /// The age of a confirmation, in addition to three intervals between checks, from which on it no longer counts.
@@ -100,7 +100,7 @@ const CONFIRMATION_SLACK: Duration = Duration::from_secs(60);
 /// A running mirror. Dropping it stops it.
 #[derive(Debug)]
 pub struct Mirror {
-    links: Arc<Links>,
+    context: Arc<MirrorContext>,
     events: broadcast::Receiver<Event>,
     stop: CancellationToken,
     finish: CancellationToken,
@@ -110,32 +110,32 @@ pub struct Mirror {
 impl Mirror {
     /// Starts a mirror in the current tokio runtime.
     pub fn start(config: MirrorConfig) -> Self {
-        let (board, events) = Board::new();
-        let links = Arc::new(Links::new(config, board));
+        let (registry, events) = StatusRegistry::new();
+        let context = Arc::new(MirrorContext::new(config, registry));
         let (stop, finish) = (CancellationToken::new(), CancellationToken::new());
-        let running = tokio::spawn(Supervisor::new(Arc::clone(&links), stop.clone(), finish.clone()).run());
-        Self { links, events, stop, finish, running: Some(running) }
+        let running = tokio::spawn(Supervisor::new(Arc::clone(&context), stop.clone(), finish.clone()).run());
+        Self { context, events, stop, finish, running: Some(running) }
     }
 
     /// Returns the current state of everything that was requested. After a mirror with `once` has ended, nothing is
     /// missing if [`Inventory::is_complete`] says so.
     pub fn inventory(&self) -> Inventory {
-        let config = &self.links.config;
+        let config = &self.context.config;
         let valid = config.refresh.saturating_mul(3).saturating_add(CONFIRMATION_SLACK);
-        self.links.board.inventory((!config.once).then_some(valid))
+        self.context.registry.inventory((!config.once).then_some(valid))
     }
 
     /// Lets the mirror end soon; see [`Mirror::ended`]. Unless it has `once`, it first looks at the source one more time
     /// and copies what it finds, for at most eight seconds.
     pub fn finish(&self) {
-        if self.links.config.once { self.stop.cancel() } else { self.finish.cancel() }
+        if self.context.config.once { self.stop.cancel() } else { self.finish.cancel() }
     }
 
     /// Lets a running mirror look at the source and copy the committed offsets now, and waits until it has. The
     /// [inventory](Mirror::inventory) then shows the result. It does not wait for records. Cancel safe.
     pub fn refresh(&self) -> verbatim_client::BoxFuture<'_, ()> {
         Box::pin(async {
-            let Links { looks, commits, config, .. } = &*self.links;
+            let MirrorContext { looks, commits, config, .. } = &*self.context;
             let committed = async {
                 if !config.groups.is_empty() {
                     commits.next().await;
@@ -147,7 +147,7 @@ impl Mirror {
 
     /// Returns the current state of all topics and partitions.
     pub fn snapshot(&self) -> Snapshot {
-        self.links.board.snapshot()
+        self.context.registry.snapshot()
     }
 
     /// Waits for the next event. Returns `None` once the mirror has ended. A slow receiver loses the oldest

@@ -3,8 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Partition};
-use crate::fetch::{FetchOnce, Place, Stop};
+use verbatim_client::cluster::{Cluster, Partition};
+use verbatim_client::fetch::{FetchOnce, FetchPosition, Stop};
 
 /// Returns the offset after the old messages with which this range of a log begins, or its start if there are none. Reads
 /// one batch, and one more for each halving of the range if that one is old. So if the formats alternate, the result is the
@@ -32,7 +32,7 @@ async fn is_old(cluster: &Cluster, partition: &Partition, offset: i64) -> Result
     let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1, read_committed: false };
     let mut epoch = cluster.partition(partition, false).await.map_err(Stop::Failed)?.leader_epoch;
     loop {
-        match cluster.fetch_patiently(partition, Place { offset, last_epoch: -1 }, epoch, how).await {
+        match cluster.fetch_patiently(partition, FetchPosition { offset, last_epoch: -1 }, epoch, how).await {
             Err(Stop::NewEpoch { epoch: new }) => epoch = new,
             Err(stop) if stop.is_old_format() => return Ok(true),
             // A damaged batch is reported when it is copied.

@@ -4,26 +4,25 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use tokio::time::{Instant, sleep};
-use verbatim_wire::client::ClientError;
-
-use crate::cluster::{Cluster, Pulses};
+use verbatim_client::cluster::{BrokerProber, Cluster};
+use verbatim_net::client::ClientError;
 
 /// The time between two requests.
 pub(crate) const LISTEN_INTERVAL: Duration = Duration::from_secs(2);
 /// The time within which a broker must answer.
-const ANSWER_MAX: Duration = Duration::from_secs(4);
+const RESPONSE_MAX: Duration = Duration::from_secs(4);
 /// A broker is unreachable if it has not answered for this time. With the times above, an outage is noticed
 /// within ten seconds.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// The brokers of a cluster with their last answers.
+/// The brokers of a cluster with their last responses.
 #[derive(Debug)]
 pub(crate) struct Brokers {
-    pulses: Pulses,
+    prober: BrokerProber,
     heard: BTreeMap<i32, Heard>,
 }
 
-/// The time of a broker's last answer, and the error since then.
+/// The time of a broker's last response, and the error since then.
 #[derive(Debug)]
 pub(crate) struct Heard {
     pub(crate) address: String,
@@ -36,26 +35,26 @@ pub(crate) struct Heard {
 
 impl Brokers {
     pub(crate) fn new(cluster: Cluster) -> Self {
-        Self { pulses: Pulses::new(cluster), heard: BTreeMap::new() }
+        Self { prober: BrokerProber::new(cluster), heard: BTreeMap::new() }
     }
 
     /// Sends a request to each broker.
     pub(crate) async fn listen(&mut self) {
         let begun = Instant::now();
-        let pulses = self.pulses.take(ANSWER_MAX).await;
-        self.heard.retain(|node, _| pulses.iter().any(|pulse| pulse.node == *node));
-        for pulse in pulses {
-            let answered = pulse.error.is_none();
+        let probes = self.prober.take(RESPONSE_MAX).await;
+        self.heard.retain(|node, _| probes.iter().any(|probe| probe.node == *node));
+        for probe in probes {
+            let answered = probe.error.is_none();
             let now = || Heard {
-                address: pulse.address.clone(),
+                address: probe.address.clone(),
                 last: if answered { Instant::now() } else { begun },
                 at: SystemTime::now(),
                 answered,
                 error: None,
             };
-            match pulse.error {
-                None => drop(self.heard.insert(pulse.node, now())),
-                Some(error) => self.heard.entry(pulse.node).or_insert_with(now).error = Some(error),
+            match probe.error {
+                None => drop(self.heard.insert(probe.node, now())),
+                Some(error) => self.heard.entry(probe.node).or_insert_with(now).error = Some(error),
             }
         }
     }
@@ -74,8 +73,8 @@ impl Heard {
         self.answered && self.last.elapsed() < SILENCE_MAX
     }
 
-    /// Returns the time of the last answer and the cause of the outage: `127.0.0.1:9092 has not answered
-    /// since ...: no answer within 4s`. Returns only the cause if the broker refuses the client.
+    /// Returns the time of the last response and the cause of the outage: `127.0.0.1:9092 has not answered
+    /// since ...: no response within 4s`. Returns only the cause if the broker refuses the client.
     pub(crate) fn silence(&self) -> String {
         if let Some(denied @ ClientError::Denied { .. }) = &self.error {
             return denied.to_string();
@@ -142,7 +141,7 @@ mod tests {
         let expected = "a:1 has not answered since 1970-01-01T00:00:00Z";
         assert_eq!(heard(None).silence(), expected);
         assert_eq!(heard(Some(refused)).silence(), format!("{expected}: connecting failed: refused"));
-        let late = ClientError::Timeout { what: "answer", waited: ANSWER_MAX };
-        assert_eq!(heard(Some(late)).silence(), format!("{expected}: no answer within 4s"));
+        let late = ClientError::Timeout { what: "answer", waited: RESPONSE_MAX };
+        assert_eq!(heard(Some(late)).silence(), format!("{expected}: no response within 4s"));
     }
 }

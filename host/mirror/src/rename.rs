@@ -4,9 +4,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use regex::{Captures, Regex};
-use verbatim_wire::names::{TOPIC_NAME_LEN_MAX, is_topic_name};
-
-use crate::cluster::Partition;
+use verbatim_client::cluster::Partition;
+use verbatim_protocol::names::{TOPIC_NAME_LEN_MAX, is_topic_name};
 
 /// Maximum number of topics that a message about a name conflict lists.
 const LISTED_MAX: usize = 5;

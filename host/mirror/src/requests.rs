@@ -1,22 +1,22 @@
-//! Builds the requests that change topics, and evaluates their answers.
+//! Builds the requests that change topics, and evaluates their responses.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{
+use verbatim_client::cluster::{ClusterError, Partition, TopicSettings};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, CreateTopicsResponse, IncrementalAlterConfigsRequest,
     ProduceRequest, TopicName,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
-use crate::cluster::{ClusterError, Partition, TopicSettings};
 use crate::settings::Change;
 
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
@@ -25,7 +25,7 @@ const DELETE: i8 = 1;
 /// The timeouts that requests specify for changes of topics, and for the replication of records.
 const TIMEOUT_MS: i32 = 30_000;
 pub(crate) const REPLICATION_MS: i32 = 20_000;
-/// The code for a partition that an answer omits: REQUEST_TIMED_OUT, which leaves the result open.
+/// The code for a partition that a response omits: REQUEST_TIMED_OUT, which leaves the result open.
 pub(crate) const NOT_ANSWERED: i16 = 7;
 /// The errors whose cause can pass, although Kafka's clients do not retry them. The controller refuses an assignment while a
 /// host with a replica accepts no partitions.
@@ -37,9 +37,9 @@ const MAY_PASS: [ErrorCode; 3] =
 pub(crate) enum Denied {
     /// A retriable error.
     Passing(String),
-    /// The destination refused the request, with Kafka's error code and the message.
+    /// The target refused the request, with Kafka's error code and the message.
     Refused { code: i16, text: String },
-    /// The destination does not support the request.
+    /// The target does not support the request.
     Unsupported(String),
 }
 
@@ -74,7 +74,7 @@ impl From<ClusterError> for Denied {
 /// The settings and the number of replicas of a new topic, or `None` if a topic with its name exists.
 pub(crate) type Created = Result<Option<(TopicSettings, i16)>, Denied>;
 
-/// The error code and the message in an answer.
+/// The error code and the message in a response.
 pub(crate) type Verdict = (i16, Option<StrBytes>);
 
 /// Describes a new topic. Without a number of replicas, the cluster decides.
@@ -101,9 +101,9 @@ pub(crate) fn create_topics(topics: Vec<CreatableTopic>, only_check: bool) -> Cr
 }
 
 /// Returns a result for each topic of a request, in order.
-pub(crate) fn created(request: &CreateTopicsRequest, answer: CreateTopicsResponse) -> Vec<Created> {
+pub(crate) fn created(request: &CreateTopicsRequest, response: CreateTopicsResponse) -> Vec<Created> {
     let mut results: BTreeMap<_, _> =
-        answer.topics.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
+        response.topics.into_iter().map(|topic| (topic.name.clone(), topic)).collect();
     let created = request.topics.iter().map(|new| {
         let topic = results.remove(&new.name).ok_or_else(incomplete)?;
         if topic.error_code == ErrorCode::TopicAlreadyExists.number() {
@@ -174,7 +174,7 @@ fn error_may_pass(code: i16) -> bool {
 }
 
 pub(crate) fn incomplete() -> Denied {
-    Denied::Passing("the answer does not contain the requested resource".to_owned())
+    Denied::Passing("the response does not contain the requested resource".to_owned())
 }
 
 pub(crate) fn text(text: &str) -> StrBytes {

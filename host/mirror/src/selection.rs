@@ -5,10 +5,9 @@ mod patterns;
 use std::collections::BTreeSet;
 
 use regex::Regex;
+use verbatim_client::cluster::{Cluster, ClusterError};
 
-use crate::cluster::{Cluster, ClusterError};
 use crate::inventory::{Inventory, Item, Kind, State};
-
 pub(crate) use patterns::{Patterns, as_written};
 
 /// The topics of brokers that they do not always mark as internal.
@@ -18,7 +17,7 @@ const INTERNAL: [&str; 7] = [
     "__remote_log_metadata",
     "__share_group_state",
     "__transaction_state",
-    crate::HOSTS_TOPIC,
+    verbatim_protocol::names::HOSTS_TOPIC,
     crate::direct::STATE_TOPIC,
 ];
 

@@ -6,11 +6,10 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::topic_properties::{COMPACTION, EXACT, PREFIX, REPORT, REWIND, RULES};
+use verbatim_client::cluster::{Setting, TopicSettings};
+use verbatim_protocol::topic_properties::{COMPACTION, EXACT, PREFIX, REPORT, REWIND, RULES};
 
-use crate::cluster::{Setting, TopicSettings};
 use crate::inventory::{Inventory, Item, Kind, State};
-
 pub(crate) use read::{cluster_defaults, is_protected, read};
 
 /// The settings that decide which records a topic accepts and keeps. A copy without them is incomplete.
@@ -81,7 +80,7 @@ pub(crate) struct Topic<'a> {
 }
 
 impl<'a> Topic<'a> {
-    /// Describes a copy with these settings at its host. `cluster` is that of its [`Destination`].
+    /// Describes a copy with these settings at its host. `cluster` is that of its [`AtTarget`].
     pub(crate) fn copy(settings: &'a TopicSettings, cluster: Option<&TopicSettings>) -> Self {
         Self {
             settings,
@@ -92,11 +91,11 @@ impl<'a> Topic<'a> {
 
 /// The circumstances of a copy.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Destination<'a> {
+pub(crate) struct AtTarget<'a> {
     /// The defaults of the Kafka cluster that the host has joined, as far as they are known. `None` for a standalone
     /// host.
     pub(crate) cluster: Option<&'a TopicSettings>,
-    /// The properties that the user has chosen.
+    /// The configs that the user has chosen.
     pub(crate) chosen: &'a BTreeMap<String, String>,
     /// The replication factor that the user has chosen.
     pub(crate) chosen_replicas: Option<i16>,
@@ -115,17 +114,15 @@ pub(crate) struct Comparison {
 }
 
 /// Compares a topic with its copy.
-pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, destination: Destination<'_>) -> Comparison {
+pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, target: AtTarget<'_>) -> Comparison {
     let mut chosen = chosen_earlier(copy.settings);
-    chosen.extend(destination.chosen.clone());
-    let (mut found, destination) = (Comparison::default(), Destination { chosen: &chosen, ..destination });
+    chosen.extend(target.chosen.clone());
+    let (mut found, target) = (Comparison::default(), AtTarget { chosen: &chosen, ..target });
     let effective = effective(source.settings);
-    for (name, theirs) in effective.iter().filter(|(name, _)| !destination.chosen.contains_key(*name)) {
+    for (name, theirs) in effective.iter().filter(|(name, _)| !target.chosen.contains_key(*name)) {
         match theirs.value.as_deref() {
-            Some(value) if name == MIN_INSYNC => {
-                found.min_insync((value, theirs.is_override), copy, destination)
-            }
-            Some(value) => found.setting((name, value), theirs.is_override, copy.settings, destination),
+            Some(value) if name == MIN_INSYNC => found.min_insync((value, theirs.is_override), copy, target),
+            Some(value) => found.setting((name, value), theirs.is_override, copy.settings, target),
             None if theirs.is_override => {
                 let item =
                     Item::new(Kind::Setting, name, State::Different).because("the source hides its value");
@@ -136,17 +133,17 @@ pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, destination: Destinati
             None => {}
         }
     }
-    for (name, wanted) in destination.chosen {
+    for (name, wanted) in target.chosen {
         found.chosen(
             (name, wanted.trim()),
             effective.get(name).and_then(|one| one.value.as_deref()),
             copy.settings,
         );
     }
-    found.rules(source.settings, copy.settings, destination);
-    found.replicas(source.replicas, copy.replicas, destination);
-    if destination.cluster.is_none() {
-        found.standalone(source.settings, copy.settings, destination);
+    found.rules(source.settings, copy.settings, target);
+    found.replicas(source.replicas, copy.replicas, target);
+    if target.cluster.is_none() {
+        found.standalone(source.settings, copy.settings, target);
     }
     found
 }
@@ -164,7 +161,7 @@ impl Comparison {
         (name, value): (&str, &str),
         is_override: bool,
         copy: &TopicSettings,
-        at: Destination<'_>,
+        at: AtTarget<'_>,
     ) {
         let ours = copy.all.get(name);
         let default = ours.and_then(|ours| ours.default.as_deref());
@@ -179,27 +176,24 @@ impl Comparison {
         }
     }
 
-    fn min_insync(&mut self, (value, is_override): (&str, bool), copy: Topic<'_>, at: Destination<'_>) {
+    fn min_insync(&mut self, (value, is_override): (&str, bool), copy: Topic<'_>, at: AtTarget<'_>) {
         // Hosts of earlier releases do not report the replicas of a copy.
         let (Ok(theirs), Some(replicas)) = (value.parse::<i32>(), copy.replicas) else { return };
         let default =
             at.cluster.and_then(|cluster| cluster.all.get(MIN_INSYNC)?.default.as_deref()?.parse().ok());
         let possible = theirs.min(replicas.into());
-        // The default of the source does not weaken that of the destination.
+        // The default of the source does not weaken that of the target.
         let ours = if is_override { possible } else { possible.max(default.unwrap_or(1)) };
         let is_needed = at.cluster.is_some() && (is_override || ours != default.unwrap_or(1));
         self.set(MIN_INSYNC, is_needed.then(|| ours.to_string()).as_deref(), copy.settings);
-        let why = if ours < theirs {
-            "the copy has too few replicas"
-        } else {
-            "the destination's default is higher"
-        };
+        let why =
+            if ours < theirs { "the copy has too few replicas" } else { "the target's default is higher" };
         if ours != theirs {
             self.differs(MIN_INSYNC, (value, &ours.to_string()), why);
         }
     }
 
-    /// Reports the effect of a property that the user has chosen.
+    /// Reports the effect of a config that the user has chosen.
     fn chosen(&mut self, (name, wanted): (&str, &str), theirs: Option<&str>, copy: &TopicSettings) {
         let ours = copy.value(name).unwrap_or("unknown");
         let source_value = theirs.map(str::to_owned);
@@ -209,7 +203,7 @@ impl Comparison {
         if name == COMPACTION {
             return self.set(name, Some(wanted), copy);
         } else if !is_same(ours, wanted) {
-            let text = format!("the destination's topic has {name}={ours}, not {wanted}, and is not changed");
+            let text = format!("the target's topic has {name}={ours}, not {wanted}, and is not changed");
             let item = item.because(&text).remedy("Change it at the host, or delete the copy.");
             return self.differences.push(item.worded(text));
         } else if let Some(theirs) = theirs.filter(|theirs| !is_same(theirs, ours)) {
@@ -229,7 +223,7 @@ impl Comparison {
     }
 
     /// Reports the rules of a source that is a host. They are not copied, because each host has its own modules.
-    fn rules(&mut self, source: &TopicSettings, copy: &TopicSettings, at: Destination<'_>) {
+    fn rules(&mut self, source: &TopicSettings, copy: &TopicSettings, at: AtTarget<'_>) {
         let [theirs, ours] = [source, copy].map(|topic| topic.value(RULES).filter(|list| !list.is_empty()));
         if let Some(theirs) = theirs.filter(|_| theirs != ours && !at.chosen.contains_key(RULES)) {
             let why = "rules are not copied; apply them with `verbatim module deploy`";
@@ -237,15 +231,15 @@ impl Comparison {
         }
     }
 
-    fn replicas(&mut self, theirs: Option<i16>, ours: Option<i16>, at: Destination<'_>) {
+    fn replicas(&mut self, theirs: Option<i16>, ours: Option<i16>, at: AtTarget<'_>) {
         let Some(ours) = ours else { return };
         let why = match at.chosen_replicas {
             _ if at.cluster.is_none() => "a standalone host has one replica",
             Some(chosen) if chosen == ours => "--replication-factor says so",
             Some(_) => "--replication-factor does not change an existing copy",
-            None if theirs < Some(ours) => "the destination's default is higher",
+            None if theirs < Some(ours) => "the target's default is higher",
             None => {
-                "the destination had too few brokers when the copy was created, or another number was requested"
+                "the target had too few brokers when the copy was created, or another number was requested"
             }
         };
         let is_ignored = at.chosen_replicas.is_some_and(|chosen| chosen != ours);
@@ -255,7 +249,7 @@ impl Comparison {
     }
 
     /// Reports the settings that a standalone host stores but does not apply.
-    fn standalone(&mut self, source: &TopicSettings, copy: &TopicSettings, at: Destination<'_>) {
+    fn standalone(&mut self, source: &TopicSettings, copy: &TopicSettings, at: AtTarget<'_>) {
         let value = |name: &str| source.value(name).filter(|_| !at.chosen.contains_key(name));
         if let Some(codec) = value(COMPRESSION_TYPE).filter(|codec| *codec != "producer") {
             self.differs(
@@ -292,12 +286,11 @@ impl Comparison {
             source_value: Some(theirs.to_owned()),
             ..Item::new(Kind::Setting, name, State::Different)
         };
-        self.differences
-            .push(item.because(format!("{theirs} at the source, {ours} at the destination: {why}")));
+        self.differences.push(item.because(format!("{theirs} at the source, {ours} at the target: {why}")));
     }
 }
 
-/// Returns the item of a change that the destination refuses.
+/// Returns the item of a change that the target refuses.
 pub(crate) fn refused((name, value): &Change, reason: &str) -> Item {
     let state = if ESSENTIAL.contains(&name.as_str()) || name == COMPACTION {
         State::Failed
@@ -306,7 +299,7 @@ pub(crate) fn refused((name, value): &Change, reason: &str) -> Item {
     };
     let item = Item { source_value: value.clone(), ..Item::new(Kind::Setting, name, state) };
     let text = format!("setting {} is not copied: {reason}", words(&[(name.clone(), value.clone())]));
-    item.because(format!("the destination refuses it: {reason}"))
+    item.because(format!("the target refuses it: {reason}"))
         .remedy("Change it at the source, or choose a value for new copies with --target-config.")
         .worded(text)
 }
@@ -331,7 +324,7 @@ pub(crate) fn pending(
     if is_same(wanted, ours) {
         return item;
     }
-    Item { state, ..item.because(format!("{wanted} at the source, {ours} at the destination")) }
+    Item { state, ..item.because(format!("{wanted} at the source, {ours} at the target")) }
 }
 
 /// Returns the settings of a source that matter for another cluster, under the names of today's Kafka.

@@ -43,7 +43,6 @@
 mod aborted;
 mod alone;
 mod ask;
-mod by_records;
 mod compaction;
 mod compare;
 mod decide;
@@ -53,6 +52,7 @@ mod error;
 mod facts;
 mod feed;
 mod groups;
+mod head;
 mod incremental;
 mod logs;
 mod noted;
@@ -60,6 +60,7 @@ mod options;
 mod pair;
 mod partition;
 mod plan;
+mod planned;
 mod records;
 mod redaction;
 mod report;
@@ -85,31 +86,31 @@ use regex::Regex;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_util::task::AbortOnDropHandle;
+use verbatim_client::cluster::{Cluster, Partition};
+use verbatim_client::fetch::RateLimiter;
 
-pub(crate) use compare::certain_difference;
-pub use digest::Digest;
-pub use error::VerifyError;
-pub use incremental::Incremental;
-pub use options::{Options, Sample, whole_name};
-pub use report::{
-    BatchHeader, Both, Bounds, Committed, Compacted, Count, Difference, GroupReport, PartitionReport, Range,
-    Redacted, Report, SAME_RECORDS, Sampled, Side, Verdict,
-};
-pub(crate) use single::compare_partition;
-pub use verification::Verification;
-
-use crate::cluster::{Cluster, Partition};
-use crate::fetch::Pace;
 use crate::identity;
+pub use crate::identity::Side;
 use crate::inventory::{Inventory, Item, Kind, Note, State};
 use crate::outages::log_outages;
 use crate::selection::{Patterns, Selected, Selection, as_written, unmatched};
+pub(crate) use compare::certain_difference;
+pub use digest::Digest;
 use direct::ByRecords;
+pub use error::VerifyError;
+pub use incremental::Incremental;
 use logs::bounds;
+pub use options::{Options, Sample, whole_name};
 use pair::Pair;
 use partition::Job;
+pub use report::{
+    BatchHeader, Both, Bounds, Committed, Compacted, Count, Difference, GroupReport, PartitionReport, Range,
+    Redacted, Report, SAME_RECORDS, Sampled, Verdict,
+};
 use shared::{Counters, Shared};
+pub(crate) use single::compare_partition;
 use state::Store;
+pub use verification::Verification;
 
 /// The interval at which the state file is written.
 const WRITTEN_EVERY: Duration = Duration::from_secs(1);
@@ -153,7 +154,7 @@ impl Verifier {
         let shared = Shared {
             source: Cluster::new(options.source.clone()),
             target: options.target.clone().map(Cluster::new),
-            pace: Arc::new(Pace::new(options.bytes_per_second)),
+            pace: Arc::new(RateLimiter::new(options.bytes_per_second)),
             store,
             progress: Counters::default(),
             options,

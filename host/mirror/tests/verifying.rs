@@ -1,22 +1,15 @@
-//! Tests the verifier with two simulated clusters: contradictory answers, and the progress of earlier runs.
+//! Tests the verifier with two simulated clusters: contradictory responses, and the progress of earlier runs.
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
-
-#[path = "../../client/tests/simulated/brokers.rs"]
-#[expect(dead_code, reason = "the tests of the client use the rest")]
-mod brokers;
-#[path = "../../client/tests/simulated/log.rs"]
-mod log;
 
 use std::path::Path;
 
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::verify::{Options, Report, Verdict, Verifier, whole_name};
+use verbatim_sim::TOPIC;
+use verbatim_sim::brokers::{Brokers, State, recreate};
+use verbatim_sim::log::Log;
 
-use brokers::{Brokers, State, recreate};
-use log::Log;
-
-const TOPIC: &str = "t";
 /// The error code TOPIC_AUTHORIZATION_FAILED.
 const REFUSED: i16 = 29;
 
@@ -53,7 +46,7 @@ async fn contradictory_epochs_are_undecided_and_different_ones_diverged() {
             |asked, end| if asked == 1 { (9, 1) } else { end },
             Verdict::Undecided,
             2,
-            "epoch 9 in the answer to 1",
+            "epoch 9 in the response to 1",
         ),
         (|asked, end| if asked == 2 { (2, 4) } else { end }, Verdict::Undecided, 2, "contradicts itself"),
         (|asked, end| if asked == 1 { (0, 2) } else { end }, Verdict::Diverged, 1, "leader epochs differ"),
@@ -98,7 +91,7 @@ async fn an_offline_partition_is_undecided_with_the_reason_of_its_broker() {
 }
 
 #[tokio::test]
-async fn versions_that_do_not_notice_truncation_are_verified_to_a_hole_at_the_end() {
+async fn versions_that_do_not_notice_truncation_are_verified_to_a_gap_at_the_end() {
     let both = pair(1).await;
     for brokers in [&both.0, &both.1] {
         brokers.state().fetch_version_max = 11;
@@ -111,12 +104,12 @@ async fn versions_that_do_not_notice_truncation_are_verified_to_a_hole_at_the_en
 /// Runs a verification that has a result for partition 0 but not for partition 1.
 async fn half_done(state: &Path) -> (Brokers, Brokers) {
     let both = pair(2).await;
-    both.1.bend(|_, mut answer| {
-        let all = answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
+    both.1.bend(|_, mut response| {
+        let all = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
         for data in all.filter(|data| data.partition_index == 1) {
             (data.error_code, data.records) = (REFUSED, None);
         }
-        Some(answer)
+        Some(response)
     });
     let report = verified(&both, Some(state)).await;
     let verdicts: Vec<_> = report.partitions.iter().map(|one| one.verdict).collect();
@@ -124,7 +117,7 @@ async fn half_done(state: &Path) -> (Brokers, Brokers) {
     assert!(state.exists());
     for brokers in [&both.0, &both.1] {
         brokers.state().fetches.clear();
-        brokers.bend(|_, answer| Some(answer));
+        brokers.bend(|_, response| Some(response));
     }
     both
 }

@@ -1,6 +1,6 @@
 //! The content of a file: the current one, the durable one, and the changes between them.
 
-use crate::random::Random;
+use verbatim_sim::Random;
 
 const SECTOR: usize = 512;
 

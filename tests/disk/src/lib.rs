@@ -38,7 +38,6 @@
 mod fault;
 mod file;
 mod folder;
-mod random;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -50,7 +49,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use verbatim_log::{File, Io, Lock};
 
 pub use fault::{Fault, Kind, Operation};
-pub use random::Random;
 
 use fault::Outcome;
 use state::State;

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Error, ErrorKind, Result};
 use std::path::{Component, Path, PathBuf};
 
+use verbatim_sim::Random;
+
 use crate::fault::{Kind, Plan};
 use crate::file::Content;
 use crate::folder::{Entry, Names};
-use crate::random::Random;
 use crate::{Loss, Outcome};
 
 const ROOT: u64 = 0;

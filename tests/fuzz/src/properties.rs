@@ -1,10 +1,9 @@
 //! Files of properties for clients and listeners, and the configuration of a login module.
 
 use std::fs;
-
 use tempfile::NamedTempFile;
-use verbatim_wire::client::Security;
-use verbatim_wire::server::{ListenerProperties, Protocol};
+use verbatim_net::client::Security;
+use verbatim_net::server::{ListenerProperties, Protocol};
 
 thread_local! {
     static FILE: NamedTempFile = NamedTempFile::new().unwrap();

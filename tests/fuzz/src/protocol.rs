@@ -1,11 +1,10 @@
 //! The frames of requests and responses, and the exact-produce tag.
 
 use bytes::{Bytes, BytesMut};
-use verbatim_wire::client::ClientConfig;
-use verbatim_wire::messages;
-use verbatim_wire::protocol::Encodable;
-use verbatim_wire::tag::{AnswerTag, EpochEntry, RequestTag};
-use verbatim_wire::{Api, RequestBody, request, response};
+use verbatim_net::client::ClientConfig;
+use verbatim_protocol::protocol::Encodable;
+use verbatim_protocol::tag::{AnswerTag, EpochEntry, RequestTag};
+use verbatim_protocol::{Api, RequestBody, messages, request, response};
 
 /// The functions for one API.
 struct Messages {
@@ -82,7 +81,7 @@ pub(crate) fn response(input: &[u8]) -> bool {
 pub(crate) fn responses() -> Vec<Vec<u8>> {
     assert_eq!(
         ALL.len(),
-        verbatim_wire::APIS.len() + verbatim_wire::SENT_APIS.len(),
+        verbatim_protocol::APIS.len() + verbatim_protocol::SENT_APIS.len(),
         "an API is missing here"
     );
     let seed = |(place, of, version): (u8, &Messages, i16)| {
@@ -115,6 +114,6 @@ pub(crate) fn tags() -> Vec<Vec<u8>> {
         truncate_to: Some(3),
         entries: vec![EpochEntry { epoch: 2, start: 5 }],
     };
-    let answer = AnswerTag { end: 9, shown_epoch: 2, last_epoch: 1, diverged: Some(3) };
-    vec![tag.encode().unwrap().to_vec(), answer.encode().to_vec()]
+    let response = AnswerTag { end: 9, shown_epoch: 2, last_epoch: 1, diverged: Some(3) };
+    vec![tag.encode().unwrap().to_vec(), response.encode().to_vec()]
 }

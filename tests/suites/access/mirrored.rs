@@ -7,11 +7,11 @@ use anyhow::{Context, ensure};
 use std::collections::BTreeSet;
 use tokio::runtime::Runtime;
 use verbatim_client::cluster::{Acl, Cluster, ClusterConfig, Quota};
+use verbatim_protocol::messages::AlterUserScramCredentialsRequest;
+use verbatim_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::run::Output;
 use verbatim_tests::{BesideLog as _, wait_for};
-use verbatim_wire::messages::AlterUserScramCredentialsRequest;
-use verbatim_wire::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 
 const AUTHORIZER: [&str; 3] = ["--authorizer", "--super-users", "User:ANONYMOUS"];
 const COPY: &str = "eu.sales";
@@ -45,7 +45,7 @@ pub(super) fn security_settings_are_copied(kafka: &Side) -> anyhow::Result<()> {
     let target = Cluster::new(ClusterConfig::new([home.address().to_string()]));
     let pair = Pair { runtime: Runtime::new()?, source: Cluster::new(source), target, options, folder };
     pair.fill(kafka)?;
-    pair.is_refused(&[], "the destination has no authorizer")?;
+    pair.is_refused(&[], "the target has no authorizer")?;
     pair.is_refused(&["--authorizer"], "grant the mirror's user Alter on the cluster")?;
     let home = home.arguments(&AUTHORIZER);
     let host = home.start()?;
@@ -141,7 +141,7 @@ impl Pair {
         self.reaches(&copied(&[protection()]), &[("ann", 1000.0)])
     }
 
-    /// Waits until the destination has exactly these ACLs and quotas.
+    /// Waits until the target has exactly these ACLs and quotas.
     fn reaches(&self, acls: &BTreeSet<Acl>, rates: &[(&str, f64)]) -> anyhow::Result<()> {
         let rates = rates.iter().map(|(user, value)| (rate(user), *value)).collect();
         let (expected, mut found) = (Some((acls.clone(), rates)), None);

@@ -1,26 +1,26 @@
-//! A request of every API about a topic that exists and one that does not, and the error codes in its answer.
+//! A request of every API about a topic that exists and one that does not, and the error codes in its response.
 
 mod groups;
 mod settings;
 
 pub(super) use self::groups::commit;
 pub(crate) use self::groups::find_coordinator;
-use verbatim_tests::client::Client;
-use verbatim_tests::exact::batch;
-use verbatim_wire::ApiKey;
-use verbatim_wire::messages::create_topics_request::CreatableTopic;
-use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::describe_producers_request::TopicRequest;
-use verbatim_wire::messages::describe_topic_partitions_request::TopicRequest as NamedTopic;
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::offset_for_leader_epoch_request::{
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::describe_producers_request::TopicRequest;
+use verbatim_protocol::messages::describe_topic_partitions_request::TopicRequest as NamedTopic;
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use verbatim_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use verbatim_wire::messages::*;
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use verbatim_protocol::messages::*;
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::batch;
 
 pub(crate) const EXISTING: &str = "orders";
 pub(crate) const MISSING: &str = "none";
@@ -35,7 +35,7 @@ const BOTH: [&str; 2] = [EXISTING, MISSING];
 /// Error codes and authorized operations, each with the name of its resource.
 pub(crate) type Seen = anyhow::Result<Vec<(String, i32)>>;
 
-/// Sends a request and returns what its answer permits.
+/// Sends a request and returns what its response permits.
 pub(crate) type Ask = fn(&Client) -> Seen;
 
 /// A request for each API.
@@ -92,7 +92,7 @@ fn one(code: i16) -> Seen {
     Ok(vec![(String::new(), code.into())])
 }
 
-/// Sorts the codes, because the order of an answer does not matter.
+/// Sorts the codes, because the order of a response does not matter.
 fn by_name<'a>(codes: impl IntoIterator<Item = (&'a str, i32)>) -> Seen {
     let mut codes: Vec<_> = codes.into_iter().map(|(name, code)| (name.to_owned(), code)).collect();
     codes.sort();
@@ -129,8 +129,8 @@ fn list_offsets(client: &Client) -> Seen {
     let topic =
         |topic| ListOffsetsTopic::default().with_name(name(topic)).with_partitions(vec![latest.clone()]);
     let request = ListOffsetsRequest::default().with_replica_id((-1).into());
-    let answer = client.call(&request.with_topics(BOTH.map(topic).to_vec()))?;
-    let topics = answer.topics.iter();
+    let response = client.call(&request.with_topics(BOTH.map(topic).to_vec()))?;
+    let topics = response.topics.iter();
     by_name(topics.flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.error_code.into()))
     }))
@@ -156,8 +156,8 @@ fn create_topics(client: &Client) -> Seen {
         CreatableTopic::default().with_name(name(topic)).with_num_partitions(1).with_replication_factor(1)
     };
     let request = CreateTopicsRequest::default().with_timeout_ms(30_000).with_validate_only(true);
-    let answer = client.call(&request.with_topics(vec![topic("new"), topic(EXISTING)]))?;
-    by_name(answer.topics.iter().flat_map(|topic| {
+    let response = client.call(&request.with_topics(vec![topic("new"), topic(EXISTING)]))?;
+    by_name(response.topics.iter().flat_map(|topic| {
         let has_properties = topic.configs.as_ref().is_some_and(|configs| !configs.is_empty());
         [
             topic.error_code.into(),
@@ -172,9 +172,9 @@ fn create_topics(client: &Client) -> Seen {
 fn delete_topics(client: &Client) -> Seen {
     let topic = |topic| DeleteTopicState::default().with_name(Some(name(topic)));
     let request = DeleteTopicsRequest::default().with_timeout_ms(30_000);
-    let answer = client.call(&request.with_topics(vec![topic(DOOMED), topic(MISSING)]))?;
+    let response = client.call(&request.with_topics(vec![topic(DOOMED), topic(MISSING)]))?;
     by_name(
-        answer
+        response
             .responses
             .iter()
             .filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic.error_code.into()))),
@@ -187,8 +187,8 @@ fn delete_records(client: &Client) -> Seen {
         DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(partitions)
     };
     let request = DeleteRecordsRequest::default().with_timeout_ms(30_000);
-    let answer = client.call(&request.with_topics(BOTH.map(topic).to_vec()))?;
-    let topics = answer.topics.iter();
+    let response = client.call(&request.with_topics(BOTH.map(topic).to_vec()))?;
+    let topics = response.topics.iter();
     by_name(topics.flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.error_code.into()))
     }))
@@ -200,8 +200,8 @@ fn offset_for_leader_epoch(client: &Client) -> Seen {
         OffsetForLeaderTopic::default().with_topic(name(topic)).with_partitions(partitions)
     };
     let request = OffsetForLeaderEpochRequest::default().with_topics(BOTH.map(topic).to_vec());
-    let answer = client.call(&request)?;
-    let topics = answer.topics.iter();
+    let response = client.call(&request)?;
+    let topics = response.topics.iter();
     by_name(topics.flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.topic.as_str(), partition.error_code.into()))
     }))
@@ -211,8 +211,8 @@ fn offset_for_leader_epoch(client: &Client) -> Seen {
 fn write_txn_markers(client: &Client) -> Seen {
     let topic = WritableTxnMarkerTopic::default().with_name(name(MISSING)).with_partition_indexes(vec![0]);
     let marker = WritableTxnMarker::default().with_producer_id(ProducerId(1)).with_topics(vec![topic]);
-    let answer = client.call(&WriteTxnMarkersRequest::default().with_markers(vec![marker]))?;
-    let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+    let response = client.call(&WriteTxnMarkersRequest::default().with_markers(vec![marker]))?;
+    let topics = response.markers.iter().flat_map(|marker| &marker.topics);
     by_name(topics.flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.error_code.into()))
     }))
@@ -220,15 +220,15 @@ fn write_txn_markers(client: &Client) -> Seen {
 
 fn describe_cluster(client: &Client) -> Seen {
     let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-    let answer = client.call(&request)?;
-    by_name([("code", answer.error_code.into()), ("operations", answer.cluster_authorized_operations)])
+    let response = client.call(&request)?;
+    by_name([("code", response.error_code.into()), ("operations", response.cluster_authorized_operations)])
 }
 
 fn describe_producers(client: &Client) -> Seen {
     let topic = |topic| TopicRequest::default().with_name(name(topic)).with_partition_indexes(vec![0]);
     let request = DescribeProducersRequest::default().with_topics(BOTH.map(topic).to_vec());
-    let answer = client.call(&request)?;
-    let topics = answer.topics.iter();
+    let response = client.call(&request)?;
+    let topics = response.topics.iter();
     by_name(topics.flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.error_code.into()))
     }))

@@ -9,13 +9,13 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 use tokio::net::TcpSocket;
 use verbatim_client::cluster::ClusterConfig;
+use verbatim_net::client::Security;
+use verbatim_protocol::messages::create_acls_request::AclCreation;
+use verbatim_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use verbatim_protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::kafka::Kafka;
-use verbatim_wire::client::Security;
-use verbatim_wire::messages::create_acls_request::AclCreation;
-use verbatim_wire::messages::delete_acls_request::DeleteAclsFilter;
-use verbatim_wire::messages::{CreateAclsRequest, DeleteAclsRequest};
 
 /// The address from which the administrator of a host connects, because a host does not authenticate clients.
 const ELSEWHERE: &str = "127.0.0.2";
@@ -112,9 +112,9 @@ impl Side {
             .with_host_filter(Some(text(HERE)))
             .with_operation(1)
             .with_permission_type(1);
-        let answer = self.admin.call(&DeleteAclsRequest::default().with_filters(vec![previous]))?;
-        ensure!(answer.filter_results.iter().all(|result| result.error_code == 0), "{answer:?}");
-        let removed: usize = answer.filter_results.iter().map(|result| result.matching_acls.len()).sum();
+        let response = self.admin.call(&DeleteAclsRequest::default().with_filters(vec![previous]))?;
+        ensure!(response.filter_results.iter().all(|result| result.error_code == 0), "{response:?}");
+        let removed: usize = response.filter_results.iter().map(|result| result.matching_acls.len()).sum();
         ensure!(removed == self.applied.replace(rules.len()), "{removed} ACLs were removed");
         // The topic exists unless the previous ACLs allowed the client to delete it.
         let _ = self.admin.create_topic(DOOMED, 1, &[]);
@@ -135,8 +135,8 @@ fn acl(host: &str, (kind, operation, is_allowed): Rule) -> AclCreation {
 }
 
 fn create(admin: &Client, acls: Vec<AclCreation>) -> anyhow::Result<()> {
-    let answer = admin.call(&CreateAclsRequest::default().with_creations(acls))?;
-    ensure!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
+    let response = admin.call(&CreateAclsRequest::default().with_creations(acls))?;
+    ensure!(response.results.iter().all(|result| result.error_code == 0), "{response:?}");
     Ok(())
 }
 

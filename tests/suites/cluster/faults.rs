@@ -17,19 +17,18 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::{Mirror, MirrorConfig};
-use verbatim_tests::BesideLog as _;
-use verbatim_tests::answers::leader;
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use verbatim_protocol::messages::metadata_response::MetadataResponsePartition;
+use verbatim_protocol::messages::{CreatePartitionsRequest, DescribeQuorumRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::random::Random;
-use verbatim_tests::segments;
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::describe_quorum_request::{PartitionData, TopicData};
-use verbatim_wire::messages::metadata_response::MetadataResponsePartition;
-use verbatim_wire::messages::{CreatePartitionsRequest, DescribeQuorumRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_tests::responses::leader;
+use verbatim_tests::{BesideLog as _, segments};
 
 /// Node ids from here on belong to spare brokers, which exist while leader epochs are raised.
 const SPARE: i32 = 1 << 30;
@@ -92,7 +91,7 @@ fn no_fault_loses_data_with_one_replica_in_sync() -> anyhow::Result<()> {
 
 /// Causes `count` faults for copies with this number of stock replicas.
 fn rounds(count: usize, replicas: usize, settings: &[&str]) -> anyhow::Result<()> {
-    let random = &mut Random::announced("faults in a cluster")?;
+    let random = &mut Random::announced("faults in a cluster");
     let settings =
         [LIVELY, &spread::RACKS, &["controllers=all", "default.replication.factor=3"], settings].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
@@ -250,8 +249,8 @@ impl Rounds {
             &CreatePartitionsRequest::default()
                 .with_topics(vec![topic.with_count(*count + 1).with_assignments(None)]),
         )?;
-        let answer = client.produce((GROWING, *count), None, &batch(0, -1, &["a"])?)?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        let response = client.produce((GROWING, *count), None, &batch(0, -1, &["a"])?)?;
+        ensure!(response.error_code == 0, "{response:?}");
         *count += 1;
         Ok(())
     }
@@ -425,9 +424,9 @@ impl Rounds {
             .with_partitions(vec![PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         let leader = verbatim_tests::wait_for("active controller", PATIENCE, || {
-            let answer = self.broker()?.call(&request);
+            let response = self.broker()?.call(&request);
             let partitions =
-                answer.into_iter().flat_map(|answer| answer.topics).flat_map(|topic| topic.partitions);
+                response.into_iter().flat_map(|response| response.topics).flat_map(|topic| topic.partitions);
             Ok(partitions
                 .map(|partition| partition.leader_id.0)
                 .find(|leader| *leader > 0 && usize::try_from(*leader).ok() != self.away))

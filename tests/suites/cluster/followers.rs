@@ -1,24 +1,22 @@
 //! Followers get every record of a copy, whatever their settings and the state of the host are.
 
-use std::fs;
-use std::time::{Duration, Instant};
-
+use super::{NODE, NOT_LEADER, PATIENCE, Trial};
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
-use verbatim_tests::client::{Answer, Client};
+use std::fs;
+use std::time::{Duration, Instant};
+use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::{
+    BrokerId, CreateTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest, TopicName,
+};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::tag::RequestTag;
+use verbatim_tests::client::{Client, Response};
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::{BesideLog as _, segments, wait_for};
-use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::{
-    BrokerId, CreateTopicsRequest, IncrementalAlterConfigsRequest, MetadataRequest, TopicName,
-};
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::tag::RequestTag;
-
-use super::{NODE, NOT_LEADER, PATIENCE, Trial};
 
 /// The broker with small segments, which is also stopped. Broker 1 is the controller.
 const OTHER: usize = 2;
@@ -47,7 +45,7 @@ fn followers_get_every_record() -> anyhow::Result<()> {
     trial.replicas = 2;
     let steps = [
         Trial::a_fenced_host_creates_a_copy_when_it_is_back,
-        Trial::answers_fit_into_segments,
+        Trial::responses_fit_into_segments,
         Trial::idle_followers_stay_in_sync,
         Trial::returning_followers_miss_nothing,
         Trial::a_follower_with_a_full_disk_catches_up,
@@ -79,13 +77,13 @@ impl Trial {
         let (name, value) = EXACT.split_once('=').context("no value")?;
         let exact = CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()));
         let topic = topic.with_num_partitions(1).with_replication_factor(-1).with_configs(vec![exact]);
-        let answer =
+        let response =
             host.call(&CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
-        ensure!(answer.topics.iter().all(|one| one.error_code == 0), "{answer:?}");
+        ensure!(response.topics.iter().all(|one| one.error_code == 0), "{response:?}");
         Ok(())
     }
 
-    fn answers_fit_into_segments(&mut self) -> anyhow::Result<()> {
+    fn responses_fit_into_segments(&mut self) -> anyhow::Result<()> {
         let mut log = sized(0..6, 600_000)?;
         self.copy_with("large", &log, 6)?;
         let (large, tag) = (sized(6..7, 1_500_000)?, order((6, 1), (0, 7), 1));
@@ -213,7 +211,7 @@ impl Trial {
         Ok(fs::write(folder.join(format!("{start:020}.log")), batches)?)
     }
 
-    /// Checks that no follower has failed to append an answer. Kafka's warning "marked as failed" does not show this: a follower also
+    /// Checks that no follower has failed to append a response. Kafka's warning "marked as failed" does not show this: a follower also
     /// logs it whenever its leader learns of a new leader epoch first, and continues with that epoch.
     fn is_never_given_up(&self, topic: &str) -> anyhow::Result<()> {
         let (log, text) = (self.kafka.log(), format!("while processing data for partition {topic}-0 "));
@@ -237,31 +235,31 @@ impl Trial {
         let resource =
             AlterConfigsResource::default().with_resource_type(kind).with_resource_name(text(resource));
         let resources = vec![resource.with_configs(vec![config])];
-        let answer = self
+        let response = self
             .stock_broker()?
             .call(&IncrementalAlterConfigsRequest::default().with_resources(resources))?;
-        ensure!(answer.responses.iter().all(|one| one.error_code == 0), "{answer:?}");
+        ensure!(response.responses.iter().all(|one| one.error_code == 0), "{response:?}");
         Ok(())
     }
 
-    /// Repeats a write until its answer is the expected one.
+    /// Repeats a write until its response is the expected one.
     fn is_answered(
         &self,
         topic: &str,
         (tag, batches): (&RequestTag, &[u8]),
-        is_expected: impl Fn(&Answer) -> bool,
+        is_expected: impl Fn(&Response) -> bool,
     ) -> anyhow::Result<()> {
         let (client, mut last) = (Client::connect(self.host.address())?, String::new());
-        let answered = wait_for("expected answer", PATIENCE, || {
-            let answer = client.produce((topic, 0), Some(tag), batches)?;
-            last = format!("{answer:?}");
-            Ok(is_expected(&answer).then_some(()))
+        let answered = wait_for("expected response", PATIENCE, || {
+            let response = client.produce((topic, 0), Some(tag), batches)?;
+            last = format!("{response:?}");
+            Ok(is_expected(&response).then_some(()))
         });
         answered.with_context(|| format!("{topic}: {last}"))
     }
 
     fn is_accepted(&self, topic: &str, tag: &RequestTag, batches: &[u8]) -> anyhow::Result<()> {
-        self.is_answered(topic, (tag, batches), |answer| answer.error_code == 0)
+        self.is_answered(topic, (tag, batches), |response| response.error_code == 0)
     }
 
     fn is_refused(
@@ -271,14 +269,14 @@ impl Trial {
         code: i16,
         text: &str,
     ) -> anyhow::Result<()> {
-        self.is_answered(topic, write, |answer| {
-            answer.error_code == code && answer.error_message.contains(text)
+        self.is_answered(topic, write, |response| {
+            response.error_code == code && response.error_message.contains(text)
         })
     }
 
     fn is_truncated(&self, topic: &str, tag: &RequestTag) -> anyhow::Result<()> {
-        self.is_answered(topic, (tag, &[]), |answer| {
-            answer.tag.as_ref().map(|found| found.end) == tag.truncate_to
+        self.is_answered(topic, (tag, &[]), |response| {
+            response.tag.as_ref().map(|found| found.end) == tag.truncate_to
         })
     }
 }

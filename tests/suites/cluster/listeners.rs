@@ -4,9 +4,9 @@ use super::{NODE, PATIENCE, Trial};
 use anyhow::{Context, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use verbatim_protocol::messages::MetadataRequest;
+use verbatim_protocol::messages::metadata_response::MetadataResponseBroker;
 use verbatim_tests::client::Client;
-use verbatim_wire::messages::MetadataRequest;
-use verbatim_wire::messages::metadata_response::MetadataResponseBroker;
 
 /// Brokers connect to each other by their own listener, and clients by the one named PLAINTEXT.
 pub(super) const SETTINGS: [&str; 3] = [
@@ -35,9 +35,10 @@ impl Trial {
 
 /// Returns the addresses of all brokers, as the one at this address describes them.
 fn addresses_at(address: SocketAddr) -> anyhow::Result<BTreeMap<i32, SocketAddr>> {
-    let answer = Client::connect(address)?.call(&MetadataRequest::default().with_topics(Some(Vec::new())))?;
+    let response =
+        Client::connect(address)?.call(&MetadataRequest::default().with_topics(Some(Vec::new())))?;
     let broker = |broker: &MetadataResponseBroker| {
         anyhow::Ok((broker.node_id.0, format!("{}:{}", broker.host.as_str(), broker.port).parse()?))
     };
-    answer.brokers.iter().map(broker).collect()
+    response.brokers.iter().map(broker).collect()
 }

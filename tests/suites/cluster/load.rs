@@ -30,8 +30,8 @@ impl Writer {
         let thread = thread::spawn(move || {
             let client = Client::connect(source)?;
             while !is_stopped.load(Ordering::Relaxed) {
-                let answer = client.produce((LIVE, 0), None, &batch(0, -1, &["one", "two", "three"])?)?;
-                ensure!(answer.error_code == 0, "{answer:?}");
+                let response = client.produce((LIVE, 0), None, &batch(0, -1, &["one", "two", "three"])?)?;
+                ensure!(response.error_code == 0, "{response:?}");
                 thread::sleep(Duration::from_millis(10));
             }
             Ok(())

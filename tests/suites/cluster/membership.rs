@@ -1,23 +1,23 @@
 //! A host follows its controllers, answers like a stock broker, and keeps ordinary topics off stopped hosts.
 
-mod answers;
 mod cordons;
 mod quorum;
+mod responses;
 mod waiting;
 
 use super::{NODE, OLD_LEVEL, PATIENCE, Trial};
 use anyhow::{Context, ensure};
+use verbatim_protocol::messages::describe_topic_partitions_request::TopicRequest;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::{
+    BrokerId, DescribeClusterRequest, DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest,
+    TopicName,
+};
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::EXACT;
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::{BesideLog as _, wait_for};
-use verbatim_wire::messages::describe_topic_partitions_request::TopicRequest;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::{
-    BrokerId, DescribeClusterRequest, DescribeTopicPartitionsRequest, IncrementalAlterConfigsRequest,
-    TopicName,
-};
-use verbatim_wire::protocol::StrBytes;
 
 /// The resource types of settings.
 const TOPIC: i8 = 2;
@@ -62,9 +62,9 @@ impl Trial {
         let has = |in_sync: usize, eligible: &[BrokerId]| {
             wait_for(&format!("{in_sync} in-sync replicas and eligible {eligible:?}"), PATIENCE, || {
                 let topic = TopicRequest::default().with_name(TopicName(text("elr")));
-                let answer =
+                let response =
                     broker.call(&DescribeTopicPartitionsRequest::default().with_topics(vec![topic]))?;
-                let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).find(|one| {
+                let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).find(|one| {
                     let elr = one.eligible_leader_replicas.as_deref().unwrap_or_default();
                     one.leader_id == NODE && one.isr_nodes.len() == in_sync && elr == eligible
                 });
@@ -108,8 +108,8 @@ fn alter(broker: &Client, (kind, resource): (i8, &str), name: &str, value: &str)
         .with_resource_type(kind)
         .with_resource_name(text(resource))
         .with_configs(vec![config]);
-    let answer = broker.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
-    ensure!(answer.responses.first().context("no result")?.error_code == 0, "{answer:?}");
+    let response = broker.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+    ensure!(response.responses.first().context("no result")?.error_code == 0, "{response:?}");
     Ok(())
 }
 

@@ -2,13 +2,13 @@
 
 use super::{PATIENCE, Trial};
 use anyhow::ensure;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::IncrementalAlterConfigsRequest;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{batch, order};
 use verbatim_tests::wait_for;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::IncrementalAlterConfigsRequest;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::protocol::StrBytes;
 
 /// Resources of IncrementalAlterConfigs, by type and name.
 const COPY: (i8, &str) = (2, "moved");
@@ -19,9 +19,9 @@ impl Trial {
         let (host, broker, epoch) =
             (Client::connect(self.host.address())?, self.stock_broker()?, 2_000_000_000);
         let code = wait_for("refusal", PATIENCE, || {
-            let answer =
+            let response =
                 host.produce((COPY.1, 0), Some(&order((0, -1), (0, 1), epoch)), &batch(0, epoch, &["a"])?)?;
-            Ok(Some(answer.error_code).filter(|code| *code != super::NOT_LEADER))
+            Ok(Some(response.error_code).filter(|code| *code != super::NOT_LEADER))
         })?;
         ensure!(code == ErrorCode::InvalidRecord.number(), "error {code}");
 
@@ -51,6 +51,6 @@ fn alter(
         .with_resource_type(kind)
         .with_resource_name(StrBytes::from_static_str(resource))
         .with_configs(vec![config]);
-    let answer = broker.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
-    Ok(answer.responses.iter().all(|one| one.error_code == 0))
+    let response = broker.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+    Ok(response.responses.iter().all(|one| one.error_code == 0))
 }

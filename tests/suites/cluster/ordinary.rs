@@ -7,14 +7,14 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
-use verbatim_tests::answers::leader;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use verbatim_protocol::messages::{BrokerId, CreateTopicsRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
+use verbatim_tests::responses::leader;
 use verbatim_tests::wait_for;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use verbatim_wire::messages::{BrokerId, CreateTopicsRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
 
 /// The number of partitions and of replicas of each topic.
 const PARTITIONS: i32 = 4;
@@ -44,17 +44,17 @@ pub(super) fn create_on(broker: &Client, topic: &str, replicas: &[i32]) -> anyho
 
 fn request(broker: &Client, name: &str, topic: CreatableTopic) -> anyhow::Result<i16> {
     let topic = topic.with_name(TopicName(StrBytes::from_string(name.to_owned())));
-    let answer =
+    let response =
         broker.call(&CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
-    Ok(answer.topics.first().context("no topic in the answer")?.error_code)
+    Ok(response.topics.first().context("no topic in the response")?.error_code)
 }
 
 /// Writes one record with acks=all, and returns its offset.
 fn write(brokers: &[SocketAddr], place: (&str, i32)) -> anyhow::Result<i64> {
-    let answer =
+    let response =
         Client::connect(leader(brokers, place)?.0)?.produce(place, None, &batch(0, -1, &["a value"])?)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
-    Ok(answer.base_offset)
+    ensure!(response.error_code == 0, "{response:?}");
+    Ok(response.base_offset)
 }
 
 /// Waits until a partition accepts a write.

@@ -7,16 +7,15 @@ use super::{NODE, PATIENCE, Trial, verbatim};
 use anyhow::{Context, ensure};
 use std::collections::BTreeSet;
 use verbatim_batch::{BatchBuilder, NewRecord};
-use verbatim_tests::BesideLog as _;
-use verbatim_tests::answers::leader;
+use verbatim_protocol::messages::{DescribeClusterRequest, InitProducerIdRequest};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::sources::{self, EveryKind};
 use verbatim_tests::kafka::{Kafka, LIVELY};
+use verbatim_tests::responses::leader;
 use verbatim_tests::run::Output;
-use verbatim_tests::{segments, tools, wait_for};
-use verbatim_wire::messages::{DescribeClusterRequest, InitProducerIdRequest};
+use verbatim_tests::{BesideLog as _, segments, tools, wait_for};
 
 /// The topics of the source to which a promotion adds nothing.
 const UNCHANGED: &str = "codecs|compacted|idempotent|stamped|large|huge|empty|retained|trimmed|emptied";

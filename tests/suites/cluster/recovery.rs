@@ -12,17 +12,16 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::{Mirror, MirrorConfig};
-use verbatim_tests::BesideLog as _;
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_protocol::messages::metadata_response::MetadataResponsePartition;
+use verbatim_protocol::messages::{BrokerId, CreatePartitionsRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::operator::Operator;
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{segments, wait_for};
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::metadata_response::MetadataResponsePartition;
-use verbatim_wire::messages::{BrokerId, CreatePartitionsRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_tests::{BesideLog as _, segments, wait_for};
 
 const UNCLEAN: &str = "unclean.leader.election.enable";
 /// The node id of a second host.
@@ -72,8 +71,8 @@ fn a_host_with_a_full_disk_leads_again_when_it_has_room() -> anyhow::Result<()> 
         host.create_topic("full", 1, &[EXACT])?;
         is_led_by(NODE, 2)?;
         host.fill_disk()?;
-        let answer = Client::connect(host.address())?.produce(("full", 0), Some(&tag), &large)?;
-        ensure!(answer.error_code != 0, "{answer:?}");
+        let response = Client::connect(host.address())?.produce(("full", 0), Some(&tag), &large)?;
+        ensure!(response.error_code != 0, "{response:?}");
         is_led_by(1, 1)?;
         let status = verbatim(&["cluster", "status", "--bootstrap-server", &kafka.bootstrap()])?;
         ensure!(!status.status.success(), "{status}");

@@ -64,7 +64,7 @@ fn a_host_without_its_data_removes_none_of_others() -> anyhow::Result<()> {
         let host = home.start()?;
         let lost = || Ok((home.log().matches("has lost").count() > before).then_some(()));
         verbatim_tests::wait_for("message", PATIENCE, lost).beside("the host", || host.log())?;
-        // A follower would remove its data with the next answer of its leader.
+        // A follower would remove its data with the next response of its leader.
         std::thread::sleep(Duration::from_secs(2));
         let found = segments::log_bytes(&kafka.data_of(OTHER), &topic, 0)?;
         ensure!(found == kept, "{} bytes are left of {}", found.len(), kept.len());

@@ -10,15 +10,15 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Instant;
+use verbatim_net::client::Security;
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::ApiVersionsRequest;
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::free_address;
 use verbatim_tests::kafka::secured::make_authority;
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::tools::{self, Tool};
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::Security;
-use verbatim_wire::messages::ApiVersionsRequest;
 
 const MODULES: &str = "org.apache.kafka.common.security";
 /// The user whose permissions are compared.
@@ -105,7 +105,7 @@ fn a_host_joins_a_secured_cluster() -> anyhow::Result<()> {
 }
 
 impl Trial {
-    /// Creates a user and permissions at the host, and compares the answers of the host with those of a stock broker. The topic to
+    /// Creates a user and permissions at the host, and compares the responses of the host with those of a stock broker. The topic to
     /// which the requests refer is on another one, which also coordinates all groups.
     fn a_user_has_the_same_rights(&mut self, user: &str, clients: SocketAddr) -> anyhow::Result<[Client; 2]> {
         let (Some(configs), Some(acls)) = (tools::find("kafka-configs")?, tools::find("kafka-acls")?) else {
@@ -135,12 +135,13 @@ impl Trial {
             let is_login = |api: ApiKey| matches!(api, ApiKey::SaslHandshake | ApiKey::SaslAuthenticate);
             let asked = TABLE.iter().filter(|(api, _)| !is_login(*api));
             for (api, ask) in asked {
-                if let Some(answers) = difference(&sides, *ask).with_context(|| format!("{api:?}"))? {
-                    different.push(format!("{api:?} with {rule:?}: {answers}"));
+                if let Some(responses) = difference(&sides, *ask).with_context(|| format!("{api:?}"))? {
+                    different.push(format!("{api:?} with {rule:?}: {responses}"));
                 }
             }
-            different
-                .extend(difference(&sides, passed_on)?.map(|answers| format!("with {rule:?}: {answers}")));
+            different.extend(
+                difference(&sides, passed_on)?.map(|responses| format!("with {rule:?}: {responses}")),
+            );
             rule.map(|rule| change(&acls, &["--remove", "--force"], rule)).transpose()?;
         }
         ensure!(different.is_empty(), "{different:#?}");
@@ -160,16 +161,16 @@ impl Trial {
 /// Returns the error codes of the requests in [`PASSED_ON`].
 fn passed_on(client: &Client) -> Seen {
     let ask = |(key, version, body): (i16, i16, &[u8])| {
-        let answer = client.call_raw((key, version), body)?;
-        // The code follows the header, and in most answers a throttle time.
+        let response = client.call_raw((key, version), body)?;
+        // The code follows the header, and in most responses a throttle time.
         let at = if key == ApiKey::DescribeQuorum.number() || (38..=40).contains(&key) { 5 } else { 9 };
-        let code = answer.get(at..).and_then(<[u8]>::first_chunk).context("no error code")?;
+        let code = response.get(at..).and_then(<[u8]>::first_chunk).context("no error code")?;
         Ok((format!("API {key}"), i16::from_be_bytes(*code).into()))
     };
     PASSED_ON.into_iter().map(ask).collect()
 }
 
-/// Returns the answers of both sides if they still differ after a while.
+/// Returns the responses of both sides if they still differ after a while.
 fn difference(sides: &[Client], ask: fn(&Client) -> Seen) -> anyhow::Result<Option<String>> {
     let started = Instant::now();
     loop {

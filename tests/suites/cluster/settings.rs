@@ -5,16 +5,15 @@ use super::{PATIENCE, Trial};
 use anyhow::{Context, ensure};
 use std::collections::BTreeMap;
 use verbatim_batch::{BatchBuilder, NewRecord};
-use verbatim_tests::BesideLog as _;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::tag::Marked as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, TIMESTAMP_MS, order};
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{segments, wait_for};
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::tag::Marked as _;
+use verbatim_tests::{BesideLog as _, segments, wait_for};
 
 const FOREVER: &str = "9223372036854775807";
 /// Defaults that differ from Kafka's. With them, the cleaner would work on every segment at once.
@@ -211,8 +210,8 @@ fn alter(broker: &Client, topic: &str, changes: &[(&str, Option<&str>)]) -> anyh
         .with_configs(changes.iter().map(config).collect());
     let mut request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     request.set_mark();
-    let answer = broker.call(&request)?;
-    ensure!(answer.responses.iter().all(|one| one.error_code == 0), "{answer:?}");
+    let response = broker.call(&request)?;
+    ensure!(response.responses.iter().all(|one| one.error_code == 0), "{response:?}");
     Ok(())
 }
 

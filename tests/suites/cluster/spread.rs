@@ -2,10 +2,10 @@
 
 use super::{PATIENCE, Trial};
 use anyhow::ensure;
+use verbatim_protocol::messages::BrokerId;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::{tools, wait_for};
-use verbatim_wire::messages::BrokerId;
 
 /// Broker 3 is alone in its rack.
 pub(super) const RACKS: [&str; 3] = ["1:broker.rack=a", "2:broker.rack=a", "3:broker.rack=b"];

@@ -3,15 +3,15 @@
 use super::{NODE, PATIENCE, Trial, reassign};
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
-use verbatim_tests::answers::leader;
-use verbatim_tests::client::Client;
-use verbatim_tests::exact::batch;
-use verbatim_tests::{segments, wait_for};
-use verbatim_wire::messages::create_topics_request::{
+use verbatim_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use verbatim_wire::messages::{BrokerId, CreateTopicsRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::messages::{BrokerId, CreateTopicsRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::batch;
+use verbatim_tests::responses::leader;
+use verbatim_tests::{segments, wait_for};
 
 const TOPIC: &str = "stranger";
 const STOPPED: usize = 3;
@@ -54,8 +54,8 @@ impl Trial {
         for (index, replicas) in (0..).zip(PLACED) {
             wait_for(&format!("write to a partition on {replicas:?}"), PATIENCE, || {
                 let client = leader(running, (TOPIC, index)).and_then(|(leader, _)| Client::connect(leader));
-                let answer = client.and_then(|client| client.produce((TOPIC, index), None, &written));
-                Ok(answer.is_ok_and(|answer| answer.error_code == 0).then_some(()))
+                let response = client.and_then(|client| client.produce((TOPIC, index), None, &written));
+                Ok(response.is_ok_and(|response| response.error_code == 0).then_some(()))
             })?;
         }
         wait_for("end of the moves", PATIENCE, || {
@@ -84,8 +84,8 @@ impl Trial {
         running(3)?;
         create(&broker, name.0, &[[3, NODE]], true)?;
         wait_for("write", PATIENCE, || {
-            let answer = Client::connect(stopped)?.produce(name, None, &batch(0, -1, &["a"])?)?;
-            Ok((answer.error_code == 0).then_some(()))
+            let response = Client::connect(stopped)?.produce(name, None, &batch(0, -1, &["a"])?)?;
+            Ok((response.error_code == 0).then_some(()))
         })?;
         let written = segments::log_bytes(&self.kafka.data_of(STOPPED), name.0, 0)?;
         self.kafka.freeze(STOPPED, true)?;
@@ -143,8 +143,8 @@ fn create<const N: usize>(
         .with_num_partitions(-1)
         .with_replication_factor(-1)
         .with_assignments((0..).zip(placed).map(assignment).collect());
-    let answer =
+    let response =
         broker.call(&CreateTopicsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
-    ensure!(answer.topics.iter().all(|topic| topic.error_code == 0), "{answer:?}");
+    ensure!(response.topics.iter().all(|topic| topic.error_code == 0), "{response:?}");
     Ok(())
 }

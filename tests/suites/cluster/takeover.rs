@@ -9,10 +9,10 @@ use std::process::Command;
 use tokio::runtime::Runtime;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::{Mirror, MirrorConfig};
-use verbatim_tests::answers::leader;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::{Home, Host};
+use verbatim_tests::responses::leader;
 use verbatim_tests::{programs, run, segments, tools};
 
 /// The topic that a mirror copies completely.

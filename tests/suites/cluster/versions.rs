@@ -5,12 +5,11 @@ use super::{NODE, PATIENCE, Trial, verbatim};
 use anyhow::{Context, ensure};
 use regex::Regex;
 use rustix::process::Signal;
-use verbatim_tests::BesideLog as _;
+use verbatim_protocol::messages::DescribeClusterRequest;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{left_to_soak, tools, wait_for};
-use verbatim_wire::messages::DescribeClusterRequest;
+use verbatim_tests::{BesideLog as _, left_to_soak, tools, wait_for};
 
 /// The newest version, which all other tests use. `make soak` installs those between it and the oldest one.
 const CURRENT: &str = "4.4.0";

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use verbatim_tests::exact::batch;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::target::{User, at_leader};
-use verbatim_tests::{answers, bench, run};
+use verbatim_tests::{bench, responses, run};
 
 /// The values of each topic at the source, in batches.
 const SOURCE: &[&[&str]] = &[&["a", "b"], &["c"], &["d", "e"]];
@@ -60,7 +60,7 @@ fn stock_brokers_need_the_option(scene: &Scene, source: &Kafka) -> anyhow::Resul
     let output = run::run_within(&mut scene.target.verbatim(User::Admin, &line)?, b"", PATIENCE)?;
     let output = check(output, 1, &["--direct"])?;
     ensure!(
-        answers::leader(&scene.target.kafka.addresses(), (topic, 0)).is_err(),
+        responses::leader(&scene.target.kafka.addresses(), (topic, 0)).is_err(),
         "a copy was created: {output}"
     );
     Ok(())
@@ -69,8 +69,8 @@ fn stock_brokers_need_the_option(scene: &Scene, source: &Kafka) -> anyhow::Resul
 fn write(cluster: &[SocketAddr], topic: &str, batches: &[&[&str]]) -> anyhow::Result<()> {
     batches.iter().try_for_each(|values| {
         at_leader(cluster, (topic, 0), |leader| {
-            let answer = leader.produce((topic, 0), None, &batch(0, 0, values)?)?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            let response = leader.produce((topic, 0), None, &batch(0, 0, values)?)?;
+            ensure!(response.error_code == 0, "{response:?}");
             Ok(())
         })
     })

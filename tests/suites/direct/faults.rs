@@ -13,10 +13,10 @@ use cause::Fault;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 use verbatim_mirror::mirror::state::State;
+use verbatim_sim::Random;
 use verbatim_tests::announce;
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::target::User;
-use verbatim_tests::random::Random;
 
 const USERS: [User; 2] = [User::Admin, User::Limited];
 /// The number of faults after which new topics are copied, so that faults also hit the beginning of copies.
@@ -37,7 +37,7 @@ struct Jobs {
 }
 
 pub(super) fn run(scene: &mut Scene, count: usize, seed: u64) -> anyhow::Result<()> {
-    let mut random = Random::seeded(seed);
+    let mut random = Random::new(seed);
     let mut maker =
         Maker::start(&scene.target.kafka.bootstrap(), 0)?.context("no program to move leaders")?;
     let mut jobs = Jobs::start(scene, 0, random.number())?;
@@ -45,7 +45,7 @@ pub(super) fn run(scene: &mut Scene, count: usize, seed: u64) -> anyhow::Result<
     ensure!(jobs.check(scene)?.is_empty(), "partitions have stopped without a fault\n{}", jobs.log());
     let mut report = BTreeMap::<Fault, (usize, [usize; 2])>::new();
     for (number, fault) in (1..).zip(Fault::sequence(count, &mut random)) {
-        let (began, mut own) = (Instant::now(), Random::seeded(random.number()));
+        let (began, mut own) = (Instant::now(), Random::new(random.number()));
         let stopped = fault.cause(scene, &mut jobs, &mut maker, &mut own).and_then(|()| jobs.check(scene));
         let stopped = stopped.with_context(|| format!("fault {number}, {fault:?}"))?;
         announce(&format!("direct: fault {number}, {fault:?}, took {} s", began.elapsed().as_secs()));

@@ -6,15 +6,15 @@ use anyhow::{Context, anyhow, ensure};
 use std::net::SocketAddr;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_mirror::mirror::state::State;
+use verbatim_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use verbatim_protocol::messages::{GroupId, OffsetFetchRequest};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{TIMESTAMP_MS, batch, repeated};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::operator::Operator;
 use verbatim_tests::kafka::sources::{EveryKind, partitions};
 use verbatim_tests::kafka::target::User;
-use verbatim_tests::{answers, bench, segments, soak, wait_for};
-use verbatim_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use verbatim_wire::messages::{GroupId, OffsetFetchRequest};
+use verbatim_tests::{bench, responses, segments, soak, wait_for};
 
 /// The partitions that [`add_more`] creates.
 const MORE: [(&str, i32); 6] =
@@ -47,8 +47,8 @@ pub(super) fn add_more(EveryKind { kafka, maker }: &mut EveryKind) -> anyhow::Re
     let fill = |name, key, (batches, records)| {
         let batch = repeated(key, records)?;
         (0..batches).try_for_each(|_| {
-            let answer = client.produce(name, None, &batch)?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            let response = client.produce(name, None, &batch)?;
+            ensure!(response.error_code == 0, "{response:?}");
             Ok(())
         })
     };
@@ -61,8 +61,8 @@ pub(super) fn add_more(EveryKind { kafka, maker }: &mut EveryKind) -> anyhow::Re
     fill(("sparse", 0), "key-0", (batches, MANY))?;
     fill(("sparse", 1), "gone", (1, 3_000))?;
     let tombstone = BatchBuilder::new(0).record(NewRecord::new(0, TIMESTAMP_MS).key(b"gone")).build();
-    let answer = client.produce(("sparse", 1), None, &tombstone.map_err(|error| anyhow!("{error:?}"))?)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = client.produce(("sparse", 1), None, &tombstone.map_err(|error| anyhow!("{error:?}"))?)?;
+    ensure!(response.error_code == 0, "{response:?}");
     for index in 0..2 {
         maker.run_all(&format!("write sparse {index} 1 1 12 keys=12\nwrite sparse {index} 2 2 5 keys=3"))?;
     }
@@ -126,7 +126,7 @@ fn are_copied_or_refused_unwritten(scene: &Scene, source: &Kafka) -> anyhow::Res
         }
         ensure!(status.is_stopped() && ended.output.status.code() == Some(1), "{ended}");
         let copy = (&*User::Fixed.copy_of(topic), index);
-        if let Ok((leader, _)) = answers::leader(&scene.target.kafka.addresses(), copy) {
+        if let Ok((leader, _)) = responses::leader(&scene.target.kafka.addresses(), copy) {
             let (end, _) = Client::connect(leader)?.latest(copy)?;
             ensure!(end == 0, "{copy:?} was refused after {end} offsets: {status:?}");
         }
@@ -150,8 +150,8 @@ fn committed(cluster: &[SocketAddr], group: &str) -> anyhow::Result<Vec<(String,
         OffsetFetchRequestGroup::default().with_group_id(GroupId(group.to_owned().into())).with_topics(None);
     let request = OffsetFetchRequest::default().with_groups(vec![group]);
     let ask = |address: &SocketAddr| {
-        let answer = Client::connect(*address).and_then(|client| client.call(&request));
-        answer.ok()?.groups.pop().filter(|group| group.error_code == 0)
+        let response = Client::connect(*address).and_then(|client| client.call(&request));
+        response.ok()?.groups.pop().filter(|group| group.error_code == 0)
     };
     let group = wait_for("answer of the coordinator", PATIENCE, || Ok(cluster.iter().find_map(ask)))?;
     let mut all = Vec::new();

@@ -2,9 +2,9 @@
 
 use super::compare::Range;
 use anyhow::Context;
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, Host};
-use verbatim_tests::random::Random;
 use verbatim_tests::script::Script;
 
 /// The number of partitions of each topic.
@@ -35,7 +35,7 @@ pub(super) struct Logs {
 impl Logs {
     /// Creates topics whose names begin with `name`, and writes their first records.
     pub(super) fn start(name: &str, seed: u64) -> anyhow::Result<Self> {
-        let (home, mut random) = (Home::new()?, Random::seeded(seed));
+        let (home, mut random) = (Home::new()?, Random::new(seed));
         let host = home.start()?;
         let (client, mut scripts) = (Client::connect(host.address())?, Vec::new());
         for (kind, start, policy) in [

@@ -21,7 +21,7 @@ pub(super) fn mirrors_share_a_job(scene: &Scene, seed: u64) -> anyhow::Result<()
     let third = start()?;
     share(&mut logs, [&second, &third])?;
 
-    // The frozen mirror has requests for the new records in flight, and gets their answers when it continues.
+    // The frozen mirror has requests for the new records in flight, and gets their responses when it continues.
     second.signal(Signal::STOP)?;
     catch_up(&mut logs, &third).context("after SIGSTOP")?;
     second.signal(Signal::CONT)?;

@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 use verbatim_batch::{BatchBuilder, NewRecord, frames};
 use verbatim_client::cluster::{Cluster, ClusterConfig};
 use verbatim_client::reader::{ReaderConfig, Record};
+use verbatim_protocol::messages::IncrementalAlterConfigsRequest;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::TIMESTAMP_MS;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::zookeeper::{OldKafka, produce};
 use verbatim_tests::{segments, tools, wait_for};
-use verbatim_wire::messages::IncrementalAlterConfigsRequest;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 
 const ALTERNATING: &str = "direct-alternating";
 const COMPACTED: &str = "direct-old-compacted";
@@ -132,7 +132,7 @@ fn set(
         .with_resource_type(2)
         .with_resource_name(topic.into())
         .with_configs(settings.iter().map(setting).collect());
-    let answer = client.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
-    ensure!(answer.responses.iter().all(|one| one.error_code == 0), "{answer:?}");
+    let response = client.call(&IncrementalAlterConfigsRequest::default().with_resources(vec![resource]))?;
+    ensure!(response.responses.iter().all(|one| one.error_code == 0), "{response:?}");
     Ok(())
 }

@@ -36,8 +36,8 @@ fn write(scene: &Scene<'_>, topic: &str, change: &str) -> anyhow::Result<()> {
     let end = if change == "shorter" { 6 } else { 7 + i64::from(change == "longer") };
     batches.extend((6..end).map(|offset| single(offset).build()));
     let batches = batches.into_iter().collect::<Result<Vec<_>, _>>().map_err(|error| anyhow!("{error:?}"))?;
-    let answer = scene.source.produce((topic, 0), Some(&order((0, -1), (0, end), 0)), &batches.concat())?;
-    ensure!(answer.error_code == 0, "{change}: {answer:?}");
+    let response = scene.source.produce((topic, 0), Some(&order((0, -1), (0, end), 0)), &batches.concat())?;
+    ensure!(response.error_code == 0, "{change}: {response:?}");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 
 use super::*;
 use std::collections::BTreeSet;
-use verbatim_tests::random::Random;
+use verbatim_sim::Random;
 use verbatim_tests::{announce, soak};
 
 const OPTIONS: &str = "--topics .* --groups .*";
@@ -29,7 +29,7 @@ struct Model {
 
 #[test]
 fn success_means_that_kafkas_clients_find_no_difference() -> anyhow::Result<()> {
-    let random = Random::announced("inventory::random")?;
+    let random = Random::announced("inventory::random");
     let Some(mut scene) = Scene::start(&AUTHORIZER)? else { return Ok(()) };
     scene.old.run("create t0 1 1 \n commit always t0 0 0")?;
     let mut model = Model {

@@ -8,21 +8,21 @@ use anyhow::{Context, ensure};
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use verbatim_protocol::messages::{GroupId, MetadataRequest, OffsetCommitRequest};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::shape::Limits;
+use verbatim_protocol::shape::write::{Values, request_frame};
+use verbatim_protocol::{APIS, Api, ApiKey};
 use verbatim_tests::BesideLog as _;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
-use verbatim_wire::messages::{GroupId, MetadataRequest, OffsetCommitRequest};
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::shape::Limits;
-use verbatim_wire::shape::write::{Values, request_frame};
-use verbatim_wire::{APIS, Api, ApiKey};
 
 const REQUEST_BYTES: usize = 8 * MIB;
-/// The memory for a request with the maximum number of elements, and for the corresponding answer.
+/// The memory for a request with the maximum number of elements, and for the corresponding response.
 const IN_FLIGHT_PER_CONNECTION: usize = 64 * MIB;
 const IN_FLIGHT: usize = 2 * IN_FLIGHT_PER_CONNECTION;
 const FETCH_BUFFERED: usize = 4 * MIB;
@@ -96,7 +96,7 @@ fn sum() -> anyhow::Result<usize> {
         fetch_buffered: FETCH_BUFFERED,
         batch: KIB,
         session_partitions: SESSION_PARTITIONS,
-        answer: IN_FLIGHT_PER_CONNECTION,
+        response: IN_FLIGHT_PER_CONNECTION,
     })
 }
 
@@ -114,16 +114,16 @@ fn commit(client: &Client) -> anyhow::Result<()> {
         .with_group_id(GroupId(StrBytes::from_static_str(GROUP)))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic]);
-    let answer = client.call(&request)?;
-    let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
-    ensure!(codes.clone().count() > 0 && codes.sum::<i16>() == 0, "{answer:?}");
+    let response = client.call(&request)?;
+    let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+    ensure!(codes.clone().count() > 0 && codes.sum::<i16>() == 0, "{response:?}");
     Ok(())
 }
 
 fn topic_id(client: &Client) -> anyhow::Result<[u8; 16]> {
     let wanted = MetadataRequestTopic::default().with_name(Some(super::name(TOPIC)));
-    let answer = client.call(&MetadataRequest::default().with_topics(Some(vec![wanted])))?;
-    Ok(answer.topics.first().context("no topic in the answer")?.topic_id.into_bytes())
+    let response = client.call(&MetadataRequest::default().with_topics(Some(vec![wanted])))?;
+    Ok(response.topics.first().context("no topic in the response")?.topic_id.into_bytes())
 }
 
 /// Creates requests of an API with their version and the element that is large.
@@ -275,7 +275,7 @@ fn send(address: SocketAddr, frame: &[u8]) -> anyhow::Result<TcpStream> {
     }
 }
 
-/// Reads the answer unless the connection is closed.
+/// Reads the response unless the connection is closed.
 fn finish(mut stream: TcpStream) -> anyhow::Result<()> {
     let mut length = [0; 4];
     match stream.read_exact(&mut length) {
@@ -284,7 +284,7 @@ fn finish(mut stream: TcpStream) -> anyhow::Result<()> {
     }
     let length = u64::from(u32::from_be_bytes(length));
     let taken = std::io::copy(&mut stream.take(length), &mut std::io::sink())?;
-    ensure!(taken == length, "an answer of {length} bytes ended after {taken}");
+    ensure!(taken == length, "a response of {length} bytes ended after {taken}");
     Ok(())
 }
 

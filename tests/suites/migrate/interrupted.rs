@@ -81,7 +81,7 @@ pub(super) fn traces(cluster: &Target, topic: &str) -> anyhow::Result<Vec<String
         .map(|one| one.trim().to_owned())
         .collect();
     found.sort_unstable();
-    let exists = verbatim_tests::answers::leader(&cluster.kafka.addresses(), (topic, 0)).is_ok();
+    let exists = verbatim_tests::responses::leader(&cluster.kafka.addresses(), (topic, 0)).is_ok();
     found.extend(exists.then(|| topic.to_owned()));
     Ok(found)
 }

@@ -3,7 +3,7 @@
 use super::pair::{Pair, Running, Step, states, write};
 use std::thread;
 use verbatim_mirror::mirror::state::State;
-use verbatim_tests::random::Random;
+use verbatim_sim::Random;
 
 const EXACT: &[(&str, &str)] = &[("produce.at.offset", "true")];
 
@@ -23,9 +23,9 @@ fn the_rest(pair: &Pair, topic: &str) -> anyhow::Result<()> {
     let (entries, batches): (&[(i32, i64)], &[_]) = (&[(6, 20), (7, 25)], &[(30, 7, &["e", "f"] as &[&str])]);
     let more = Step { at: (18, 5), batches, entries, epoch: 7, end: 100, ..Step::default() };
     write(&pair.source, (topic, 0), &more)?;
-    let hole =
+    let gap =
         Step { at: (32, 7), entries: &[(9, 33)], end_to: Some(40), epoch: 9, end: 40, ..Step::default() };
-    write(&pair.source, (topic, 0), &hole)
+    write(&pair.source, (topic, 0), &gap)
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn an_epoch_that_is_only_declared_has_no_entry() -> anyhow::Result<()> {
 /// The mirror's information about the leader may be older than the first batch, which begins the first leader epoch.
 #[test]
 fn a_source_that_receives_its_first_batch_during_mirroring_is_copied() -> anyhow::Result<()> {
-    let mut random = Random::announced("a_source_that_receives_its_first_batch_during_mirroring_is_copied")?;
+    let mut random = Random::announced("a_source_that_receives_its_first_batch_during_mirroring_is_copied");
     let pair = Pair::new()?;
     for round in 0..20 {
         let topic = format!("new-{round}");

@@ -5,9 +5,9 @@ use anyhow::{Context, ensure};
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::state::State;
 use verbatim_mirror::mirror::{MirrorConfig, MirrorError};
+use verbatim_protocol::messages::DescribeConfigsRequest;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_tests::host::free_address;
-use verbatim_wire::messages::DescribeConfigsRequest;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
 
 #[test]
 fn a_normal_topic_is_copied_once_and_byte_for_byte() -> anyhow::Result<()> {
@@ -124,7 +124,7 @@ fn settings_are_copied_and_removed_except_for_those_of_the_target() -> anyhow::R
     assert_eq!(expected("retention.ms"), Some("12345"));
     assert_eq!(expected("cleanup.policy"), Some("compact,delete"));
     assert_eq!(expected("produce.at.offset"), Some("true"));
-    assert_eq!(expected("min.insync.replicas"), None, "the destination's own");
+    assert_eq!(expected("min.insync.replicas"), None, "the target's own");
     alter(&pair.source, "set", ("retention.ms", None), false)?;
     alter(&pair.source, "set", ("segment.ms", Some("777")), false)?;
     pair.once(&["set"])?;
@@ -140,8 +140,8 @@ pub(super) fn own_settings(pair: &Pair, topic: &str) -> anyhow::Result<Vec<(Stri
         .with_resource_type(2)
         .with_resource_name(super::pair::text(topic))
         .with_configuration_keys(None);
-    let answer = pair.copy.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?;
-    let result = answer.results.into_iter().next().context("no answer")?;
+    let response = pair.copy.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?;
+    let result = response.results.into_iter().next().context("no response")?;
     ensure!(result.error_code == 0, "{result:?}");
     let own = result.configs.into_iter().filter(|config| config.config_source == 1);
     Ok(own.map(|config| (config.name.to_string(), config.value.unwrap_or_default().to_string())).collect())

@@ -5,10 +5,10 @@ use super::pair::{EXACT, Pair, Running, Step, alter, delete_records, name, produ
 use anyhow::{Context, ensure};
 use verbatim_mirror::mirror::OnDivergence;
 use verbatim_mirror::mirror::state::State;
+use verbatim_protocol::messages::CreatePartitionsRequest;
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use verbatim_tests::client::Client;
 use verbatim_tests::segments;
-use verbatim_wire::messages::CreatePartitionsRequest;
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
 
 #[test]
 fn changes_of_data_log_starts_partitions_settings_and_topics_are_copied() -> anyhow::Result<()> {
@@ -51,9 +51,9 @@ fn changes_of_data_log_starts_partitions_settings_and_topics_are_copied() -> any
 pub(super) fn add_partitions(client: &Client, topic: &str, count: i32) -> anyhow::Result<()> {
     let topic =
         CreatePartitionsTopic::default().with_name(name(topic)).with_count(count).with_assignments(None);
-    let answer =
+    let response =
         client.call(&CreatePartitionsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
-    ensure!(answer.results.iter().all(|one| one.error_code == 0), "{answer:?}");
+    ensure!(response.results.iter().all(|one| one.error_code == 0), "{response:?}");
     Ok(())
 }
 

@@ -7,17 +7,17 @@ use tokio::runtime::Runtime;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::state::{PartitionStatus, Snapshot, State};
 use verbatim_mirror::mirror::{Mirror, MirrorConfig};
-use verbatim_tests::client::{Answer, Client};
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::{
+    DeleteRecordsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, TopicName,
+};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::tag::{EpochEntry, Marked, RequestTag};
+use verbatim_tests::client::{Client, Response};
 use verbatim_tests::exact::{batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::segments;
-use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::{
-    DeleteRecordsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest, TopicName,
-};
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::tag::{EpochEntry, Marked, RequestTag};
 
 /// The time limit for each step of a mirror.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ impl Pair {
         once(self.config(topics)?)
     }
 
-    /// Checks that both sides have equal data from the first batch of the copy on, and give equal answers about
+    /// Checks that both sides have equal data from the first batch of the copy on, and give equal responses about
     /// offsets and epochs.
     pub(crate) fn check_same(&self, topic: &str, partition: u32) -> anyhow::Result<()> {
         self.check_copy((topic, partition), topic)
@@ -71,13 +71,13 @@ impl Pair {
         let copy = segments::log_bytes(&self.to.0.data(), name, partition)?;
         ensure!(source.ends_with(&copy), "{topic}-{partition}: {} and {} bytes", source.len(), copy.len());
         let partition = i32::try_from(partition)?;
-        let answers = |client: &Client, name: &str| -> anyhow::Result<_> {
+        let responses = |client: &Client, name: &str| -> anyhow::Result<_> {
             let id = (name, partition);
             let (start, end) = (client.earliest(id)?, client.latest(id)?);
             let epochs = (-1..=end.1 + 1).map(|epoch| client.epoch_end(id, epoch));
             Ok((start, end, epochs.collect::<Result<Vec<_>, _>>()?))
         };
-        let (source, copy) = (answers(&self.source, topic)?, answers(&self.copy, name)?);
+        let (source, copy) = (responses(&self.source, topic)?, responses(&self.copy, name)?);
         ensure!(source == copy, "{topic}-{partition}: source {source:?}, copy {copy:?}");
         Ok(())
     }
@@ -173,8 +173,8 @@ pub(crate) fn only(snapshot: &Snapshot) -> anyhow::Result<&PartitionStatus> {
 pub(crate) fn produce(client: &Client, id: (&str, i32), batches: i32) -> anyhow::Result<()> {
     for number in 0..batches {
         let value = format!("value {number}");
-        let answer = client.produce(id, None, &batch(0, 0, &[&value, "b", &value])?)?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        let response = client.produce(id, None, &batch(0, 0, &[&value, "b", &value])?)?;
+        ensure!(response.error_code == 0, "{response:?}");
     }
     Ok(())
 }
@@ -205,8 +205,8 @@ pub(crate) fn write(client: &Client, id: (&str, i32), step: &Step<'_>) -> anyhow
         truncate_to: step.truncate_to,
         ..order(step.at, (step.start, step.end), step.epoch)
     };
-    let answer: Answer = client.produce(id, Some(&tag), &batches.concat())?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response: Response = client.produce(id, Some(&tag), &batches.concat())?;
+    ensure!(response.error_code == 0, "{response:?}");
     Ok(())
 }
 
@@ -218,10 +218,10 @@ pub(crate) fn delete_records(
 ) -> anyhow::Result<()> {
     let partition = DeleteRecordsPartition::default().with_partition_index(partition).with_offset(before);
     let topic = DeleteRecordsTopic::default().with_name(name(topic)).with_partitions(vec![partition]);
-    let answer =
+    let response =
         client.call(&DeleteRecordsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
     let codes: Vec<i16> =
-        answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code).collect();
+        response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code).collect();
     ensure!(codes == [0], "DeleteRecords answered {codes:?}");
     Ok(())
 }
@@ -231,11 +231,11 @@ pub(crate) fn delete_topic(client: &Client, topic: &str) -> anyhow::Result<()> {
         .with_timeout_ms(30_000)
         .with_topic_names(vec![name(topic)])
         .with_topics(vec![
-            verbatim_wire::messages::delete_topics_request::DeleteTopicState::default()
+            verbatim_protocol::messages::delete_topics_request::DeleteTopicState::default()
                 .with_name(Some(name(topic))),
         ]);
-    let answer = client.call(&request)?;
-    let codes: Vec<i16> = answer.responses.iter().map(|one| one.error_code).collect();
+    let response = client.call(&request)?;
+    let codes: Vec<i16> = response.responses.iter().map(|one| one.error_code).collect();
     ensure!(codes == [0], "DeleteTopics answered {codes:?}");
     Ok(())
 }
@@ -259,8 +259,8 @@ pub(crate) fn alter(
     if marked {
         request.set_mark();
     }
-    let answer = client.call(&request)?;
-    let answered = answer.responses.first().context("no answer")?;
+    let response = client.call(&request)?;
+    let answered = response.responses.first().context("no response")?;
     ensure!(answered.error_code == 0, "{answered:?}");
     Ok(())
 }

@@ -22,8 +22,8 @@ fn copied(pair: &Pair, topic: &str, rewrite: &str, left: NewRecord<'_>) -> anyho
     let left =
         BatchBuilder::new(0).leader_epoch(1).last_offset_delta(1).base_timestamp(TIMESTAMP_MS).record(left);
     let left = left.build().map_err(|error| anyhow::anyhow!("{error}"))?;
-    let answer = pair.copy.produce((topic, 0), Some(&order((0, -1), (0, 2), 1)), &left)?;
-    anyhow::ensure!(answer.error_code == 0, "{answer:?}");
+    let response = pair.copy.produce((topic, 0), Some(&order((0, -1), (0, 2), 1)), &left)?;
+    anyhow::ensure!(response.error_code == 0, "{response:?}");
     let more = Step { at: (2, 1), batches: &[(2, 1, &["c"])], epoch: 1, end: 3, ..Step::default() };
     write(&pair.source, (topic, 0), &more)
 }

@@ -20,8 +20,8 @@ const HEARTBEATS: usize = 80;
 /// Sends one ordinary batch for each value.
 fn send(client: &Client, topic: &str, values: &[&str]) -> anyhow::Result<()> {
     for value in values {
-        let answer = client.produce((topic, 0), None, &batch(0, 0, &[value])?)?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        let response = client.produce((topic, 0), None, &batch(0, 0, &[value])?)?;
+        ensure!(response.error_code == 0, "{response:?}");
     }
     Ok(())
 }

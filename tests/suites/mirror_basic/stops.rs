@@ -10,10 +10,10 @@ use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::OnDataLost;
 use verbatim_mirror::mirror::state::{PartitionStatus, State};
+use verbatim_protocol::tag::RequestTag;
 use verbatim_tests::exact::{TIMESTAMP_MS, batch, order};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::segments;
-use verbatim_wire::tag::RequestTag;
 
 /// Checks the state of a partition, the words in its reason, and that there is a remedy.
 fn stopped(found: &PartitionStatus, state: State, words: &[&str]) {
@@ -59,8 +59,8 @@ fn an_empty_copy_stops_if_the_source_has_records_below_its_start() -> anyhow::Re
             [(&pair.source, order((0, -1), (start, 5), 3), batches), (&pair.copy, emptied, Vec::new())];
         for (side, tag, batches) in writes {
             side.create_topic(topic, 1, EXACT)?;
-            let answer = side.produce((topic, 0), Some(&tag), &batches)?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            let response = side.produce((topic, 0), Some(&tag), &batches)?;
+            ensure!(response.error_code == 0, "{response:?}");
         }
     }
     let snapshot = pair.once(&["fallen", "kept"])?;
@@ -178,8 +178,8 @@ fn lost_data_stops_the_partition_or_is_skipped_with_a_record() -> anyhow::Result
     let snapshot = super::pair::once(config)?;
     let found = only(&snapshot)?;
     assert_eq!((found.state, found.end), (State::CaughtUp, 42));
-    let holes: Vec<_> = found.skipped.iter().map(|hole| (hole.from, hole.to)).collect();
-    assert_eq!(holes, [(12, 31)]);
+    let gaps: Vec<_> = found.skipped.iter().map(|gap| (gap.from, gap.to)).collect();
+    assert_eq!(gaps, [(12, 31)]);
     assert!(snapshot.notes.iter().any(|note| note.text.contains("12 to 31 are skipped")), "{snapshot:#?}");
     // The batch that contains the log start is copied as a whole.
     assert_eq!(pair.copy.fetch_all(("lost", 0), 31)?, pair.source.fetch_all(("lost", 0), 31)?);
@@ -212,8 +212,8 @@ fn cleaned_source(pair: &Pair, topic: &str, left: Option<Vec<u8>>) -> anyhow::Re
     pair.source.create_topic(topic, 1, EXACT)?;
     let behind = batch(2, 1, &["c"])?;
     let written = [left.unwrap_or_default(), behind].concat();
-    let answer = pair.source.produce((topic, 0), Some(&order((0, -1), (0, 3), 1)), &written)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = pair.source.produce((topic, 0), Some(&order((0, -1), (0, 3), 1)), &written)?;
+    ensure!(response.error_code == 0, "{response:?}");
     pair.copy.create_topic(topic, 1, EXACT)?;
     let step = Step { at: (0, -1), batches: &[(0, 1, &["a", "b"])], epoch: 1, end: 2, ..Step::default() };
     write(&pair.copy, (topic, 0), &step)

@@ -90,8 +90,8 @@ fn data_copied_by_another_mirror_after_a_compaction_is_no_divergence() -> anyhow
     })?;
     let left = NewRecord::new(1, TIMESTAMP_MS + 1).key(b"k1").value(b"d");
     let left = BatchBuilder::new(2).leader_epoch(1).last_offset_delta(1).record(left).build();
-    let answer = pair.copy.produce(id, Some(&order((2, 1), (0, 4), 1)), &left.context("a batch")?)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = pair.copy.produce(id, Some(&order((2, 1), (0, 4), 1)), &left.context("a batch")?)?;
+    ensure!(response.error_code == 0, "{response:?}");
     proxy.forward_to(pair.to.1.address());
     grow((4, 1), 5, &[(4, 1, &["e"])])?;
     mirror.until("the third batch", |snapshot| status(snapshot, id).is_some_and(|found| found.end == 5))?;

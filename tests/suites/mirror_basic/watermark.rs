@@ -10,12 +10,12 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use verbatim_client::cluster::ClusterConfig;
+use verbatim_protocol::api::Response;
+use verbatim_protocol::messages::{FetchRequest, FetchResponse};
+use verbatim_protocol::response::{decode, encode};
+use verbatim_protocol::shape::Limits;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
-use verbatim_wire::api::Response;
-use verbatim_wire::messages::{FetchRequest, FetchResponse};
-use verbatim_wire::response::{decode, encode};
-use verbatim_wire::shape::Limits;
 
 const FETCH: i16 = 1;
 
@@ -90,14 +90,14 @@ fn between(client: TcpStream, broker: SocketAddr) -> anyhow::Result<()> {
 }
 
 fn lowered(frame: &Bytes, version: i16, id: i32, seen: &mut HashSet<i64>) -> anyhow::Result<Bytes> {
-    let mut answer: FetchResponse = decode::<FetchRequest>(version, frame.clone(), Limits::RESPONSE)?;
-    for partition in answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+    let mut response: FetchResponse = decode::<FetchRequest>(version, frame.clone(), Limits::RESPONSE)?;
+    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         let first = partition.records.as_ref().and_then(|records| records.first_chunk().copied());
         if let Some(first) = first.map(i64::from_be_bytes).filter(|first| seen.insert(*first)) {
             partition.high_watermark = first;
         }
     }
-    let whole = encode(version, id, &Response::Fetch(answer))?;
+    let whole = encode(version, id, &Response::Fetch(response))?;
     ensure!(whole.len() > 4);
     Ok(whole.slice(4..))
 }

@@ -78,8 +78,7 @@ fn impossible_names_stop_only_their_own_topics() -> anyhow::Result<()> {
     // A mirror does not continue the copy of a different topic.
     pair.mirror(&["--topics", "orders", "--once"])?.success()?;
     let other = pair.mirror(&["--topics", "other", "--rename", "other=orders", "--once"])?;
-    let output =
-        ["the destination's topic orders is a copy of topic id", "the source's topic other has topic id"];
+    let output = ["the target's topic orders is a copy of topic id", "the source's topic other has topic id"];
     ensure!(
         other.status.code() == Some(1) && output.iter().all(|output| other.stdout.contains(output)),
         "{other}"
@@ -92,7 +91,7 @@ fn impossible_names_stop_only_their_own_topics() -> anyhow::Result<()> {
     command.arg("mirror").args(arguments).args(["--topics", ".*", "--rename", ".*=copy.$0"]);
     let ended = run::run(&mut command, b"")?;
     ensure!(ended.status.code() == Some(1), "{ended}");
-    ensure!(ended.stderr.contains("source and destination are the same cluster"), "{ended}");
+    ensure!(ended.stderr.contains("source and target are the same cluster"), "{ended}");
     Ok(())
 }
 

@@ -11,10 +11,10 @@ use verbatim_client::reader::{Position, ReadErrorKind, Reader, ReaderConfig, See
 use verbatim_mirror::mirror::state::{PartitionStatus, State};
 use verbatim_mirror::mirror::{Mirror, MirrorConfig, OnDivergence};
 use verbatim_tests::BesideLog as _;
-use verbatim_tests::answers::{Answers, leader};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::{Kafka, LIVELY};
+use verbatim_tests::responses::{Responses, leader};
 use verbatim_tests::segments;
 
 #[test]
@@ -149,7 +149,7 @@ impl Pair {
 
     /// Waits until new data was written to each partition under its current leader.
     fn more_is_written(&self, topic: &str) -> anyhow::Result<()> {
-        let ask = |index| Answers::ask(&self.kafka.addresses(), (topic, index), &[]);
+        let ask = |index| Responses::ask(&self.kafka.addresses(), (topic, index), &[]);
         (0..3).try_for_each(|index| {
             let before = verbatim_tests::wait_for("answers", PATIENCE, || Ok(ask(index).ok()))?;
             verbatim_tests::wait_for("growth of the source", PATIENCE, || {
@@ -166,8 +166,8 @@ impl Pair {
     /// Waits until the copy has the same end and leader epoch as the source.
     fn caught_up(&self, mirror: &Mirror, name: (&str, i32)) -> anyhow::Result<()> {
         let caught_up = verbatim_tests::wait_for("end of the copy", PATIENCE, || {
-            let Ok(copy) = Answers::ask(&[self.host.address()], name, &[]) else { return Ok(None) };
-            let source = Answers::ask(&self.kafka.addresses(), name, &[])?;
+            let Ok(copy) = Responses::ask(&[self.host.address()], name, &[]) else { return Ok(None) };
+            let source = Responses::ask(&self.kafka.addresses(), name, &[])?;
             let same = copy.ends()? == source.ends()? && copy.leader_epoch == source.leader_epoch;
             Ok(same.then_some(()))
         });

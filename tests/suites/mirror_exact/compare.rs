@@ -11,11 +11,11 @@ use tokio::time::timeout;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::state::PartitionStatus;
 use verbatim_mirror::mirror::{Mirror, MirrorConfig};
-use verbatim_tests::answers::{Answers, leader, times_of};
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::premise::WITHOUT_DATA;
+use verbatim_tests::responses::{Responses, leader, times_of};
 use verbatim_tests::{announce, segments};
 
 /// The time limit for each step of a mirror.
@@ -68,7 +68,7 @@ pub(super) fn same_files(source: &Side<'_>, home: &Home, name: (&str, i32)) -> a
     Ok(())
 }
 
-/// Describes the differences between the answers of source and copy.
+/// Describes the differences between the responses of source and copy.
 pub(super) fn differences(
     source: &Side<'_>,
     host: &Host,
@@ -77,8 +77,8 @@ pub(super) fn differences(
 ) -> anyhow::Result<Vec<String>> {
     let log = segments::log_bytes(source.data, name.0, u32::try_from(name.1)?)?;
     let (times, left) = (times_of(&log)?, segments::headers(&log)?);
-    let ours = Answers::ask(&source.addresses, name, &times)?;
-    let theirs = Answers::ask(&[host.address()], name, &times)?;
+    let ours = Responses::ask(&source.addresses, name, &times)?;
+    let theirs = Responses::ask(&[host.address()], name, &times)?;
     let found = ours.differences(&theirs, (!is_whole).then_some(left.as_slice()));
     Ok(found.iter().map(|difference| format!("{name:?}: {difference}")).collect())
 }

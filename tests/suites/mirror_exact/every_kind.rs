@@ -7,17 +7,16 @@ use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::mirror::state::{PartitionStatus, State};
 use verbatim_mirror::mirror::{Mirror, OnDataLost};
 use verbatim_mirror::verify::{Options, Verdict, Verifier, whole_name};
-use verbatim_tests::BesideLog as _;
-use verbatim_tests::answers::Answers;
+use verbatim_sim::Random;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::sources::{EveryKind, partitions};
-use verbatim_tests::random::Random;
-use verbatim_tests::segments;
+use verbatim_tests::responses::Responses;
+use verbatim_tests::{BesideLog as _, segments};
 
 #[test]
 fn topics_of_every_kind_are_copied_exactly_with_the_same_answers() -> anyhow::Result<()> {
-    let mut random = Random::announced("topics_of_every_kind_are_copied_exactly_with_the_same_answers")?;
+    let mut random = Random::announced("topics_of_every_kind_are_copied_exactly_with_the_same_answers");
     let Some(mut source) = EveryKind::start(random.below(1 << 31))? else { return Ok(()) };
     let home = Home::new()?;
     let host = home.start()?;
@@ -74,7 +73,7 @@ fn lost_data_and_another_topic_stop_a_copy(
          create idempotent 1 1
          write idempotent 0 6 1 10",
     )?;
-    let before = Answers::ask(&[host.address()], ("idempotent", 0), &[])?;
+    let before = Responses::ask(&[host.address()], ("idempotent", 0), &[])?;
     let statuses = once(config(&source.kafka, host, &["retained", "idempotent", "stamped"])?)?;
     let state = |topic: &str| {
         let found = statuses.iter().find(|status| status.topic == topic);
@@ -85,7 +84,7 @@ fn lost_data_and_another_topic_stop_a_copy(
     let recreated = state("idempotent")?;
     ensure!(recreated.state == State::SourceRecreated, "{recreated:#?}");
     ensure!(state("stamped")?.state == State::CaughtUp, "{:#?}", state("stamped")?);
-    ensure!(Answers::ask(&[host.address()], ("idempotent", 0), &[])? == before, "the copy has changed");
+    ensure!(Responses::ask(&[host.address()], ("idempotent", 0), &[])? == before, "the copy has changed");
 
     // With the policy `skip`, the copy continues at the log start of the source.
     let mut config = config(&source.kafka, host, &["retained"])?;
@@ -109,8 +108,8 @@ fn lost_data_and_another_topic_stop_a_copy(
 fn lost_files_stop_a_copy(source: &mut EveryKind, home: &Home, host: &Host) -> anyhow::Result<()> {
     let (name, topics) = (("stamped", 0), ["stamped", "codecs"]);
     let copy = || {
-        let answers = Answers::ask(&[host.address()], name, &[])?;
-        anyhow::Ok((segments::log_bytes(&home.data(), name.0, 0)?, answers))
+        let responses = Responses::ask(&[host.address()], name, &[])?;
+        anyhow::Ok((segments::log_bytes(&home.data(), name.0, 0)?, responses))
     };
     let runtime = Runtime::new()?;
     let running = config(&source.kafka, host, &topics)?;
@@ -145,7 +144,7 @@ fn lost_files_stop_a_copy(source: &mut EveryKind, home: &Home, host: &Host) -> a
 
     // The partition must not be continued either when it has grown past the end of the copy.
     source.maker.run("write stamped 0 6 3 200 enable.idempotence=false")?;
-    let source_end = Answers::ask(&source.kafka.addresses(), name, &[])?.ends()?.1;
+    let source_end = Responses::ask(&source.kafka.addresses(), name, &[])?.ends()?.1;
     ensure!(source_end == 600 && source_end > end, "{source_end}, {end}");
     says_so(&once(config(&source.kafka, host, &topics)?)?)
 }

@@ -9,10 +9,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 use verbatim_tests::BesideLog as _;
-use verbatim_tests::answers::Answers;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::proxy::{Faults, Proxy};
+use verbatim_tests::responses::Responses;
 use verbatim_tests::run::{self, Output};
 use verbatim_tests::{programs, segments};
 
@@ -93,20 +93,20 @@ impl Copy {
         Ok(command)
     }
 
-    /// Checks that the copy gives the expected answers and has the expected bytes. It contains at least the data of
+    /// Checks that the copy gives the expected responses and has the expected bytes. It contains at least the data of
     /// the source from its log start on, and may contain older data that was copied before it was deleted.
     pub(super) fn check(&self, expected: &[Expected]) -> anyhow::Result<()> {
         let mut differences = Vec::new();
         for one in expected {
             let stored = segments::log_bytes(&self.home.data(), &one.topic, one.index)?;
-            let needed = segments::from_offset(&one.log, one.answers.earliest.offset)?;
+            let needed = segments::from_offset(&one.log, one.responses.earliest.offset)?;
             if !stored.ends_with(needed) || !one.log.ends_with(&stored) {
                 differences.push(format!("{}-{}: {}", one.topic, one.index, unequal(&one.log, &stored)));
             }
             let name = (one.topic.as_str(), i32::try_from(one.index)?);
-            let answers = Answers::ask(&[self.host()?.address()], name, &one.times)?;
+            let responses = Responses::ask(&[self.host()?.address()], name, &one.times)?;
             let left = segments::headers(needed)?;
-            let found = one.answers.differences(&answers, (!one.is_whole).then_some(&left));
+            let found = one.responses.differences(&responses, (!one.is_whole).then_some(&left));
             differences.extend(found.iter().map(|found| format!("{}-{}: {found}", one.topic, one.index)));
         }
         let same = if differences.is_empty() { Ok(()) } else { Err(anyhow!(differences.join("\n"))) };

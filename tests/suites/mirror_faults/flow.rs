@@ -11,8 +11,8 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, SystemTime};
 use tokio::runtime::Runtime;
 use verbatim_batch::{BatchBuilder, ControlType, NewRecord, place};
-use verbatim_tests::random::Random;
-use verbatim_wire::exact_producer::{Config, ExactPartition, ExactProducer, SourcePosition, Target, Write};
+use verbatim_client::exact_producer::{Config, ExactPartition, ExactProducer, SourcePosition, Target, Write};
+use verbatim_sim::Random;
 
 /// The producers of each partition: an idempotent one, one whose transactions end, and one that leaves its last
 /// transaction open.
@@ -90,7 +90,7 @@ impl Log {
     async fn open(producer: &ExactProducer, index: i32, seed: u64) -> anyhow::Result<Self> {
         let mut copy = producer.open(Target::new(FLOW, index)).await?;
         copy.resume_at(0, -1).await?;
-        let random = Random::seeded(seed.wrapping_add(index.unsigned_abs().into()));
+        let random = Random::new(seed.wrapping_add(index.unsigned_abs().into()));
         let begun_ms = i64::try_from(SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_millis())?;
         let nothing = Self {
             copy,

@@ -11,16 +11,15 @@ use std::thread;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 use verbatim_batch::Header;
-use verbatim_tests::answers::{Answers, times_of};
-use verbatim_tests::captures;
+use verbatim_client::exact_producer::{Config, ExactProducer};
+use verbatim_sim::Random;
 use verbatim_tests::exact::EXACT;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::{Data, Kafka, LIVELY, STEADY};
 use verbatim_tests::proxy::{Fault, Faults, Proxy};
-use verbatim_tests::random::Random;
-use verbatim_tests::segments;
-use verbatim_wire::exact_producer::{Config, ExactProducer};
+use verbatim_tests::responses::{Responses, times_of};
+use verbatim_tests::{captures, segments};
 
 /// The topic that grows while it is mirrored.
 pub(super) const FLOW: &str = "flow";
@@ -81,7 +80,7 @@ pub(super) struct Expected {
     pub(super) index: u32,
     /// The log in the source's files, which may begin before the log start.
     pub(super) log: Vec<u8>,
-    pub(super) answers: Answers,
+    pub(super) responses: Responses,
     pub(super) times: Vec<i64>,
     /// True if no data was deleted or compacted.
     pub(super) is_whole: bool,
@@ -94,8 +93,8 @@ impl Expected {
         let control = headers.iter().filter(|header| header.attributes.is_control()).count();
         let is_idempotent = |header: &&Header| header.has_producer() && !header.attributes.is_transactional();
         let idempotent = headers.iter().filter(is_idempotent).count();
-        let open = self.answers.high_watermark - self.answers.last_stable_offset;
-        let aborted = self.answers.aborted.len();
+        let open = self.responses.high_watermark - self.responses.last_stable_offset;
+        let aborted = self.responses.aborted.len();
         let is_there = control > 1 && idempotent > 0 && open > 0;
         ensure!(
             is_there && (aborted > 0 || !self.is_whole),
@@ -103,7 +102,7 @@ impl Expected {
             self.topic,
             self.index
         );
-        ensure!(self.is_whole || self.answers.earliest.offset > 0, "the log start has not moved");
+        ensure!(self.is_whole || self.responses.earliest.offset > 0, "the log start has not moved");
         Ok(())
     }
 }
@@ -262,16 +261,16 @@ impl Source {
         let times = times_of(&segments::log_bytes(&data, topic, index)?)?;
         let name = (topic, i32::try_from(index)?);
         // A broker that has just started does not lead its partitions yet, and Kafka ends transactions in the
-        // background. Therefore, wait until the answers are stable.
+        // background. Therefore, wait until the responses are stable.
         let mut before = None;
-        let answers = verbatim_tests::wait_for("answers that stay", PATIENCE, || {
+        let responses = verbatim_tests::wait_for("answers that stay", PATIENCE, || {
             thread::sleep(Duration::from_millis(50));
-            let now = Answers::ask(&addresses, name, &times).ok();
+            let now = Responses::ask(&addresses, name, &times).ok();
             let stays = now.is_some() && now == before;
             before.clone_from(&now);
             Ok(now.filter(|_| stays))
         })?;
         let log = segments::log_bytes(&data, topic, index)?;
-        Ok(Expected { topic: topic.to_owned(), index, log, answers, times, is_whole })
+        Ok(Expected { topic: topic.to_owned(), index, log, responses, times, is_whole })
     }
 }

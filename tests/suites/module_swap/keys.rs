@@ -2,7 +2,7 @@
 //! service, data that is protected by a rule is never stored unprotected.
 
 use super::*;
-use verbatim_tests::client::{Answer, Client};
+use verbatim_tests::client::{Client, Response};
 use verbatim_tests::exact::batch;
 
 /// The error code for writes to a topic that is not protected at the moment. The client can retry.
@@ -75,7 +75,7 @@ fn refuses_a_module_without_rules(home: &Home, host: &Host) -> anyhow::Result<()
     is_masked(host, "right")
 }
 
-fn write(host: &Host, topic: &str) -> anyhow::Result<Answer> {
+fn write(host: &Host, topic: &str) -> anyhow::Result<Response> {
     let value = format!(r#"{{"card":{SECRET}}}"#);
     Client::connect(host.address())?.produce((topic, 0), None, &batch(0, 0, &[&value])?)
 }
@@ -85,19 +85,19 @@ fn stored(host: &Host, topic: &str) -> anyhow::Result<String> {
 }
 
 fn is_masked(host: &Host, topic: &str) -> anyhow::Result<()> {
-    let answer = write(host, topic)?;
+    let response = write(host, topic)?;
     let stored = stored(host, topic)?;
     ensure!(
-        answer.error_code == 0 && stored.contains("***") && !stored.contains(SECRET),
-        "{answer:?}: {stored}"
+        response.error_code == 0 && stored.contains("***") && !stored.contains(SECRET),
+        "{response:?}: {stored}"
     );
     Ok(())
 }
 
 fn is_not_stored(host: &Host, topic: &str, key: &str) -> anyhow::Result<()> {
-    let answer = write(host, topic)?;
+    let response = write(host, topic)?;
     let stored = stored(host, topic)?;
-    ensure!(answer.error_code == NOT_STORED && !stored.contains(SECRET), "{answer:?}: {stored}");
+    ensure!(response.error_code == NOT_STORED && !stored.contains(SECRET), "{response:?}: {stored}");
     ensure!(host.log().contains(key), "the log does not name {key}");
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! A topic always has a module that judges its mode, exact or normal, independently of the order of changes.
 
 use super::*;
+use verbatim_protocol::messages::IncrementalAlterConfigsRequest;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_tests::client::Client;
-use verbatim_wire::messages::IncrementalAlterConfigsRequest;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::protocol::StrBytes;
 
 /// Kafka's error code for an invalid configuration.
 const INVALID_CONFIG: i16 = 40;
@@ -78,8 +78,8 @@ fn choose(client: &Client, topic: &str, module: &str) -> anyhow::Result<(i16, St
         .with_resource_name(text(topic))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = client.call(&request)?;
-    let answer = answer.responses.first().context("no topic in the answer")?;
-    let message = answer.error_message.as_ref().map(ToString::to_string).unwrap_or_default();
-    Ok((answer.error_code, message))
+    let response = client.call(&request)?;
+    let response = response.responses.first().context("no topic in the response")?;
+    let message = response.error_message.as_ref().map(ToString::to_string).unwrap_or_default();
+    Ok((response.error_code, message))
 }

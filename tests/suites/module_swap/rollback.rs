@@ -3,7 +3,7 @@
 use super::*;
 use flawed_module::PANICS_ON_PRODUCER;
 use verbatim_batch::{BatchBuilder, NewRecord};
-use verbatim_tests::client::{Answer, Client, Write};
+use verbatim_tests::client::{Client, Response, Write};
 use verbatim_tests::exact::{TIMESTAMP_MS, order};
 
 use crate::metrics::get;
@@ -29,21 +29,21 @@ impl<'a> Striking<'a> {
         Ok(Self { client, partition, batch })
     }
 
-    fn send(&self) -> anyhow::Result<Answer> {
+    fn send(&self) -> anyhow::Result<Response> {
         self.client.produce(("struck", self.partition), Some(&order((0, -1), (0, 1), 3)), &self.batch)
     }
 
     fn fails(&self) -> anyhow::Result<()> {
-        let answer = self.send()?;
-        ensure!(answer.error_code == FAILED, "{answer:?}");
+        let response = self.send()?;
+        ensure!(response.error_code == FAILED, "{response:?}");
         Ok(())
     }
 
     /// Retries like a client, and checks that the batch is stored once.
     fn succeeds_at_last(&self) -> anyhow::Result<()> {
         for _ in 0..2 {
-            let answer = self.send()?;
-            ensure!(answer.error_code == 0 && answer.base_offset == 0, "{answer:?}");
+            let response = self.send()?;
+            ensure!(response.error_code == 0 && response.base_offset == 0, "{response:?}");
         }
         let place = ("struck", self.partition);
         let (end, stored) = (self.client.latest(place)?.0, self.client.fetch_all(place, 0)?);
@@ -93,20 +93,20 @@ fn a_module_that_fails_in_service_is_rolled_back_without_data_loss() -> anyhow::
 fn strike(home: &Home, host: &Host, client: &Client, all: &[&Striking<'_>; 3]) -> anyhow::Result<()> {
     let [poison, second, third] = all;
     for round in 0..10 {
-        let answer = poison.send()?;
+        let response = poison.send()?;
         let expected = if round < 3 { FAILED } else { POISONED };
-        ensure!(answer.error_code == expected, "round {round}: {answer:?}");
+        ensure!(response.error_code == expected, "round {round}: {response:?}");
     }
     // Other partitions of the same request are not affected.
     let tag = order((0, -1), (0, 1), 3);
     let beside = verbatim_tests::exact::batch(0, 3, &["beside it"])?;
     client.create_topic("calm", 1, &[("produce.at.offset", "true")])?;
-    let answers = client.produce_together(&[
+    let responses = client.produce_together(&[
         Write { partition: ("struck", 1), tag: Some(&tag), batches: &second.batch },
         Write { partition: ("calm", 0), tag: Some(&tag), batches: &beside },
     ])?;
-    let codes: Vec<i16> = answers.iter().map(|answer| answer.error_code).collect();
-    ensure!(codes == [FAILED, 0], "{answers:?}");
+    let codes: Vec<i16> = responses.iter().map(|response| response.error_code).collect();
+    ensure!(codes == [FAILED, 0], "{responses:?}");
     second.fails()?;
     let status = only(home, host)?;
     ensure!(status["generation"] == 2, "two requests are not enough: {status}");

@@ -69,7 +69,7 @@ fn go_on(
     let (mut expected, mut end) = (Vec::new(), 0);
     while !done.load(Ordering::Relaxed) {
         let value = format!("{topic}-{index} {end}");
-        let answer = if topic == "busy" {
+        let response = if topic == "busy" {
             let bytes = batch(end, 3, &[&value])?;
             expected.extend_from_slice(&bytes);
             let tag = order((end, if end == 0 { -1 } else { 3 }), (0, end + 1), 3);
@@ -77,7 +77,7 @@ fn go_on(
         } else {
             client.produce((topic, index), None, &batch(0, 0, &[&value])?)?
         };
-        ensure!(answer.error_code == 0, "{value}: {answer:?}");
+        ensure!(response.error_code == 0, "{value}: {response:?}");
         end += 1;
         written.store(end, Ordering::Relaxed);
         if !soak() {

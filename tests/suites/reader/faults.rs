@@ -21,8 +21,8 @@ fn a_batch_above_the_limit_is_reported_and_can_be_skipped() -> anyhow::Result<()
     let packed = packed.build_compressed(Codec::Zstd, &zstd::encode_all(&plain[..], 3)?);
     let packed = packed.map_err(|error| anyhow::anyhow!("{error:?}"))?;
     let batches = [batch(0, 1, &["a", "b"])?, packed, batch(3, 1, &["d"])?].concat();
-    let answer = client.produce(("packed", 0), Some(&order((0, -1), (0, 4), 1)), &batches)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = client.produce(("packed", 0), Some(&order((0, -1), (0, 4), 1)), &batches)?;
+    ensure!(response.error_code == 0, "{response:?}");
     drop(client);
     let packed = partition("packed", 0);
     let config = ReaderConfig { inflated_bytes_max: 50_000, ..ReaderConfig::default() };

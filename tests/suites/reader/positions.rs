@@ -1,14 +1,13 @@
 //! Positions, and the effect of each reset policy if they no longer exist in the log.
 
+use super::{Reading, partition, values};
 use anyhow::{Context, ensure};
 use std::time::Duration;
 use verbatim_client::reader::{Position, ReadErrorKind, ReaderConfig, Reset, Seek};
+use verbatim_protocol::tag::RequestTag;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, TIMESTAMP_MS, batch, order};
 use verbatim_tests::host::{Home, Host};
-use verbatim_wire::tag::RequestTag;
-
-use super::{Reading, partition, values};
 
 const START: i64 = 1;
 const END: i64 = 6;
@@ -35,8 +34,8 @@ fn truncate(client: &Client, topic: &str) -> anyhow::Result<()> {
 }
 
 fn write(client: &Client, partition: (&str, i32), tag: &RequestTag, batches: &[u8]) -> anyhow::Result<()> {
-    let answer = client.produce(partition, Some(tag), batches)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = client.produce(partition, Some(tag), batches)?;
+    ensure!(response.error_code == 0, "{response:?}");
     Ok(())
 }
 

@@ -1,19 +1,18 @@
 //! The reader returns the same records as the Java consumer and librdkafka.
 
+use super::{PATIENCE, Reading, partition};
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use std::fmt::Write as _;
 use std::time::Duration;
 use verbatim_client::reader::{Isolation, Position, ReaderConfig, Record, Seek, TimestampType};
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::sources::{EveryKind, partitions};
-use verbatim_tests::random::Random;
 use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::wait_for;
-
-use super::{PATIENCE, Reading, partition};
 
 #[test]
 fn the_reader_returns_the_same_records_as_other_clients() -> anyhow::Result<()> {
@@ -116,7 +115,7 @@ fn hex(bytes: Option<&[u8]>) -> Value {
 
 #[test]
 fn cancelled_waits_lose_and_repeat_nothing() -> anyhow::Result<()> {
-    let mut random = Random::announced("cancelled_waits_lose_and_repeat_nothing")?;
+    let mut random = Random::announced("cancelled_waits_lose_and_repeat_nothing");
     let home = Home::new()?;
     let host = home.start()?;
     host.create_topic("waited", 3, &[EXACT])?;
@@ -131,8 +130,8 @@ fn cancelled_waits_lose_and_repeat_nothing() -> anyhow::Result<()> {
             let base = round * 6;
             let batches = [batch(base, 1, &["a", "b"])?, batch(base + 3, 1, &["c", "d", "e"])?].concat();
             let tag = order((base, if round == 0 { -1 } else { 1 }), (0, base + 6), 1);
-            let answer = client.produce(("waited", index), Some(&tag), &batches)?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            let response = client.produce(("waited", index), Some(&tag), &batches)?;
+            ensure!(response.error_code == 0, "{response:?}");
         }
         for _ in 0..random.below(30) {
             let wait = Duration::from_micros(random.below(1_500));

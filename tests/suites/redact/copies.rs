@@ -3,28 +3,25 @@
 
 #![expect(clippy::indexing_slicing, reason = "indexing a missing JSON field returns null")]
 
-use std::process::Command;
-
+use super::source::{PARTITIONS, RULES, Source, TOPIC, TRANSACTIONS, by_kcat, redacted};
+use super::{ALLOW, MODULE, home};
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
+use std::process::Command;
 use verbatim_batch::{Header, frames};
-use verbatim_tests::BesideLog as _;
+use verbatim_sim::Random;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::EXACT;
 use verbatim_tests::host::{Home, Host};
-use verbatim_tests::random::Random;
 use verbatim_tests::tools::{self, Tool};
-use verbatim_tests::{programs, run, segments};
-
-use super::source::{PARTITIONS, RULES, Source, TOPIC, TRANSACTIONS, by_kcat, redacted};
-use super::{ALLOW, MODULE, home};
+use verbatim_tests::{BesideLog as _, programs, run, segments};
 
 #[test]
 fn clients_read_the_remaining_records_at_their_offsets() -> anyhow::Result<()> {
     if verbatim_tests::left_to_soak("redacted copies read by each client") {
         return Ok(());
     }
-    let mut random = Random::announced("clients_read_the_remaining_records_at_their_offsets")?;
+    let mut random = Random::announced("clients_read_the_remaining_records_at_their_offsets");
     let Some(mut source) = Source::start(random.below(1 << 31))? else { return Ok(()) };
     let Some(clients) = Clients::find()? else { return Ok(()) };
     let home = home()?;

@@ -158,8 +158,8 @@ fn write(host: &Host, topic: &str, value: &str) -> anyhow::Result<()> {
     if !host.verbatim(&["topic", "describe", topic], b"")?.status.success() {
         host.create_topic(topic, 1, &[])?;
     }
-    let answer = Client::connect(host.address())?.produce((topic, 0), None, &batch(0, 0, &[value])?)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = Client::connect(host.address())?.produce((topic, 0), None, &batch(0, 0, &[value])?)?;
+    ensure!(response.error_code == 0, "{response:?}");
     Ok(())
 }
 

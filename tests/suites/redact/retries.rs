@@ -1,13 +1,12 @@
-//! The answers to a writer that repeats a batch, or sends one that is refused, also after a crash.
-
-use anyhow::ensure;
-use verbatim_tests::BesideLog as _;
-use verbatim_tests::client::{Answer, Client};
-use verbatim_tests::exact::{EXACT, batch, order};
-use verbatim_tests::host::{Home, Host};
-use verbatim_wire::tag::RequestTag;
+//! The responses to a writer that repeats a batch, or sends one that is refused, also after a crash.
 
 use super::{ALLOW, MODULE, home};
+use anyhow::ensure;
+use verbatim_protocol::tag::RequestTag;
+use verbatim_tests::BesideLog as _;
+use verbatim_tests::client::{Client, Response};
+use verbatim_tests::exact::{EXACT, batch, order};
+use verbatim_tests::host::{Home, Host};
 
 const POLICY_VIOLATION: i16 = 44;
 const STORAGE_ERROR: i16 = 56;
@@ -38,9 +37,9 @@ fn is_known_again(home: &Home, host: Host) -> anyhow::Result<()> {
     ensure!((again.error_code, again.base_offset, end(&again)) == (0, 0, Some(4)), "{again:?}");
     let at_end = order((4, 1), (0, 4), 1);
     for diverging in [&other, &stored] {
-        let answer = write(&host, Some(&at_end), diverging)?;
-        let diverged = answer.tag.as_ref().and_then(|tag| tag.diverged);
-        ensure!((answer.error_code, diverged) == (INVALID_RECORD, Some(0)), "{answer:?}");
+        let response = write(&host, Some(&at_end), diverging)?;
+        let diverged = response.tag.as_ref().and_then(|tag| tag.diverged);
+        ensure!((response.error_code, diverged) == (INVALID_RECORD, Some(0)), "{response:?}");
     }
 
     // After a rewind, the removed batches are no longer recognized.
@@ -52,8 +51,8 @@ fn is_known_again(home: &Home, host: Host) -> anyhow::Result<()> {
     let at_end = order((4, 2), (0, 4), 2);
     ensure!(write(&host, Some(&at_end), &new)?.error_code == 0, "the new batch is known");
     ensure!(write(&host, Some(&at_end), &batch(0, 1, &values)?)?.error_code == 0, "the rest is, too");
-    let answer = write(&host, Some(&at_end), &batch(3, 1, &values[1..2])?)?;
-    ensure!(answer.error_code != 0 && end(&answer) == Some(4), "the batch that was cut: {answer:?}");
+    let response = write(&host, Some(&at_end), &batch(3, 1, &values[1..2])?)?;
+    ensure!(response.error_code != 0 && end(&response) == Some(4), "the batch that was cut: {response:?}");
     host.stop()
 }
 
@@ -75,12 +74,12 @@ fn nothing_is_stored_if_rewriting_is_forbidden_or_invalid() -> anyhow::Result<()
 fn nothing_is_stored(host: &Host, tag: &RequestTag) -> anyhow::Result<()> {
     let client = Client::connect(host.address())?;
     for (topic, tag) in [("copy", Some(tag)), ("plain", None)] {
-        let answer = client.produce((topic, 0), tag, &batch(0, 0, &[r#"{"card":1}"#])?)?;
-        ensure!(answer.error_code == POLICY_VIOLATION, "{topic}: {answer:?}");
-        ensure!(answer.error_message.contains("produce.at.offset.rewrite"), "{topic}: {answer:?}");
+        let response = client.produce((topic, 0), tag, &batch(0, 0, &[r#"{"card":1}"#])?)?;
+        ensure!(response.error_code == POLICY_VIOLATION, "{topic}: {response:?}");
+        ensure!(response.error_message.contains("produce.at.offset.rewrite"), "{topic}: {response:?}");
         assert_eq!(client.latest((topic, 0))?.0, 0, "{topic}");
-        let answer = client.produce((topic, 0), tag, &batch(0, 0, &[r#"{"n":1}"#])?)?;
-        ensure!(answer.error_code == 0, "what has nothing to redact: {answer:?}");
+        let response = client.produce((topic, 0), tag, &batch(0, 0, &[r#"{"n":1}"#])?)?;
+        ensure!(response.error_code == 0, "what has nothing to redact: {response:?}");
     }
     Ok(())
 }
@@ -91,16 +90,16 @@ fn nothing_of_lies_is_stored(host: &Host, tag: &RequestTag) -> anyhow::Result<()
     let partitions = u32::try_from(hostile_module::Behaviour::ALL.len())?;
     host.create_topic("lies", partitions, &[EXACT, ALLOW, "produce.module=hostile"])?;
     let (client, partition) = (Client::connect(host.address())?, ("lies", i32::try_from(rewrites)?));
-    let answer = client.produce(partition, Some(tag), &batch(0, 0, &["a"])?)?;
-    ensure!(answer.error_code == STORAGE_ERROR && end(&answer) == Some(0), "{answer:?}");
+    let response = client.produce(partition, Some(tag), &batch(0, 0, &["a"])?)?;
+    ensure!(response.error_code == STORAGE_ERROR && end(&response) == Some(0), "{response:?}");
     assert_eq!(client.fetch_all(partition, 0)?, b"");
     Ok(())
 }
 
-fn write(host: &Host, tag: Option<&RequestTag>, batches: &[u8]) -> anyhow::Result<Answer> {
+fn write(host: &Host, tag: Option<&RequestTag>, batches: &[u8]) -> anyhow::Result<Response> {
     Client::connect(host.address())?.produce(("copy", 0), tag, batches)
 }
 
-fn end(answer: &Answer) -> Option<i64> {
-    answer.tag.as_ref().map(|tag| tag.end)
+fn end(response: &Response) -> Option<i64> {
+    response.tag.as_ref().map(|tag| tag.end)
 }

@@ -4,7 +4,7 @@ use super::{Folder, POLICY_VIOLATION, fails};
 use anyhow::ensure;
 use rustix::process::Signal;
 use std::time::Duration;
-use verbatim_tests::client::{Answer, Client};
+use verbatim_tests::client::{Client, Response};
 use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::{Kafka, LIVELY};
@@ -97,15 +97,15 @@ fn joined(home: &Home, folder: &Folder) -> anyhow::Result<Host> {
 fn is_answered(host: &Host, (code, text): (i16, &str)) -> anyhow::Result<()> {
     let mut last = None;
     let found = wait_for("answer", PATIENCE, || {
-        let answer = last.insert(write(host)?);
-        Ok((answer.error_code == code && answer.error_message.contains(text)).then_some(()))
+        let response = last.insert(write(host)?);
+        Ok((response.error_code == code && response.error_message.contains(text)).then_some(()))
     });
     found
         .map_err(|error| error.context(format!("expected {code}, got {last:?}")))
         .beside("the host", || host.log())
 }
 
-fn write(host: &Host) -> anyhow::Result<Answer> {
+fn write(host: &Host) -> anyhow::Result<Response> {
     Client::connect(host.address())?.produce(
         ("orders", 0),
         Some(&order((0, -1), (0, 1), 1)),

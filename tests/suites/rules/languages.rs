@@ -93,9 +93,9 @@ fn is_deployed_under_load(project: &Project, host: &Host) -> anyhow::Result<()> 
         let mut further = 0..20;
         while !is_done.load(Relaxed) || further.next().is_some() {
             let value = format!(r#"{{"id":"{}"}}"#, sent.len());
-            let answer = write(&client, "orders", &[&value])?;
-            ensure!(answer.error_code == 0, "{answer:?}");
-            sent.push((answer.base_offset, value));
+            let response = write(&client, "orders", &[&value])?;
+            ensure!(response.error_code == 0, "{response:?}");
+            sent.push((response.base_offset, value));
             thread::sleep(Duration::from_millis(5));
         }
         Ok(sent)

@@ -9,15 +9,16 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
+use verbatim_net::client::Security;
+use verbatim_net::{Reader, Writer};
+use verbatim_protocol::messages::{MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::{Request, request};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::Home;
 use verbatim_tests::secured_host::{ADMIN, PASSWORD, SecuredHost};
 use verbatim_tests::{BesideLog as _, wait_for};
-use verbatim_wire::client::Security;
-use verbatim_wire::messages::{MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::{Reader, Request, Writer, request};
 
 /// The number of connections in each wave, which exceeds the 1,000 that a host keeps.
 const WAVE: usize = 1_100;
@@ -93,21 +94,21 @@ fn clients_that_do_not_authenticate_are_disconnected() -> anyhow::Result<()> {
     let home = Home::new()?.arguments(&["--listener-config", &file, "--handshake-ms-max", "1000"]);
     let host = home.start()?;
     let exchange = |bytes: &[u8]| {
-        let (mut stream, mut answer) = (TcpStream::connect(host.address())?, Vec::new());
+        let (mut stream, mut response) = (TcpStream::connect(host.address())?, Vec::new());
         stream.write_all(bytes)?;
         // The host may reset the connection.
-        let _ = stream.read_to_end(&mut answer);
-        anyhow::Ok(String::from_utf8_lossy(&answer).into_owned())
+        let _ = stream.read_to_end(&mut response);
+        anyhow::Ok(String::from_utf8_lossy(&response).into_owned())
     };
     ensure!(exchange(&frame(MetadataRequest::default())?)?.is_empty());
     // These refusals are so few that each is logged. Users sometimes enter the password as their name.
-    let answers = exchange(&login("PLAIN", format!("\0{ADMIN}\0{GUESS}"))?)?
+    let responses = exchange(&login("PLAIN", format!("\0{ADMIN}\0{GUESS}"))?)?
         + &exchange(&login("PLAIN", format!("\0{PASSWORD}\0{ADMIN}"))?)?;
     let mut slow = TcpStream::connect(host.address())?;
     slow.write_all(&u32::try_from(LARGE)?.to_be_bytes())?;
     wait_for("end of a slow login", PATIENCE, || Ok(slow.write_all(&[0]).err()))?;
     host.stop()?;
-    let output = answers + &home.log();
+    let output = responses + &home.log();
     ensure!(output.contains("neither authenticated nor"), "{output}");
     ensure!(!output.contains(GUESS) && !output.contains(PASSWORD), "{output}");
     Ok(())
@@ -186,8 +187,8 @@ async fn offer(writer: &mut Writer, bytes: &[u8]) {
 fn writes_and_reads(client: &Client) -> anyhow::Result<()> {
     let (end, _) = client.latest(("orders", 0))?;
     let records = batch(0, -1, &[&"x".repeat(2 * LARGE)])?;
-    let answer = client.produce(("orders", 0), None, &records)?;
-    ensure!(answer.error_code == 0, "{answer:?}");
+    let response = client.produce(("orders", 0), None, &records)?;
+    ensure!(response.error_code == 0, "{response:?}");
     ensure!(client.fetch(("orders", 0), end)?.records.len() == records.len());
     Ok(())
 }

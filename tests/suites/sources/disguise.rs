@@ -1,22 +1,21 @@
 //! A host that answers like an old version of Kafka or like another implementation.
 
+use crate::mirror_basic::pair::PATIENCE;
 use anyhow::Context;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::runtime::Runtime;
-use verbatim_tests::client::Client;
-use verbatim_tests::host::{Home, Host};
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::{
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_net::server::{Config, Reply, ReplyFuture, RequestContext, Server, Service};
+use verbatim_protocol::messages::{
     FetchRequest, FetchResponse, ListOffsetsResponse, OffsetForLeaderEpochRequest,
     OffsetForLeaderEpochResponse,
 };
-use verbatim_wire::server::{Config, Reply, ReplyFuture, RequestContext, Server, Service};
-use verbatim_wire::{ApiKey, Request, Response, response};
-
-use crate::mirror_basic::pair::PATIENCE;
+use verbatim_protocol::{ApiKey, Request, Response, response};
+use verbatim_tests::client::Client;
+use verbatim_tests::host::{Home, Host};
 
 /// The supported APIs with their highest versions.
 pub(super) type Versions = Vec<(ApiKey, i16)>;
@@ -32,7 +31,7 @@ pub(super) fn versions(metadata: i16) -> Versions {
     [&others[..], &[(ApiKey::Metadata, metadata), (ApiKey::OffsetForLeaderEpoch, 3)]].concat()
 }
 
-/// The differences from the host's own answers.
+/// The differences from the host's own responses.
 #[derive(Debug, Default)]
 pub(super) struct Manners {
     pub(super) versions: Versions,
@@ -110,8 +109,8 @@ impl Service for Shared {
         let disguise = Arc::clone(&self.0);
         disguise.manners().note(context.peer, &request);
         Box::pin(async move {
-            match disguise.answer(context.head.version, request).await {
-                Ok(answer) => Reply::Answer(answer),
+            match disguise.response(context.head.version, request).await {
+                Ok(response) => Reply::Answer(response),
                 Err(error) => Reply::Close { reason: error.to_string() },
             }
         })
@@ -123,38 +122,38 @@ impl Disguise {
         self.manners.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn answer(&self, version: i16, request: Request) -> anyhow::Result<Response> {
+    async fn response(&self, version: i16, request: Request) -> anyhow::Result<Response> {
         let host = Connection::connect(self.host, ClientConfig::default()).await?;
         Ok(match request {
             Request::ApiVersions(_) => self.manners().api_versions(),
             Request::DescribeConfigs(body) => {
-                let mut answer = host.send(version, &body).await?;
-                for topic in &mut answer.results {
+                let mut response = host.send(version, &body).await?;
+                for topic in &mut response.results {
                     topic.configs.retain(|config| !config.name.starts_with("produce."));
                 }
-                answer.into()
+                response.into()
             }
             Request::Metadata(body) => {
-                let mut answer = host.send(version, &body).await?;
-                for topic in answer.topics.iter_mut().filter(|_| self.manners().knows_no_topics) {
+                let mut response = host.send(version, &body).await?;
+                for topic in response.topics.iter_mut().filter(|_| self.manners().knows_no_topics) {
                     (topic.error_code, topic.partitions) = (3, Vec::new());
                 }
-                answer.into()
+                response.into()
             }
             Request::ListOffsets(body) => {
-                let answer = host.send(version, &body).await?;
-                self.manners().listed(answer)
+                let response = host.send(version, &body).await?;
+                self.manners().listed(response)
             }
             Request::OffsetForLeaderEpoch(body) => {
-                let answer = host.send(version, &body).await?;
-                self.manners().ended(&body, answer)?
+                let response = host.send(version, &body).await?;
+                self.manners().ended(&body, response)?
             }
             Request::Fetch(body) => {
                 while self.manners().holds(&body) {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
-                let answer = host.send(version, &body).await?;
-                self.manners().fetched(&body, answer)
+                let response = host.send(version, &body).await?;
+                self.manners().fetched(&body, response)
             }
             other => anyhow::bail!("{:?} is not served", other.key()),
         })
@@ -165,9 +164,9 @@ impl Manners {
     fn api_versions(&self) -> Response {
         let highest =
             |key: i16| self.versions.iter().find(|(known, _)| known.number() == key).map(|known| known.1);
-        let mut answer = response::api_versions(|key| highest(key.number()).is_some());
-        answer.api_keys.iter_mut().for_each(|row| row.max_version = highest(row.api_key).unwrap_or(0));
-        answer.into()
+        let mut response = response::api_versions(|key| highest(key.number()).is_some());
+        response.api_keys.iter_mut().for_each(|row| row.max_version = highest(row.api_key).unwrap_or(0));
+        response.into()
     }
 
     fn note(&mut self, peer: SocketAddr, request: &Request) {
@@ -185,20 +184,20 @@ impl Manners {
     }
 
     /// Reports the current term for every offset, which is the least that Redpanda's versions tell.
-    fn listed(&self, mut answer: ListOffsetsResponse) -> Response {
-        for listed in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+    fn listed(&self, mut response: ListOffsetsResponse) -> Response {
+        for listed in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             let is_bound = listed.timestamp < 0 && listed.offset >= 0;
             listed.leader_epoch =
                 *self.terms.keys().last().filter(|_| is_bound).unwrap_or(&listed.leader_epoch);
         }
-        answer.into()
+        response.into()
     }
 
     /// Repeats the requested term. One without a leader ends at the log start offset.
     fn ended(
         &self,
         request: &OffsetForLeaderEpochRequest,
-        mut answer: OffsetForLeaderEpochResponse,
+        mut response: OffsetForLeaderEpochResponse,
     ) -> anyhow::Result<Response> {
         let asked = request
             .topics
@@ -207,20 +206,25 @@ impl Manners {
             .next()
             .context("no partition")?
             .leader_epoch;
-        let ended =
-            answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions).next().context("no answer")?;
+        let ended = response
+            .topics
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions)
+            .next()
+            .context("no response")?;
         if let Some(current) = self.terms.keys().last().filter(|_| ended.error_code == 0) {
             ended.leader_epoch = asked;
             ended.end_offset =
                 if asked > *current { -1 } else { self.terms.get(&asked).copied().unwrap_or(0) };
         }
-        Ok(answer.into())
+        Ok(response.into())
     }
 
-    fn fetched(&mut self, request: &FetchRequest, mut answer: FetchResponse) -> Response {
+    fn fetched(&mut self, request: &FetchRequest, mut response: FetchResponse) -> Response {
         self.fetches = self.fetches.saturating_add(1);
         let asked = request.topics.iter().flat_map(|topic| &topic.partitions);
-        for (asked, data) in asked.zip(answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions)) {
+        for (asked, data) in asked.zip(response.responses.iter_mut().flat_map(|topic| &mut topic.partitions))
+        {
             if self.knows_no_topics {
                 (data.error_code, data.records) = (3, None);
             } else if asked.fetch_offset < self.remote.0 && request.max_wait_ms < self.remote.1 {
@@ -230,6 +234,6 @@ impl Manners {
                 (data.error_code, data.records) = (-1, None);
             }
         }
-        answer.into()
+        response.into()
     }
 }

@@ -1,11 +1,11 @@
-//! Simulated sources: Redpanda's answers about epochs, remote storage that is slow, and missing parts of the protocol.
+//! Simulated sources: Redpanda's responses about epochs, remote storage that is slow, and missing parts of the protocol.
 
 use super::config;
 use super::disguise::{Scene, versions};
 use crate::mirror_basic::pair::{EXACT, PATIENCE, Running, Step, only, produce, write};
 use verbatim_mirror::mirror::state::State;
+use verbatim_protocol::ApiKey;
 use verbatim_tests::wait_for;
-use verbatim_wire::ApiKey;
 
 const ID: (&str, i32) = ("t", 0);
 const TWO: &[&str] = &["a", "b"];

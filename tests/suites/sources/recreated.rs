@@ -9,11 +9,11 @@ use anyhow::{Context, ensure};
 use std::time::Duration;
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::mirror::state::{PartitionStatus, State};
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::{CreatePartitionsRequest, DescribeConfigsRequest};
 use verbatim_tests::exact::batch;
 use verbatim_tests::wait_for;
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::{CreatePartitionsRequest, DescribeConfigsRequest};
 
 const ID: (&str, i32) = ("t", 0);
 const KEPT: &[(&str, &str)] = &[("retention.ms", "-1")];
@@ -52,9 +52,9 @@ fn recreate(scene: &Scene, batches: [usize; 2]) -> anyhow::Result<()> {
     scene.source.create_topic("t", 3, &[("retention.ms", OTHER_RETENTION)])?;
     for (index, count) in (0..).zip(batches) {
         for _ in 0..count {
-            let answer =
+            let response =
                 scene.source.produce(("t", index), None, &batch(0, 0, &["other 0", "b", "other 0"])?)?;
-            ensure!(answer.error_code == 0, "{answer:?}");
+            ensure!(response.error_code == 0, "{response:?}");
         }
     }
     Ok(())
@@ -66,9 +66,9 @@ fn retention(scene: &Scene) -> anyhow::Result<String> {
         .with_resource_type(2)
         .with_resource_name(text("t"))
         .with_configuration_keys(Some(vec![text("retention.ms")]));
-    let answer = scene.copy.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?;
+    let response = scene.copy.call(&DescribeConfigsRequest::default().with_resources(vec![resource]))?;
     let found =
-        answer.results.iter().flat_map(|topic| &topic.configs).find_map(|config| config.value.as_ref());
+        response.results.iter().flat_map(|topic| &topic.configs).find_map(|config| config.value.as_ref());
     Ok(found.context("no retention")?.to_string())
 }
 

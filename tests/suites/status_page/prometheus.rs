@@ -58,8 +58,8 @@ fn every_query_of_the_dashboard_returns_data() -> anyhow::Result<()> {
     let url = format!("http://{of_prometheus}");
     let query = |query: &str| -> anyhow::Result<bool> {
         let asked = ["query", "instant", "--format=json", &url, query];
-        let answer = run(Command::new(promtool.program()).args(asked), b"")?;
-        Ok(answer.status.success() && answer.stdout.trim() != "[]")
+        let response = run(Command::new(promtool.program()).args(asked), b"")?;
+        Ok(response.status.success() && response.stdout.trim() != "[]")
     };
     wait_for("data of host and mirror", PATIENCE, || {
         Ok(query("count(up == 1) == 2 and count(rate(verbatim_mirror_bytes_total[1m])) > 0")?.then_some(()))

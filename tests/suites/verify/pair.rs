@@ -50,8 +50,8 @@ impl Pair {
         let bytes = batches.concat();
         let end = segments::headers(&bytes)?.last().and_then(Header::next_offset).context("no batch")?;
         let client = Client::connect(host.address())?;
-        let answer = client.produce((topic, 0), Some(&order((0, -1), (0, end), epoch)), &bytes)?;
-        ensure!(answer.error_code == 0, "{topic}: {answer:?}");
+        let response = client.produce((topic, 0), Some(&order((0, -1), (0, end), epoch)), &bytes)?;
+        ensure!(response.error_code == 0, "{topic}: {response:?}");
         Ok(())
     }
 

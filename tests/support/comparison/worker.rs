@@ -56,10 +56,10 @@ impl Worker {
         let mut stream = TcpStream::connect(self.address)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.write_all(format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n{body}").as_bytes())?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        let succeeded = answer.split(' ').nth(1).is_some_and(|status| status.starts_with('2'));
-        ensure!(succeeded, "{method} {path}: {answer}");
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        let succeeded = response.split(' ').nth(1).is_some_and(|status| status.starts_with('2'));
+        ensure!(succeeded, "{method} {path}: {response}");
         Ok(())
     }
 

@@ -40,8 +40,8 @@ impl Maker {
     /// # Errors
     /// Fails if the command fails or takes too long.
     pub fn run(&mut self, command: &str) -> anyhow::Result<()> {
-        let answer = self.0.ask(command)?;
-        ensure!(answer == "done", "{answer}");
+        let response = self.0.ask(command)?;
+        ensure!(response == "done", "{response}");
         Ok(())
     }
 

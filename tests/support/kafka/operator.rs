@@ -40,8 +40,8 @@ impl Operator {
     pub fn run(&mut self, commands: &str) -> anyhow::Result<String> {
         let mut lines = commands.lines().map(str::trim).filter(|line| !line.is_empty());
         lines.try_fold(String::new(), |_, line| {
-            let answer = self.0.ask(line)?;
-            answer.strip_prefix("done ").map(str::to_owned).context(answer)
+            let response = self.0.ask(line)?;
+            response.strip_prefix("done ").map(str::to_owned).context(response)
         })
     }
 

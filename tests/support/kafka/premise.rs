@@ -6,7 +6,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use verbatim_batch::{Batch, Codec, ControlType, Header, TimestampType, frames};
-use verbatim_wire::tag::EpochEntry;
+use verbatim_protocol::tag::EpochEntry;
 
 /// Topics without remaining batches.
 pub const WITHOUT_DATA: [&str; 2] = ["empty", "emptied"];

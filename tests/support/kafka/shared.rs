@@ -3,11 +3,11 @@
 use super::secured::Secured;
 use super::sources::{self, EveryKind};
 use super::{Data, Kafka};
-use crate::random::Random;
 use anyhow::Context as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
+use verbatim_sim::Random;
 
 /// The shared broker with Kafka's defaults.
 static PLAIN: Mutex<Option<&'static Kafka>> = Mutex::new(None);
@@ -71,7 +71,7 @@ impl EveryKind {
 
     pub(super) fn original() -> anyhow::Result<Option<&'static (Kafka, Data)>> {
         shared(&EVERY_KIND, || {
-            let seed = Random::announced("the shared source of every kind")?.number() >> 1;
+            let seed = Random::announced("the shared source of every kind").number() >> 1;
             let Some(data) = sources::make(seed)? else { return Ok(None) };
             let Some(kafka) = sources::start_from(&data)? else { return Ok(None) };
             kafka.end_with_this_process(None)?;

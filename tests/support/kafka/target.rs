@@ -168,7 +168,7 @@ impl Target {
         // A broker that knows this topic also knows the earlier ACLs.
         self.run("create ready 1 1")?;
         self.kafka.addresses().into_iter().try_for_each(|address| {
-            let is_known = || crate::answers::leader(&[address], ("ready", 0)).is_ok();
+            let is_known = || crate::responses::leader(&[address], ("ready", 0)).is_ok();
             wait_for("ACLs at all brokers", super::PATIENCE, || Ok(is_known().then_some(())))
         })
     }
@@ -184,14 +184,14 @@ pub fn at_leader<T>(
     ask: impl Fn(&Client) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let mut last = None;
-    let answer = wait_for(&format!("answer for {partition:?}"), super::PATIENCE, || {
-        let leader = crate::answers::leader(addresses, partition);
+    let response = wait_for(&format!("answer for {partition:?}"), super::PATIENCE, || {
+        let leader = crate::responses::leader(addresses, partition);
         Ok(leader
             .and_then(|(leader, _)| ask(&Client::connect(leader)?))
             .map_err(|error| last = Some(error))
             .ok())
     });
-    answer.map_err(|late| match last {
+    response.map_err(|late| match last {
         Some(error) => error.context(late),
         None => late,
     })

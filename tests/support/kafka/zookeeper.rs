@@ -13,9 +13,9 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{DeleteTopicsRequest, ProduceRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{DeleteTopicsRequest, ProduceRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 
 /// A ZooKeeper and a broker, which are killed when they are dropped.
 #[derive(Debug)]
@@ -146,8 +146,8 @@ pub fn produce(client: &Client, topic: &str, batch: &[u8]) -> anyhow::Result<()>
     let request =
         ProduceRequest::default().with_acks(-1).with_timeout_ms(30_000).with_topic_data(vec![topic]);
     crate::wait_for("leader", PATIENCE, || {
-        let answer = client.send((3, 8), &request)?;
-        let code = answer
+        let response = client.send((3, 8), &request)?;
+        let code = response
             .responses
             .iter()
             .flat_map(|topic| &topic.partition_responses)

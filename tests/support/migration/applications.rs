@@ -37,7 +37,7 @@ impl Applications {
         let mut command = Command::new(python.program());
         command.args(python.script()).args([cluster.bootstrap(), topic, name]).args(roles.split(' '));
         let mut dialogue = Dialogue::start_with(&mut command, Stdio::inherit())?;
-        ensure!(dialogue.answer().context("the applications do not work")? == "ready");
+        ensure!(dialogue.response().context("the applications do not work")? == "ready");
         Ok(Self(dialogue))
     }
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::client::Connection;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::alter_partition_reassignments_request::{
+use verbatim_net::client::Connection;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use verbatim_wire::messages::elect_leaders_request::TopicPartitions;
-use verbatim_wire::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest};
+use verbatim_protocol::messages::elect_leaders_request::TopicPartitions;
+use verbatim_protocol::messages::{AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest};
 
 use crate::connect::check;
 use crate::status::logs::{Named, by_topic};
@@ -46,10 +46,10 @@ pub(super) async fn reorder(
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(TIMEOUT_MS)
             .with_topics(topics.collect());
-        let answer = broker.call(&request).await?;
-        check(answer.error_code, answer.error_message.as_ref())?;
+        let response = broker.call(&request).await?;
+        check(response.error_code, response.error_message.as_ref())?;
         for (topic, result) in
-            answer.responses.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)))
+            response.responses.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)))
         {
             let Err(error) = check(result.error_code, result.error_message.as_ref()) else { continue };
             let Some((place, mut order)) =
@@ -89,9 +89,9 @@ pub(super) async fn elect(broker: &Connection, places: &[Named]) -> anyhow::Resu
             .with_election_type(UNCLEAN)
             .with_timeout_ms(TIMEOUT_MS)
             .with_topic_partitions(Some(topics.collect()));
-        let answer = broker.call(&request).await?;
-        check(answer.error_code, None)?;
-        for topic in &answer.replica_election_results {
+        let response = broker.call(&request).await?;
+        check(response.error_code, None)?;
+        for topic in &response.replica_election_results {
             for result in topic.partition_result.iter().filter(|result| result.error_code != NOT_NEEDED) {
                 if let Err(error) = check(result.error_code, result.error_message.as_ref()) {
                     let reason = format!("the controller refuses the election: {error}");

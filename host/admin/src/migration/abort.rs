@@ -10,7 +10,7 @@ use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError, Outcome, id
 use verbatim_mirror::direct::Role as DirectRole;
 use verbatim_mirror::fence;
 use verbatim_mirror::mirror::stranded::Finder;
-use verbatim_wire::topic_properties::SOURCE_TOPIC_ID;
+use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
 use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;

@@ -10,7 +10,7 @@ use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Kind, Note, State};
 use verbatim_mirror::mirror::{MirrorError, Preview, preview};
 use verbatim_mirror::selection::Selection;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::clusters::{Clusters, named};
 use super::config::MigrationConfig;
@@ -20,7 +20,7 @@ use super::{estimate, groups, host};
 use crate::connect::connect;
 
 /// The beginning of the notes about permissions that a copy can do without.
-const DENIES: &str = "the destination denies";
+const DENIES: &str = "the target denies";
 
 pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters) -> Plan {
     let Clusters { source, target } = clusters;

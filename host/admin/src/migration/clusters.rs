@@ -9,10 +9,10 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::{sleep, timeout};
 use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError};
 use verbatim_mirror::direct::Copies;
-use verbatim_wire::ApiKey;
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::{DeleteTopicsRequest, MetadataRequest, TopicName};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::{DeleteTopicsRequest, MetadataRequest, TopicName};
 
 use super::config::MigrationConfig;
 use crate::connect::{Bootstrap, Side};
@@ -91,9 +91,9 @@ impl Client {
             request => request
                 .with_topics(names.map(|name| DeleteTopicState::default().with_name(Some(name))).collect()),
         };
-        let answer = self.asked(self.cluster.call_controller("DeleteTopics", 1, &request, |_| 0).await)?;
+        let response = self.asked(self.cluster.call_controller("DeleteTopics", 1, &request, |_| 0).await)?;
         let is_gone = |code| code == 0 || code == ErrorCode::UnknownTopicOrPartition.number();
-        if let Some(refused) = answer.responses.into_iter().find(|one| !is_gone(one.error_code)) {
+        if let Some(refused) = response.responses.into_iter().find(|one| !is_gone(one.error_code)) {
             let name = refused.name.unwrap_or_default();
             bail!(
                 "{} does not delete topic {}: {}; delete it with kafka-topics.sh",
@@ -114,7 +114,7 @@ pub(super) fn patterns<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<Rege
 
 /// Names the first of these topics or groups.
 pub(super) fn named<T: AsRef<str>>(names: &[T]) -> String {
-    verbatim_wire::names::first_of(names, names.len())
+    verbatim_protocol::names::first_of(names, names.len())
 }
 
 /// Waits until no broker that answers lists one of these topics.
@@ -123,8 +123,8 @@ async fn await_absence(cluster: &Cluster, topics: &[&str]) {
     let mut asked = Vec::new();
     for broker in cluster.brokers().await.unwrap_or_default() {
         asked.push(async move {
-            while let Ok(answer) = cluster.call_broker(broker.id, "Metadata", 1, request, |_| 0).await {
-                if !answer
+            while let Ok(response) = cluster.call_broker(broker.id, "Metadata", 1, request, |_| 0).await {
+                if !response
                     .topics
                     .iter()
                     .flat_map(|topic| &topic.name)

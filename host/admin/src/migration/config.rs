@@ -9,8 +9,8 @@ use regex::Regex;
 use verbatim_broker::{Authorizer, Judges};
 use verbatim_mirror::direct::DirectConfig;
 use verbatim_mirror::mirror::MirrorConfig;
-use verbatim_wire::client::Security;
-use verbatim_wire::server::ListenerProperties;
+use verbatim_net::client::Security;
+use verbatim_net::server::ListenerProperties;
 
 use crate::connect::Bootstrap;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 use verbatim_client::cluster::{Cluster, Partition, TopicInfo};
-use verbatim_client::fetch::{FetchOnce, Place};
-use verbatim_wire::messages::DescribeLogDirsRequest;
+use verbatim_client::fetch::{FetchOnce, FetchPosition};
+use verbatim_protocol::messages::DescribeLogDirsRequest;
 
 use super::clusters::{Client, Clusters};
 use super::config::MigrationConfig;
@@ -121,7 +121,7 @@ async fn sample(source: &Cluster, rests: &[Rest]) -> Sample {
         reads.push(async move {
             let epoch = source.partition(partition, false).await.ok()?.leader_epoch;
             let fetched = source
-                .fetch_once(partition, Place { offset: *from, last_epoch: -1 }, epoch, how)
+                .fetch_once(partition, FetchPosition { offset: *from, last_epoch: -1 }, epoch, how)
                 .await
                 .ok()?;
             Some((fetched.batches.len() as u64, fetched.next.offset.abs_diff(*from)))
@@ -169,10 +169,10 @@ async fn check_room(target: &Client, (one, all): (u64, u64), plan: &mut Plan) ->
 async fn free_bytes(cluster: &Cluster, except: Option<i32>) -> Option<u64> {
     let (request, mut free) = (DescribeLogDirsRequest::default().with_topics(Some(Vec::new())), 0_u64);
     for broker in cluster.brokers().await.ok()?.into_iter().filter(|broker| Some(broker.id) != except) {
-        let answer =
+        let response =
             cluster.call_broker(broker.id, "DescribeLogDirs", WITH_SPACE, &request, |_| 0).await.ok()?;
         // Folders on the same disk report the same sizes.
-        let disks: BTreeMap<_, _> = answer
+        let disks: BTreeMap<_, _> = response
             .results
             .iter()
             .map(|one| ((one.total_bytes, one.usable_bytes), one.usable_bytes))

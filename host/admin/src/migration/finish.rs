@@ -10,7 +10,7 @@ use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Kind, Note, State};
 use verbatim_mirror::mirror::state::Snapshot;
 use verbatim_mirror::mirror::stranded::Finder;
-use verbatim_wire::names::RECEIPT_PREFIX;
+use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;

@@ -6,8 +6,8 @@ use futures_util::future::try_join_all;
 use regex::Regex;
 use verbatim_client::cluster::{Cluster, ClusterError, GroupOffset};
 use verbatim_mirror::selection::Selection;
-use verbatim_wire::ApiKey;
-use verbatim_wire::names::RECEIPT_PREFIX;
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::names::RECEIPT_PREFIX;
 
 /// The first version of ListGroups with the states of groups.
 const WITH_STATES: i16 = 4;
@@ -59,13 +59,13 @@ pub(super) async fn read(
     for (place, ids) in &by_node {
         asked.push(of_coordinator(cluster, *place, ids));
     }
-    let answers = try_join_all(asked).await?.into_iter().flatten();
+    let responses = try_join_all(asked).await?.into_iter().flatten();
     let group = |(id, (offsets, has_members)): (&&str, (Vec<GroupOffset>, bool))| {
         let listed = listing.groups.get(*id)?;
         let (has_members, is_used) = (has_members || listed.has_members, !listed.protocol.is_empty());
         Some(((*id).to_owned(), Group { coordinator: listed.node, has_members, is_used, offsets }))
     };
-    Ok(by_node.values().flatten().zip(answers).filter_map(group).collect())
+    Ok(by_node.values().flatten().zip(responses).filter_map(group).collect())
 }
 
 /// Returns the offsets of each group, with true if it has members that the list of groups cannot show.

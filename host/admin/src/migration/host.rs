@@ -5,17 +5,17 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail};
+use serde::Serialize;
 use verbatim_broker::{Broker, Config, Join, Listener};
 use verbatim_client::cluster::{self, Cluster, ClusterConfig, ClusterError, Topics};
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::Security;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Protection, Protocol};
+use verbatim_net::client::Security;
+use verbatim_net::server::{Protection, Protocol};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::names::HOSTS_TOPIC;
 
 use super::clusters::{Client, Clusters, named};
 use super::config::{HostOptions, MigrationConfig};
-use super::plan::PlannedHost;
-use crate::RECORDS;
 
 /// The default node ids. Brokers rarely have such high ones.
 const NODE_MIN: u64 = 20_000;
@@ -253,7 +253,7 @@ impl Derived {
         let data = self.config.data.clone();
         // The migration that has left this folder was completed or aborted on another machine.
         if data.exists()
-            && target.asked(target.cluster.topics(Topics::Named(&[RECORDS.to_owned()])).await)?.is_empty()
+            && target.asked(target.cluster.topics(Topics::Named(&[HOSTS_TOPIC.to_owned()])).await)?.is_empty()
         {
             remove(&data)?;
         }
@@ -288,4 +288,16 @@ impl Host {
 fn remove(data: &Path) -> anyhow::Result<()> {
     std::fs::remove_dir_all(data)
         .with_context(|| format!("cannot remove the host's data folder {}", data.display()))
+}
+
+/// The host of exact copies.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct PlannedHost {
+    /// Its node id.
+    pub node_id: i32,
+    /// Its listeners, as NAME://HOST:PORT.
+    pub listeners: Vec<String>,
+    /// Its data folder.
+    pub data: String,
 }

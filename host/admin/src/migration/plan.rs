@@ -9,7 +9,7 @@ use verbatim_mirror::mirror::stranded::Stranded;
 
 use super::clusters::patterns;
 use super::config::MigrationConfig;
-use super::host::Derived;
+use super::host::{Derived, PlannedHost};
 use crate::offsets::Ends;
 
 /// The actions of a migration.
@@ -48,18 +48,6 @@ pub struct Plan {
     /// The groups that read the topics, but are not selected.
     #[serde(skip)]
     pub(super) other_groups: Vec<String>,
-}
-
-/// The host of exact copies.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct PlannedHost {
-    /// Its node id.
-    pub node_id: i32,
-    /// Its listeners, as NAME://HOST:PORT.
-    pub listeners: Vec<String>,
-    /// Its data folder.
-    pub data: String,
 }
 
 /// A topic of the source.

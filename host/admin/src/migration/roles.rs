@@ -6,12 +6,11 @@ use anyhow::{Context as _, ensure};
 use verbatim_client::cluster::{TopicInfo, Topics, id_text};
 use verbatim_mirror::direct::Described;
 use verbatim_mirror::selection::Selection;
-use verbatim_wire::messages::MetadataRequest;
-use verbatim_wire::topic_properties::EXACT;
+use verbatim_protocol::topic_properties::EXACT;
 
 use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;
-use crate::connect::{connect, is_host};
+use crate::connect::{self, connect, is_host};
 use crate::status::survey::promoting;
 
 /// The setting with which hosts protect a copy at stock brokers.
@@ -89,8 +88,7 @@ pub(super) async fn find(
         named(&theirs.hidden)
     );
     let first = connect(&target.bootstrap).await?;
-    let controller =
-        first.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await?.controller_id.0;
+    let controller = connect::brokers(&first).await?.controller_id.0;
     let begun = match config.direct() {
         Some(_) => None,
         None => promoting(&target.bootstrap, &first)

@@ -21,7 +21,7 @@ const GROUP_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_m
 /// The interval is at least this multiple of the time that a look takes.
 const INTERVAL_FACTOR: u32 = 3;
 
-/// The last answers of the source about topics or groups, and the times at which each has changed.
+/// The last responses of the source about topics or groups, and the times at which each has changed.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Seen<T> {
     pub(super) last: T,

@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep_until, timeout};
 use verbatim_mirror::direct::PromotionOptions;
 use verbatim_mirror::mirror::state::State;
 use verbatim_mirror::selection::Selection;
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::{MetadataRequest, TopicName};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::{MetadataRequest, TopicName};
 
 use super::clusters::{Client, patterns};
 use super::status::{Phase, Replicas, Status};
@@ -22,7 +22,7 @@ use crate::status::status_now;
 /// The intervals between two looks, while there is an obstacle and otherwise.
 const INTERVALS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(3)];
 /// The time limit for the question about the replicas.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+const RESPONSE_MAX: Duration = Duration::from_secs(20);
 
 /// The cluster with the copies.
 #[derive(Debug, Clone)]
@@ -72,7 +72,7 @@ impl Target {
         loop {
             let (begun, Status { snapshot, phase, .. }) = (Instant::now(), status.borrow().clone());
             let topics: BTreeSet<String> = snapshot.partitions.iter().map(|one| one.topic.clone()).collect();
-            let found = timeout(ANSWER_MAX, self.replicas(&topics)).await;
+            let found = timeout(RESPONSE_MAX, self.replicas(&topics)).await;
             let (replicas, mut obstacle) = match found.unwrap_or_else(|late| Err(late.into())) {
                 Ok((replicas, problem)) => (Some(replicas), problem),
                 Err(error) => (None, Some(format!("the replicas are unknown: {error:#}"))),
@@ -99,8 +99,9 @@ impl Target {
         let request = MetadataRequest::default()
             .with_topics(Some(topics.iter().map(name).collect()))
             .with_allow_auto_topic_creation(false);
-        let answer = self.client.asked(self.client.cluster.call_any("Metadata", 4, &request, |_| 0).await)?;
-        let partitions = || answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response =
+            self.client.asked(self.client.cluster.call_any("Metadata", 4, &request, |_| 0).await)?;
+        let partitions = || response.topics.iter().flat_map(|topic| &topic.partitions);
         let (all, in_sync) = (
             partitions().map(|one| one.replica_nodes.len()).sum(),
             partitions().map(|one| one.isr_nodes.len()).sum(),

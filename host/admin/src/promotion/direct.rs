@@ -7,18 +7,18 @@ use tokio::time::sleep;
 use verbatim_client::cluster::ClusterError;
 use verbatim_mirror::direct::{NotPromoted, Promoted, Promoter, PromotionOptions, Role, STATE_TOPIC};
 use verbatim_mirror::selection::{self, Selection};
-use verbatim_wire::client::Connection;
-use verbatim_wire::messages::{MetadataRequest, MetadataResponse};
-use verbatim_wire::promotion::SourceActivity;
-use verbatim_wire::topic_properties::{EXACT, REPORT};
+use verbatim_net::client::Connection;
+use verbatim_protocol::messages::MetadataResponse;
+use verbatim_protocol::names::HOSTS_TOPIC;
+use verbatim_protocol::promotion::SourceActivity;
+use verbatim_protocol::topic_properties::{EXACT, REPORT};
 
 use super::growth::{self, Growth};
 use super::progress::{Rules, waiting};
 use super::request::{Outcome, Refusal};
 use super::select::{self, Selected};
 use crate::Notify;
-use crate::RECORDS;
-use crate::connect::Bootstrap;
+use crate::connect::{self, Bootstrap};
 use crate::patience::connect_again;
 
 /// The interval between two looks at the state topic.
@@ -51,19 +51,19 @@ impl Direct {
         (first, bootstrap): (&Connection, &Bootstrap),
         selection: &Selection,
     ) -> anyhow::Result<Option<Self>> {
-        let answer = first.call(&MetadataRequest::default().with_topics(None)).await?;
-        let lists = |name: &str| select::named(&answer).any(|(listed, _)| listed == name);
+        let response = connect::all_topics(first).await?;
+        let lists = |name: &str| select::named(&response).any(|(listed, _)| listed == name);
         if !lists(STATE_TOPIC) {
             return Ok(None);
         }
-        let selected = selection.select(select::named(&answer));
-        select::check_names(selection, &answer, &selected.topics)?;
+        let selected = selection.select(select::named(&response));
+        select::check_names(selection, &response, &selected.topics)?;
         let mut config = bootstrap.cluster();
         config.attempts_max = config.attempts_max.max(ATTEMPTS);
         let promoter = Promoter::new(&config);
         let mut roles = promoter.roles(&names(&selected.topics)).await.map_err(unreadable)?;
         // Only a host knows whether it is still handing a topic over.
-        roles.retain(|_, role| *role != Role::Other && (*role != Role::Normal || !lists(RECORDS)));
+        roles.retain(|_, role| *role != Role::Other && (*role != Role::Normal || !lists(HOSTS_TOPIC)));
         let mut topics = BTreeMap::new();
         for (name, role) in roles {
             let properties = match role {
@@ -176,7 +176,7 @@ impl Watched {
 
 /// Returns the metadata of all topics, for the report.
 pub(super) async fn metadata(bootstrap: &Bootstrap) -> anyhow::Result<MetadataResponse> {
-    Ok(connect_again(bootstrap).await?.call(&MetadataRequest::default().with_topics(None)).await?)
+    Ok(connect::all_topics(&connect_again(bootstrap).await?).await?)
 }
 
 fn outcome(result: Result<Promoted, NotPromoted>) -> Outcome {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use verbatim_wire::promotion::{Obstacle, SourceActivity};
+use verbatim_protocol::promotion::{Obstacle, SourceActivity};
 
 use super::request::{ALLOW_MISSING, Refusal};
 

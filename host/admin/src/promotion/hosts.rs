@@ -7,12 +7,12 @@ use anyhow::Context as _;
 use tokio::time::timeout;
 use verbatim_client::cluster::check_member;
 use verbatim_mirror::direct::STATE_TOPIC;
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::messages::{MetadataRequest, MetadataResponse};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::messages::{MetadataRequest, MetadataResponse};
+use verbatim_protocol::names::HOSTS_TOPIC;
 
-use crate::RECORDS;
-use crate::connect::{Bootstrap, CONNECT_MAX, address_of, connect_listed, is_host};
-use crate::patience::{Temporary, connect_again, is_in_cluster};
+use crate::connect::{self, Bootstrap, CONNECT_MAX, Temporary, address_of, connect_listed, is_host};
+use crate::patience::{connect_again, is_in_cluster};
 
 /// The error of a user who cannot tell hosts from other brokers.
 const DENIED: &str = "a promotion needs the permissions Alter and DescribeConfigs for the cluster, or for direct copies \
@@ -24,7 +24,7 @@ pub(super) struct Hosts<'a> {
     pub(super) is_in_cluster: bool,
     /// The connection for Metadata, which must not wait behind promotions.
     any: Option<Connection>,
-    /// The addresses of all brokers at the last answer, which replace a bootstrap address that fails.
+    /// The addresses of all brokers at the last response, which replace a bootstrap address that fails.
     listed: Vec<String>,
     open: BTreeMap<i32, Arc<Connection>>,
     stock: BTreeSet<i32>,
@@ -41,10 +41,10 @@ impl<'a> Hosts<'a> {
             stock: BTreeSet::new(),
         };
         // Hosts name themselves as the controller. The address that they advertise may be unreachable from here.
-        let answer = first.call(&MetadataRequest::default().with_topics(Some(Vec::new()))).await?;
-        if is_host(&first, answer.controller_id.0).await?.context(DENIED)? {
-            hosts.is_in_cluster |= answer.brokers.len() > 1;
-            hosts.open.insert(answer.controller_id.0, Arc::new(first));
+        let response = connect::brokers(&first).await?;
+        if is_host(&first, response.controller_id.0).await?.context(DENIED)? {
+            hosts.is_in_cluster |= response.brokers.len() > 1;
+            hosts.open.insert(response.controller_id.0, Arc::new(first));
         }
         Ok(hosts)
     }
@@ -53,19 +53,19 @@ impl<'a> Hosts<'a> {
     pub(super) async fn metadata(&mut self) -> anyhow::Result<MetadataResponse> {
         let request = MetadataRequest::default().with_topics(None);
         if let Some(any) = self.any.take()
-            && let Ok(Ok(answer)) = timeout(CONNECT_MAX, any.call(&request)).await
+            && let Ok(Ok(response)) = timeout(CONNECT_MAX, any.call(&request)).await
         {
             self.any = Some(any);
-            return Ok(answer);
+            return Ok(response);
         }
         let address = [std::slice::from_ref(&self.bootstrap.address), &self.listed].concat().join(",");
         let any = connect_again(&Bootstrap { address, ..self.bootstrap.clone() }).await?;
-        let answer = any.call(&request).await?;
+        let response = any.call(&request).await?;
         if self.is_in_cluster {
-            self.listed = answer.brokers.iter().map(address_of).collect();
+            self.listed = response.brokers.iter().map(address_of).collect();
         }
         self.any = Some(any);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Returns the host to ask about each of these topics: its leader, or any other one if that is not a running host.
@@ -136,7 +136,7 @@ impl<'a> Hosts<'a> {
         if metadata
             .topics
             .iter()
-            .any(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == RECORDS))
+            .any(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == HOSTS_TOPIC))
         {
             return Temporary(format!("no Verbatim host answers in the cluster of {address}; start one"))
                 .into();

@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use verbatim_wire::promotion::Obstacle;
+use verbatim_protocol::promotion::Obstacle;
 
 use super::growth::{self, Growth};
 use super::hosts::Hosts;
-use super::request::{Accepted, Answer, Outcome, Refusal, Request};
+use super::request::{Accepted, Outcome, Refusal, Request, Response};
 use super::select::{Selected, TOPICS_MAX};
 use crate::Notify;
 use crate::patience::{Patience, is_temporary};
@@ -58,12 +58,12 @@ pub(super) struct Progress<'a> {
     pub(super) unobserved: BTreeSet<String>,
     /// The steps and reasons that were reported.
     shown: BTreeSet<String>,
-    /// The reason why a topic was given up without an answer.
+    /// The reason why a topic was given up without a response.
     failure: Option<anyhow::Error>,
 }
 
 /// A request that has ended, with its host.
-type Ended = (i32, Request, anyhow::Result<Vec<Answer>>);
+type Ended = (i32, Request, anyhow::Result<Vec<Response>>);
 
 impl<'a> Progress<'a> {
     /// Begins with all topics of hosts that have no outcome yet.
@@ -96,20 +96,20 @@ impl<'a> Progress<'a> {
                 if let Some(request) = self.request(hosts, node) {
                     busy.insert(node);
                     flying.spawn(async move {
-                        let answers = request.send().await;
-                        (node, request, answers)
+                        let responses = request.send().await;
+                        (node, request, responses)
                     });
                 }
             }
-            let (node, request, answers) = tokio::select! {
+            let (node, request, responses) = tokio::select! {
                 Some(ended) = flying.join_next() => ended?,
                 () = sleep(TICK) => continue,
             };
             busy.remove(&node);
             let names = request.topics.into_iter().map(|(name, _)| name);
-            match answers {
-                Ok(answers) => {
-                    names.zip(answers).for_each(|(name, one)| self.answered(name, one, hosts.is_in_cluster))
+            match responses {
+                Ok(responses) => {
+                    names.zip(responses).for_each(|(name, one)| self.answered(name, one, hosts.is_in_cluster))
                 }
                 Err(error) if !hosts.is_in_cluster => return Err(error),
                 Err(error) => {
@@ -191,22 +191,22 @@ impl<'a> Progress<'a> {
         true
     }
 
-    fn answered(&mut self, name: String, answer: Answer, is_in_cluster: bool) {
+    fn answered(&mut self, name: String, response: Response, is_in_cluster: bool) {
         let Some(open) = self.open.get_mut(&name) else { return };
-        if let Outcome::Refused(refusal) = &answer.outcome {
+        if let Outcome::Refused(refusal) = &response.outcome {
             // A host that has just taken over has not heard from the mirror yet.
             let is_new_host =
                 open.patience.has_failed() && refusal.tokens.contains(&Obstacle::SourceUnknown.name());
-            if is_in_cluster && (answer.is_temporary || is_new_host) && self.retry(&name) {
+            if is_in_cluster && (response.is_temporary || is_new_host) && self.retry(&name) {
                 return self.show(format!("waiting: {}", refusal.text));
             }
         }
         let Some(open) = self.open.get_mut(&name) else { return };
-        if !open.checks || !matches!(answer.outcome, Outcome::Done(_)) {
-            return self.conclude(name, answer.outcome);
+        if !open.checks || !matches!(response.outcome, Outcome::Done(_)) {
+            return self.conclude(name, response.outcome);
         }
         let watched = open.watched.get_or_insert_with(Instant::now).elapsed();
-        let growth = growth::judge(answer.activity, watched, self.rules.quiet);
+        let growth = growth::judge(response.activity, watched, self.rules.quiet);
         if growth == Growth::Unobserved {
             self.unobserved.insert(name.clone());
         }
@@ -214,7 +214,7 @@ impl<'a> Progress<'a> {
             Growth::Grows => Outcome::Refused(growth::refusal(&name)),
             Growth::PartlyObserved => Outcome::Refused(growth::partly_observed(&name)),
             Growth::Undecided => return open.due = Instant::now() + SOURCE_PAUSE,
-            Growth::Quiet | Growth::Unobserved if self.rules.dry_run => answer.outcome,
+            Growth::Quiet | Growth::Unobserved if self.rules.dry_run => response.outcome,
             // It keeps its place, so that the promotion follows the check at once.
             Growth::Quiet | Growth::Unobserved => return open.checks = false,
         };

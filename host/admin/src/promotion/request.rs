@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use verbatim_wire::client::Connection;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::IncrementalAlterConfigsRequest;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
-use verbatim_wire::promotion::{
+use verbatim_net::client::Connection;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::IncrementalAlterConfigsRequest;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use verbatim_protocol::promotion::{
     ABORT, BEHIND, HAND_OVER, MISSING_RECORDS, Obstacle, SourceActivity, UNRESPONSIVE_BROKERS,
 };
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::topic_properties::{EXACT, PROMOTION};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::topic_properties::{EXACT, PROMOTION};
 
 use super::select::Selected;
 use crate::connect::{TOPIC_RESOURCE, check};
@@ -65,8 +65,8 @@ pub(super) struct Refusal {
     pub(super) may_pass: bool,
 }
 
-/// The answer of a host about one topic.
-pub(super) struct Answer {
+/// The response of a host about one topic.
+pub(super) struct Response {
     pub(super) outcome: Outcome,
     /// The host's knowledge about the source.
     pub(super) activity: Option<SourceActivity>,
@@ -84,29 +84,30 @@ pub(super) struct Request {
 }
 
 impl Request {
-    /// Promotes the topics, or only checks whether this is possible. Returns an answer for each one, in order.
-    pub(super) async fn send(&self) -> anyhow::Result<Vec<Answer>> {
+    /// Promotes the topics, or only checks whether this is possible. Returns a response for each one, in order.
+    pub(super) async fn send(&self) -> anyhow::Result<Vec<Response>> {
         let mut results = self.call(&self.topics, self.accepted, self.only_check).await?;
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for topic in &self.topics {
-            let result = results.remove(&topic.0).context("the broker's answer omits a topic")?;
-            answers.push(self.answer(topic, result).await?);
+            let result = results.remove(&topic.0).context("the broker's response omits a topic")?;
+            responses.push(self.response(topic, result).await?);
         }
-        Ok(answers)
+        Ok(responses)
     }
 
-    async fn answer(
+    async fn response(
         &self,
         topic: &(String, Selected),
         result: AlterConfigsResourceResponse,
-    ) -> anyhow::Result<Answer> {
+    ) -> anyhow::Result<Response> {
         let limited = |text: &str| text.chars().take(REASON_CHARS_MAX).collect::<String>();
-        let answer = |outcome| Answer { outcome, activity: SourceActivity::of(&result), is_temporary: false };
+        let response =
+            |outcome| Response { outcome, activity: SourceActivity::of(&result), is_temporary: false };
         if result.error_code == ErrorCode::ReassignmentInProgress.number() {
-            return Ok(answer(Outcome::Runs(limited(result.error_message.as_deref().unwrap_or_default()))));
+            return Ok(response(Outcome::Runs(limited(result.error_message.as_deref().unwrap_or_default()))));
         }
         let Err(refused) = check(result.error_code, result.error_message.as_ref()) else {
-            return Ok(answer(Outcome::Done(match (topic.1.is_copy(), self.only_check) {
+            return Ok(response(Outcome::Done(match (topic.1.is_copy(), self.only_check) {
                 (false, _) => "already normal",
                 (true, true) => "can be promoted",
                 (true, false) => "promoted",
@@ -123,7 +124,7 @@ impl Request {
         };
         let text = with_options(limited(&refused.to_string()), &obstacles);
         let refusal = Refusal { text, tokens: obstacles.into_iter().map(Obstacle::name).collect(), may_pass };
-        Ok(Answer { is_temporary: is_temporary(&refused), ..answer(Outcome::Refused(refusal)) })
+        Ok(Response { is_temporary: is_temporary(&refused), ..response(Outcome::Refused(refusal)) })
     }
 
     async fn call(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use verbatim_mirror::inventory::Item;
-use verbatim_wire::messages::MetadataResponse;
+use verbatim_protocol::messages::MetadataResponse;
 
 use super::request::{Outcome, Refusal};
 use super::select::Selected;
@@ -81,8 +81,8 @@ pub(super) fn rows(
 }
 
 /// Returns the partitions of all topics with their leader epochs.
-fn partitions(answer: MetadataResponse) -> BTreeMap<String, Vec<(i32, i32)>> {
-    let topics = answer.topics.into_iter().filter_map(|topic| {
+fn partitions(response: MetadataResponse) -> BTreeMap<String, Vec<(i32, i32)>> {
+    let topics = response.topics.into_iter().filter_map(|topic| {
         let mut partitions: Vec<_> =
             topic.partitions.iter().map(|one| (one.partition_index, one.leader_epoch)).collect();
         partitions.sort_unstable();

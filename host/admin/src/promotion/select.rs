@@ -5,14 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Context as _;
 use verbatim_mirror::inventory::{Inventory, Item, Note, State};
 use verbatim_mirror::selection::{self, Selection};
-use verbatim_wire::messages::MetadataResponse;
-use verbatim_wire::topic_properties::{EXACT, REPORT};
+use verbatim_protocol::messages::MetadataResponse;
+use verbatim_protocol::topic_properties::{EXACT, REPORT};
 
 use super::hosts::Hosts;
-use crate::Notify;
-use crate::Usage;
 use crate::connect::{Properties, own_properties};
 use crate::patience::{Patience, is_temporary};
+use crate::{Notify, Usage};
 
 /// The maximum number of topics in one request.
 pub(super) const TOPICS_MAX: usize = 100;
@@ -75,18 +74,18 @@ pub(super) fn report_left_out(selected: selection::Selected, notify: Notify<'_>)
 }
 
 /// Returns the names of topics, each with true if it is internal.
-pub(super) fn named(answer: &MetadataResponse) -> impl Iterator<Item = (&str, bool)> {
-    answer.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic.is_internal)))
+pub(super) fn named(response: &MetadataResponse) -> impl Iterator<Item = (&str, bool)> {
+    response.topics.iter().filter_map(|topic| Some((topic.name.as_ref()?.as_str(), topic.is_internal)))
 }
 
 async fn describe(
     hosts: &mut Hosts<'_>,
     selection: &Selection,
 ) -> anyhow::Result<(BTreeMap<String, Selected>, selection::Selected)> {
-    let answer = hosts.metadata().await?;
-    let selected = selection.select(named(&answer));
-    let routes = hosts.route(&answer, &selected.topics).await?;
-    check_names(selection, &answer, &selected.topics)?;
+    let response = hosts.metadata().await?;
+    let selected = selection.select(named(&response));
+    let routes = hosts.route(&response, &selected.topics).await?;
+    check_names(selection, &response, &selected.topics)?;
     let mut by_host: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
     routes.iter().for_each(|(name, node)| by_host.entry(*node).or_default().push(name));
     let mut topics = BTreeMap::new();
@@ -106,10 +105,10 @@ async fn describe(
 /// cannot be undone.
 pub(super) fn check_names(
     selection: &Selection,
-    answer: &MetadataResponse,
+    response: &MetadataResponse,
     selected: &BTreeSet<String>,
 ) -> Result<(), Usage> {
-    let all: BTreeSet<&str> = named(answer).map(|(name, _)| name).collect();
+    let all: BTreeSet<&str> = named(response).map(|(name, _)| name).collect();
     let names: BTreeSet<String> = selection.names().collect();
     for name in
         names.iter().filter(|name| !all.contains(name.as_str()) && !name.split('.').any(str::is_empty))

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_wire::messages::fetch_response::PartitionData;
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::{BrokerId, FetchRequest, ListOffsetsRequest, TopicName};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use verbatim_protocol::messages::fetch_response::PartitionData;
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::{BrokerId, FetchRequest, ListOffsetsRequest, TopicName};
 
 /// The replica id with which followers also answer ListOffsets.
 const ANY_REPLICA: i32 = -2;
@@ -69,15 +69,15 @@ impl Search {
         self.low <= self.high
     }
 
-    /// Evaluates the answer about the epoch `next`. A broker knows no end for an epoch above its last one.
-    fn answered(&mut self, answer: Option<&PartitionData>) {
-        match answer {
+    /// Evaluates the response about the epoch `next`. A broker knows no end for an epoch above its last one.
+    fn answered(&mut self, response: Option<&PartitionData>) {
+        match response {
             Some(one) if one.error_code == ErrorCode::OffsetOutOfRange.number() => {
                 self.high = self.next.saturating_sub(1)
             }
             Some(one) if one.error_code == 0 && one.diverging_epoch.epoch >= 0 => {
                 let (epoch, end) = (one.diverging_epoch.epoch, one.diverging_epoch.end_offset);
-                // For an epoch below the first one, the answer repeats the question.
+                // For an epoch below the first one, the response repeats the question.
                 self.found = (end > one.log_start_offset).then_some((epoch, end));
                 self.low = self.next.saturating_add(1);
             }
@@ -89,7 +89,7 @@ impl Search {
 
 /// Returns the last leader epoch with records below a boundary, and its end, for each partition for which a stock broker tells it.
 ///
-/// Only leaders answer OffsetForLeaderEpoch. Followers give the same answer to a fetch that diverges, which reads no records.
+/// Only leaders answer OffsetForLeaderEpoch. Followers give the same response to a fetch that diverges, which reads no records.
 pub(crate) async fn last_epochs(
     broker: &Connection,
     boundaries: impl Iterator<Item = (Named, i32)>,
@@ -104,13 +104,13 @@ pub(crate) async fn last_epochs(
         let topics =
             by_topic(open).map(|(name, all)| FetchTopic::default().with_topic(name).with_partitions(all));
         let request = FetchRequest::default().with_max_bytes(1).with_topics(topics.collect());
-        let answer = broker.send(FETCH_VERSION, &request).await?;
-        let answers = answer.responses.iter().flat_map(|topic| {
+        let response = broker.send(FETCH_VERSION, &request).await?;
+        let responses = response.responses.iter().flat_map(|topic| {
             topic.partitions.iter().map(|one| ((topic.topic.as_str(), one.partition_index), one))
         });
-        let answers: BTreeMap<_, _> = answers.collect();
+        let responses: BTreeMap<_, _> = responses.collect();
         for ((topic, index), search) in searches.iter_mut().filter(|(_, search)| search.is_open()) {
-            search.answered(answers.get(&(topic.as_str(), *index)).copied());
+            search.answered(responses.get(&(topic.as_str(), *index)).copied());
         }
     }
     Ok(searches.into_iter().filter_map(|(place, search)| Some((place, search.found?))).collect())
@@ -118,12 +118,12 @@ pub(crate) async fn last_epochs(
 
 #[cfg(test)]
 mod tests {
-    use verbatim_wire::messages::fetch_response::EpochEndOffset;
+    use verbatim_protocol::messages::fetch_response::EpochEndOffset;
 
     use super::*;
 
     /// Answers like Kafka for a log from 0 to 50 with these epochs and their starts.
-    fn answer(epochs: &[(i32, i64)], asked: i32) -> PartitionData {
+    fn response(epochs: &[(i32, i64)], asked: i32) -> PartitionData {
         let higher = epochs.iter().find(|(epoch, _)| *epoch > asked).map(|(_, start)| *start);
         let floor = epochs.iter().rfind(|(epoch, _)| *epoch <= asked).map(|(epoch, _)| *epoch);
         match higher.or((floor == Some(asked)).then_some(50)) {
@@ -139,7 +139,7 @@ mod tests {
         let found = |epochs: &[(i32, i64)], limit| {
             let mut search = Search::new(limit);
             while search.is_open() {
-                search.answered(Some(&answer(epochs, search.next)));
+                search.answered(Some(&response(epochs, search.next)));
             }
             search.found
         };

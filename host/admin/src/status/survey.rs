@@ -8,24 +8,24 @@ use serde::Deserialize;
 use tokio::task::JoinSet;
 use verbatim_batch::{Batch, frames};
 use verbatim_client::cluster::{Cluster, ClusterConfig, Partition, check_member, id_text};
-use verbatim_client::fetch::{FetchOnce, Place, Stop};
-use verbatim_wire::client::{ClientConfig, ClientError, Connection, Security};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::{
+use verbatim_client::fetch::{FetchOnce, FetchPosition, Stop};
+use verbatim_net::client::{ClientConfig, ClientError, Connection, Security};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::{
     BrokerId, DescribeClusterRequest, MetadataRequest, MetadataResponse, TopicName,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::names::HOSTS_TOPIC;
+use verbatim_protocol::protocol::StrBytes;
 
 use super::logs::{self, Named};
 use super::{BrokerStatus, CopyStatus, Kind, ReplicaStatus, State, Status};
-use crate::RECORDS;
 use crate::Usage;
-use crate::connect::{Bootstrap, CONNECT_MAX, address_of, is_host};
-use crate::patience::{Temporary, is_in_cluster};
+use crate::connect::{self, Bootstrap, CONNECT_MAX, Temporary, address_of, is_host};
+use crate::patience::is_in_cluster;
 
-/// The maximum size of an answer with records in bytes.
-const ANSWER_BYTES: usize = 8 << 20;
+/// The maximum size of a response with records in bytes.
+const RESPONSE_BYTES: usize = 8 << 20;
 /// The lowest node id of spare brokers, which are replicas only while a host raises leader epochs.
 const SPARE_MIN: i32 = i32::MAX / 2;
 
@@ -52,7 +52,7 @@ type Places = BTreeMap<Named, Option<i32>>;
 /// The records by topic id.
 type Records = BTreeMap<String, Recorded>;
 
-/// The answers of a broker about itself and its replicas.
+/// The responses of a broker about itself and its replicas.
 struct Answered {
     kind: Kind,
     ends: BTreeMap<Named, Result<i64, i16>>,
@@ -65,7 +65,7 @@ impl Answered {
         let end = self.ends.get(place);
         replica.is_host = self.kind == Kind::Verbatim;
         replica.end = end.and_then(|end| end.ok());
-        // A stock broker gives the same answer until it has read the metadata.
+        // A stock broker gives the same response until it has read the metadata.
         replica.lacks_log = replica.is_host && ABSENT.iter().any(|code| end == Some(&Err(code.number())));
         (replica.last_epoch, replica.last_epoch_end) = self.epochs.get(place).copied().unzip();
     }
@@ -76,13 +76,13 @@ fn unreadable(metadata: &MetadataResponse) -> String {
     let records = metadata
         .topics
         .iter()
-        .filter(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == RECORDS));
+        .filter(|topic| topic.name.as_ref().is_some_and(|name| name.as_str() == HOSTS_TOPIC));
     let replicas = records.flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replica_nodes);
     let stopped = replicas.filter(|node| metadata.brokers.iter().all(|broker| broker.node_id != **node));
     match stopped.map(|node| node.0.to_string()).collect::<Vec<_>>().join(",").as_str() {
-        "" => format!("cannot read topic {RECORDS}"),
+        "" => format!("cannot read topic {HOSTS_TOPIC}"),
         stopped => format!(
-            "cannot read topic {RECORDS}; start the brokers with its replicas ({stopped}), or if they are lost, elect another one with \
+            "cannot read topic {HOSTS_TOPIC}; start the brokers with its replicas ({stopped}), or if they are lost, elect another one with \
              kafka-leader-election --election-type unclean"
         ),
     }
@@ -90,7 +90,7 @@ fn unreadable(metadata: &MetadataResponse) -> String {
 
 /// Asks all brokers of the cluster to which `first` belongs.
 pub(crate) async fn survey(bootstrap: &Bootstrap, first: &Connection) -> anyhow::Result<Status> {
-    let metadata = first.call(&MetadataRequest::default().with_topics(None)).await?;
+    let metadata = connect::all_topics(first).await?;
     // A standalone host has no records, and its users need no permission for them.
     let recorded = match is_in_cluster(first) && has_records(first).await? {
         true => read_records(bootstrap).await.with_context(|| unreadable(&metadata))?,
@@ -108,31 +108,31 @@ pub(crate) async fn survey(bootstrap: &Bootstrap, first: &Connection) -> anyhow:
         let cluster = (bootstrap.address.clone(), metadata.cluster_id.clone());
         asked.spawn(async move { (id, ask(id, (&address, cluster), security, places).await) });
     }
-    let mut answers = BTreeMap::new();
+    let mut responses = BTreeMap::new();
     while let Some(answered) = asked.join_next().await {
-        let (id, answer) = answered?;
-        let answer = answer?;
+        let (id, response) = answered?;
+        let response = response?;
         // A host would be counted as one of the stock replicas.
-        let is_denied = answer.as_ref().is_ok_and(|answer| matches!(answer.kind, Kind::Unknown));
+        let is_denied = response.as_ref().is_ok_and(|response| matches!(response.kind, Kind::Unknown));
         ensure!(!is_denied || copies.is_empty(), denied("DescribeConfigs for the cluster"));
-        answers.insert(id, answer);
+        responses.insert(id, response);
     }
     for copy in &mut copies {
         let place = (copy.topic.clone(), copy.partition);
         for replica in &mut copy.replicas {
-            let answer = answers.get(&replica.broker).and_then(|answer| answer.as_ref().ok());
-            answer.into_iter().for_each(|answer| answer.fill(&place, replica));
+            let response = responses.get(&replica.broker).and_then(|response| response.as_ref().ok());
+            response.into_iter().for_each(|response| response.fill(&place, replica));
         }
     }
     let fenced = fenced(first, &metadata).await;
     let running = metadata.brokers.iter().map(|broker| {
         let id = broker.node_id.0;
-        let answer = answers.remove(&id).and_then(Result::ok);
+        let response = responses.remove(&id).and_then(Result::ok);
         BrokerStatus {
             id,
             address: Some(address_of(broker)),
-            state: if answer.is_some() { State::Running } else { State::Unreachable },
-            kind: answer.map_or(Kind::Unknown, |answer| answer.kind),
+            state: if response.is_some() { State::Running } else { State::Unreachable },
+            kind: response.map_or(Kind::Unknown, |response| response.kind),
             leads: copies.iter().filter(|copy| copy.leader == id).count(),
         }
     });
@@ -150,7 +150,8 @@ pub(crate) async fn promoting(
     if !(is_in_cluster(first) && has_records(first).await?) {
         return Ok(None);
     }
-    let recorded = read_records(bootstrap).await.with_context(|| format!("cannot read topic {RECORDS}"))?;
+    let recorded =
+        read_records(bootstrap).await.with_context(|| format!("cannot read topic {HOSTS_TOPIC}"))?;
     let begun = recorded.into_iter().filter(|(_, record)| !record.promotion.is_null() && !record.is_done());
     Ok(Some(begun.map(|(id, _)| id).collect()))
 }
@@ -158,13 +159,13 @@ pub(crate) async fn promoting(
 /// Returns true if the cluster has the topic with the records. Without the permission to see it, there would seem to be no copies.
 async fn has_records(broker: &Connection) -> anyhow::Result<bool> {
     let topic =
-        MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_static_str(RECORDS))));
+        MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_static_str(HOSTS_TOPIC))));
     let request =
         MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
     let code = broker.call(&request).await?.topics.first().map(|topic| topic.error_code);
     ensure!(
         code != Some(ErrorCode::TopicAuthorizationFailed.number()),
-        denied(&format!("Read for the topic {RECORDS}"))
+        denied(&format!("Read for the topic {HOSTS_TOPIC}"))
     );
     Ok(code == Some(0))
 }
@@ -215,10 +216,10 @@ async fn read_records(bootstrap: &Bootstrap) -> anyhow::Result<Records> {
     let mut config = ClusterConfig::new(bootstrap.addresses());
     config.client.security = bootstrap.security.clone();
     let cluster = Cluster::new(config);
-    let partition = Partition { topic: RECORDS.to_owned(), index: 0 };
+    let partition = Partition { topic: HOSTS_TOPIC.to_owned(), index: 0 };
     let leader_epoch = cluster.partition(&partition, false).await?.leader_epoch;
-    let how = FetchOnce { wait: Duration::ZERO, bytes_max: ANSWER_BYTES, read_committed: false };
-    let (mut recorded, mut place) = (BTreeMap::new(), Place { offset: 0, last_epoch: -1 });
+    let how = FetchOnce { wait: Duration::ZERO, bytes_max: RESPONSE_BYTES, read_committed: false };
+    let (mut recorded, mut place) = (BTreeMap::new(), FetchPosition { offset: 0, last_epoch: -1 });
     loop {
         let fetched = cluster.fetch_once(&partition, place, leader_epoch, how).await;
         let fetched = fetched.map_err(|stop| match stop {
@@ -288,7 +289,7 @@ async fn describe(broker: &Connection, id: i32, places: Places) -> Result<Answer
 async fn fenced(first: &Connection, metadata: &MetadataResponse) -> Vec<BrokerStatus> {
     // Brokers before Kafka 4.0 do not report fenced ones. Those with replicas are then still known.
     let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
-    let reported = first.call(&request).await.map(|answer| answer.brokers).unwrap_or_default();
+    let reported = first.call(&request).await.map(|response| response.brokers).unwrap_or_default();
     let replicas =
         metadata.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.replica_nodes);
     let mut addresses: BTreeMap<i32, Option<String>> =

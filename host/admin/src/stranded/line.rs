@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 use verbatim_mirror::mirror::stranded::StrandedRecord;
-use verbatim_wire::files::read_text;
+use verbatim_protocol::files::read_text;
 
 /// The maximum size of a file that is read.
 const BYTES_MAX: u64 = 1 << 30;

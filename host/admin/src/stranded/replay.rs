@@ -9,9 +9,9 @@ use serde::Serialize;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, PartitionInfo, Topics};
 use verbatim_mirror::direct::Copies;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse, TopicName};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse, TopicName};
 
 use super::line::{self, Data, Line};
 use crate::connect::{Bootstrap, check, connect};
@@ -44,7 +44,7 @@ pub async fn replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Re
     let cluster = Cluster::new(bootstrap.cluster());
     check_partitions(&cluster, &lines).await?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let producer = cluster.call_any("InitProducerId", 0, &request, |answer| answer.error_code).await?;
+    let producer = cluster.call_any("InitProducerId", 0, &request, |response| response.error_code).await?;
     check(producer.error_code, None).context("the cluster assigns no producer id")?;
     let (mut written, mut rest) = (BTreeMap::<Partition, i32>::new(), lines.as_slice());
     while let Some((number, first)) = rest.first() {
@@ -139,8 +139,8 @@ async fn produce(cluster: &Cluster, partition: &Partition, batch: Bytes) -> Resu
             .with_timeout_ms(TIMEOUT_MS)
             .with_topic_data(vec![topic.with_partition_data(vec![data])])
     };
-    let read = |answer: ProduceResponse| {
-        let code = answer
+    let read = |response: ProduceResponse| {
+        let code = response
             .responses
             .iter()
             .flat_map(|topic| &topic.partition_responses)

@@ -1,6 +1,6 @@
 //! Functions shared by the requests for ACLs.
 
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;

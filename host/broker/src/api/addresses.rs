@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use kafka_protocol::messages::BrokerId;
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
-use verbatim_wire::{ApiKey, Response};
+use verbatim_net::server::{Reply, ReplyFuture, RequestContext};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::{ApiKey, Response};
 
 use super::k10_find_coordinator::BATCHED_FROM;
 use crate::host::Host;
 
-/// The properties of a request that determine the addresses in its response.
+/// The configs of a request that determine the addresses in its response.
 #[derive(Clone, Copy)]
 pub(super) struct Asked {
     key: ApiKey,

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::MetadataRequest;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::RequestContext;
+use verbatim_net::server::RequestContext;
+use verbatim_protocol::error::ErrorCode;
 
 use super::names;
 use crate::access::Access;
 use crate::acls::{CLUSTER, Operation, Resource};
 use crate::catalogue;
-use crate::catalogue::settings::Values;
+use crate::catalogue::values::Values;
 use crate::cluster::{Cluster, create_topics};
 use crate::errors::ApiError;
 use crate::host::Host;

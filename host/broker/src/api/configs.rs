@@ -7,7 +7,7 @@ use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::module_keys;
 use crate::catalogue::properties::{self, PROPERTIES, Property};
-use crate::catalogue::settings::{self, Values};
+use crate::catalogue::values::{Values, text};
 use crate::config::FlushPolicy;
 use crate::errors::ApiError;
 use crate::host::Host;
@@ -56,7 +56,7 @@ pub(super) fn check_access(
     }
 }
 
-/// Checks the additional permissions for changes of properties that Kafka does not have. `by_mirror` is true if the
+/// Checks the additional permissions for changes of configs that Kafka does not have. `by_mirror` is true if the
 /// request carries the mirror's tag.
 ///
 /// # Errors
@@ -101,7 +101,7 @@ impl Row {
     }
 }
 
-/// Returns all properties of a topic, followed by its module keys.
+/// Returns all configs of a topic, followed by its module keys.
 pub(super) fn topic_rows(values: &Values) -> impl Iterator<Item = Row> + use<'_> {
     let own = PROPERTIES.iter().map(|property| topic_row(property, values));
     own.chain(module_keys::of(values).map(|(name, value)| module_row(name, value)))
@@ -132,7 +132,7 @@ fn topic_row(property: &'static Property, values: &Values) -> Row {
     }
     Row {
         name,
-        value: Some(StrBytes::from_string(settings::text(values, property.name).to_owned())),
+        value: Some(StrBytes::from_string(text(values, property.name).to_owned())),
         source: if values.contains_key(property.name) { FROM_TOPIC } else { FROM_DEFAULT },
         kind: property.type_number(),
         read_only: false,
@@ -222,7 +222,7 @@ fn member_rows(host: &Host) -> Vec<Row> {
         .collect()
 }
 
-/// Returns the defaults of topic properties under the names of the corresponding broker properties.
+/// Returns the defaults of topic configs under the names of the corresponding broker configs.
 fn twin_rows() -> impl Iterator<Item = Row> {
     PROPERTIES.iter().filter(|property| !property.twin.is_empty()).map(|property| {
         broker_row(
@@ -235,7 +235,7 @@ fn twin_rows() -> impl Iterator<Item = Row> {
     })
 }
 
-/// Returns the value of a property that contains an address for each listener.
+/// Returns the value of a config that contains an address for each listener.
 fn listeners(host: &Host, address: impl Fn(&Listener, &Endpoint) -> String) -> String {
     let all = host.config.listen.iter().zip(&host.endpoints);
     let all = all.map(|(listener, endpoint)| format!("{}://{}", endpoint.name, address(listener, endpoint)));

@@ -11,17 +11,18 @@ use kafka_protocol::messages::{BrokerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use verbatim_metadata::Image;
 use verbatim_metadata::image::{Partition, Topic};
-use verbatim_wire::ApiKey;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Reply, ReplyFuture};
+use verbatim_net::server::{Reply, ReplyFuture};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::error::ErrorCode;
 
-use super::auto_create::INTERNAL;
-use super::k03_metadata::{find, refused};
+use super::auto_create::{self, INTERNAL};
 use super::names;
 use super::size::{Size, TooLarge};
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
+use crate::catalogue;
 use crate::cluster::Cluster;
+use crate::errors::ApiError;
 use crate::host::Host;
 
 /// The time for which a request waits for current metadata, which arrives soon after this process was paused.
@@ -29,7 +30,7 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(2);
 /// The pause between two checks.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Returns true if the answer to this API would describe the cluster as it was long ago.
+/// Returns true if the response to this API would describe the cluster as it was long ago.
 pub(super) async fn is_outdated(cluster: &Cluster, key: ApiKey) -> bool {
     if !matches!(key, ApiKey::Metadata | ApiKey::DescribeCluster) {
         return false;
@@ -119,4 +120,33 @@ fn partition(image: &Image, partition: &Partition) -> MetadataResponsePartition 
         .with_replica_nodes(nodes(&partition.replicas))
         .with_isr_nodes(nodes(&partition.isr))
         .with_offline_replicas(partition.replicas.iter().copied().filter(is_offline).map(BrokerId).collect())
+}
+
+/// Returns a requested topic if the client may see it. `by_id` is the name of the topic with the requested id.
+pub(super) fn find<T>(
+    access: &Access,
+    asked: &MetadataRequestTopic,
+    by_id: Option<&str>,
+    by_name: impl Fn(&str) -> Option<T>,
+    is_creating: bool,
+) -> Result<T, ApiError> {
+    let name = asked.name.as_ref().filter(|_| asked.topic_id.is_nil()).map(|name| name.as_str());
+    let name = name.or(by_id).ok_or_else(|| ApiError::unknown_topic_id(asked.topic_id))?;
+    access.topic(Operation::Describe, name)?;
+    if let Some(topic) = by_name(name) {
+        return Ok(topic);
+    }
+    catalogue::check_name(name)?;
+    if is_creating {
+        auto_create::check_access(access, name)?;
+    }
+    Err(ApiError::unknown_topic(name))
+}
+
+pub(super) fn refused(asked: MetadataRequestTopic, error: &ApiError) -> MetadataResponseTopic {
+    MetadataResponseTopic::default()
+        .with_error_code(error.code.number())
+        // Before v12, the name cannot be null. The name of an unknown id is not known.
+        .with_name(Some(asked.name.unwrap_or_default()))
+        .with_topic_id(asked.topic_id)
 }

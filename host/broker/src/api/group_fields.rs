@@ -1,7 +1,7 @@
 //! Functions shared by the requests for consumer groups.
 
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 /// The maximum length of a protocol name or instance id in bytes.
 const NAME_BYTES_MAX: usize = 255;

@@ -36,10 +36,10 @@ use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 use verbatim_contract::Request;
 use verbatim_engine::{Incoming, RefusedRecord};
-use verbatim_wire::Response;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
-use verbatim_wire::tag::{self, AnswerTag, RequestTag, TagError};
+use verbatim_net::server::{Reply, ReplyFuture, RequestContext};
+use verbatim_protocol::Response;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::tag::{self, AnswerTag, RequestTag, TagError};
 
 use crate::access::Access;
 use crate::acls::Operation;
@@ -49,7 +49,7 @@ use crate::cluster::protection;
 use crate::errors::ApiError;
 use crate::host::Host;
 use crate::partition::Reader;
-use crate::partition::produce::{Outcome, Refused, Submission};
+use crate::partition::job::{Outcome, Refused, Submission};
 use crate::quotas::rates::Identity;
 use crate::throttle::{self, Client};
 
@@ -63,8 +63,8 @@ enum Waiting {
 }
 
 /// A topic's pending response.
-struct TopicAnswers {
-    answer: TopicProduceResponse,
+struct TopicResponses {
+    response: TopicProduceResponse,
     partitions: Vec<(i32, Waiting)>,
 }
 
@@ -109,7 +109,7 @@ pub(super) async fn admit(
     }
     let (host, acks) = (Arc::clone(host), common.acks);
     Box::pin(async move {
-        let (reply, failed_ms) = answer(&host, (address, &name), acks, topics).await;
+        let (reply, failed_ms) = response(&host, (address, &name), acks, topics).await;
         let (client, quotas) = (Identity::of(&context), &host.catalogue.snapshot().quotas);
         let quota_ms = host.connections.meters.wrote(quotas, client, bytes);
         throttled(reply, failed_ms.max(quota_ms))
@@ -126,8 +126,8 @@ fn records_bytes(request: &ProduceRequest) -> u64 {
 /// Sets the throttle time and stops reading from the connection for that time.
 fn throttled(reply: Reply, wait_ms: i32) -> Reply {
     let reply = match reply {
-        Reply::Answer(Response::Produce(answer)) => {
-            Reply::Answer(answer.with_throttle_time_ms(wait_ms).into())
+        Reply::Answer(Response::Produce(response)) => {
+            Reply::Answer(response.with_throttle_time_ms(wait_ms).into())
         }
         other => other,
     };
@@ -140,7 +140,7 @@ fn prepare_topic(
     common: Common<'_>,
     data: TopicProduceData,
     submissions: &mut Vec<Submission>,
-) -> TopicAnswers {
+) -> TopicResponses {
     let found = if common.version >= IDS_FROM {
         snapshot
             .topic_by_id(data.topic_id)
@@ -166,8 +166,8 @@ fn prepare_topic(
         let waiting = queued.unwrap_or_else(|error| Waiting::Ready(Outcome::refused(error)));
         partitions.push((index, waiting));
     }
-    let answer = TopicProduceResponse::default().with_name(data.name).with_topic_id(data.topic_id);
-    TopicAnswers { answer, partitions }
+    let response = TopicProduceResponse::default().with_name(data.name).with_topic_id(data.topic_id);
+    TopicResponses { response, partitions }
 }
 
 /// Checks whether the client may write to a topic of this host.
@@ -211,8 +211,8 @@ fn prepare(
     }
     let entries = tag.map_or_else(Vec::new, |tag| tag.entries);
     let id = PartitionId { topic: topic.id, index: u32::try_from(part.index).unwrap_or(0) };
-    let (answer, answered) = oneshot::channel();
-    submissions.push(Submission { id, request, entries, batches, answer, until: common.until });
+    let (response, answered) = oneshot::channel();
+    submissions.push(Submission { id, request, entries, batches, response, until: common.until });
     Ok(Waiting::Judged(answered))
 }
 
@@ -263,10 +263,10 @@ fn invalid_acks(acks: i16) -> ApiError {
 }
 
 /// Returns the response and the throttle time after failures of the module.
-async fn answer(host: &Host, client: Client<'_>, acks: i16, topics: Vec<TopicAnswers>) -> (Reply, i32) {
+async fn response(host: &Host, client: Client<'_>, acks: i16, topics: Vec<TopicResponses>) -> (Reply, i32) {
     let (mut module_failed, mut first_error) = (false, None);
-    let mut answers = Vec::with_capacity(topics.len());
-    for TopicAnswers { answer, partitions } in topics {
+    let mut responses = Vec::with_capacity(topics.len());
+    for TopicResponses { response, partitions } in topics {
         let mut parts = Vec::with_capacity(partitions.len());
         for (index, waiting) in partitions {
             let outcome = match waiting {
@@ -279,23 +279,23 @@ async fn answer(host: &Host, client: Client<'_>, acks: i16, topics: Vec<TopicAns
             if let Err(refused) = &outcome.result {
                 first_error.get_or_insert_with(|| refused.error.clone());
             }
-            parts.push(partition_answer(index, outcome));
+            parts.push(partition_response(index, outcome));
         }
-        answers.push(answer.with_partition_responses(parts));
+        responses.push(response.with_partition_responses(parts));
     }
     let wait_ms = host.connections.throttle.after(client, module_failed);
     let reply = match (acks, first_error) {
         (0, None) => Reply::Silent,
         (0, Some(error)) => Reply::Close { reason: format!("a Produce with acks=0 failed: {error}") },
-        _ => Reply::Answer(ProduceResponse::default().with_responses(answers).into()),
+        _ => Reply::Answer(ProduceResponse::default().with_responses(responses).into()),
     };
     (reply, wait_ms)
 }
 
-fn partition_answer(index: i32, outcome: Outcome) -> PartitionProduceResponse {
-    let answer = PartitionProduceResponse::default().with_index(index);
-    let mut answer = match outcome.result {
-        Ok(done) => answer
+fn partition_response(index: i32, outcome: Outcome) -> PartitionProduceResponse {
+    let response = PartitionProduceResponse::default().with_index(index);
+    let mut response = match outcome.result {
+        Ok(done) => response
             .with_base_offset(done.base_offset)
             .with_log_append_time_ms(done.log_append_time)
             .with_log_start_offset(done.start),
@@ -309,7 +309,7 @@ fn partition_answer(index: i32, outcome: Outcome) -> PartitionProduceResponse {
                 true => batch.map(of_batch).into_iter().collect(),
                 false => records.iter().map(of_record).collect(),
             };
-            answer
+            response
                 .with_error_code(code)
                 .with_base_offset(-1)
                 .with_log_append_time_ms(-1)
@@ -319,9 +319,9 @@ fn partition_answer(index: i32, outcome: Outcome) -> PartitionProduceResponse {
         }
     };
     if let Some(tag) = &outcome.tag {
-        tag::set_answer_tag(&mut answer, tag);
+        tag::set_answer_tag(&mut response, tag);
     }
-    answer
+    response
 }
 
 fn record_error(index: i32, text: Option<StrBytes>) -> BatchIndexAndErrorMessage {

@@ -40,19 +40,19 @@ use kafka_protocol::messages::fetch_response::{
 use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, ProducerId, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use tokio::time::Instant;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
+use verbatim_net::server::{Reply, ReplyFuture, RequestContext};
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;
 use crate::errors::ApiError;
 use crate::fetch::find::Finder;
 use crate::fetch::memory::{self, Reservation};
-use crate::fetch::poll::{Enough, Parts, TopicRef, Wanted, poll};
+use crate::fetch::poll::{FetchParams, FetchTarget, Parts, TopicRef, poll};
 use crate::fetch::replica::{self, Replica};
 use crate::fetch::rest::Rest;
 use crate::fetch::sessions::{Changes, Key, Session, Turn};
-use crate::fetch::{Ask, DIVERGING_FROM, IDS_FROM, Part};
+use crate::fetch::{DIVERGING_FROM, IDS_FROM, Part, PartitionFetch};
 use crate::host::Host;
 use crate::quotas::rates::Identity;
 use crate::quotas::{Meters, Verdict};
@@ -84,9 +84,9 @@ pub(super) fn admit(
                 "a follower may not replicate copies; if it is a broker, add its user to --super-users"
             );
         }
-        let (answer, reservation) = handle(&host, &access, (context.head.version, client), &request).await;
-        let mute = throttle::mute(answer.throttle_time_ms);
-        (Reply::Answer(answer.into()).muted(mute), reservation)
+        let (response, reservation) = handle(&host, &access, (context.head.version, client), &request).await;
+        let mute = throttle::mute(response.throttle_time_ms);
+        (Reply::Answer(response.into()).muted(mute), reservation)
     })
 }
 
@@ -114,29 +114,29 @@ async fn handle(
             Err(code) => return refused(code, 0),
         };
     let idle = replica(host, version, request).filter(|_| is_unchanged && access.replication().is_ok());
-    let answer = async {
+    let response = async {
         if let (Some(rest), Some(replica)) = (rest, idle)
             && let Some(rest) = rest.wait(replica, enough).await
         {
             turn.with(|session| session.rest = Some(rest))?;
-            return Ok((answer(turn.id(), std::iter::empty()), host.connections.fetch_memory.take(0)));
+            return Ok((response(turn.id(), std::iter::empty()), host.connections.fetch_memory.take(0)));
         }
         let wanted = turn.with(|session| wanted_by((host, access), version, request, session))?;
         incremental(host, (&turn, &wanted), (client, idle), enough).await
     };
-    let answer = tokio::select! {
-        answer = answer => answer,
+    let response = tokio::select! {
+        response = response => response,
         () = turn.overtaken() => Err(ErrorCode::InvalidFetchSessionEpoch),
     };
-    answer.unwrap_or_else(|code| refused(code, turn.id()))
+    response.unwrap_or_else(|code| refused(code, turn.id()))
 }
 
 /// Answers a request of a session with the partitions that have changed. `idle` is the follower if its request has no changes.
 async fn incremental(
     host: &Host,
-    (turn, wanted): (&Turn, &Arc<[Wanted]>),
+    (turn, wanted): (&Turn, &Arc<[FetchTarget]>),
     (client, idle): (Option<Identity<'_>>, Option<Replica>),
-    enough: Enough<'_>,
+    enough: FetchParams<'_>,
 ) -> Result<(FetchResponse, Reservation), ErrorCode> {
     let rest = idle
         .zip(host.cluster.as_ref())
@@ -152,8 +152,8 @@ async fn incremental(
         turn.with(|session| session.rest = rest)?;
     }
     let chosen = wanted.iter().zip(parts).zip(chosen).filter(|(_, chosen)| *chosen);
-    let answer = answer(turn.id(), chosen.map(|(part, _)| part));
-    Ok((answer.with_throttle_time_ms(verdict.wait_ms), reservation))
+    let response = response(turn.id(), chosen.map(|(part, _)| part));
+    Ok((response.with_throttle_time_ms(verdict.wait_ms), reservation))
 }
 
 /// Answers a request for all partitions, regardless of changes.
@@ -162,9 +162,9 @@ async fn full(
     access: &Access,
     (version, client): (i16, Option<Identity<'_>>),
     request: &FetchRequest,
-    (enough, begins): (Enough<'_>, bool),
+    (enough, begins): (FetchParams<'_>, bool),
 ) -> (FetchResponse, Reservation) {
-    let wanted: Arc<[Wanted]> = wanted(host, access, version, request).into();
+    let wanted: Arc<[FetchTarget]> = wanted(host, access, version, request).into();
     record(host, &wanted).await;
     let (parts, reservation) = poll(&host.connections.fetch_memory, &wanted, enough).await;
     let verdict = metered(host, client, &parts);
@@ -172,7 +172,7 @@ async fn full(
         return (throttled_response(0, verdict), host.connections.fetch_memory.take(0));
     }
     let id = if begins { begin(host, version, &wanted, &parts) } else { 0 };
-    (answer(id, wanted.iter().zip(parts)).with_throttle_time_ms(verdict.wait_ms), reservation)
+    (response(id, wanted.iter().zip(parts)).with_throttle_time_ms(verdict.wait_ms), reservation)
 }
 
 /// Returns the follower that sends the request, if a follower does. A standalone host has none.
@@ -188,7 +188,7 @@ fn replica(host: &Host, version: i16, request: &FetchRequest) -> Option<Replica>
 }
 
 /// Records the positions of a follower. This may advance the high watermark of its partitions.
-async fn record(host: &Host, wanted: &[Wanted]) {
+async fn record(host: &Host, wanted: &[FetchTarget]) {
     for one in wanted {
         let (Ok(reader), Some(replica)) = (&one.reader, one.ask.replica) else { continue };
         if replica::record(reader, replica, one.ask) == Ok(true) {
@@ -212,7 +212,7 @@ fn throttled_response(session_id: i32, verdict: Verdict) -> FetchResponse {
     FetchResponse::default().with_session_id(session_id).with_throttle_time_ms(verdict.wait_ms)
 }
 
-fn enough<'a>(host: &'a Host, client: Option<Identity<'_>>, request: &FetchRequest) -> Enough<'a> {
+fn enough<'a>(host: &'a Host, client: Option<Identity<'_>>, request: &FetchRequest) -> FetchParams<'a> {
     let limits = &host.config.limits;
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(limits.fetch_bytes_max);
     let readable = client.and_then(|client| Meters::readable(&host.catalogue.snapshot().quotas, client));
@@ -221,11 +221,17 @@ fn enough<'a>(host: &'a Host, client: Option<Identity<'_>>, request: &FetchReque
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes.max(1));
     let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(limits.fetch_wait_ms_max);
     let until = Instant::now() + Duration::from_millis(wait_ms);
-    Enough { max_bytes, min_bytes, until, stopping: &host.stopping, sizes: &host.partitions.segment_sizes }
+    FetchParams {
+        max_bytes,
+        min_bytes,
+        until,
+        stopping: &host.stopping,
+        sizes: &host.partitions.segment_sizes,
+    }
 }
 
 /// Returns the partitions that the request names.
-fn wanted(host: &Host, access: &Access, version: i16, request: &FetchRequest) -> Vec<Wanted> {
+fn wanted(host: &Host, access: &Access, version: i16, request: &FetchRequest) -> Vec<FetchTarget> {
     let (committed, replica) =
         (super::is_committed(request.isolation_level), replica(host, version, request));
     let (mut finder, mut seen) = (Finder::new(host.catalogue.snapshot(), &host.partitions), HashSet::new());
@@ -238,10 +244,10 @@ fn wanted(host: &Host, access: &Access, version: i16, request: &FetchRequest) ->
             let again = known.as_ref().is_some_and(|topic| !seen.insert((topic.id, part.partition)));
             let allowed = if again { Err(named_repeatedly(part.partition)) } else { committed.clone() };
             let allowed = may.clone().and(allowed);
-            Wanted {
+            FetchTarget {
                 topic: topic.clone(),
                 index: part.partition,
-                ask: Ask { replica, ..ask(version, part, committed == Ok(true)) },
+                ask: PartitionFetch { replica, ..ask(version, part, committed == Ok(true)) },
                 reader: allowed.and_then(|_| finder.partition(&topic, part.partition)),
             }
         }));
@@ -255,7 +261,7 @@ fn wanted_by(
     version: i16,
     request: &FetchRequest,
     session: &mut Session,
-) -> Arc<[Wanted]> {
+) -> Arc<[FetchTarget]> {
     let (committed, replica) =
         (super::is_committed(request.isolation_level), replica(host, version, request));
     let mut finder = Finder::new(host.catalogue.snapshot(), &host.partitions);
@@ -269,8 +275,9 @@ fn wanted_by(
         let reader = allowed.and_then(|_| finder.known_partition(topic, name, *index));
         // Older versions cannot report a diverging epoch.
         let last_epoch = if version < DIVERGING_FROM { -1 } else { seen.ask.last_epoch };
-        let ask = Ask { version, last_epoch, committed: committed == Ok(true), replica, ..seen.ask };
-        Wanted { topic: topic.clone(), index: *index, ask, reader }
+        let ask =
+            PartitionFetch { version, last_epoch, committed: committed == Ok(true), replica, ..seen.ask };
+        FetchTarget { topic: topic.clone(), index: *index, ask, reader }
     });
     wanted.collect()
 }
@@ -294,7 +301,7 @@ fn check_access(
 }
 
 /// Begins a session based on the current response. Returns its id, or 0 if there are too many sessions.
-fn begin(host: &Host, version: i16, wanted: &[Wanted], parts: &Parts) -> i32 {
+fn begin(host: &Host, version: i16, wanted: &[FetchTarget], parts: &Parts) -> i32 {
     let size = wanted.iter().map(|one| Session::size_of(&one.topic)).sum();
     host.connections.sessions.open(size, Instant::now(), || {
         let mut session = Session::new(version >= IDS_FROM);
@@ -355,8 +362,8 @@ fn named_repeatedly(partition: i32) -> ApiError {
     ApiError::new(ErrorCode::InvalidRequest, text)
 }
 
-fn ask(version: i16, part: &FetchPartition, committed: bool) -> Ask {
-    Ask {
+fn ask(version: i16, part: &FetchPartition, committed: bool) -> PartitionFetch {
+    PartitionFetch {
         version,
         current_epoch: part.current_leader_epoch,
         offset: part.fetch_offset,
@@ -373,9 +380,9 @@ fn refusal(code: ErrorCode, session_id: i32) -> FetchResponse {
 }
 
 /// Creates the response. Consecutive partitions of a topic are grouped.
-fn answer<'a>(
+fn response<'a>(
     session_id: i32,
-    parts: impl Iterator<Item = (&'a Wanted, Result<Part, ApiError>)>,
+    parts: impl Iterator<Item = (&'a FetchTarget, Result<Part, ApiError>)>,
 ) -> FetchResponse {
     let mut topics: Vec<FetchableTopicResponse> = Vec::new();
     let mut last: Option<&TopicRef> = None;
@@ -396,15 +403,15 @@ fn answer<'a>(
 }
 
 fn answered(index: i32, part: Result<Part, ApiError>) -> PartitionData {
-    let answer =
+    let response =
         PartitionData::default().with_partition_index(index).with_preferred_read_replica(BrokerId(-1));
     match part {
         Ok(part) => {
-            let diverging = part.diverging.map_or_else(EpochEndOffset::default, |answer| {
-                EpochEndOffset::default().with_epoch(answer.epoch).with_end_offset(answer.end)
+            let diverging = part.diverging.map_or_else(EpochEndOffset::default, |response| {
+                EpochEndOffset::default().with_epoch(response.epoch).with_end_offset(response.end)
             });
             let aborted = part.aborted.map(|list| list.into_iter().map(transaction).collect());
-            answer
+            response
                 .with_high_watermark(part.view.high_watermark)
                 .with_last_stable_offset(part.view.stable_offset)
                 .with_log_start_offset(part.view.start)
@@ -412,7 +419,7 @@ fn answered(index: i32, part: Result<Part, ApiError>) -> PartitionData {
                 .with_aborted_transactions(aborted)
                 .with_records(Some(part.records))
         }
-        Err(error) => answer
+        Err(error) => response
             .with_error_code(error.code.number())
             .with_high_watermark(-1)
             .with_last_stable_offset(-1)

@@ -28,7 +28,7 @@ use kafka_protocol::messages::list_offsets_response::{
 };
 use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use verbatim_log::{LogError, TimestampHit, View};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;

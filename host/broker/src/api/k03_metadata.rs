@@ -16,20 +16,19 @@
 //! - A missing topic is created if host (`auto_create_topics`) and client allow it, and if the client has the
 //!   permission Create (otherwise 29). See [`super::auto_create`].
 
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
+use super::from_image::{self, find, refused};
 use super::size::{Size, TooLarge};
-use super::{auto_create, from_image, names, operations};
+use super::{auto_create, names, operations};
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
-use crate::catalogue::{self, Topic};
-use crate::errors::ApiError;
+use crate::catalogue::Topic;
 use crate::host::Host;
 
 pub(super) fn handle(
@@ -79,35 +78,6 @@ pub(super) fn handle(
         .with_cluster_authorized_operations(on_cluster))
 }
 
-/// Returns a requested topic if the client may see it. `by_id` is the name of the topic with the requested id.
-pub(super) fn find<T>(
-    access: &Access,
-    asked: &MetadataRequestTopic,
-    by_id: Option<&str>,
-    by_name: impl Fn(&str) -> Option<T>,
-    is_creating: bool,
-) -> Result<T, ApiError> {
-    let name = asked.name.as_ref().filter(|_| asked.topic_id.is_nil()).map(|name| name.as_str());
-    let name = name.or(by_id).ok_or_else(|| ApiError::unknown_topic_id(asked.topic_id))?;
-    access.topic(Operation::Describe, name)?;
-    if let Some(topic) = by_name(name) {
-        return Ok(topic);
-    }
-    catalogue::check_name(name)?;
-    if is_creating {
-        auto_create::check_access(access, name)?;
-    }
-    Err(ApiError::unknown_topic(name))
-}
-
-pub(super) fn refused(asked: MetadataRequestTopic, error: &ApiError) -> MetadataResponseTopic {
-    MetadataResponseTopic::default()
-        .with_error_code(error.code.number())
-        // Before v12, the name cannot be null. The name of an unknown id is not known.
-        .with_name(Some(asked.name.unwrap_or_default()))
-        .with_topic_id(asked.topic_id)
-}
-
 fn described(host: &Host, topic: &Topic, size: &mut Size) -> Result<MetadataResponseTopic, TooLarge> {
     let partitions = usize::try_from(topic.partitions).unwrap_or(usize::MAX);
     size.add(partitions.saturating_add(1), topic.name.len())?;
@@ -119,14 +89,15 @@ fn described(host: &Host, topic: &Topic, size: &mut Size) -> Result<MetadataResp
 
 fn partition(host: &Host, topic: &Topic, index: u32) -> MetadataResponsePartition {
     let node = host.node();
-    let answer = MetadataResponsePartition::default()
+    let response = MetadataResponsePartition::default()
         .with_partition_index(i32::try_from(index).unwrap_or(i32::MAX))
         .with_replica_nodes(vec![node]);
     match host.partitions.partition(topic, index) {
-        Ok(partition) => {
-            answer.with_leader_id(node).with_leader_epoch(partition.shown_epoch()).with_isr_nodes(vec![node])
-        }
-        Err(_) => answer
+        Ok(partition) => response
+            .with_leader_id(node)
+            .with_leader_epoch(partition.shown_epoch())
+            .with_isr_nodes(vec![node]),
+        Err(_) => response
             .with_error_code(ErrorCode::LeaderNotAvailable.number())
             .with_leader_id(BrokerId(-1))
             .with_offline_replicas(vec![node]),

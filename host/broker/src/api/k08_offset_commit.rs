@@ -22,15 +22,15 @@ use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Reply, ReplyFuture};
+use verbatim_net::server::{Reply, ReplyFuture};
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
 use crate::catalogue::{PartitionId, Topic};
 use crate::clock::now_ms;
-use crate::groups::keeper;
 use crate::groups::messages::Who;
+use crate::groups::offset_store;
 use crate::groups::offsets::{Committed, Stored};
 use crate::host::Host;
 
@@ -53,10 +53,10 @@ pub(super) async fn admit(host: &Arc<Host>, access: &Access, request: OffsetComm
     };
     Box::pin(async move {
         let kept = match pending {
-            Some(pending) => keeper::kept(pending).await.map_err(|error| error.code),
+            Some(pending) => offset_store::kept(pending).await.map_err(|error| error.code),
             None => Ok(()),
         };
-        Reply::Answer(answer(request, judged, (may, kept)).into())
+        Reply::Answer(response(request, judged, (may, kept)).into())
     })
 }
 
@@ -106,7 +106,7 @@ fn judge_one(
 
 /// Creates the response. The first applicable error is returned: the client may not commit, the entry is
 /// invalid, or the disk failed.
-fn answer(
+fn response(
     request: OffsetCommitRequest,
     judged: Judged,
     (may, kept): (Result<(), ErrorCode>, Result<(), ErrorCode>),

@@ -20,7 +20,7 @@ use kafka_protocol::messages::offset_fetch_response::{
 };
 use kafka_protocol::messages::{OffsetFetchRequest, OffsetFetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::names;
 use super::size::{Size, TooLarge};
@@ -40,7 +40,7 @@ const GROUP_ERROR_FROM: i16 = 2;
 type Offset = Result<Option<Committed>, ErrorCode>;
 
 /// Topics with the offset of each partition.
-type Found = Vec<(TopicName, Vec<(i32, Offset)>)>;
+type TopicOffsets = Vec<(TopicName, Vec<(i32, Offset)>)>;
 
 /// The requested topics and partitions. `None` requests all of them.
 type Asked = Option<Vec<(TopicName, Vec<i32>)>>;
@@ -77,7 +77,7 @@ pub(super) fn handle(
     Ok(OffsetFetchResponse::default().with_groups(groups.collect::<Result<_, TooLarge>>()?))
 }
 
-fn refused_partitions(asked: Vec<(TopicName, Vec<i32>)>, code: ErrorCode) -> Found {
+fn refused_partitions(asked: Vec<(TopicName, Vec<i32>)>, code: ErrorCode) -> TopicOffsets {
     let refused = |(name, indices): (TopicName, Vec<i32>)| {
         (name, indices.into_iter().map(|index| (index, Err(code))).collect())
     };
@@ -89,14 +89,14 @@ fn find(
     group: &str,
     asked: Asked,
     size: &mut Size,
-) -> Result<(i16, Found), TooLarge> {
+) -> Result<(i16, TopicOffsets), TooLarge> {
     if let Err(error) = access.group(Operation::Describe, group) {
         return Ok((error.code.number(), Vec::new()));
     }
     if let Err(code) = check_id(group) {
         return Ok((code.number(), Vec::new()));
     }
-    let offsets = host.groups.keeper().offsets();
+    let offsets = host.groups.offset_store().offsets();
     let none = OfGroup::new();
     let of_group = offsets.group(group).unwrap_or(&none);
     let found = match asked {
@@ -111,7 +111,7 @@ fn named(
     of_group: &OfGroup,
     asked: Vec<(TopicName, Vec<i32>)>,
     size: &mut Size,
-) -> Result<Found, TooLarge> {
+) -> Result<TopicOffsets, TooLarge> {
     let snapshot = host.catalogue.snapshot();
     let topic = |(name, indices): (TopicName, Vec<i32>)| {
         let id = snapshot.topic(&name).map(|topic| topic.id);
@@ -128,7 +128,11 @@ fn named(
     names::partitions_once(asked).map(topic).collect()
 }
 
-fn all((host, access): (&Host, &Access), of_group: &OfGroup, size: &mut Size) -> Result<Found, TooLarge> {
+fn all(
+    (host, access): (&Host, &Access),
+    of_group: &OfGroup,
+    size: &mut Size,
+) -> Result<TopicOffsets, TooLarge> {
     let snapshot = host.catalogue.snapshot();
     let mut topics = BTreeMap::<&str, Vec<(i32, Offset)>>::new();
     for (id, committed) in of_group {
@@ -151,7 +155,7 @@ fn fields(offset: Offset) -> (i16, i64, i32, Option<StrBytes>) {
     }
 }
 
-fn old_topics(found: Found) -> Vec<OffsetFetchResponseTopic> {
+fn old_topics(found: TopicOffsets) -> Vec<OffsetFetchResponseTopic> {
     let partition = |(index, offset): (i32, Offset)| {
         let (code, offset, epoch, metadata) = fields(offset);
         OffsetFetchResponsePartition::default()
@@ -169,7 +173,7 @@ fn old_topics(found: Found) -> Vec<OffsetFetchResponseTopic> {
     found.into_iter().map(topic).collect()
 }
 
-fn topics(found: Found) -> Vec<OffsetFetchResponseTopics> {
+fn topics(found: TopicOffsets) -> Vec<OffsetFetchResponseTopics> {
     let partition = |(index, offset): (i32, Offset)| {
         let (code, offset, epoch, metadata) = fields(offset);
         OffsetFetchResponsePartitions::default()

@@ -16,7 +16,7 @@
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::names;
 use crate::access::Access;
@@ -36,9 +36,9 @@ pub(super) fn handle(
 ) -> FindCoordinatorResponse {
     let kind = request.key_type;
     if version >= BATCHED_FROM {
-        let answers = names::once(request.coordinator_keys, StrBytes::clone)
+        let responses = names::once(request.coordinator_keys, StrBytes::clone)
             .map(|key| coordinator(host, access, (version, kind), key));
-        return FindCoordinatorResponse::default().with_coordinators(answers.collect());
+        return FindCoordinatorResponse::default().with_coordinators(responses.collect());
     }
     single(coordinator(host, access, (version, kind), request.key))
 }

@@ -23,13 +23,13 @@ use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Reply, ReplyFuture, RequestContext};
+use verbatim_net::server::{Reply, ReplyFuture, RequestContext};
+use verbatim_protocol::error::ErrorCode;
 
 use super::group_fields;
 use crate::access::Access;
 use crate::acls::Operation;
-use crate::groups::messages::{Answer, Join, Joined};
+use crate::groups::messages::{Join, Joined, Response};
 use crate::host::Host;
 
 /// The first version in which a member needs an id before it joins.
@@ -52,7 +52,7 @@ pub(super) fn admit(
     request: JoinGroupRequest,
 ) -> ReplyFuture {
     let version = context.head.version;
-    let refused = |code| Reply::Answer(answer(version, Joined::refused(&request.member_id, code)).into());
+    let refused = |code| Reply::Answer(response(version, Joined::refused(&request.member_id, code)).into());
     if let Err(error) = access.group(Operation::Read, &request.group_id) {
         return Box::pin(std::future::ready(refused(error.code)));
     }
@@ -66,7 +66,7 @@ pub(super) fn admit(
     let stopping = host.stopping.clone();
     Box::pin(async move {
         tokio::select! {
-            Ok(Answer::Join(joined)) = coming => Reply::Answer(answer(version, joined).into()),
+            Ok(Response::Join(joined)) = coming => Reply::Answer(response(version, joined).into()),
             () = stopping.cancelled() => ended,
         }
     })
@@ -97,7 +97,7 @@ fn join(context: &RequestContext, request: &JoinGroupRequest) -> Join {
     }
 }
 
-fn answer(version: i16, joined: Joined) -> JoinGroupResponse {
+fn response(version: i16, joined: Joined) -> JoinGroupResponse {
     let protocol =
         if version < NULL_FROM { joined.protocol.or_else(|| Some(String::new())) } else { joined.protocol };
     let member = |(id, instance, metadata): (String, Option<String>, Bytes)| {

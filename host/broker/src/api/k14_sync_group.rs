@@ -15,19 +15,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{Reply, ReplyFuture};
+use verbatim_net::server::{Reply, ReplyFuture};
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;
-use crate::groups::messages::{Answer, Sync, Synced, Who};
+use crate::groups::messages::{Response, Sync, Synced, Who};
 use crate::host::Host;
 
 /// Registers the request immediately, in the order of the requests. The response waits for the leader's
 /// assignment.
 pub(super) fn admit(host: &Arc<Host>, access: &Access, request: &SyncGroupRequest) -> ReplyFuture {
     if let Err(error) = access.group(Operation::Read, &request.group_id) {
-        return Box::pin(std::future::ready(Reply::Answer(answer(Synced::refused(error.code)).into())));
+        return Box::pin(std::future::ready(Reply::Answer(response(Synced::refused(error.code)).into())));
     }
     let who = Who {
         member_id: &request.member_id,
@@ -47,14 +47,14 @@ pub(super) fn admit(host: &Arc<Host>, access: &Access, request: &SyncGroupReques
     let stopping = host.stopping.clone();
     Box::pin(async move {
         let synced = tokio::select! {
-            Ok(Answer::Sync(synced)) = coming => synced,
+            Ok(Response::Sync(synced)) = coming => synced,
             () = stopping.cancelled() => Synced::refused(ErrorCode::CoordinatorNotAvailable),
         };
-        Reply::Answer(answer(synced).into())
+        Reply::Answer(response(synced).into())
     })
 }
 
-fn answer(synced: Synced) -> SyncGroupResponse {
+fn response(synced: Synced) -> SyncGroupResponse {
     SyncGroupResponse::default()
         .with_error_code(synced.error.number())
         .with_protocol_type(synced.protocol_type.map(StrBytes::from_string))

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::size::{Size, TooLarge};
 use super::{names, operations};
@@ -58,7 +58,7 @@ fn one(host: &Host, version: i16, id: GroupId, size: &mut Size) -> Result<Descri
 }
 
 fn describe_without_members(host: &Host, version: i16, id: GroupId) -> DescribedGroup {
-    if host.groups.keeper().offsets().group(&id).is_some() {
+    if host.groups.offset_store().offsets().group(&id).is_some() {
         return dead(id).with_group_state(StrBytes::from_static_str(State::Empty.name()));
     }
     if version < NOT_FOUND_FROM {

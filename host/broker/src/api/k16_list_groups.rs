@@ -12,7 +12,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::names::RECEIPT_PREFIX;
+use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use super::size::{Size, TooLarge};
 use crate::access::Access;
@@ -29,7 +29,7 @@ pub(super) fn handle(
 ) -> Result<ListGroupsResponse, TooLarge> {
     let mut groups = BTreeMap::new();
     if is_selected(&request.types_filter, TYPE) {
-        let offsets = host.groups.keeper().offsets();
+        let offsets = host.groups.offset_store().offsets();
         groups.extend(offsets.groups().map(|(id, _)| (Arc::clone(id), (State::Empty, String::new()))));
         drop(offsets);
         groups

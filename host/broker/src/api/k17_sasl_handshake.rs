@@ -1,12 +1,12 @@
 //! SaslHandshake, v0 and v1.
 //!
-//! - A [secured listener](verbatim_wire::server::Protection) answers this request itself. Others return 34, ILLEGAL_SASL_STATE,
+//! - A [secured listener](verbatim_net::server::Protection) answers this request itself. Others return 34, ILLEGAL_SASL_STATE,
 //!   as in Apache Kafka.
 //!
 //! Not supported: authentication after version 0.
 
 use kafka_protocol::messages::SaslHandshakeResponse;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 pub(super) fn handle() -> SaslHandshakeResponse {
     SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.number())

@@ -5,16 +5,16 @@
 //!   follow Kafka's rule (17). An existing name is 36. A name that occurs several times is answered once,
 //!   with 42. A request for more than 10,000 partitions in total is 44, as in Kafka.
 //! - In a cluster, the host creates only copies, and passes other topics on to the controller.
-//! - Properties are checked individually and in combination. A refusal is 40, INVALID_CONFIG, with key, value
+//! - Configs are checked individually and in combination. A refusal is 40, INVALID_CONFIG, with key, value
 //!   and expectation. `produce.at.offset=true` creates an exact topic. A `produce.module` that is not loaded
 //!   is 40. On a normal topic, `compression.type` must be `producer`.
 //! - A module key is accepted if the host has that module and the module accepts the value. See
 //!   [`crate::catalogue::module_keys`].
 //! - Needs Create for the cluster or the topic. Otherwise, the error is 29. Clients without DescribeConfigs for the
-//!   topic do not see its properties, and `topic_config_error_code` is 29.
+//!   topic do not see its configs, and `topic_config_error_code` is 29.
 //! - `validate_only` returns the same response without creating anything.
-//! - Since v5, the response contains all properties of a topic with their sources. If this would exceed the
-//!   size limit, the properties of the last topics are replaced by error 10 (`topic_config_error_code`).
+//! - Since v5, the response contains all configs of a topic with their sources. If this would exceed the
+//!   size limit, the configs of the last topics are replaced by error 10 (`topic_config_error_code`).
 //!
 //! Not supported: manual replica assignments, which are refused with 39; the timeout, which is ignored.
 
@@ -23,9 +23,9 @@ use std::sync::Arc;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::in_cluster::source_replicas;
-use verbatim_wire::server::{Reply, ReplyFuture};
+use verbatim_net::server::{Reply, ReplyFuture};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::in_cluster::source_replicas;
 
 use super::names::{self, Repeated};
 use super::size::Size;
@@ -33,14 +33,14 @@ use super::{auto_create, configs};
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
 use crate::catalogue::Topic;
-use crate::catalogue::settings::Values;
+use crate::catalogue::values::Values;
 use crate::errors::{self, ApiError};
 use crate::host::Host;
 use crate::topics::NewTopic;
 
 /// The maximum number of partitions per request, as Kafka's `MAX_PARTITIONS_PER_BATCH`.
 const PARTITIONS_MAX: u64 = 10_000;
-/// The first version whose response contains properties.
+/// The first version whose response contains configs.
 const PROPERTIES_FROM: i16 = 5;
 
 /// A new topic and its number of replicas.
@@ -59,7 +59,7 @@ pub(super) async fn admit(
     let (creating, creator) = (Arc::clone(&host), access.clone());
     let made = super::finished(async move { create_all(&creating, &creator, request).await }).await;
     Box::pin(async move {
-        made.map_or_else(|close| close, |made| Reply::Answer(answer(&host, &access, version, made).into()))
+        made.map_or_else(|close| close, |made| Reply::Answer(response(&host, &access, version, made).into()))
     })
 }
 
@@ -124,16 +124,16 @@ async fn new_topic(host: &Host, asked: CreatableTopic) -> Result<NewTopic, ApiEr
     for config in asked.configs {
         let name = config.name.to_string();
         let Some(value) = config.value else {
-            return Err(ApiError::config(format!("topic property {name} must have a value")));
+            return Err(ApiError::config(format!("topic config {name} must have a value")));
         };
         if values.insert(name.clone(), value.trim().to_owned()).is_some() {
-            return Err(ApiError::config(format!("a topic property must not be given twice, name=`{name}`")));
+            return Err(ApiError::config(format!("a topic config must not be given twice, name=`{name}`")));
         }
     }
     Ok(NewTopic { name: asked.name.to_string(), partitions: asked.num_partitions, replicas, values })
 }
 
-fn answer(host: &Host, access: &Access, version: i16, made: Made) -> CreateTopicsResponse {
+fn response(host: &Host, access: &Access, version: i16, made: Made) -> CreateTopicsResponse {
     let mut size = Size::new(host);
     let topics = made.into_iter().map(|(name, made)| {
         if made.is_ok() && !access.may(Operation::DescribeConfigs, Resource::Topic, &name) {
@@ -157,7 +157,7 @@ fn without_properties(created: CreatableTopicResult) -> CreatableTopicResult {
         .with_topic_config_error_code(ErrorCode::TopicAuthorizationFailed.number())
 }
 
-/// Returns all properties of a topic, or `None` if they exceed the size limit.
+/// Returns all configs of a topic, or `None` if they exceed the size limit.
 fn properties(topic: &Topic, size: &mut Size) -> Option<Vec<CreatableTopicConfigs>> {
     let shown = configs::topic_rows(&topic.values).map(|row| {
         size.add(1, row.text_bytes()).ok()?;
@@ -169,12 +169,12 @@ fn properties(topic: &Topic, size: &mut Size) -> Option<Vec<CreatableTopicConfig
 
 fn one(name: TopicName, made: Created) -> CreatableTopicResult {
     let (code, text) = errors::fields(&made);
-    let answer =
+    let response =
         CreatableTopicResult::default().with_name(name).with_error_code(code).with_error_message(text);
     let Ok((topic, replicas)) = made else {
-        return answer.with_num_partitions(-1).with_replication_factor(-1);
+        return response.with_num_partitions(-1).with_replication_factor(-1);
     };
-    answer
+    response
         .with_topic_id(topic.id)
         .with_num_partitions(i32::try_from(topic.partitions).unwrap_or(i32::MAX))
         .with_replication_factor(i16::try_from(replicas).unwrap_or(i16::MAX))

@@ -17,7 +17,7 @@ use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::names::{self, Repeated};
 use crate::access::Access;
@@ -43,12 +43,12 @@ pub(super) async fn handle(
     };
     let key = |asked: &DeleteTopicState| (asked.name.clone(), asked.topic_id);
     let repeated = Repeated::count(asked.iter().map(key));
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for topic in names::once(asked, key) {
         let allowed = repeated.check(&key(&topic), "topic");
-        answers.push(delete(host, access, topic, allowed).await);
+        responses.push(delete(host, access, topic, allowed).await);
     }
-    DeleteTopicsResponse::default().with_responses(answers)
+    DeleteTopicsResponse::default().with_responses(responses)
 }
 
 async fn delete(

@@ -18,11 +18,12 @@ use kafka_protocol::messages::delete_records_response::{
 };
 use kafka_protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse, TopicName};
 use tokio::sync::oneshot;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;
-use crate::catalogue::{PartitionId, Snapshot, Topic, properties, settings};
+use crate::catalogue::values::text;
+use crate::catalogue::{PartitionId, Snapshot, Topic, properties};
 use crate::errors::ApiError;
 use crate::host::Host;
 use crate::partition::{Worker, report};
@@ -96,8 +97,8 @@ fn answered(index: i32, moved: Moved) -> DeleteRecordsPartitionResult {
             (error.code.number(), NO_START)
         }
     };
-    let answer = DeleteRecordsPartitionResult::default().with_partition_index(index);
-    answer.with_low_watermark(start).with_error_code(code)
+    let response = DeleteRecordsPartitionResult::default().with_partition_index(index);
+    response.with_low_watermark(start).with_error_code(code)
 }
 
 impl Worker {
@@ -126,7 +127,7 @@ fn check_policy(topic: &Topic) -> Result<(), ApiError> {
             format!("records of an exact topic can only be deleted at its source, topic=`{}`", topic.name);
         return Err(ApiError::policy(text));
     }
-    let policy = settings::text(&topic.values, "cleanup.policy");
+    let policy = text(&topic.values, "cleanup.policy");
     let has = |asked: &str| properties::items(policy).any(|word| word == asked);
     if has("compact") && !has("delete") {
         let text = format!(

@@ -10,7 +10,7 @@
 //! or with 42 if they are empty, as in Kafka.
 
 use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProducerId};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::{CLUSTER, Operation, Resource};
@@ -48,6 +48,6 @@ pub(super) fn check_access(access: &Access, request: &InitProducerIdRequest) -> 
 }
 
 pub(super) fn refused(code: ErrorCode) -> InitProducerIdResponse {
-    let answer = InitProducerIdResponse::default().with_error_code(code.number());
-    answer.with_producer_id(ProducerId(-1)).with_producer_epoch(-1)
+    let response = InitProducerIdResponse::default().with_error_code(code.number());
+    response.with_producer_id(ProducerId(-1)).with_producer_epoch(-1)
 }

@@ -39,8 +39,8 @@ pub(super) fn handle(
         let topic = allowed
             .and_then(|()| snapshot.topic(&asked.topic).ok_or_else(|| host.partitions.missing(&asked.topic)));
         let partitions = asked.partitions.iter().map(|asked| {
-            let answer = topic.as_ref().map_err(ApiError::clone);
-            answered(asked, answer.and_then(|topic| find(host, topic, asked)))
+            let response = topic.as_ref().map_err(ApiError::clone);
+            answered(asked, response.and_then(|topic| find(host, topic, asked)))
         });
         let partitions = partitions.collect();
         OffsetForLeaderTopicResult::default().with_topic(asked.topic).with_partitions(partitions)
@@ -55,13 +55,13 @@ fn find(host: &Host, topic: &Topic, asked: &OffsetForLeaderPartition) -> Result<
 }
 
 fn answered(asked: &OffsetForLeaderPartition, found: Result<EpochAnswer, ApiError>) -> EpochEndOffset {
-    let (code, answer) = match found {
-        Ok(answer) => (0, answer),
+    let (code, response) = match found {
+        Ok(response) => (0, response),
         Err(error) => (error.code.number(), EpochAnswer::UNDEFINED),
     };
     EpochEndOffset::default()
         .with_partition(asked.partition)
         .with_error_code(code)
-        .with_leader_epoch(answer.epoch)
-        .with_end_offset(answer.end)
+        .with_leader_epoch(response.epoch)
+        .with_end_offset(response.end)
 }

@@ -22,7 +22,7 @@ use kafka_protocol::messages::write_txn_markers_response::{
 };
 use kafka_protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use verbatim_batch::ControlType;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;
@@ -54,7 +54,7 @@ pub(super) async fn handle(
         }
     }
     end_transactions(host, asked, &mut codes).await;
-    answer(request, codes)
+    response(request, codes)
 }
 
 /// Ends the transactions on all append threads concurrently and stores the results at their indices.
@@ -105,7 +105,7 @@ fn read(marker: &WritableTxnMarker) -> Marker {
 }
 
 /// Creates the response, with the results in the order of the request.
-fn answer(request: WriteTxnMarkersRequest, codes: Vec<ErrorCode>) -> WriteTxnMarkersResponse {
+fn response(request: WriteTxnMarkersRequest, codes: Vec<ErrorCode>) -> WriteTxnMarkersResponse {
     let mut codes = codes.into_iter().map(ErrorCode::number);
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in request.markers {

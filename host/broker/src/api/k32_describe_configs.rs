@@ -1,8 +1,8 @@
 //! DescribeConfigs, v1 to v4.
 //!
-//! - Topics (resource type 2): returns all properties in the table and the topic's module keys, or only the
+//! - Topics (resource type 2): returns all configs in the table and the topic's module keys, or only the
 //!   requested ones. Unknown keys are ignored, as in Kafka. The source is the topic (1) or the default (5).
-//!   The last synonym is the corresponding broker property.
+//!   The last synonym is the corresponding broker config.
 //! - Brokers (resource type 4): the name is this node's id, or empty for cluster-wide defaults, of which
 //!   there are none. All values are read-only. A member of a cluster reports [the cluster's defaults](broker_defaults).
 //! - Needs DescribeConfigs for the topic (otherwise 29) or for the cluster (otherwise 31).
@@ -21,8 +21,8 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::in_cluster::RecordedCopy;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::in_cluster::RecordedCopy;
 
 use super::broker_defaults::{self, Asked};
 use super::configs::{self, Row};
@@ -30,7 +30,7 @@ use super::size::{Size, TooLarge};
 use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::properties::SOURCE_TOPIC_ID;
-use crate::catalogue::settings;
+use crate::catalogue::values::text;
 use crate::errors::{self, ApiError};
 use crate::host::Host;
 use crate::topic_id;
@@ -48,18 +48,18 @@ pub(super) async fn handle(
         synonyms: request.include_synonyms,
         docs: request.include_documentation,
     });
-    let mut answer = own_answer(host, access, request)?;
-    let result = answer.results.iter_mut().find(|one| is_this_host(one.resource_type, &one.resource_name));
+    let mut response = own_response(host, access, request)?;
+    let result = response.results.iter_mut().find(|one| is_this_host(one.resource_type, &one.resource_name));
     if let (Some(cluster), Some(asked), Some(result)) = (&host.cluster, asked, result)
         && result.error_code == 0
     {
         broker_defaults::adopt(cluster, asked, result).await;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Answers from this host's own settings.
-fn own_answer(
+fn own_response(
     host: &Host,
     access: &Access,
     request: DescribeConfigsRequest,
@@ -79,23 +79,23 @@ fn own_answer(
         };
         described(resource, rows, show, &mut size)
     });
-    let mut answer = DescribeConfigsResponse::default().with_results(results.collect::<Result<_, _>>()?);
-    add_records(host, &mut answer);
-    Ok(answer)
+    let mut response = DescribeConfigsResponse::default().with_results(results.collect::<Result<_, _>>()?);
+    add_records(host, &mut response);
+    Ok(response)
 }
 
 /// Adds the record of each topic that is or was a copy in a cluster.
-pub(super) fn add_records(host: &Host, answer: &mut DescribeConfigsResponse) {
+pub(super) fn add_records(host: &Host, response: &mut DescribeConfigsResponse) {
     let Some(cluster) = &host.cluster else { return };
     let image = cluster.member.image();
     for result in
-        answer.results.iter_mut().filter(|one| one.resource_type == configs::TOPIC && one.error_code == 0)
+        response.results.iter_mut().filter(|one| one.resource_type == configs::TOPIC && one.error_code == 0)
     {
         let Some(copy) = image.topic(&result.resource_name).and_then(|topic| cluster.last_record(topic.id))
         else {
             continue;
         };
-        let source = topic_id::parse(settings::text(&copy.properties, SOURCE_TOPIC_ID)).unwrap_or_default();
+        let source = topic_id::parse(text(&copy.properties, SOURCE_TOPIC_ID)).unwrap_or_default();
         let replicas = i16::try_from(copy.replicas).unwrap_or(i16::MAX);
         RecordedCopy::new(source, replicas, copy.promotion.is_some()).add_to(result);
     }
@@ -143,7 +143,7 @@ fn rows(host: &Host, asked: &DescribeConfigsResource) -> Result<Vec<Row>, ApiErr
             let snapshot = host.catalogue.snapshot();
             match snapshot.topic(name) {
                 Some(topic) => Ok(configs::topic_rows(&topic.values).collect()),
-                None => Ok(configs::topic_rows(&super::member::recorded(host, name)?).collect()),
+                None => Ok(configs::topic_rows(&super::copies::recorded(host, name)?).collect()),
             }
         }
         configs::BROKER if name.is_empty() => Ok(Vec::new()),

@@ -1,7 +1,7 @@
-//! AlterConfigs, v0 to v2. Replaces the properties of a topic with those in the request.
+//! AlterConfigs, v0 to v2. Replaces the configs of a topic with those in the request.
 //!
 //! - Changes are checked as for IncrementalAlterConfigs.
-//! - Properties that Apache Kafka does not have are kept if the request omits them: `produce.*` and module
+//! - Configs that Apache Kafka does not have are kept if the request omits them: `produce.*` and module
 //!   keys (see [`crate::catalogue::module_keys`]). Many tools send only the properties that they change, and these
 //!   protect the topic: they determine who may write and which data is masked. IncrementalAlterConfigs can
 //!   delete them. This API can only give `produce.*` another value.
@@ -9,7 +9,7 @@
 //! - Needs AlterConfigs for the topic (otherwise 29), and for changes of `produce.*` an additional permission for the
 //!   cluster (otherwise 31). See [`crate::access`].
 //! - In a cluster, a copy that this host does not have is 41, NOT_CONTROLLER.
-//! - This API has no mirror tag. On an exact topic, a change of a property that affects the data is 44.
+//! - This API has no mirror tag. On an exact topic, a change of a config that affects the data is 44.
 //!
 //! Not supported: resources other than topics, which are refused with 42.
 
@@ -22,7 +22,7 @@ use super::names::Repeated;
 use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::properties;
-use crate::catalogue::settings::Values;
+use crate::catalogue::values::Values;
 use crate::errors::{self, ApiError};
 use crate::host::Host;
 use crate::topics::Change;
@@ -34,14 +34,14 @@ pub(super) async fn handle(
 ) -> AlterConfigsResponse {
     let key = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = Repeated::count(request.resources.iter().map(key));
-    let mut answers = Vec::with_capacity(request.resources.len());
+    let mut responses = Vec::with_capacity(request.resources.len());
     for resource in request.resources {
         let altered = match repeated.check(&key(&resource), "resource") {
             Ok(()) => alter(host, access, &resource, request.validate_only).await,
             Err(error) => Err(error),
         };
         let (code, text) = errors::fields(&altered);
-        answers.push(
+        responses.push(
             AlterConfigsResourceResponse::default()
                 .with_error_code(code)
                 .with_error_message(text)
@@ -49,7 +49,7 @@ pub(super) async fn handle(
                 .with_resource_name(resource.resource_name),
         );
     }
-    AlterConfigsResponse::default().with_responses(answers)
+    AlterConfigsResponse::default().with_responses(responses)
 }
 
 async fn alter(
@@ -61,7 +61,7 @@ async fn alter(
     let target = (resource.resource_type, resource.resource_name.as_str());
     configs::check_access(access, Operation::AlterConfigs, target)?;
     super::only_topics(resource.resource_type, resource.configs.iter().map(|config| config.name.as_str()))?;
-    super::member::check_held(host, &resource.resource_name)?;
+    super::copies::check_held(host, &resource.resource_name)?;
     let change = Change { topic: resource.resource_name.as_str(), by_mirror: false, validate_only };
     host.topics
         .alter(change, |values| {
@@ -69,7 +69,7 @@ async fn alter(
             for config in &resource.configs {
                 let Some(value) = &config.value else {
                     return Err(ApiError::config(format!(
-                        "topic property {} must have a value",
+                        "topic config {} must have a value",
                         config.name.as_str()
                     )));
                 };

@@ -1,9 +1,9 @@
 //! SaslAuthenticate, v0 to v2.
 //!
-//! - A [secured listener](verbatim_wire::server::Protection) answers this request itself. Others return 34, ILLEGAL_SASL_STATE.
+//! - A [secured listener](verbatim_net::server::Protection) answers this request itself. Others return 34, ILLEGAL_SASL_STATE.
 
 use kafka_protocol::messages::SaslAuthenticateResponse;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::errors::ApiError;
 

@@ -13,8 +13,8 @@
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::tag::Marked;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::tag::Marked;
 
 use super::names::{self, Repeated};
 use crate::access::Access;
@@ -31,7 +31,7 @@ pub(super) async fn handle(
     let marked = request.mark().map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.to_string()));
     let key = |topic: &CreatePartitionsTopic| topic.name.clone();
     let repeated = Repeated::count(request.topics.iter().map(key));
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for topic in names::once(request.topics, key) {
         let allowed = repeated.check(&topic.name, "topic");
         let allowed = allowed.and_then(|()| access.topic(Operation::Alter, &topic.name)).and(marked.clone());
@@ -46,10 +46,10 @@ pub(super) async fn handle(
             Err(error) => Err(error),
         };
         let (code, text) = errors::fields(&grown);
-        let answer = CreatePartitionsTopicResult::default().with_name(topic.name);
-        answers.push(answer.with_error_code(code).with_error_message(text));
+        let response = CreatePartitionsTopicResult::default().with_name(topic.name);
+        responses.push(response.with_error_code(code).with_error_message(text));
     }
-    CreatePartitionsResponse::default().with_results(answers)
+    CreatePartitionsResponse::default().with_results(responses)
 }
 
 async fn grow(
@@ -65,6 +65,6 @@ async fn grow(
         );
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, text));
     }
-    super::member::check_held(host, &asked.name)?;
+    super::copies::check_held(host, &asked.name)?;
     host.topics.grow(Change { topic: asked.name.as_str(), by_mirror, validate_only }, asked.count).await
 }

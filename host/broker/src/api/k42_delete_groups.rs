@@ -11,7 +11,7 @@ use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use super::{group_fields, names};
 use crate::access::Access;
 use crate::acls::Operation;
-use crate::groups::keeper;
+use crate::groups::offset_store;
 use crate::host::Host;
 
 pub(super) async fn handle(
@@ -31,7 +31,7 @@ pub(super) async fn handle(
     let mut results = Vec::with_capacity(deletions.len());
     for (group, pending) in deletions {
         let outcome = match pending {
-            Ok(Some(pending)) => keeper::kept(pending).await.map_err(|error| error.code),
+            Ok(Some(pending)) => offset_store::kept(pending).await.map_err(|error| error.code),
             other => other.map(|_| ()),
         };
         if outcome.is_ok() {

@@ -1,9 +1,9 @@
 //! IncrementalAlterConfigs, v0 and v1.
 //!
-//! - Changes properties of topics. The operations are set (0) and delete (1), and append (2) and subtract (3)
+//! - Changes configs of topics. The operations are set (0) and delete (1), and append (2) and subtract (3)
 //!   for lists. The changes of a resource are checked together and applied in one durable step or not at all.
 //!   `validate_only` changes nothing. A resource that is named several times is 42 each time, and so is a
-//!   resource that names a property several times.
+//!   resource that names a config several times.
 //! - A module key (see [`crate::catalogue::module_keys`]) can be set if the module accepts the value, and can be
 //!   deleted, even if its module is no longer loaded. It is not a list. If the request has the mirror's tag,
 //!   any change of a module key is 44.
@@ -11,10 +11,10 @@
 //!   promotes the topic (see [`crate::topics::promotion`]) and needs no tag, so that an operator can do it in an
 //!   emergency. Any other change of it is 40, INVALID_CONFIG.
 //! - In a cluster, the deletion must be followed by exactly one change, which sets `produce.at.offset.promotion` with
-//!   `hand-over`. The answer is 60, REASSIGNMENT_IN_PROGRESS, until stock brokers lead the topic.
+//!   `hand-over`. The response is 60, REASSIGNMENT_IN_PROGRESS, until stock brokers lead the topic.
 //! - In a cluster, a copy that this host does not have is 41, NOT_CONTROLLER.
-//! - A successful validation for a copy also returns the [activity of its source](verbatim_wire::promotion::SourceActivity).
-//! - On an exact topic, a change of a property that affects the data needs the mirror's tag (v1, one byte
+//! - A successful validation for a copy also returns the [activity of its source](verbatim_protocol::promotion::SourceActivity).
+//! - On an exact topic, a change of a config that affects the data needs the mirror's tag (v1, one byte
 //!   under tag 12486 at the top level). Without it, the error is 44, POLICY_VIOLATION. An invalid tag is 42.
 //! - Needs AlterConfigs for the topic (otherwise 29), and additional permissions for the cluster (otherwise 31): Alter
 //!   to promote the topic, ClusterAction for tagged requests, and AlterConfigs for other changes of `produce.*` and
@@ -29,8 +29,8 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use kafka_protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::tag::Marked;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::tag::Marked as _;
 
 use super::configs;
 use super::names::Repeated;
@@ -38,7 +38,7 @@ use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::module_keys;
 use crate::catalogue::properties::{self, Kind, Property};
-use crate::catalogue::settings::{self, Values};
+use crate::catalogue::values::{Values, text};
 use crate::errors::{self, ApiError};
 use crate::host::Host;
 use crate::topics::Change;
@@ -82,14 +82,14 @@ pub(super) async fn handle(
         None => Vec::new(),
     };
     let mut promoted = promoted.into_iter();
-    let answers = request.resources.iter().zip(results).map(|(resource, result)| {
+    let responses = request.resources.iter().zip(results).map(|(resource, result)| {
         let altered = result.and_then(|promotion| promotion.and_then(|_| promoted.next()).unwrap_or(Ok(())));
-        answer(host, resource, &altered, validate_only)
+        response(host, resource, &altered, validate_only)
     });
-    IncrementalAlterConfigsResponse::default().with_responses(answers.collect())
+    IncrementalAlterConfigsResponse::default().with_responses(responses.collect())
 }
 
-fn answer(
+fn response(
     host: &Host,
     resource: &AlterConfigsResource,
     altered: &Result<(), ApiError>,
@@ -98,13 +98,13 @@ fn answer(
     let (code, text) = errors::fields(altered);
     let is_asked = validate_only && resource.resource_type == configs::TOPIC && altered.is_ok();
     let activity = is_asked.then(|| host.topics.source_activity(&resource.resource_name)).flatten();
-    let mut answer = AlterConfigsResourceResponse::default()
+    let mut response = AlterConfigsResourceResponse::default()
         .with_error_code(code)
         .with_error_message(text)
         .with_resource_type(resource.resource_type)
         .with_resource_name(resource.resource_name.clone());
-    activity.into_iter().for_each(|activity| activity.add_to(&mut answer));
-    answer
+    activity.into_iter().for_each(|activity| activity.add_to(&mut response));
+    response
 }
 
 /// Changes a resource. A promotion in a cluster is only returned, because those of a request are begun together.
@@ -132,7 +132,7 @@ async fn alter<'a>(
         Property::find(properties::PROMOTION).map_or(Ok(()), |property| property.check(accepted))?;
         return Ok(Some(Requested { topic: change.topic, accepted }));
     }
-    super::member::check_held(host, change.topic)?;
+    super::copies::check_held(host, change.topic)?;
     host.topics
         .alter(change, |values| {
             let before = values.clone();
@@ -163,14 +163,14 @@ fn apply(host: &Host, values: &mut Values, config: &AlterableConfig) -> Result<(
     let value = || {
         let value = config.value.as_ref().map(|value| value.trim());
         let value =
-            value.ok_or_else(|| ApiError::config(format!("topic property {name} must have a value")))?;
+            value.ok_or_else(|| ApiError::config(format!("topic config {name} must have a value")))?;
         module_keys::check_length(name, value)?;
         Ok::<_, ApiError>(value)
     };
     match config.config_operation {
         SET if name == properties::EXACT && value()? != "false" => {
             let text = format!(
-                "topic property {name} can only be set at creation; later it can be deleted or set to false"
+                "topic config {name} can only be set at creation; later it can be deleted or set to false"
             );
             return Err(ApiError::config(text));
         }
@@ -186,13 +186,13 @@ fn apply(host: &Host, values: &mut Values, config: &AlterableConfig) -> Result<(
             if !is_list {
                 let kind = property.map_or("a module key", Property::type_name);
                 let text = format!(
-                    "append and subtract need a property of type list, but the type of topic property {name} is {kind}"
+                    "append and subtract need a property of type list, but the type of topic config {name} is {kind}"
                 );
                 return Err(ApiError::config(text));
             }
             let changed: Vec<&str> = properties::items(value()?).collect();
             let known: HashSet<&str> = changed.iter().copied().collect();
-            let kept = properties::items(settings::text(values, name)).filter(|item| !known.contains(item));
+            let kept = properties::items(text(values, name)).filter(|item| !known.contains(item));
             let list: Vec<&str> = if operation == APPEND {
                 kept.chain(changed.iter().copied()).collect()
             } else {

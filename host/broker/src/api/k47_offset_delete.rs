@@ -14,14 +14,14 @@ use kafka_protocol::messages::offset_delete_response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::group_fields;
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
 use crate::catalogue::{PartitionId, Topic};
 use crate::groups::offsets::Change;
-use crate::groups::{keeper, subscription};
+use crate::groups::{offset_store, subscription};
 use crate::host::Host;
 
 pub(super) async fn handle(
@@ -33,7 +33,7 @@ pub(super) async fn handle(
         return OffsetDeleteResponse::default().with_error_code(error.code.number());
     }
     let group = request.group_id.to_string();
-    let has_offsets = host.groups.keeper().offsets().group(&group).is_some();
+    let has_offsets = host.groups.offset_store().offsets().group(&group).is_some();
     let snapshot = host.catalogue.snapshot();
     let mut topics = Vec::with_capacity(request.topics.len());
     let pending = host.groups.change(&group, |members, _| {
@@ -53,12 +53,13 @@ pub(super) async fn handle(
         Ok((!gone.is_empty()).then(|| Change::forget(group.clone(), gone, None)))
     });
     let kept = match pending.await {
-        Ok(Some(pending)) => keeper::kept(pending).await.map_err(|error| error.code),
+        Ok(Some(pending)) => offset_store::kept(pending).await.map_err(|error| error.code),
         Ok(None) => Ok(()),
         Err(code) => return OffsetDeleteResponse::default().with_error_code(code.number()),
     };
-    let answers = request.topics.into_iter().zip(topics).map(|(asked, judged)| answer(asked, judged, kept));
-    OffsetDeleteResponse::default().with_topics(answers.collect())
+    let responses =
+        request.topics.into_iter().zip(topics).map(|(asked, judged)| response(asked, judged, kept));
+    OffsetDeleteResponse::default().with_topics(responses.collect())
 }
 
 fn judge(
@@ -79,7 +80,7 @@ fn judge(
     asked.partitions.iter().map(|partition| one(partition.partition_index)).collect()
 }
 
-fn answer(
+fn response(
     asked: OffsetDeleteRequestTopic,
     judged: Vec<Result<PartitionId, ErrorCode>>,
     kept: Result<(), ErrorCode>,

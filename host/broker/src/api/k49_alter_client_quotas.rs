@@ -13,9 +13,10 @@
 //! are refused by name.
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::alter_client_quotas_response as answers;
-use kafka_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use verbatim_wire::error::ErrorCode;
+use kafka_protocol::messages::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, alter_client_quotas_response as responses,
+};
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;
@@ -48,18 +49,20 @@ pub(super) fn handle(
     let judge = |entry| allowed.clone().and_then(|()| change(entry));
     let judged: Vec<Result<Change, ApiError>> = request.entries.iter().map(judge).collect();
     let kept = if request.validate_only { Ok(()) } else { keep(host, judged.iter().flatten()) };
-    let answer = |(entry, judged): (EntryData, Result<Change, ApiError>)| {
+    let response = |(entry, judged): (EntryData, Result<Change, ApiError>)| {
         let (code, text) = errors::fields(&judged.and_then(|_| kept.clone()));
         let entity = |one: EntityData| {
-            answers::EntityData::default().with_entity_type(one.entity_type).with_entity_name(one.entity_name)
+            responses::EntityData::default()
+                .with_entity_type(one.entity_type)
+                .with_entity_name(one.entity_name)
         };
-        answers::EntryData::default()
+        responses::EntryData::default()
             .with_error_code(code)
             .with_error_message(text)
             .with_entity(entry.entity.into_iter().map(entity).collect())
     };
     AlterClientQuotasResponse::default()
-        .with_entries(request.entries.into_iter().zip(judged).map(answer).collect())
+        .with_entries(request.entries.into_iter().zip(judged).map(response).collect())
 }
 
 fn keep<'a>(host: &Host, changes: impl Iterator<Item = &'a Change>) -> Result<(), ApiError> {

@@ -12,7 +12,7 @@ use kafka_protocol::messages::describe_user_scram_credentials_response::{
 };
 use kafka_protocol::messages::{DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::size::{Size, TooLarge};
 use crate::access::Access;
@@ -26,13 +26,13 @@ pub(super) fn handle(
     access: &Access,
     request: &DescribeUserScramCredentialsRequest,
 ) -> Result<DescribeUserScramCredentialsResponse, TooLarge> {
-    let answer = DescribeUserScramCredentialsResponse::default();
+    let response = DescribeUserScramCredentialsResponse::default();
     if let Err(error) = access.cluster(Operation::Describe) {
         let (code, text) = error.fields();
         // Like Kafka, without the names.
         let one = DescribeUserScramCredentialsResult::default().with_error_code(code);
         let results = vec![one.with_error_message(text.clone()); request.users.as_ref().map_or(0, Vec::len)];
-        return Ok(answer.with_error_code(code).with_error_message(text).with_results(results));
+        return Ok(response.with_error_code(code).with_error_message(text).with_results(results));
     }
     let snapshot = host.catalogue.snapshot();
     // The number of times that each user is named.
@@ -49,7 +49,7 @@ pub(super) fn handle(
         size.add(1, name.len())?;
         results.push(result(&snapshot.users, name, times > 1));
     }
-    Ok(answer.with_results(results))
+    Ok(response.with_results(results))
 }
 
 fn result(users: &Users, name: &str, is_repeated: bool) -> DescribeUserScramCredentialsResult {
@@ -59,8 +59,8 @@ fn result(users: &Users, name: &str, is_repeated: bool) -> DescribeUserScramCred
         _ if is_repeated => ApiError::new(ErrorCode::DuplicateResource, "a user must be named only once"),
         None => ApiError::new(ErrorCode::ResourceNotFound, format!("user `{name}` has no password")),
         Some(keys) => {
-            let info = |(mechanism, keys): (verbatim_wire::server::ScramMechanism, &_)| {
-                let keys: &verbatim_wire::server::ScramKeys = keys;
+            let info = |(mechanism, keys): (verbatim_net::server::ScramMechanism, &_)| {
+                let keys: &verbatim_net::server::ScramKeys = keys;
                 CredentialInfo::default()
                     .with_mechanism(mechanism.number())
                     .with_iterations(i32::try_from(keys.iterations).unwrap_or(i32::MAX))

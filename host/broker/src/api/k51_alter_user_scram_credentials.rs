@@ -13,8 +13,8 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredent
 use kafka_protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::{ScramKeys, ScramMechanism};
+use verbatim_net::server::{ScramKeys, ScramMechanism};
+use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;

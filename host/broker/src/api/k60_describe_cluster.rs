@@ -9,7 +9,7 @@
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::{from_image, operations};
 use crate::access::Access;
@@ -25,7 +25,7 @@ pub(super) fn handle(
     version: i16,
     request: &DescribeClusterRequest,
 ) -> DescribeClusterResponse {
-    let answer = DescribeClusterResponse::default()
+    let response = DescribeClusterResponse::default()
         .with_cluster_id(StrBytes::from_string(host.catalogue.snapshot().cluster_id.clone()));
     if version >= 1 && request.endpoint_type != BROKERS {
         let code = if request.endpoint_type == CONTROLLERS {
@@ -35,13 +35,13 @@ pub(super) fn handle(
         };
         let text = format!("endpoint_type must be 1 (brokers), endpoint_type=`{}`", request.endpoint_type);
         let (code, text) = ApiError::new(code, text).fields();
-        return answer.with_error_code(code).with_error_message(text);
+        return response.with_error_code(code).with_error_message(text);
     }
     let operations = operations::on_cluster(access, request.include_cluster_authorized_operations);
-    let answer = answer.with_cluster_authorized_operations(operations);
+    let response = response.with_cluster_authorized_operations(operations);
     let brokers = match &host.cluster {
         Some(cluster) => from_image::brokers(&cluster.member.image(), request.include_fenced_brokers),
         None => vec![DescribeClusterBroker::default().with_broker_id(host.node())],
     };
-    answer.with_endpoint_type(BROKERS).with_controller_id(host.node()).with_brokers(brokers)
+    response.with_endpoint_type(BROKERS).with_controller_id(host.node()).with_brokers(brokers)
 }

@@ -40,9 +40,9 @@ pub(super) async fn handle(
         for index in indices {
             let producers = producers((host, access), &snapshot, (&name, index), &mut size).await?;
             let (code, text) = errors::fields(&producers);
-            let answer = PartitionResponse::default().with_partition_index(index);
+            let response = PartitionResponse::default().with_partition_index(index);
             partitions.push(
-                answer
+                response
                     .with_error_code(code)
                     .with_error_message(text)
                     .with_active_producers(producers.unwrap_or_default()),

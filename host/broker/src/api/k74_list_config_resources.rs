@@ -9,7 +9,7 @@
 use kafka_protocol::messages::list_config_resources_response::ConfigResource;
 use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use kafka_protocol::protocol::StrBytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::configs::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};
 use super::size::{Size, TooLarge};

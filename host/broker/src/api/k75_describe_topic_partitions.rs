@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::operations;
 use crate::access::Access;
@@ -173,16 +173,16 @@ fn described(access: &Access, code: i16, name: &str, id: Uuid) -> DescribeTopicP
 
 fn partition(host: &Host, topic: &Topic, index: u32) -> DescribeTopicPartitionsResponsePartition {
     let node = host.node();
-    let answer = DescribeTopicPartitionsResponsePartition::default()
+    let response = DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(i32::try_from(index).unwrap_or(i32::MAX))
         .with_replica_nodes(vec![node])
         .with_eligible_leader_replicas(Some(Vec::new()))
         .with_last_known_elr(Some(Vec::new()));
     match host.partitions.partition(topic, index) {
         Ok(reader) => {
-            answer.with_leader_id(node).with_leader_epoch(reader.shown_epoch()).with_isr_nodes(vec![node])
+            response.with_leader_id(node).with_leader_epoch(reader.shown_epoch()).with_isr_nodes(vec![node])
         }
-        Err(_) => answer
+        Err(_) => response
             .with_error_code(ErrorCode::LeaderNotAvailable.number())
             .with_leader_id(BrokerId(-1))
             .with_offline_replicas(vec![node]),

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::Hash;
 
 use kafka_protocol::messages::TopicName;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::errors::ApiError;
-use verbatim_wire::error::ErrorCode;
 
 /// Omits items whose key has occurred before.
 pub(super) fn once<T, K: Eq + Hash>(

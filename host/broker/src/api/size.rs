@@ -1,4 +1,4 @@
-//! Limits the memory of a response. Descriptions of topics, groups and properties can be much longer than the
+//! Limits the memory of a response. Descriptions of topics, groups and configs can be much longer than the
 //! request, so their size is added up before they are created. The elements that a response repeats from its
 //! request are counted with the request.
 

@@ -6,16 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::PoisonError;
 
-use super::settings::{self, Values};
-use super::{Catalogue, CatalogueError, Snapshot, Topic, module_keys, properties, store};
-
-/// Returns the keys that may be inactive in a topic of the first release. Those that begin with the name of its module
-/// are meant for it, whichever module has this name today.
-pub(super) fn candidates(values: &Values) -> BTreeSet<String> {
-    let module = settings::text(values, properties::MODULE);
-    let keys = module_keys::of(values).map(|(key, _)| key);
-    keys.filter(|key| !module_keys::is_under(module, key)).cloned().collect()
-}
+use super::{Catalogue, CatalogueError, Snapshot, Topic, module_keys, store};
 
 impl Topic {
     /// Returns the keys that are known to be inactive. While the topic's module is not loaded, it might read any.
@@ -73,6 +64,8 @@ mod tests {
     use super::*;
     use crate::catalogue::State;
     use crate::catalogue::settings::Settings;
+    use crate::catalogue::stored::candidates;
+    use crate::catalogue::values::Values;
 
     #[test]
     fn a_module_with_another_name_decides_about_the_keys_once_it_is_loaded() {

@@ -1,4 +1,4 @@
-//! Topic properties that belong to modules. A module key consists of the name in the module's description, a
+//! Topic configs that belong to modules. A module key consists of the name in the module's description, a
 //! dot, and a name chosen by the module.
 //!
 //! The host stores the keys and asks the module to validate them when they are set and when the topic selects
@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use verbatim_engine::MAX_KEY_LEN;
 
 use super::properties::{self, Property};
-use super::settings::{self, Values};
+use super::values::{Values, text};
 use crate::errors::ApiError;
 
 /// The maximum length of a value in bytes. DescribeConfigs cannot return longer strings before v4.
@@ -22,13 +22,13 @@ const KEYS_MAX: usize = 256;
 /// catalogue.
 pub(crate) const TOTAL_BYTES_MAX: usize = 128 << 10;
 
-/// Returns the module keys among a topic's properties. These are the keys that are not in the table of
-/// properties.
+/// Returns the module keys among a topic's configs. These are the keys that are not in the table of
+/// configs.
 pub(crate) fn of(values: &Values) -> impl Iterator<Item = (&String, &String)> {
     values.iter().filter(|(name, _)| Property::find(name).is_none())
 }
 
-/// Returns the value of a module key. The host's own properties are hidden from modules.
+/// Returns the value of a module key. The host's own configs are hidden from modules.
 pub(crate) fn get<'a>(values: &'a Values, key: &str) -> Option<&'a String> {
     values.get(key).filter(|_| Property::find(key).is_none())
 }
@@ -77,7 +77,7 @@ pub(crate) fn check_length(name: &str, value: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(ApiError::config(format!(
-        "topic property {name} must have a value of at most {VALUE_BYTES_MAX} bytes, length=`{length}`"
+        "topic config {name} must have a value of at most {VALUE_BYTES_MAX} bytes, length=`{length}`"
     )))
 }
 
@@ -91,7 +91,7 @@ pub(crate) fn check_name(names: &BTreeMap<String, String>, name: &str) -> Result
     }
     if let Some((held, described)) = names.iter().find(|(held, _)| is_under(held, name)) {
         let text = format!(
-            "unknown topic property: the keys of the module `{held}` begin with `{described}.`, \
+            "unknown topic config: the keys of the module `{held}` begin with `{described}.`, \
              name=`{name}`"
         );
         return Err(ApiError::config(text));
@@ -154,9 +154,8 @@ pub(crate) fn to_validate(
     (before, after): (&Values, &Values),
 ) -> Vec<(String, Vec<(String, String)>)> {
     let keys = |values, module: &str| Some(read(values, names, names.get(module)?));
-    let chosen = settings::text(after, properties::MODULE);
-    let is_concerned =
-        settings::text(before, properties::MODULE) != chosen || set(before, after).next().is_some();
+    let chosen = text(after, properties::MODULE);
+    let is_concerned = text(before, properties::MODULE) != chosen || set(before, after).next().is_some();
     let of_module = keys(after, chosen).filter(|keys| is_concerned && !keys.is_empty());
     let of_rules = properties::rules(after).filter_map(|rule| {
         let is_new = properties::rules(before).all(|known| known != rule);
@@ -187,9 +186,9 @@ pub(crate) fn check_change(
         return Err(ApiError::policy(format!("{} cannot be changed by a mirror", properties::RULES)));
     }
     set(before, after).try_for_each(|(name, _)| check_name(names, name))?;
-    let chosen = settings::text(after, properties::MODULE);
-    let is_chosen_now = settings::text(before, properties::MODULE) != chosen
-        || !properties::rules(before).eq(properties::rules(after));
+    let chosen = text(after, properties::MODULE);
+    let is_chosen_now =
+        text(before, properties::MODULE) != chosen || !properties::rules(before).eq(properties::rules(after));
     let described = names.get(chosen).map_or("", String::as_str);
     let is_concerned = |name: &&str| is_chosen_now || set(before, after).any(|(set, _)| set == name);
     match unread(after, names, described).filter(|name| !inactive.contains(*name)).find(is_concerned) {
@@ -210,7 +209,7 @@ fn without_effect(names: &BTreeMap<String, String>, name: &str, chosen: &str) ->
     let readers = readers.map(|(held, _)| held.as_str()).collect::<Vec<_>>().join(", ");
     let (module, rules) = (properties::MODULE, properties::RULES);
     ApiError::config(format!(
-        "topic property {name} has no effect with {module}=`{chosen}`: in the same change, delete it, or set {module} to a module \
+        "topic config {name} has no effect with {module}=`{chosen}`: in the same change, delete it, or set {module} to a module \
          that supports it, or add such a rule to {rules}, modules=`{readers}`"
     ))
 }
@@ -221,7 +220,7 @@ fn is_form(name: &str) -> bool {
 
 fn unknown(name: &str, more: &str) -> ApiError {
     ApiError::config(format!(
-        "unknown topic property, expected a topic property (see docs/reference/topic-properties.md) or a module key such as \
+        "unknown topic config, expected a topic config (see docs/reference/topic-properties.md) or a module key such as \
          redact.mask.json{more}, name=`{name}`"
     ))
 }

@@ -1,62 +1,61 @@
-//! The table of topic properties, with names, types, defaults and effects.
+//! The table of topic configs, with names, types, defaults and effects.
 //!
-//! Names, types, defaults and the corresponding broker properties are those of Apache Kafka. Properties that
+//! Names, types, defaults and the corresponding broker configs are those of Apache Kafka. Configs that
 //! begin with `produce.` belong to this project. All code that parses, checks, shows or documents a property
 //! uses [`PROPERTIES`]. Other keys belong to modules (`module_keys.rs`).
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::promotion::{ABORT, BEHIND, MISSING_RECORDS, UNRESPONSIVE_BROKERS};
-use verbatim_wire::topic_properties as names;
+use verbatim_protocol::error::ErrorCode;
+pub(crate) use verbatim_protocol::promotion::HAND_OVER;
+use verbatim_protocol::promotion::{ABORT, BEHIND, MISSING_RECORDS, UNRESPONSIVE_BROKERS};
+use verbatim_protocol::topic_properties as names;
+pub(crate) use verbatim_protocol::topic_properties::{COMPACTION, PREFIX as OWN_PREFIX, REPORT};
 
 use crate::errors::ApiError;
 
-pub(crate) use verbatim_wire::promotion::HAND_OVER;
-pub(crate) use verbatim_wire::topic_properties::{COMPACTION, PREFIX as OWN_PREFIX, REPORT};
-
-/// The name of the property that makes a topic exact.
+/// The name of the config that makes a topic exact.
 pub const EXACT: &str = names::EXACT;
-/// The name of the property that allows or forbids truncation of an exact topic.
+/// The name of the config that allows or forbids truncation of an exact topic.
 pub const REWIND: &str = names::REWIND;
-/// The name of the property that allows a promotion to discard data.
+/// The name of the config that allows a promotion to discard data.
 pub const PROMOTION: &str = names::PROMOTION;
-/// The name of the property that enables record validation on an exact topic.
+/// The name of the config that enables record validation on an exact topic.
 pub const VALIDATION: &str = names::VALIDATION;
-/// The name of the property that allows modules to rewrite records.
+/// The name of the config that allows modules to rewrite records.
 pub const REWRITE: &str = names::REWRITE;
-/// The name of the property with the id of the source topic.
+/// The name of the config with the id of the source topic.
 pub const SOURCE_TOPIC_ID: &str = names::SOURCE_TOPIC_ID;
-/// The name of the property that selects the topic's module.
+/// The name of the config that selects the topic's module.
 pub const MODULE: &str = names::MODULE;
-/// The name of the property that selects the topic's rules.
+/// The name of the config that selects the topic's rules.
 pub const RULES: &str = names::RULES;
 /// The module of topics without `produce.module`.
 pub const DEFAULT_MODULE: &str = names::DEFAULT_MODULE;
 
-/// Returns the names of the rules that a topic with these properties selects.
+/// Returns the names of the rules that a topic with these configs selects.
 pub fn rules(properties: &BTreeMap<String, String>) -> impl Iterator<Item = &str> {
     properties.get(RULES).into_iter().flat_map(|list| names::rules(list))
 }
 
-/// Returns the name of the module that a topic with these properties selects.
+/// Returns the name of the module that a topic with these configs selects.
 #[must_use]
 pub fn module(properties: &BTreeMap<String, String>) -> &str {
     properties.get(MODULE).map_or(DEFAULT_MODULE, |name| name.trim())
 }
 
-/// Returns true if a topic with these properties selects this module or rule.
+/// Returns true if a topic with these configs selects this module or rule.
 #[must_use]
 pub fn selects(properties: &BTreeMap<String, String>, name: &str) -> bool {
     module(properties) == name || rules(properties).any(|rule| rule == name)
 }
 
-/// Returns true if Apache Kafka does not have the property: it belongs to this project or to a module.
+/// Returns true if Apache Kafka does not have the config: it belongs to this project or to a module.
 pub(crate) fn is_own(name: &str) -> bool {
     name.starts_with(OWN_PREFIX) || Property::find(name).is_none()
 }
 
-/// The type of a property, as reported by DescribeConfigs.
+/// The type of a config, as reported by DescribeConfigs.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Kind {
     /// `true` or `false`.
@@ -79,7 +78,7 @@ pub enum Kind {
     TopicId,
 }
 
-/// Determines when a property may change.
+/// Determines when a config may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
     /// At any time.
@@ -92,7 +91,7 @@ pub enum Change {
     RemoveOnly,
 }
 
-/// A topic property.
+/// A topic config.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Property {
     /// Its name.
@@ -101,18 +100,18 @@ pub struct Property {
     pub kind: Kind,
     /// Its default.
     pub default: &'static str,
-    /// The corresponding broker property, which Kafka's tools show as a synonym. Empty if there is none.
+    /// The corresponding broker config, which Kafka's tools show as a synonym. Empty if there is none.
     pub twin: &'static str,
     /// Determines when it may change.
     pub change: Change,
-    /// Whether this version supports it. Other properties are only stored and shown.
+    /// Whether this version supports it. Other configs are only stored and shown.
     pub acted_on: bool,
     /// Its effect, in one sentence.
     pub doc: &'static str,
 }
 
 impl Property {
-    /// Returns the property with this name.
+    /// Returns the config with this name.
     pub(crate) fn find(name: &str) -> Option<&'static Self> {
         PROPERTIES.iter().find(|property| property.name == name)
     }
@@ -125,7 +124,7 @@ impl Property {
         if self.accepts(value.trim()) {
             return Ok(());
         }
-        let text = format!("topic property {} must be {}, value=`{value}`", self.name, self.expectation());
+        let text = format!("topic config {} must be {}, value=`{value}`", self.name, self.expectation());
         Err(ApiError::new(ErrorCode::InvalidConfig, text))
     }
 
@@ -223,7 +222,7 @@ impl Property {
 pub(crate) const FOREVER: &str = "9223372036854775807";
 const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
-/// All topic properties, sorted by name.
+/// All topic configs, sorted by name.
 pub const PROPERTIES: &[Property] = &[
     property("cleanup.policy", Kind::Words(&["compact", "delete"]), "delete", "log.cleanup.policy")
         .shapes_data()

@@ -1,19 +1,15 @@
-//! The properties of a topic as typed values.
-
-use std::collections::BTreeMap;
+//! The configs of a topic as typed values.
 
 use uuid::Uuid;
 
 use super::module_keys::{self, TOTAL_BYTES_MAX, VALUE_BYTES_MAX};
 use super::properties::{self, Property};
+use super::values::{Values, text};
 use crate::errors::ApiError;
-
-/// A topic's own properties and module keys by name, as given. Missing properties have their default.
-pub(crate) type Values = BTreeMap<String, String>;
 
 const SEGMENT_BYTES: &str = "segment.bytes";
 
-/// The properties that affect the host. They are parsed once per change.
+/// The configs that affect the host. They are parsed once per change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     /// `produce.at.offset`.
@@ -63,7 +59,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Parses and checks all properties of a topic.
+    /// Parses and checks all configs of a topic.
     ///
     /// # Errors
     /// Returns INVALID_CONFIG with key, value and expectation.
@@ -125,7 +121,7 @@ impl Settings {
         }
         let value = self.segment_bytes;
         Err(ApiError::config(format!(
-            "topic property {SEGMENT_BYTES} must be at least {least}, because each segment has its own files, \
+            "topic config {SEGMENT_BYTES} must be at least {least}, because each segment has its own files, \
              value=`{value}`"
         )))
     }
@@ -134,7 +130,7 @@ impl Settings {
         let codec = text(values, "compression.type");
         if !self.exact && codec != "producer" {
             return Err(ApiError::config(format!(
-                "topic property compression.type must be producer on a normal topic, \
+                "topic config compression.type must be producer on a normal topic, \
                  because batches are stored as received, value=`{codec}`"
             )));
         }
@@ -150,7 +146,7 @@ impl Settings {
     }
 }
 
-/// Checks the lengths of properties that a change makes longer. They are limited because every change
+/// Checks the lengths of configs that a change makes longer. They are limited because every change
 /// rewrites the whole catalogue and responses include the values.
 ///
 /// # Errors
@@ -175,19 +171,12 @@ pub(crate) fn check_lengths((before, after): (&Values, &Values)) -> Result<(), A
     Ok(())
 }
 
-/// Returns the value of a property, or its default if the topic does not set it.
-#[must_use]
-pub(crate) fn text<'a>(values: &'a Values, name: &str) -> &'a str {
-    let default = || Property::find(name).map_or("", |property| property.default);
-    values.get(name).map_or_else(default, |value| value.trim())
-}
-
-/// Returns the value of a numeric property.
+/// Returns the value of a numeric config.
 pub(crate) fn number<T: std::str::FromStr>(values: &Values, name: &str) -> Result<T, ApiError> {
     let value = text(values, name);
     value
         .parse()
-        .map_err(|_| ApiError::config(format!("topic property {name} must be a number, value=`{value}`")))
+        .map_err(|_| ApiError::config(format!("topic config {name} must be a number, value=`{value}`")))
 }
 
 #[cfg(test)]

@@ -7,9 +7,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use verbatim_log::Io;
 
-use super::settings::{Settings, Values};
-use super::{CatalogueError, FORMAT, Snapshot, State, Topic, check_name, duplicated, inactive_keys};
-use super::{Membership, PartitionId};
+use super::settings::Settings;
+use super::values::{Values, text};
+use super::{
+    CatalogueError, FORMAT, Membership, PartitionId, Snapshot, State, Topic, check_name, duplicated,
+    module_keys, properties,
+};
 use crate::acls::{Acl, Acls};
 use crate::quotas::rates::{Rates, StoredRate};
 use crate::users::{StoredUser, Users};
@@ -134,7 +137,7 @@ pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Snapshot, CatalogueErr
     };
     for mut topic in stored.topics {
         if is_of_first_release {
-            topic.inactive_keys = inactive_keys::candidates(&topic.properties);
+            topic.inactive_keys = candidates(&topic.properties);
         }
         let name = topic.name.clone();
         snapshot.put(read_topic(topic).map_err(|problem| damaged(format!("topic `{name}`: {problem}")))?);
@@ -157,4 +160,12 @@ fn read_topic(stored: StoredTopic) -> Result<Topic, String> {
         generation: stored.generation,
         state: stored.state,
     })
+}
+
+/// Returns the keys that may be inactive in a topic of the first release. Those that begin with the name of its module
+/// are meant for it, whichever module has this name today.
+pub(super) fn candidates(values: &Values) -> BTreeSet<String> {
+    let module = text(values, properties::MODULE);
+    let keys = module_keys::of(values).map(|(key, _)| key);
+    keys.filter(|key| !module_keys::is_under(module, key)).cloned().collect()
 }

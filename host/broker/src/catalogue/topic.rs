@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::module_keys;
-use super::settings::{Settings, Values};
+use super::settings::Settings;
+use super::values::Values;
 
 /// Identifies a partition, even if its topic is deleted and created again under the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -38,13 +39,13 @@ pub(crate) struct Topic {
     pub(crate) id: Uuid,
     /// The number of partitions.
     pub(crate) partitions: u32,
-    /// Its own properties.
+    /// Its own configs.
     pub(crate) values: Values,
-    /// The same properties as typed values, with defaults.
+    /// The same configs as typed values, with defaults.
     pub(crate) settings: Settings,
     /// Module keys that may remain without effect. See [`super::inactive_keys`].
     pub(crate) inactive_keys: BTreeSet<String>,
-    /// The number of changes to the properties.
+    /// The number of changes to the configs.
     pub(crate) generation: u64,
     /// Its state.
     pub(crate) state: State,
@@ -57,7 +58,7 @@ impl Topic {
         matches!(self.state, State::Live | State::Promoting)
     }
 
-    /// Returns true if auto-creating the topic without its properties would be harmful: it would accept
+    /// Returns true if auto-creating the topic without its configs would be harmful: it would accept
     /// writes that are refused now, or store data in plain text that a module redacts.
     #[must_use]
     pub(crate) fn needs_properties(&self) -> bool {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::catalogue::settings::{Settings, Values};
+use crate::catalogue::settings::Settings;
+use crate::catalogue::values::Values;
 use crate::catalogue::{State, Topic};
 use crate::errors::ApiError;
 
@@ -25,7 +26,7 @@ pub(crate) struct CopyRecord {
     pub(super) version: u32,
     /// The topic's name.
     pub(crate) name: String,
-    /// The topic's own properties.
+    /// The topic's own configs.
     pub(crate) properties: Values,
     /// The number of replicas on stock brokers.
     pub(crate) replicas: usize,

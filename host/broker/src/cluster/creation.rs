@@ -6,13 +6,15 @@ use kafka_protocol::ResponseError;
 use uuid::Uuid;
 use verbatim_metadata::Image;
 use verbatim_metadata::image::Topic as Assigned;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
-use verbatim_wire::messages::create_topics_request::{
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::create_partitions_request::{
+    CreatePartitionsAssignment, CreatePartitionsTopic,
+};
+use verbatim_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::{
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::{
     BrokerId, CreatePartitionsRequest, CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
 };
@@ -70,15 +72,16 @@ impl Cluster {
 
     async fn create_together(&self, copies: &[NewCopy]) -> Result<Vec<Result<Uuid, ApiError>>, ApiError> {
         self.check_records()?;
-        let answer = self.request_creation(copies).await?;
-        let created = || answer.topics.iter().filter(|one| one.error_code == 0);
+        let response = self.request_creation(copies).await?;
+        let created = || response.topics.iter().filter(|one| one.error_code == 0);
         // Before, the topics would seem to have been deleted.
         self.placement.shown(|image| created().all(|one| image.topic_by_id(one.topic_id).is_some())).await?;
-        let answers: BTreeMap<_, _> = answer.topics.iter().map(|one| (one.name.as_str(), one)).collect();
+        let responses: BTreeMap<_, _> = response.topics.iter().map(|one| (one.name.as_str(), one)).collect();
         let (mut ids, mut records) = (Vec::new(), Vec::new());
         for (topic, replicas) in copies {
             let completed = async {
-                let one = answers.get(topic.name.as_str()).ok_or_else(|| ApiError::storage("no answer"))?;
+                let one =
+                    responses.get(topic.name.as_str()).ok_or_else(|| ApiError::storage("no response"))?;
                 let id = match refused(one.error_code, one.error_message.as_deref()) {
                     _ if one.error_code == 0 => one.topic_id,
                     error if error.code == ErrorCode::TopicAlreadyExists => {
@@ -104,17 +107,17 @@ impl Cluster {
         let node = self.member.node();
         let topics = copies.iter().map(|(topic, _)| creatable(topic, node)).collect();
         let request = CreateTopicsRequest::default().with_timeout_ms(WAIT_MS).with_topics(topics);
-        let codes = |answer: &CreateTopicsResponse| code(answer.topics.iter().map(|one| one.error_code));
+        let codes = |response: &CreateTopicsResponse| code(response.topics.iter().map(|one| one.error_code));
         let mut attempts = 1..ATTEMPTS;
         loop {
             self.placement.unfenced().await?;
-            let answer = self.placement.place([node].into(), &request, codes).await?;
-            let is_fenced = answer
+            let response = self.placement.place([node].into(), &request, codes).await?;
+            let is_fenced = response
                 .topics
                 .iter()
                 .all(|one| one.error_code == ErrorCode::InvalidReplicaAssignment.number());
             if !is_fenced || attempts.next().is_none() {
-                return Ok(answer);
+                return Ok(response);
             }
             // The metadata may not show it yet.
             self.placement.shown(|_| false).await?;
@@ -186,14 +189,15 @@ impl Cluster {
             .with_count(count(total))
             .with_assignments(Some(added.into_iter().map(assignment).collect()));
         let request = CreatePartitionsRequest::default().with_timeout_ms(WAIT_MS).with_topics(vec![grown]);
-        let codes = |answer: &CreatePartitionsResponse| code(answer.results.iter().map(|one| one.error_code));
-        let answer = self.placement.place(nodes, &request, codes).await?;
+        let codes =
+            |response: &CreatePartitionsResponse| code(response.results.iter().map(|one| one.error_code));
+        let response = self.placement.place(nodes, &request, codes).await?;
         let has_grown = |image: &Image| {
             image.topic_by_id(topic.id).is_none_or(|now| now.partitions.len() > topic.partitions.len())
         };
         // After a refusal, too: a repeated request is refused if the first one was applied.
         self.placement.shown(has_grown).await?;
-        match answer.results.first() {
+        match response.results.first() {
             _ if has_grown(&self.member.image()) => Ok(()),
             Some(one) if one.error_code != 0 => Err(refused(one.error_code, one.error_message.as_deref())),
             _ => Err(ApiError::storage("the added partitions are missing in the metadata")),
@@ -204,9 +208,10 @@ impl Cluster {
     pub(crate) async fn delete(&self, id: Uuid) -> Result<(), ApiError> {
         let topic = DeleteTopicState::default().with_name(None).with_topic_id(id);
         let request = DeleteTopicsRequest::default().with_timeout_ms(WAIT_MS).with_topics(vec![topic]);
-        let code = |answer: &DeleteTopicsResponse| code(answer.responses.iter().map(|one| one.error_code));
-        let answer = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
-        match code(&answer) {
+        let code =
+            |response: &DeleteTopicsResponse| code(response.responses.iter().map(|one| one.error_code));
+        let response = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
+        match code(&response) {
             0 => self.placement.shown(|image| image.topic_by_id(id).is_none()).await,
             code if code == ResponseError::TopicDeletionDisabled.code() => Err(ApiError::policy(
                 "the cluster has delete.topic.enable=false, so the topic remains; a new copy of the same name can use it",

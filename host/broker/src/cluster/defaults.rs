@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::DescribeConfigsRequest;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::DescribeConfigsRequest;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::placement::text;
-use super::settings::TOPIC_RESOURCE;
 use super::{Cluster, CopyRecord};
 use crate::catalogue::properties::Property;
 use crate::errors::ApiError;
@@ -20,7 +19,7 @@ const SET_ON_TOPIC: i8 = 1;
 /// The defaults of all running stock brokers for a topic.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Defaults {
-    /// The settings that each answering broker knows, with their defaults as far as its answer shows them.
+    /// The settings that each answering broker knows, with their defaults as far as its response shows them.
     brokers: Vec<BTreeMap<String, Option<String>>>,
     /// Whether a broker has not answered.
     is_incomplete: bool,
@@ -58,11 +57,11 @@ impl Cluster {
             .with_resources(copies.iter().map(resource).collect())
             .with_include_synonyms(true);
         let mut all = vec![Defaults::default(); copies.len()];
-        for answer in
+        for response in
             join_all(self.peers.nodes().into_iter().map(|node| self.peers.ask(node, &request))).await
         {
             // A broker that has just stopped must not prevent a promotion. All settings are then set explicitly.
-            let results = answer.map(|answer| answer.results).unwrap_or_default();
+            let results = response.map(|response| response.results).unwrap_or_default();
             for (copy, defaults) in copies.iter().zip(&mut all) {
                 let result = results.iter().find(|one| one.resource_name.as_str() == copy.name);
                 match result.filter(|one| one.error_code == 0 && !one.configs.is_empty()) {
@@ -92,3 +91,6 @@ fn default_of(config: &DescribeConfigsResourceResult) -> (String, Option<String>
     };
     (config.name.to_string(), value.map(ToString::to_string))
 }
+
+/// The resource type of topics, and the operations of IncrementalAlterConfigs.
+pub(super) const TOPIC_RESOURCE: i8 = 2;

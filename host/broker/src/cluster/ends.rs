@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use verbatim_metadata::Image;
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
 
 use super::Cluster;
 use super::placement::text;

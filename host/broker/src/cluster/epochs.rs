@@ -5,7 +5,7 @@ use std::sync::{MutexGuard, PoisonError};
 
 use uuid::Uuid;
 use verbatim_metadata::rules;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::Cluster;
 use super::copy::SOURCE_EPOCH_MAX;

@@ -14,11 +14,11 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::task::JoinSet;
 use verbatim_metadata::Image;
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::fetch_response::PartitionData;
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::{BrokerId, ListOffsetsRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::fetch_response::PartitionData;
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::{BrokerId, ListOffsetsRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 
 use self::fetcher::Fetcher;
 use super::{Cluster, Stage};
@@ -116,11 +116,11 @@ impl Follower {
         (stage < Some(Stage::Released)).then_some(Boundary { epoch, is_sealed: stage.is_some() })
     }
 
-    /// Applies a leader's answer for one partition. `skipped` is the position behind the end of the log from which this host has fetched,
+    /// Applies a leader's response for one partition. `skipped` is the position behind the end of the log from which this host has fetched,
     /// and `asked` that of its request. Returns the next value of `skipped`.
     ///
     /// # Errors
-    /// Fails if the leader cannot answer yet, or the answer cannot be stored.
+    /// Fails if the leader cannot answer yet, or the response cannot be stored.
     async fn take(
         &self,
         (leader, one): (i32, &Followed),
@@ -147,7 +147,7 @@ impl Follower {
         let (id, epoch) = (one.id, one.leader_epoch);
         let kept = skipped.filter(|_| matches!(replicated, Replicated::Records { .. }));
         let replicate = move |worker: &mut Worker| {
-            // The answer of the previous leader may have changed the log since the request.
+            // The response of the previous leader may have changed the log since the request.
             let position = worker.partitions.get(&id).map(|own| Skipped::next(&own.log().view(), skipped));
             if position == Some(asked) { worker.replicate(id, epoch, replicated) } else { Ok(None) }
         };
@@ -175,8 +175,8 @@ impl Follower {
         let name = TopicName(StrBytes::from_string(one.topic.name.clone()));
         let topic = ListOffsetsTopic::default().with_name(name).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
-        let answer = self.cluster.peers.ask(leader, &request).await?;
-        match answer.topics.iter().flat_map(|topic| &topic.partitions).next() {
+        let response = self.cluster.peers.ask(leader, &request).await?;
+        match response.topics.iter().flat_map(|topic| &topic.partitions).next() {
             Some(partition) if partition.error_code == 0 => Ok(partition.offset),
             other => Err(refused(other.map_or(-1, |partition| partition.error_code))),
         }

@@ -2,17 +2,17 @@
 //!
 //! This host leads its copies and nothing else: stock brokers coordinate groups and transactions, and the controller changes the
 //! cluster's metadata. Changes reach the controller with the identity of the client, whose permissions apply there, as if a stock
-//! broker had passed them on. Everything else is asked with the identity of this host, so `api/limited.rs` checks the client's
+//! broker had passed them on. Everything else is asked with the identity of this host, so `api/forward.rs` checks the client's
 //! permissions before.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use verbatim_metadata::Client;
-use verbatim_wire::frame::{LENGTH_BYTES, seal};
-use verbatim_wire::messages::create_topics_request::CreatableTopic;
-use verbatim_wire::messages::{AlterPartitionReassignmentsRequest, CreateTopicsRequest, TopicName};
-use verbatim_wire::server::{RequestContext, Unserved};
-use verbatim_wire::shape::Limits;
-use verbatim_wire::{Request, RequestBody, request, response};
+use verbatim_net::server::{RequestContext, Unserved};
+use verbatim_protocol::frame::{LENGTH_BYTES, seal};
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::messages::{AlterPartitionReassignmentsRequest, CreateTopicsRequest, TopicName};
+use verbatim_protocol::shape::Limits;
+use verbatim_protocol::{Request, RequestBody, request, response};
 
 use super::Cluster;
 use super::peers::Peers;
@@ -54,7 +54,7 @@ pub(crate) fn passed_on(peers: &Peers) -> impl Iterator<Item = (i16, (i16, i16))
     })
 }
 
-/// Passes a request on to the controller, and returns the frame of its answer. `may_alter` is true if the client has this
+/// Passes a request on to the controller, and returns the frame of its response. `may_alter` is true if the client has this
 /// permission for the cluster.
 pub(crate) async fn pass_on(cluster: &Cluster, request: Unserved, may_alter: bool) -> Option<Bytes> {
     let Unserved { key, frame, peer, principal } = request;
@@ -69,11 +69,11 @@ pub(crate) async fn pass_on(cluster: &Cluster, request: Unserved, may_alter: boo
         }
         _ => cluster.member.forward(client, frame).await,
     };
-    let answer = answered
+    let response = answered
         .inspect_err(|error| tracing::debug!(api = key, %error, "a request cannot be passed on"))
         .ok()?;
     let mut whole = BytesMut::zeroed(LENGTH_BYTES);
-    whole.put_slice(&answer);
+    whole.put_slice(&response);
     seal(whole)
 }
 
@@ -112,7 +112,7 @@ where
     let mut frame = frame.map_err(|error| invalid(error.to_string()))?;
     let request = frame.split_off(LENGTH_BYTES);
     let client = Client { principal: context.principal.as_str(), address: context.peer.ip() };
-    let answer = cluster.member.forward(client, request).await;
-    let answer = answer.map_err(|error| invalid(error.to_string()))?;
-    response::decode::<R>(version, answer, Limits::RESPONSE).map_err(|error| invalid(error.to_string()))
+    let response = cluster.member.forward(client, request).await;
+    let response = response.map_err(|error| invalid(error.to_string()))?;
+    response::decode::<R>(version, response, Limits::RESPONSE).map_err(|error| invalid(error.to_string()))
 }

@@ -8,9 +8,9 @@ use tokio::sync::watch;
 use uuid::Uuid;
 use verbatim_metadata::image::Partition;
 use verbatim_metadata::{Image, Member};
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
-use verbatim_wire::messages::{AlterPartitionRequest, BrokerId};
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use verbatim_protocol::messages::{AlterPartitionRequest, BrokerId};
 
 use super::placement::{CHANGES_MAX, confirmed, unavailable};
 use crate::catalogue::PartitionId;
@@ -19,7 +19,7 @@ use crate::partition::{Leadership, Proposal};
 
 /// The time within which the metadata shows a change that the controller has made.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
-/// Error codes that only occur in answers to proposals.
+/// Error codes that only occur in responses to proposals.
 const OPERATION_NOT_ATTEMPTED: i16 = 55;
 const NEW_LEADER_ELECTED: i16 = 108;
 
@@ -45,10 +45,11 @@ pub(crate) async fn propose(
         return;
     }
     let request = request(member, due.iter().map(|(id, _, proposal)| (*id, proposal)));
-    let answer = match member.call(&request, |answer| answer.error_code).await {
-        Ok(answer) if answer.error_code == 0 => answer,
+    let response = match member.call(&request, |response| response.error_code).await {
+        Ok(response) if response.error_code == 0 => response,
         failed => {
-            let problem = failed.map_or_else(|error| error.to_string(), |answer| describe(answer.error_code));
+            let problem =
+                failed.map_or_else(|error| error.to_string(), |response| describe(response.error_code));
             tracing::warn!(
                 problem,
                 "the controller does not accept changes of in-sync replicas at the moment"
@@ -59,7 +60,7 @@ pub(crate) async fn propose(
             return;
         }
     };
-    let codes: BTreeMap<(Uuid, i32), (i16, i32)> = answer
+    let codes: BTreeMap<(Uuid, i32), (i16, i32)> = response
         .topics
         .iter()
         .flat_map(|topic| {
@@ -89,7 +90,7 @@ pub(crate) async fn propose(
     }
 }
 
-/// The state of a partition, as far as an answer proves it.
+/// The state of a partition, as far as a response proves it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     /// It has the proposal's epoch, so no controller has applied the proposal.
@@ -100,7 +101,7 @@ enum Outcome {
     Unknown,
 }
 
-/// Judges the error code and partition epoch in an answer, like Kafka's `Partition.handleAlterPartitionError`.
+/// Judges the error code and partition epoch in a response, like Kafka's `Partition.handleAlterPartitionError`.
 fn outcome(result: Option<(i16, i32)>, proposed_at: i32) -> Outcome {
     let Some((code, epoch)) = result else { return Outcome::Unknown };
     match (ErrorCode::from_number(code), code) {
@@ -160,9 +161,9 @@ pub(crate) async fn release(
     let due: Vec<(PartitionId, Proposal)> = empty.into_iter().map(proposal).collect();
     for due in due.chunks(CHANGES_MAX) {
         let request = request(member, due.iter().map(|(id, proposal)| (*id, proposal)));
-        let answer = member.call(&request, |answer| answer.error_code).await;
+        let response = member.call(&request, |response| response.error_code).await;
         // A single partition that is refused is tried again later.
-        confirmed("in-sync replicas", answer.map_err(|error| unavailable(&error))?.error_code)?;
+        confirmed("in-sync replicas", response.map_err(|error| unavailable(&error))?.error_code)?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 use verbatim_metadata::{Admit, Backoff, Endpoint, Image, JoinConfig, JoinError, Member, MemberError};
-use verbatim_wire::client::{ClientConfig, Security};
+use verbatim_net::client::{ClientConfig, Security};
 
 use super::peers::Peers;
 use super::records::TOPIC;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use verbatim_metadata::image::Partition;
 use verbatim_metadata::{Image, MemberError};
-use verbatim_wire::names::first_of;
+use verbatim_protocol::names::first_of;
 
 use super::records::TOPIC;
 use super::replicas::{check_uncordoned, known, place};

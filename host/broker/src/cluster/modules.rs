@@ -94,17 +94,17 @@ impl Cluster {
             let hosts = image.brokers.keys().copied().filter(|node| replicas::is_host(&image, *node));
             let (running, stopped): (Vec<i32>, Vec<i32>) =
                 hosts.partition(|node| replicas::is_running(&image, *node));
-            let answer = |node: &i32| match (records.report(name, *node), &id) {
+            let response = |node: &i32| match (records.report(name, *node), &id) {
                 (Some(report), Some(id)) if report.id == *id => Some(report.error),
                 (None, None) => Some(None),
                 _ => None,
             };
-            let silent: Vec<i32> = running.iter().copied().filter(|node| answer(node).is_none()).collect();
+            let silent: Vec<i32> = running.iter().copied().filter(|node| response(node).is_none()).collect();
             if silent.is_empty() || Instant::now() > deadline {
                 let failed =
-                    running.iter().filter_map(|node| Some(format!("host {node}: {}", answer(node)??)));
+                    running.iter().filter_map(|node| Some(format!("host {node}: {}", response(node)??)));
                 let silent =
-                    silent.iter().map(|node| format!("host {node}: no answer; it may need an upgrade"));
+                    silent.iter().map(|node| format!("host {node}: no response; it may need an upgrade"));
                 return concluded(failed.chain(silent).collect()).map(|()| stopped);
             }
             deployed.changed(INTERVAL).await;

@@ -9,19 +9,19 @@ use std::time::Duration;
 use tokio::sync::OnceCell;
 use verbatim_metadata::image::{Broker, Listener};
 use verbatim_metadata::{Image, Member, Pool};
-use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientConfig, ClientError, Connection};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::DescribeConfigsRequest;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::describe_configs_response::DescribeConfigsResourceResult;
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::server::Protocol;
+use verbatim_net::client::{ClientConfig, ClientError, Connection};
+use verbatim_net::server::Protocol;
+use verbatim_protocol::RequestBody;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::DescribeConfigsRequest;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use verbatim_protocol::protocol::StrBytes;
 
 use crate::errors::ApiError;
 
-/// The time limit for the answer of a certain broker.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// The time limit for the response of a certain broker.
+const RESPONSE_MAX: Duration = Duration::from_secs(2);
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;
 /// The setting with the name of the listener through which brokers connect to each other, and the one that applies if it
@@ -144,7 +144,7 @@ impl Peers {
     /// come from a client.
     ///
     /// # Errors
-    /// Returns a retriable error if there is no answer.
+    /// Returns a retriable error if there is no response.
     pub(crate) async fn send<R: RequestBody>(
         &self,
         node: Option<i32>,
@@ -156,21 +156,21 @@ impl Peers {
             None => self.any().await?.0,
         };
         let address = self.address(node).await?;
-        let answer =
+        let response =
             async { self.for_clients.send(&address, version, request).await.map_err(|error| failed(&error)) };
-        self.while_running(node, answer).await
+        self.while_running(node, response).await
     }
 
-    /// Waits for the answer of a broker, but not after it has lost its session. A paused broker keeps its connections open.
+    /// Waits for the response of a broker, but not after it has lost its session. A paused broker keeps its connections open.
     pub(super) async fn while_running<T>(
         &self,
         node: i32,
-        answer: impl Future<Output = Result<T, ApiError>>,
+        response: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         let mut images = self.member.images();
         let is_lost = |image: &Arc<Image>| image.brokers.get(&node).is_none_or(|broker| broker.fenced);
         tokio::select! {
-            answer = answer => answer,
+            response = response => response,
             _ = images.wait_for(is_lost) => Err(unavailable(format!("broker {node} has stopped answering"))),
         }
     }
@@ -178,12 +178,12 @@ impl Peers {
     /// Sends a request that a broker answers without delay.
     ///
     /// # Errors
-    /// Returns a retriable error if there is no answer in time.
+    /// Returns a retriable error if there is no response in time.
     pub(super) async fn ask<R: RequestBody>(&self, node: i32, request: &R) -> Result<R::Response, ApiError> {
         let asked =
             async { self.connection(node).await?.call(request).await.map_err(|error| failed(&error)) };
-        let answer = tokio::time::timeout(ANSWER_MAX, asked).await;
-        answer.map_err(|_| unavailable(format!("broker {node} does not answer")))?
+        let response = tokio::time::timeout(RESPONSE_MAX, asked).await;
+        response.map_err(|_| unavailable(format!("broker {node} does not answer")))?
     }
 
     /// Returns the versions of an API that all connected brokers support.
@@ -257,9 +257,9 @@ async fn settings<const N: usize>(
 ) -> Result<[Option<String>; N], ApiError> {
     let resource = resource(node, Some(names.map(StrBytes::from_static_str).to_vec()));
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-    let answer = broker.call(&request).await.map_err(|error| failed(&error))?;
+    let response = broker.call(&request).await.map_err(|error| failed(&error))?;
     let value = |name: &str| {
-        let mut configs = answer.results.iter().flat_map(|result| &result.configs);
+        let mut configs = response.results.iter().flat_map(|result| &result.configs);
         configs.find(|config| config.name.as_str() == name)?.value.as_ref().map(ToString::to_string)
     };
     Ok(names.map(value))

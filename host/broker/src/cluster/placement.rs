@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 use kafka_protocol::ResponseError;
 use uuid::Uuid;
 use verbatim_metadata::{Image, Member, MemberError};
-use verbatim_wire::RequestBody;
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::alter_partition_reassignments_request::{
+use verbatim_protocol::RequestBody;
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
-use verbatim_wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
-use verbatim_wire::messages::elect_leaders_request::TopicPartitions;
-use verbatim_wire::messages::{
+use verbatim_protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+use verbatim_protocol::messages::elect_leaders_request::TopicPartitions;
+use verbatim_protocol::messages::{
     AlterPartitionReassignmentsRequest, AssignReplicasToDirsRequest, BrokerId, ElectLeadersRequest, TopicName,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 use super::replicas::{Place, at, is_settled, spare_of, target};
 use crate::catalogue::PartitionId;
@@ -116,8 +116,8 @@ impl Placement {
         R::Response: Send,
     {
         let nodes: Vec<i32> = nodes.into_iter().collect();
-        let answer = self.member.accept_partitions_at(&nodes, self.member.call(request, code)).await;
-        answer.map_err(|error| unavailable(&error))
+        let response = self.member.accept_partitions_at(&nodes, self.member.call(request, code)).await;
+        response.map_err(|error| unavailable(&error))
     }
 
     /// Changes the replicas of partitions.
@@ -152,12 +152,12 @@ impl Placement {
             .with_timeout_ms(WAIT_MS)
             .with_topics(grouped(changes));
         let nodes = changes.iter().flat_map(|(_, replicas)| replicas.iter().flatten().copied()).collect();
-        let answer = self.place(nodes, &request, |answer| answer.error_code).await?;
-        if answer.error_code != 0 {
-            return Err(refused(answer.error_code, answer.error_message.as_deref()));
+        let response = self.place(nodes, &request, |response| response.error_code).await?;
+        if response.error_code != 0 {
+            return Err(refused(response.error_code, response.error_message.as_deref()));
         }
         let mut found = Refused::new();
-        for topic in answer.responses {
+        for topic in response.responses {
             for partition in topic.partitions.iter().filter(|partition| partition.error_code != 0) {
                 let reason = refused(partition.error_code, partition.error_message.as_deref());
                 found.insert((topic.name.to_string(), partition.partition_index), reason);
@@ -199,9 +199,12 @@ impl Placement {
                 .with_broker_id(BrokerId(self.member.node()))
                 .with_broker_epoch(self.member.session().epoch)
                 .with_directories(vec![folder]);
-            let answer = self.member.call(&request, |answer| answer.error_code).await;
+            let response = self.member.call(&request, |response| response.error_code).await;
             // A single partition is refused only if this host has no replica of it any more.
-            confirmed("to assign a log directory", answer.map_err(|error| unavailable(&error))?.error_code)?;
+            confirmed(
+                "to assign a log directory",
+                response.map_err(|error| unavailable(&error))?.error_code,
+            )?;
         }
         Ok(())
     }
@@ -219,10 +222,10 @@ impl Placement {
                 .with_election_type(election as i8)
                 .with_timeout_ms(WAIT_MS)
                 .with_topic_partitions(Some(topics.into_iter().map(topic).collect()));
-            let answer = self.member.call(&request, |answer| answer.error_code).await;
-            let answer = answer.map_err(|error| unavailable(&error))?;
-            confirmed("elections", answer.error_code)?;
-            for topic in answer.replica_election_results {
+            let response = self.member.call(&request, |response| response.error_code).await;
+            let response = response.map_err(|error| unavailable(&error))?;
+            confirmed("elections", response.error_code)?;
+            for topic in response.replica_election_results {
                 let accepted = [0, ResponseError::ElectionNotNeeded.code()];
                 for one in topic.partition_result.iter().filter(|one| !accepted.contains(&one.error_code)) {
                     let reason = refused(one.error_code, one.error_message.as_deref());
@@ -282,7 +285,7 @@ pub(super) fn refused(code: i16, text: Option<&str>) -> ApiError {
     ApiError::new(ErrorCode::from_number(code).unwrap_or(unknown), text)
 }
 
-/// Converts the error code of an answer.
+/// Converts the error code of a response.
 pub(super) fn confirmed(what: &str, code: i16) -> Result<(), ApiError> {
     match code {
         0 => Ok(()),

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
 use verbatim_metadata::{Image, Member};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::{AllocateProducerIdsRequest, BrokerId, InitProducerIdRequest};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::{AllocateProducerIdsRequest, BrokerId, InitProducerIdRequest};
 
 use super::Cluster;
 use super::peers::failed;
@@ -107,14 +107,14 @@ impl Cluster {
         for node in self.peers.nodes().into_iter().filter(|node| self.reserved.at(*node) < first) {
             let began = Instant::now();
             loop {
-                let answer = self.peers.ask(node, &request).await?;
-                let is_loading = answer.error_code == ErrorCode::CoordinatorLoadInProgress.number();
+                let response = self.peers.ask(node, &request).await?;
+                let is_loading = response.error_code == ErrorCode::CoordinatorLoadInProgress.number();
                 if is_loading && began.elapsed() < BROKER_MAX {
                     tokio::time::sleep(PAUSE).await;
                     continue;
                 }
-                confirmed("to assign a producer id", answer.error_code)?;
-                if answer.producer_id.0 >= first {
+                confirmed("to assign a producer id", response.error_code)?;
+                if response.producer_id.0 >= first {
                     self.reserved.brokers().insert(node, first);
                     break;
                 }

@@ -2,11 +2,11 @@
 //!
 //! They deny operations to all users. Hosts are super users, to whom no ACL applies.
 
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::create_acls_request::AclCreation;
-use verbatim_wire::messages::delete_acls_request::DeleteAclsFilter;
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::{
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::create_acls_request::AclCreation;
+use verbatim_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::{
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DescribeAclsRequest,
     MetadataRequest, TopicName,
 };
@@ -66,8 +66,8 @@ impl Cluster {
             .with_topics(Some(vec![topic]))
             .with_allow_auto_topic_creation(false)
             .with_include_topic_authorized_operations(true);
-        let answer = self.peers.ask(node, &request).await?;
-        let topic = answer.topics.first().filter(|_| is_protected);
+        let response = self.peers.ask(node, &request).await?;
+        let topic = response.topics.first().filter(|_| is_protected);
         let topic =
             topic.ok_or_else(|| ApiError::storage(format!("broker {node} does not apply new ACLs")))?;
         Ok(topic.topic_authorized_operations & 1 << Operation::Write.number() != 0)
@@ -103,11 +103,11 @@ impl Cluster {
                 .with_operation(acl.entry.operation.number())
                 .with_permission_type(acl.entry.permission.number())
         };
-        let code = |answer: &CreateAclsResponse| code(answer.results.iter().map(|one| one.error_code));
+        let code = |response: &CreateAclsResponse| code(response.results.iter().map(|one| one.error_code));
         for acls in acls.chunks(ACLS_MAX) {
             let request = CreateAclsRequest::default().with_creations(acls.iter().map(creation).collect());
-            let answer = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
-            confirmed("to add ACLs", code(&answer))?;
+            let response = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
+            confirmed("to add ACLs", code(&response))?;
         }
         Ok(())
     }
@@ -124,11 +124,12 @@ impl Cluster {
                 .with_operation(acl.entry.operation.number())
                 .with_permission_type(acl.entry.permission.number())
         };
-        let code = |answer: &DeleteAclsResponse| code(answer.filter_results.iter().map(|one| one.error_code));
+        let code =
+            |response: &DeleteAclsResponse| code(response.filter_results.iter().map(|one| one.error_code));
         for acls in acls.chunks(ACLS_MAX).filter(|_| self.authorizer.is_some()) {
             let request = DeleteAclsRequest::default().with_filters(acls.iter().map(filter).collect());
-            let answer = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
-            confirmed("to remove ACLs", code(&answer))?;
+            let response = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
+            confirmed("to remove ACLs", code(&response))?;
         }
         Ok(())
     }
@@ -147,8 +148,8 @@ impl Cluster {
             .with_host_filter(Some(text(&entry.host)))
             .with_operation(entry.operation.number())
             .with_permission_type(entry.permission.number());
-        let answer = self.peers.ask(node, &request).await?;
-        confirmed("to describe ACLs", answer.error_code)?;
-        Ok(answer.resources.iter().map(|one| one.resource_name.to_string()).collect())
+        let response = self.peers.ask(node, &request).await?;
+        confirmed("to describe ACLs", response.error_code)?;
+        Ok(response.resources.iter().map(|one| one.resource_name.to_string()).collect())
     }
 }

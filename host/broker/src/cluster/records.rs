@@ -14,16 +14,16 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 use verbatim_metadata::{Image, Member};
-use verbatim_wire::client::Connection;
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{
+use verbatim_net::client::Connection;
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{
     BrokerId, CreateTopicsRequest, FetchRequest, ListOffsetsRequest, ProduceRequest, TopicName,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 pub(crate) use self::format::{Change, Records, TOPIC};
 use self::format::{Known, batches, parse, unreadable};
@@ -34,8 +34,8 @@ use super::peers::{Peers, failed};
 use super::settings::CLEAN_ELECTIONS;
 use crate::errors::ApiError;
 
-/// The maximum size of an answer in bytes.
-const ANSWER_BYTES: i32 = 8 << 20;
+/// The maximum size of a response in bytes.
+const RESPONSE_BYTES: i32 = 8 << 20;
 /// The time limit for a write, in milliseconds.
 const WRITE_MS: i32 = 15_000;
 /// The time limit for the topic to get a leader.
@@ -198,11 +198,11 @@ impl CopyRecords {
             .with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
         let (id, leader) = self.leader().await?;
-        let answer = leader.call(&request).await.map_err(|error| failed(&error))?;
-        match answer.topics.iter().flat_map(|topic| &topic.partitions).next() {
+        let response = leader.call(&request).await.map_err(|error| failed(&error))?;
+        match response.topics.iter().flat_map(|topic| &topic.partitions).next() {
             Some(partition) if partition.error_code == 0 => Ok((id, partition.offset)),
             Some(partition) => Err(refused("read", partition.error_code)),
-            None => Err(unreadable(0, "an empty answer")),
+            None => Err(unreadable(0, "an empty response")),
         }
     }
 
@@ -225,8 +225,8 @@ impl CopyRecords {
             ]);
         let request = CreateTopicsRequest::default().with_timeout_ms(WRITE_MS).with_topics(vec![topic]);
         // Any broker forwards the request to the controller.
-        let answer = self.peers.send(None, i16::MAX, &request).await?;
-        let code = answer.topics.first().map_or(0, |topic| topic.error_code);
+        let response = self.peers.send(None, i16::MAX, &request).await?;
+        let code = response.topics.first().map_or(0, |topic| topic.error_code);
         if code != 0 && code != ErrorCode::TopicAlreadyExists.number() {
             let remedy = if code == ErrorCode::InvalidReplicationFactor.number() {
                 "; start as many brokers as default.replication.factor requires"
@@ -269,7 +269,7 @@ impl CopyRecords {
         let offset =
             Some(&*self.known.borrow()).filter(|known| known.topic == id).map_or(0, |known| known.offset);
         let partition =
-            FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(ANSWER_BYTES);
+            FetchPartition::default().with_fetch_offset(offset).with_partition_max_bytes(RESPONSE_BYTES);
         let topic = FetchTopic::default()
             .with_topic(TopicName(StrBytes::from_static_str(TOPIC)))
             .with_topic_id(id)
@@ -277,11 +277,11 @@ impl CopyRecords {
         let request = FetchRequest::default()
             .with_max_wait_ms(wait_ms)
             .with_min_bytes(1)
-            .with_max_bytes(ANSWER_BYTES)
+            .with_max_bytes(RESPONSE_BYTES)
             .with_topics(vec![topic]);
-        let answer = leader.call(&request).await.map_err(|error| failed(&error))?;
-        let partition = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
-        let partition = partition.ok_or_else(|| unreadable(offset, "an empty answer"))?;
+        let response = leader.call(&request).await.map_err(|error| failed(&error))?;
+        let partition = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let partition = partition.ok_or_else(|| unreadable(offset, "an empty response"))?;
         if partition.error_code == ErrorCode::OffsetOutOfRange.number() && offset > 0 {
             // The topic lost its end in an unclean election. The known records remain valid.
             self.known.send_modify(|known| known.offset = 0);
@@ -334,12 +334,12 @@ impl CopyRecords {
             .with_partition_data(vec![partition]);
         let request =
             ProduceRequest::default().with_acks(-1).with_timeout_ms(WRITE_MS).with_topic_data(vec![topic]);
-        let answer = leader.call(&request).await.map_err(|error| failed(&error))?;
-        let partition = answer.responses.iter().flat_map(|topic| &topic.partition_responses).next();
+        let response = leader.call(&request).await.map_err(|error| failed(&error))?;
+        let partition = response.responses.iter().flat_map(|topic| &topic.partition_responses).next();
         match partition.map(|partition| (partition.error_code, partition.base_offset)) {
             Some((0, offset)) => Ok((id, offset)),
             Some((code, _)) => Err(refused("write to", code)),
-            None => Err(unreadable(0, "an empty answer")),
+            None => Err(unreadable(0, "an empty response")),
         }
     }
 }

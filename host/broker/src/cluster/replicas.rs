@@ -3,7 +3,7 @@
 use uuid::Uuid;
 use verbatim_metadata::Image;
 use verbatim_metadata::image::{Broker, Partition};
-use verbatim_wire::names::first_of;
+use verbatim_protocol::names::first_of;
 
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use verbatim_metadata::Member;
 use verbatim_metadata::security::{self, Credential, Security};
-use verbatim_wire::server::{ScramKeys, ScramMechanism};
+use verbatim_net::server::{ScramKeys, ScramMechanism};
 
 use crate::acls::{Acl, Acls, Entry, Operation, Pattern, Permission, Resource};
 use crate::catalogue::Catalogue;

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use verbatim_metadata::Image;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::{
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 
-use super::defaults::Defaults;
+use super::defaults::{Defaults, TOPIC_RESOURCE};
 use super::placement::{code, refused, text, unavailable};
 use super::{Cluster, CopyRecord};
 use crate::catalogue::Topic;
 use crate::catalogue::properties::{self, FOREVER};
-use crate::catalogue::settings::{self, Values};
+use crate::catalogue::values::{self, Values};
 use crate::errors::ApiError;
 
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
@@ -28,7 +28,7 @@ const OF_COPIES: [(&str, &str); 3] =
     [("retention.bytes", "-1"), ("retention.ms", "-1"), (MAX_MESSAGE_BYTES, "78")];
 /// The setting that keeps a replica without the last records from leading, whatever the cluster's default is.
 pub(crate) const CLEAN_ELECTIONS: (&str, &str) = ("unclean.leader.election.enable", "false");
-/// The properties of the source that stock brokers apply to a copy.
+/// The configs of the source that stock brokers apply to a copy.
 const SHARED: [&str; 2] = ["min.insync.replicas", "segment.bytes"];
 /// The settings that determine when Kafka's log cleaner works on a compacted topic.
 const OF_CLEANER: [&str; 5] =
@@ -54,8 +54,6 @@ const KEPT: [&str; 17] = [
     "segment.ms",
 ];
 
-/// The resource type of topics, and the operations of IncrementalAlterConfigs.
-pub(super) const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -74,7 +72,7 @@ pub(crate) fn has_settings_of_copies(image: &Image, topic: &str) -> bool {
         && setting(POLICY).is_some_and(is_intended)
 }
 
-/// Returns the settings of a new copy with these properties.
+/// Returns the settings of a new copy with these configs.
 pub(crate) fn of_copy(values: &Values) -> Vec<(&str, &str)> {
     let shared = SHARED.iter().filter_map(|name| Some((*name, values.get(*name)?.as_str())));
     let cleanup = of_cleanup(values).into_iter().filter_map(|(name, value)| Some((name, value?)));
@@ -99,10 +97,10 @@ fn is_compacted(policy: &str) -> bool {
 /// Programs such as schema registries ask any broker for the policy, so a compacted copy keeps it. With an unlimited minimum lag,
 /// Kafka finds no segment that is old enough to be cleaned, even without timestamps. The maximum lag must not be lower.
 fn of_cleanup(values: &Values) -> Changes<'_> {
-    let policy = Some(settings::text(values, POLICY)).filter(|policy| is_compacted(policy));
-    let cleans = settings::text(values, properties::COMPACTION) == "true";
+    let policy = Some(values::text(values, POLICY)).filter(|policy| is_compacted(policy));
+    let cleans = values::text(values, properties::COMPACTION) == "true";
     let value = |name: &str| match policy {
-        Some(_) if cleans => Some(settings::text(values, name)),
+        Some(_) if cleans => Some(values::text(values, name)),
         Some(_) if [MIN_LAG, MAX_LAG].contains(&name) => Some(FOREVER),
         _ => None,
     };
@@ -113,23 +111,23 @@ fn of_cleanup(values: &Values) -> Changes<'_> {
 /// Returns the settings of a promoted topic. Those that delete data are always set, so that they do not depend on brokers that
 /// are stopped or added later.
 fn of_promoted<'a>(values: &'a Values, defaults: &Defaults) -> Changes<'a> {
-    let is_compacted = is_compacted(settings::text(values, POLICY));
+    let is_compacted = is_compacted(values::text(values, POLICY));
     let deletes = |name: &str| {
         [POLICY, "retention.bytes", "retention.ms"].contains(&name)
             || is_compacted && name == "delete.retention.ms"
     };
     let kept = KEPT.into_iter().filter(|name| defaults.knows(name)).map(|name| {
-        let value = settings::text(values, name);
+        let value = values::text(values, name);
         (name, (deletes(name) || values.contains_key(name) || !defaults.is(name, value)).then_some(value))
     });
     let is_other = |name: &&str| !properties::is_own(name) && !SHARED.contains(name) && !KEPT.contains(name);
     let others = values.keys().map(String::as_str).filter(is_other);
-    let others = others.map(|name| (name, Some(settings::text(values, name))));
+    let others = others.map(|name| (name, Some(values::text(values, name))));
     [(CLEAN_ELECTIONS.0, None)].into_iter().chain(kept).chain(others).collect()
 }
 
 impl Cluster {
-    /// Changes the properties of a copy that stock brokers apply as well.
+    /// Changes the configs of a copy that stock brokers apply as well.
     pub(super) async fn share_settings(&self, before: &CopyRecord, topic: &Topic) -> Result<(), ApiError> {
         let values = &topic.values;
         let changed = SHARED.into_iter().filter(|name| before.properties.get(*name) != values.get(*name));
@@ -215,11 +213,11 @@ impl Cluster {
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(topics.iter().map(resource).collect())
             .with_validate_only(validate_only);
-        let code = |answer: &IncrementalAlterConfigsResponse| {
-            code(answer.responses.iter().map(|one| one.error_code))
+        let code = |response: &IncrementalAlterConfigsResponse| {
+            code(response.responses.iter().map(|one| one.error_code))
         };
-        let answer = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
-        let failed = answer.responses.iter().filter(|one| one.error_code != 0);
+        let response = self.member.call(&request, code).await.map_err(|error| unavailable(&error))?;
+        let failed = response.responses.iter().filter(|one| one.error_code != 0);
         Ok(failed
             .map(|one| (one.resource_name.to_string(), refused(one.error_code, one.error_message.as_deref())))
             .collect())
@@ -238,15 +236,15 @@ impl Cluster {
                 .with_configuration_keys(Some(vec![text(MAX_MESSAGE_BYTES)]))
         };
         let request = DescribeConfigsRequest::default().with_resources(copies.iter().map(resource).collect());
-        let answer = self.peers.ask(node, &request).await?;
-        let limits = answer.results.iter();
+        let response = self.peers.ask(node, &request).await?;
+        let limits = response.results.iter();
         let limits: BTreeMap<&str, &str> = limits
             .filter_map(|one| Some((one.resource_name.as_str(), one.configs.first()?.value.as_deref()?)))
             .collect();
         let is_restored = |copy: &CopyRecord| {
             limits.get(copy.name.as_str()).is_some_and(|limit| {
                 !OF_COPIES.contains(&(MAX_MESSAGE_BYTES, limit))
-                    || *limit == settings::text(&copy.properties, MAX_MESSAGE_BYTES)
+                    || *limit == values::text(&copy.properties, MAX_MESSAGE_BYTES)
             })
         };
         Ok(copies.iter().filter(|copy| !is_restored(copy)).map(|copy| copy.name.clone()).collect())

@@ -96,11 +96,6 @@ impl<const N: usize> Sums<N> {
         self.sum = self.sum.wrapping_add(other.sum);
         self
     }
-
-    /// Returns the total number of values.
-    pub(crate) fn count(&self) -> u64 {
-        self.buckets.iter().fold(self.beyond, |sum, (_, count)| sum.wrapping_add(*count))
-    }
 }
 
 #[cfg(test)]
@@ -118,7 +113,7 @@ mod tests {
         other.record(7);
         let sums = Sums::empty(&BOUNDS).and(&one.sums()).and(&other.sums());
         assert_eq!(sums.buckets, [(1, 2), (10, 3), (100, 2)]);
-        assert_eq!((sums.beyond, sums.sum, sums.count()), (2, 5_232, 9));
+        assert_eq!((sums.beyond, sums.sum), (2, 5_232));
     }
 
     #[test]
@@ -130,6 +125,6 @@ mod tests {
                 scope.spawn(move || (0..1_000).for_each(|_| shared.record(value)));
             }
         });
-        assert_eq!((shared.sums().count(), shared.sums().sum), (4_000, 6_000));
+        assert_eq!((shared.sums().buckets, shared.sums().sum), ([(1, 2_000), (10, 2_000), (100, 0)], 6_000));
     }
 }

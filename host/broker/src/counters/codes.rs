@@ -1,8 +1,8 @@
 //! Finds the error codes in a response.
 
-use verbatim_wire::Response;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::server::Reply;
+use verbatim_net::server::Reply;
+use verbatim_protocol::Response;
+use verbatim_protocol::error::ErrorCode;
 
 /// The number of indices: codes -1 to 133 in ascending order, and one for all others.
 pub(crate) const PLACES: usize = 136;
@@ -25,7 +25,7 @@ impl Codes {
     pub(crate) fn of(reply: &Reply) -> Self {
         let mut codes = Self::default();
         match reply {
-            Reply::Answer(answer) => codes.read(answer),
+            Reply::Answer(response) => codes.read(response),
             Reply::Silent => {}
             Reply::Close { .. } => codes.add(ErrorCode::UnknownServerError.number()),
             Reply::Muted { reply, .. } => return Self::of(reply),
@@ -57,45 +57,45 @@ impl Codes {
         }
     }
 
-    fn read(&mut self, answer: &Response) {
-        match answer {
-            Response::Produce(answer) => {
-                let parts = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+    fn read(&mut self, response: &Response) {
+        match response {
+            Response::Produce(response) => {
+                let parts = response.responses.iter().flat_map(|topic| &topic.partition_responses);
                 parts.for_each(|part| self.add(part.error_code));
             }
-            Response::Fetch(answer) => {
-                self.add(answer.error_code);
-                let parts = answer.responses.iter().flat_map(|topic| &topic.partitions);
+            Response::Fetch(response) => {
+                self.add(response.error_code);
+                let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
                 parts.for_each(|part| self.add(part.error_code));
             }
-            Response::ListOffsets(answer) => {
-                let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            Response::ListOffsets(response) => {
+                let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
                 parts.for_each(|part| self.add(part.error_code));
             }
-            Response::OffsetForLeaderEpoch(answer) => {
-                let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            Response::OffsetForLeaderEpoch(response) => {
+                let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
                 parts.for_each(|part| self.add(part.error_code));
             }
-            Response::DeleteRecords(answer) => {
-                let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            Response::DeleteRecords(response) => {
+                let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
                 parts.for_each(|part| self.add(part.error_code));
             }
-            Response::DescribeProducers(answer) => {
-                let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            Response::DescribeProducers(response) => {
+                let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
                 parts.for_each(|part| self.add(part.error_code));
             }
-            Response::WriteTxnMarkers(answer) => {
-                let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+            Response::WriteTxnMarkers(response) => {
+                let topics = response.markers.iter().flat_map(|marker| &marker.topics);
                 topics.flat_map(|topic| &topic.partitions).for_each(|part| self.add(part.error_code));
             }
-            Response::Metadata(answer) => {
-                for topic in &answer.topics {
+            Response::Metadata(response) => {
+                for topic in &response.topics {
                     self.add(topic.error_code);
                     topic.partitions.iter().for_each(|part| self.add(part.error_code));
                 }
             }
-            Response::DescribeTopicPartitions(answer) => {
-                for topic in &answer.topics {
+            Response::DescribeTopicPartitions(response) => {
+                for topic in &response.topics {
                     self.add(topic.error_code);
                     topic.partitions.iter().for_each(|part| self.add(part.error_code));
                 }
@@ -109,97 +109,105 @@ impl Codes {
             | Response::DescribeGroups(_)
             | Response::ListGroups(_)
             | Response::DeleteGroups(_)
-            | Response::OffsetDelete(_) => self.read_group(answer),
+            | Response::OffsetDelete(_) => self.read_group(response),
             flat => self.read_flat(flat),
         }
     }
 
     /// Reads responses for consumer groups.
-    fn read_group(&mut self, answer: &Response) {
-        match answer {
-            Response::OffsetCommit(answer) => {
-                let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    fn read_group(&mut self, response: &Response) {
+        match response {
+            Response::OffsetCommit(response) => {
+                let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
                 parts.for_each(|part| self.add(part.error_code));
             }
-            Response::OffsetFetch(answer) => {
-                self.add(answer.error_code);
-                let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            Response::OffsetFetch(response) => {
+                self.add(response.error_code);
+                let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
                 parts.for_each(|part| self.add(part.error_code));
-                for group in &answer.groups {
+                for group in &response.groups {
                     self.add(group.error_code);
                     let parts = group.topics.iter().flat_map(|topic| &topic.partitions);
                     parts.for_each(|part| self.add(part.error_code));
                 }
             }
-            Response::LeaveGroup(answer) => {
-                self.add(answer.error_code);
-                answer.members.iter().for_each(|one| self.add(one.error_code));
+            Response::LeaveGroup(response) => {
+                self.add(response.error_code);
+                response.members.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::OffsetDelete(answer) => {
-                self.add(answer.error_code);
-                let parts = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            Response::OffsetDelete(response) => {
+                self.add(response.error_code);
+                let parts = response.topics.iter().flat_map(|topic| &topic.partitions);
                 parts.for_each(|part| self.add(part.error_code));
             }
-            Response::DescribeGroups(answer) => answer.groups.iter().for_each(|one| self.add(one.error_code)),
-            Response::DeleteGroups(answer) => answer.results.iter().for_each(|one| self.add(one.error_code)),
-            Response::JoinGroup(answer) => self.add(answer.error_code),
-            Response::Heartbeat(answer) => self.add(answer.error_code),
-            Response::SyncGroup(answer) => self.add(answer.error_code),
-            Response::ListGroups(answer) => self.add(answer.error_code),
+            Response::DescribeGroups(response) => {
+                response.groups.iter().for_each(|one| self.add(one.error_code))
+            }
+            Response::DeleteGroups(response) => {
+                response.results.iter().for_each(|one| self.add(one.error_code))
+            }
+            Response::JoinGroup(response) => self.add(response.error_code),
+            Response::Heartbeat(response) => self.add(response.error_code),
+            Response::SyncGroup(response) => self.add(response.error_code),
+            Response::ListGroups(response) => self.add(response.error_code),
             _ => {}
         }
     }
 
     /// Reads responses without partitions.
-    fn read_flat(&mut self, answer: &Response) {
-        match answer {
-            Response::FindCoordinator(answer) => {
-                self.add(answer.error_code);
-                answer.coordinators.iter().for_each(|one| self.add(one.error_code));
+    fn read_flat(&mut self, response: &Response) {
+        match response {
+            Response::FindCoordinator(response) => {
+                self.add(response.error_code);
+                response.coordinators.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DescribeLogDirs(answer) => {
-                self.add(answer.error_code);
-                answer.results.iter().for_each(|one| self.add(one.error_code));
+            Response::DescribeLogDirs(response) => {
+                self.add(response.error_code);
+                response.results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::CreateTopics(answer) => answer.topics.iter().for_each(|one| self.add(one.error_code)),
-            Response::DeleteTopics(answer) => {
-                answer.responses.iter().for_each(|one| self.add(one.error_code));
+            Response::CreateTopics(response) => {
+                response.topics.iter().for_each(|one| self.add(one.error_code))
             }
-            Response::DescribeConfigs(answer) => {
-                answer.results.iter().for_each(|one| self.add(one.error_code));
+            Response::DeleteTopics(response) => {
+                response.responses.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::AlterConfigs(answer) => {
-                answer.responses.iter().for_each(|one| self.add(one.error_code));
+            Response::DescribeConfigs(response) => {
+                response.results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::IncrementalAlterConfigs(answer) => {
-                answer.responses.iter().for_each(|one| self.add(one.error_code));
+            Response::AlterConfigs(response) => {
+                response.responses.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::CreatePartitions(answer) => {
-                answer.results.iter().for_each(|one| self.add(one.error_code));
+            Response::IncrementalAlterConfigs(response) => {
+                response.responses.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::AlterClientQuotas(answer) => {
-                answer.entries.iter().for_each(|one| self.add(one.error_code));
+            Response::CreatePartitions(response) => {
+                response.results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DescribeAcls(answer) => self.add(answer.error_code),
-            Response::CreateAcls(answer) => answer.results.iter().for_each(|one| self.add(one.error_code)),
-            Response::DeleteAcls(answer) => {
-                answer.filter_results.iter().for_each(|one| self.add(one.error_code));
+            Response::AlterClientQuotas(response) => {
+                response.entries.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DescribeUserScramCredentials(answer) => {
-                self.add(answer.error_code);
-                answer.results.iter().for_each(|one| self.add(one.error_code));
+            Response::DescribeAcls(response) => self.add(response.error_code),
+            Response::CreateAcls(response) => {
+                response.results.iter().for_each(|one| self.add(one.error_code))
             }
-            Response::AlterUserScramCredentials(answer) => {
-                answer.results.iter().for_each(|one| self.add(one.error_code));
+            Response::DeleteAcls(response) => {
+                response.filter_results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DescribeClientQuotas(answer) => self.add(answer.error_code),
-            Response::ListConfigResources(answer) => self.add(answer.error_code),
-            Response::ListTransactions(answer) => self.add(answer.error_code),
-            Response::SaslHandshake(answer) => self.add(answer.error_code),
-            Response::SaslAuthenticate(answer) => self.add(answer.error_code),
-            Response::ApiVersions(answer) => self.add(answer.error_code),
-            Response::InitProducerId(answer) => self.add(answer.error_code),
-            Response::DescribeCluster(answer) => self.add(answer.error_code),
+            Response::DescribeUserScramCredentials(response) => {
+                self.add(response.error_code);
+                response.results.iter().for_each(|one| self.add(one.error_code));
+            }
+            Response::AlterUserScramCredentials(response) => {
+                response.results.iter().for_each(|one| self.add(one.error_code));
+            }
+            Response::DescribeClientQuotas(response) => self.add(response.error_code),
+            Response::ListConfigResources(response) => self.add(response.error_code),
+            Response::ListTransactions(response) => self.add(response.error_code),
+            Response::SaslHandshake(response) => self.add(response.error_code),
+            Response::SaslAuthenticate(response) => self.add(response.error_code),
+            Response::ApiVersions(response) => self.add(response.error_code),
+            Response::InitProducerId(response) => self.add(response.error_code),
+            Response::DescribeCluster(response) => self.add(response.error_code),
             Response::Produce(_)
             | Response::Fetch(_)
             | Response::ListOffsets(_)

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Instant;
 
-use verbatim_wire::ApiKey;
-use verbatim_wire::server::{Reply, ReplyFuture};
+use verbatim_net::server::{Reply, ReplyFuture};
+use verbatim_protocol::ApiKey;
 
 use super::Counters;
 use super::cells::{Cell, Count, Histogram};

@@ -203,7 +203,7 @@ pub(crate) struct Duty {
 
 /// The activity of a thread at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum Activity {
     /// It waits for work.
     Idle,
     /// It has been working on this job for this time.
@@ -253,11 +253,11 @@ impl Duty {
     }
 
     /// Returns the current activity. If the job has only just begun, its details may be inconsistent.
-    pub(crate) fn found(&self) -> Found {
+    pub(crate) fn found(&self) -> Activity {
         if self.ended.load(Ordering::Acquire) {
-            return Found::Ended;
+            return Activity::Ended;
         }
-        let Some(since) = self.since.load(Ordering::Acquire).checked_sub(1) else { return Found::Idle };
+        let Some(since) = self.since.load(Ordering::Acquire).checked_sub(1) else { return Activity::Idle };
         let topic = (self.topic.0.load(Ordering::Relaxed), self.topic.1.load(Ordering::Relaxed));
         let id = PartitionId {
             topic: Uuid::from_u64_pair(topic.0, topic.1),
@@ -268,7 +268,7 @@ impl Duty {
             2 => Work::Flush(id),
             _ => Work::Other,
         };
-        Found::Busy(work, self.started.elapsed().saturating_sub(Duration::from_nanos(since)))
+        Activity::Busy(work, self.started.elapsed().saturating_sub(Duration::from_nanos(since)))
     }
 }
 
@@ -281,16 +281,16 @@ mod tests {
     fn the_activity_of_a_thread_is_reported() {
         let started = Instant::now();
         let duty = Duty::new(started);
-        assert_eq!(duty.found(), Found::Idle);
+        assert_eq!(duty.found(), Activity::Idle);
         let id = PartitionId { topic: Uuid::from_u128(7 << 64 | 9), index: 3 };
         for work in [Work::Produce(id), Work::Flush(id), Work::Other] {
             duty.begin(work, started);
-            let Found::Busy(found, _) = duty.found() else { panic!("{work:?}") };
+            let Activity::Busy(found, _) = duty.found() else { panic!("{work:?}") };
             assert_eq!(found, work);
         }
         duty.idle();
-        assert_eq!(duty.found(), Found::Idle);
+        assert_eq!(duty.found(), Activity::Idle);
         duty.end();
-        assert_eq!(duty.found(), Found::Ended);
+        assert_eq!(duty.found(), Activity::Ended);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::poll::TopicRef;
 use crate::catalogue::{Snapshot, Topic};

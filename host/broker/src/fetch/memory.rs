@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use verbatim_wire::server::{Reply, ReplyFuture};
+use verbatim_net::server::{Reply, ReplyFuture};
 
 /// The number of bytes per permit.
 const PERMIT_BYTES: usize = 1_024;

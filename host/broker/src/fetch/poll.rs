@@ -12,10 +12,10 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::memory::{FetchMemory, Reservation};
-use super::{Ask, Part, Ruled};
+use super::{Part, PartitionFetch, ReadDecision};
 use crate::errors::ApiError;
 use crate::partition::Reader;
 use crate::partition::segments::SegmentSizes;
@@ -31,14 +31,14 @@ pub(crate) enum TopicRef {
 
 /// A requested partition with its reader, or the reason why it cannot be read.
 #[derive(Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct FetchTarget {
     pub(crate) topic: TopicRef,
     pub(crate) index: i32,
-    pub(crate) ask: Ask,
+    pub(crate) ask: PartitionFetch,
     pub(crate) reader: Result<Arc<Reader>, ApiError>,
 }
 
-impl Wanted {
+impl FetchTarget {
     /// Returns true if the topic or partition is unknown, so that there is nothing to wait for.
     pub(crate) fn is_absent(&self) -> bool {
         let absent = |code| matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId);
@@ -51,7 +51,7 @@ pub(crate) type Parts = Vec<Result<Part, ApiError>>;
 
 /// The conditions for answering a Fetch request.
 #[derive(Clone, Copy)]
-pub(crate) struct Enough<'a> {
+pub(crate) struct FetchParams<'a> {
     /// The maximum size of all records. The first batch is returned whole regardless of its size.
     pub(crate) max_bytes: usize,
     /// The minimum size for which to wait.
@@ -68,8 +68,8 @@ pub(crate) struct Enough<'a> {
 /// the results and the memory reserved for their records.
 pub(crate) async fn poll(
     memory: &FetchMemory,
-    wanted: &Arc<[Wanted]>,
-    enough: Enough<'_>,
+    wanted: &Arc<[FetchTarget]>,
+    enough: FetchParams<'_>,
 ) -> (Parts, Reservation) {
     let waiter = Arc::new(Notify::new());
     loop {
@@ -106,11 +106,11 @@ const PAUSE: Duration = Duration::from_millis(10);
 struct Seen(Vec<u64>);
 
 impl Seen {
-    fn now(wanted: &[Wanted], min_bytes: usize) -> Self {
+    fn now(wanted: &[FetchTarget], min_bytes: usize) -> Self {
         if min_bytes <= 1 {
             return Self(Vec::new());
         }
-        let size = |one: &Wanted| match &one.reader {
+        let size = |one: &FetchTarget| match &one.reader {
             // Data that is not readable yet counts as new, because it can become readable without growth of
             // the log.
             Ok(reader) if one.ask.bound(&reader.view()) == reader.view().end => reader.log.size(),
@@ -138,8 +138,8 @@ impl Seen {
         }
     }
 
-    fn growth(&self, wanted: &[Wanted]) -> u64 {
-        let grown = |(one, seen): (&Wanted, &u64)| {
+    fn growth(&self, wanted: &[FetchTarget]) -> u64 {
+        let grown = |(one, seen): (&FetchTarget, &u64)| {
             one.reader.as_ref().map_or(0, |reader| reader.log.size().saturating_sub(*seen))
         };
         wanted.iter().zip(&self.0).map(grown).fold(0, u64::saturating_add)
@@ -147,23 +147,23 @@ impl Seen {
 }
 
 /// Returns true if the response is due immediately because of an error or a diverging history.
-fn is_due(one: &Wanted) -> bool {
+fn is_due(one: &FetchTarget) -> bool {
     let Ok(reader) = &one.reader else { return false };
     match super::rule(reader, one.ask) {
-        Ok(Ruled::Done(part)) => part.diverging.is_some(),
-        Ok(Ruled::Read(_)) => false,
+        Ok(ReadDecision::Done(part)) => part.diverging.is_some(),
+        Ok(ReadDecision::Read(_)) => false,
         Err(_) => true,
     }
 }
 
 /// Registers a waiter with every partition. Dropping this value removes it, also if the client disconnects.
 struct Watching<'a> {
-    wanted: &'a [Wanted],
+    wanted: &'a [FetchTarget],
     waiter: &'a Arc<Notify>,
 }
 
 impl<'a> Watching<'a> {
-    fn begin(wanted: &'a [Wanted], waiter: &'a Arc<Notify>) -> Self {
+    fn begin(wanted: &'a [FetchTarget], waiter: &'a Arc<Notify>) -> Self {
         for reader in wanted.iter().filter_map(|one| one.reader.as_ref().ok()) {
             reader.watch(waiter);
         }
@@ -187,13 +187,13 @@ impl Drop for Watching<'_> {
     }
 }
 
-fn is_enough(wanted: &[Wanted], parts: &Parts, min_bytes: usize) -> bool {
-    let needs_response = |(wanted, part): (&Wanted, &Result<Part, ApiError>)| match part {
+fn is_enough(wanted: &[FetchTarget], parts: &Parts, min_bytes: usize) -> bool {
+    let needs_response = |(wanted, part): (&FetchTarget, &Result<Part, ApiError>)| match part {
         Ok(part) => part.diverging.is_some(),
         Err(_) => !wanted.is_absent(),
     };
     bytes(parts) >= min_bytes
-        || wanted.iter().all(Wanted::is_absent)
+        || wanted.iter().all(FetchTarget::is_absent)
         || wanted.iter().zip(parts).any(needs_response)
 }
 
@@ -205,8 +205,8 @@ fn bytes(parts: &Parts) -> usize {
 /// reading it.
 async fn read_within(
     memory: &FetchMemory,
-    wanted: &Arc<[Wanted]>,
-    enough: Enough<'_>,
+    wanted: &Arc<[FetchTarget]>,
+    enough: FetchParams<'_>,
     reservation: &mut Reservation,
 ) -> Parts {
     let max_bytes = enough.max_bytes.min(reservation.bytes());
@@ -222,12 +222,12 @@ async fn read_within(
     read_all(wanted, max_bytes, enough.sizes).await
 }
 
-async fn read_all(wanted: &Arc<[Wanted]>, max_bytes: usize, sizes: &Arc<SegmentSizes>) -> Parts {
+async fn read_all(wanted: &Arc<[FetchTarget]>, max_bytes: usize, sizes: &Arc<SegmentSizes>) -> Parts {
     let ruled: Vec<_> = wanted
         .iter()
         .map(|one| one.reader.clone().and_then(|reader| super::rule(&reader, one.ask)))
         .collect();
-    if !ruled.iter().any(|ruled| matches!(ruled, Ok(Ruled::Read(_)))) {
+    if !ruled.iter().any(|ruled| matches!(ruled, Ok(ReadDecision::Read(_)))) {
         return ruled.into_iter().map(|ruled| ruled.and_then(nothing_to_read)).collect();
     }
     let (shared, sizes) = (Arc::clone(wanted), Arc::clone(sizes));
@@ -242,16 +242,18 @@ async fn read_all(wanted: &Arc<[Wanted]>, max_bytes: usize, sizes: &Arc<SegmentS
     }
 }
 
-fn nothing_to_read(ruled: Ruled) -> Result<Part, ApiError> {
+fn nothing_to_read(ruled: ReadDecision) -> Result<Part, ApiError> {
     match ruled {
-        Ruled::Done(part) => Ok(part),
-        Ruled::Read(_) => Err(ApiError::new(ErrorCode::UnknownServerError, "a partition was not read")),
+        ReadDecision::Done(part) => Ok(part),
+        ReadDecision::Read(_) => {
+            Err(ApiError::new(ErrorCode::UnknownServerError, "a partition was not read"))
+        }
     }
 }
 
 fn read_blocking(
-    wanted: &[Wanted],
-    ruled: Vec<Result<Ruled, ApiError>>,
+    wanted: &[FetchTarget],
+    ruled: Vec<Result<ReadDecision, ApiError>>,
     max_bytes: usize,
     sizes: &SegmentSizes,
 ) -> Parts {
@@ -259,9 +261,9 @@ fn read_blocking(
     let mut parts = Vec::with_capacity(wanted.len());
     for (one, ruled) in wanted.iter().zip(ruled) {
         let part = match (ruled, &one.reader) {
-            (Ok(Ruled::Done(part)), _) => Ok(part),
-            (Ok(Ruled::Read(bound)), Ok(reader)) => {
-                let ask = Ask { max_bytes: one.ask.max_bytes.min(left), ..one.ask };
+            (Ok(ReadDecision::Done(part)), _) => Ok(part),
+            (Ok(ReadDecision::Read(bound)), Ok(reader)) => {
+                let ask = PartitionFetch { max_bytes: one.ask.max_bytes.min(left), ..one.ask };
                 match ask.replica {
                     Some(replica) => {
                         let segment_bytes = sizes.of_replica(reader, replica.node);

@@ -10,9 +10,9 @@ use verbatim_batch::frames;
 use verbatim_contract::EpochAnswer;
 use verbatim_log::View;
 use verbatim_metadata::rules::{self, EpochEnd};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
-use super::{Ask, DIVERGING_FROM, Part, Ruled};
+use super::{DIVERGING_FROM, Part, PartitionFetch, ReadDecision};
 use crate::errors::ApiError;
 use crate::partition::segments::too_large;
 use crate::partition::{Fetched, Leadership, Reader};
@@ -30,7 +30,12 @@ pub(crate) struct Replica {
 ///
 /// # Errors
 /// Returns 6 if the node is not a replica, and 1 if the offset is outside the log.
-pub(super) fn rule(reader: &Reader, replica: Replica, view: &Arc<View>, ask: Ask) -> Result<Ruled, ApiError> {
+pub(super) fn rule(
+    reader: &Reader,
+    replica: Replica,
+    view: &Arc<View>,
+    ask: PartitionFetch,
+) -> Result<ReadDecision, ApiError> {
     leadership(reader, replica)?;
     let is_unknown = ask.offset > view.end && ask.last_epoch < 0 && !must_restart(view, ask);
     if ask.offset < view.start || is_unknown {
@@ -38,9 +43,9 @@ pub(super) fn rule(reader: &Reader, replica: Replica, view: &Arc<View>, ask: Ask
     }
     let empty = Part::empty(Arc::clone(view), ask);
     if let Some(diverging) = diverging(view, ask) {
-        return Ok(Ruled::Done(Part { diverging: Some(diverging), ..empty }));
+        return Ok(ReadDecision::Done(Part { diverging: Some(diverging), ..empty }));
     }
-    Ok(if ask.offset >= view.end { Ruled::Done(empty) } else { Ruled::Read(view.end) })
+    Ok(if ask.offset >= view.end { ReadDecision::Done(empty) } else { ReadDecision::Read(view.end) })
 }
 
 /// Performs [`super::read`] for a follower that can append `segment_bytes` at once. While this size is unknown, it gets single batches.
@@ -50,14 +55,20 @@ pub(super) fn rule(reader: &Reader, replica: Replica, view: &Arc<View>, ask: Ask
 pub(super) fn read(
     reader: &Reader,
     (replica, segment_bytes): (Replica, Option<usize>),
-    ask: Ask,
+    ask: PartitionFetch,
     bound: i64,
     min_one: bool,
 ) -> Result<Part, ApiError> {
     let Some(limit) = segment_bytes else {
-        return super::read(reader, Ask { max_bytes: 0, ..ask }, bound, min_one || ask.max_bytes > 0);
+        return super::read(
+            reader,
+            PartitionFetch { max_bytes: 0, ..ask },
+            bound,
+            min_one || ask.max_bytes > 0,
+        );
     };
-    let part = super::read(reader, Ask { max_bytes: ask.max_bytes.min(limit), ..ask }, bound, min_one)?;
+    let part =
+        super::read(reader, PartitionFetch { max_bytes: ask.max_bytes.min(limit), ..ask }, bound, min_one)?;
     match part.records.len() {
         bytes if bytes > limit => {
             Err(too_large(reader, ErrorCode::RecordListTooLarge, replica.node, (bytes, limit)))
@@ -67,9 +78,9 @@ pub(super) fn read(
 }
 
 /// Returns the point at which a follower's log diverges from this one.
-fn diverging(view: &View, ask: Ask) -> Option<EpochAnswer> {
+fn diverging(view: &View, ask: PartitionFetch) -> Option<EpochAnswer> {
     if ask.last_epoch < 0 {
-        // A follower without epochs truncates to the end in the answer, whatever its epoch is.
+        // A follower without epochs truncates to the end in the response, whatever its epoch is.
         return must_restart(view, ask).then_some(EpochAnswer { epoch: 0, end: view.start });
     }
     // Epochs without data may begin behind the last batch.
@@ -78,17 +89,17 @@ fn diverging(view: &View, ask: Ask) -> Option<EpochAnswer> {
     Some(EpochAnswer { epoch: found.epoch, end: found.end })
 }
 
-fn must_restart(view: &View, ask: Ask) -> bool {
+fn must_restart(view: &View, ask: PartitionFetch) -> bool {
     let last = Some(ask.last_epoch).filter(|last| *last >= 0);
     ask.version >= DIVERGING_FROM && rules::must_restart(&ask.offset, last, &view.start)
 }
 
 /// Returns the end to which a follower must truncate its log if it cannot append these batches, because the first one overlaps it.
-pub(super) fn overlap(ask: Ask, records: &[u8]) -> Option<EpochAnswer> {
+pub(super) fn overlap(ask: PartitionFetch, records: &[u8]) -> Option<EpochAnswer> {
     ask.replica.filter(|_| ask.version >= DIVERGING_FROM)?;
     let base = frames(records).next()?.header()?.base_offset;
-    let answer = EpochAnswer { epoch: ask.last_epoch.max(0), end: base };
-    (!rules::may_send(&base, &ask.offset, &ask.start)).then_some(answer)
+    let response = EpochAnswer { epoch: ask.last_epoch.max(0), end: base };
+    (!rules::may_send(&base, &ask.offset, &ask.start)).then_some(response)
 }
 
 /// Returns the largest epoch with data that is not above `epoch`, and where it ends. If all epochs are above it, returns the
@@ -112,7 +123,7 @@ fn leadership(reader: &Reader, replica: Replica) -> Result<Arc<Leadership>, ApiE
 ///
 /// # Errors
 /// Returns 6 if this host does not lead the partition or the node is not a replica.
-pub(crate) fn record(reader: &Reader, replica: Replica, ask: Ask) -> Result<bool, ApiError> {
+pub(crate) fn record(reader: &Reader, replica: Replica, ask: PartitionFetch) -> Result<bool, ApiError> {
     let leadership = leadership(reader, replica)?;
     let view = reader.view();
     reader.check_leader_epoch(&view, ask.current_epoch)?;

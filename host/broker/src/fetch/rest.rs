@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::poll::{Enough, Wanted};
+use super::poll::{FetchParams, FetchTarget};
 use super::replica::Replica;
 
 /// The number of rests within the time after which a silent follower leaves the in-sync replicas. Only a visit records that it fetches.
@@ -26,14 +26,14 @@ pub(crate) struct Rest {
 
 impl Rest {
     /// Begins to watch the partitions. They must be read afterwards.
-    pub(crate) fn begin(replica: Replica, wanted: &[Wanted], lag_max: Duration) -> Self {
+    pub(crate) fn begin(replica: Replica, wanted: &[FetchTarget], lag_max: Duration) -> Self {
         let changed = Arc::new(Notify::new());
         wanted.iter().filter_map(|one| one.reader.as_ref().ok()).for_each(|reader| reader.watch(&changed));
         Self { replica, changed, until: Instant::now() + (lag_max / RESTS_PER_LAG).min(LONGEST) }
     }
 
     /// Waits like a request of this follower. Returns `None` as soon as the partitions need a visit.
-    pub(crate) async fn wait(self, replica: Replica, enough: Enough<'_>) -> Option<Self> {
+    pub(crate) async fn wait(self, replica: Replica, enough: FetchParams<'_>) -> Option<Self> {
         if replica != self.replica || enough.until > self.until {
             return None;
         }

@@ -19,12 +19,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
-pub(crate) use session::{Key, Session};
-
-use super::Ask;
+use super::PartitionFetch;
 use super::poll::Parts;
+pub(crate) use session::{Key, Session};
 
 /// The age at which a session can be evicted (Kafka's value, which is not configurable).
 const EVICTION_AGE: Duration = Duration::from_secs(120);
@@ -57,7 +56,7 @@ pub(crate) struct Changes {
     /// Whether the request identifies topics by id.
     pub(crate) by_id: bool,
     /// Partitions to add or to read from another offset.
-    pub(crate) asked: Vec<(Key, Ask)>,
+    pub(crate) asked: Vec<(Key, PartitionFetch)>,
     /// Partitions to remove.
     pub(crate) forgotten: Vec<Key>,
 }

@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::generation::{Generation, Ticket};
 use super::group::{Group, Rules};
-use super::messages::{Answer, Due, Join, Joined, Leaving, Sync, Synced, Token, Who};
+use super::messages::{Due, Join, Joined, Leaving, Response, Sync, Synced, Token, Who};
 
 /// The maximum length of a group id in bytes.
 const ID_BYTES_MAX: usize = 1_000;
@@ -117,7 +117,7 @@ impl Coordinator {
             })
         });
         if let Err(error) = joined {
-            due.push((token, Answer::Join(Joined::refused(&join.member_id, error))));
+            due.push((token, Response::Join(Joined::refused(&join.member_id, error))));
         }
     }
 
@@ -126,7 +126,7 @@ impl Coordinator {
         let synced = self
             .with_room(bytes, || self.on(|| self.find(id), |group| group.sync(now, who, sync, token, due)));
         if let Err(error) = synced {
-            due.push((token, Answer::Sync(Synced::refused(error))));
+            due.push((token, Response::Sync(Synced::refused(error))));
         }
     }
 

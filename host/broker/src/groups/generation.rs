@@ -8,11 +8,11 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::group::{Group, Rules, State};
 use super::member::Member;
-use super::messages::{Answer, Due, Joined, Synced};
+use super::messages::{Due, Joined, Response, Synced};
 
 /// Identifies a write, so that its result can be matched.
 pub(crate) type Ticket = u64;
@@ -126,9 +126,9 @@ impl Group {
             if member.is_waiting() {
                 member.heard(now);
             }
-            due.extend(member.syncing.take().map(|token| (token, Answer::Sync(Synced::refused(code)))));
+            due.extend(member.syncing.take().map(|token| (token, Response::Sync(Synced::refused(code)))));
             let returning = member.returning.take();
-            due.extend(returning.map(|(token, _)| (token, Answer::Join(Joined::refused("", code)))));
+            due.extend(returning.map(|(token, _)| (token, Response::Join(Joined::refused("", code)))));
         }
         self.rebalance(now, rules, due);
     }

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::generation::Ticket;
 use super::member::{Member, Members};
-use super::messages::{Answer, Due, Join, Joined, Leaving, Sync, Synced, Token, Who};
+use super::messages::{Due, Join, Joined, Leaving, Response, Sync, Synced, Token, Who};
 
 /// The limits for groups and members.
 #[derive(Clone, Copy, Debug)]
@@ -169,7 +169,7 @@ impl Group {
                 Ok(()) => return,
             },
         };
-        due.push((token, Answer::Join(refused)));
+        due.push((token, Response::Join(refused)));
     }
 
     fn admit(&self, rules: &Rules, join: &Join) -> Result<(), ErrorCode> {
@@ -253,9 +253,9 @@ impl Group {
         };
         if is_repeated {
             // The member did not receive the response for this generation.
-            let answer = self.joined(id);
+            let response = self.joined(id);
             self.members.get_mut(id).into_iter().for_each(|member| member.heard(now));
-            due.push((token, Answer::Join(answer)));
+            due.push((token, Response::Join(response)));
             return Ok(());
         }
         self.members.update(id, join);
@@ -303,25 +303,26 @@ impl Group {
             self.statics.insert(instance.clone(), new.to_owned());
         }
         let fenced = ErrorCode::FencedInstanceId;
-        let waiting = member.joining.take().map(|token| (token, Answer::Join(Joined::refused(old, fenced))));
+        let waiting =
+            member.joining.take().map(|token| (token, Response::Join(Joined::refused(old, fenced))));
         due.extend(waiting);
-        due.extend(member.syncing.take().map(|token| (token, Answer::Sync(Synced::refused(fenced)))));
+        due.extend(member.syncing.take().map(|token| (token, Response::Sync(Synced::refused(fenced)))));
         let returning = member.returning.take();
-        due.extend(returning.map(|(token, _)| (token, Answer::Join(Joined::refused(old, fenced)))));
+        due.extend(returning.map(|(token, _)| (token, Response::Join(Joined::refused(old, fenced)))));
         member.heard(now);
         self.members.insert(new.to_owned(), member);
         self.members.update(new, join);
         if self.state == State::Stable && self.choose() == self.protocol {
-            let mut answer = self.joined(new);
+            let mut response = self.joined(new);
             if join.may_skip {
-                answer.skip_assignment = !answer.members.is_empty();
+                response.skip_assignment = !response.members.is_empty();
             } else {
                 // The previous leader is returned, so that the member does not send an assignment.
-                answer.leader = leader.unwrap_or_default();
-                answer.members = Vec::new();
+                response.leader = leader.unwrap_or_default();
+                response.members = Vec::new();
             }
             if let Some(member) = self.members.get_mut(new) {
-                member.returning = Some((token, answer));
+                member.returning = Some((token, response));
             }
             self.has_changed = true;
             return;
@@ -342,7 +343,7 @@ impl Group {
         let fits = if fits { Ok(()) } else { Err(ErrorCode::GroupMaxSizeReached) };
         let checked = self.check(who).and_then(|()| self.check_protocol(&sync)).and(is_time).and(fits);
         if let Err(error) = checked {
-            due.push((token, Answer::Sync(Synced::refused(error))));
+            due.push((token, Response::Sync(Synced::refused(error))));
             return;
         }
         let Some(member) = self.members.get_mut(who.member_id) else { return };
@@ -350,7 +351,7 @@ impl Group {
         member.heard(now);
         let before = member.syncing.replace(token);
         due.extend(
-            before.map(|token| (token, Answer::Sync(Synced::refused(ErrorCode::RebalanceInProgress)))),
+            before.map(|token| (token, Response::Sync(Synced::refused(ErrorCode::RebalanceInProgress)))),
         );
         let leads = self.leader.as_deref() == Some(who.member_id);
         if self.state == State::CompletingRebalance && leads {
@@ -475,10 +476,10 @@ impl Group {
     pub(super) fn remove(&mut self, id: &str, due: &mut Due) {
         let Some(mut member) = self.members.remove(id) else { return };
         let unknown = ErrorCode::UnknownMemberId;
-        due.extend(member.joining.take().map(|token| (token, Answer::Join(Joined::refused(id, unknown)))));
-        due.extend(member.syncing.take().map(|token| (token, Answer::Sync(Synced::refused(unknown)))));
+        due.extend(member.joining.take().map(|token| (token, Response::Join(Joined::refused(id, unknown)))));
+        due.extend(member.syncing.take().map(|token| (token, Response::Sync(Synced::refused(unknown)))));
         let returning = member.returning.take();
-        due.extend(returning.map(|(token, _)| (token, Answer::Join(Joined::refused(id, unknown)))));
+        due.extend(returning.map(|(token, _)| (token, Response::Join(Joined::refused(id, unknown)))));
         if let Some(instance) = member.instance {
             self.statics.remove(&instance);
         }
@@ -494,6 +495,6 @@ impl Group {
 }
 
 /// Creates the response to a JoinGroup request that a newer one of the same member replaces.
-fn replaced_join(id: &str) -> Answer {
-    Answer::Join(Joined::refused(id, ErrorCode::RebalanceInProgress))
+fn replaced_join(id: &str) -> Response {
+    Response::Join(Joined::refused(id, ErrorCode::RebalanceInProgress))
 }

@@ -1,7 +1,7 @@
 //! Requests and responses of group members as plain types.
 
 use bytes::Bytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 /// The approximate memory of a protocol in addition to its name and metadata.
 const BYTES_OF_PROTOCOL: usize = 160;
@@ -10,11 +10,11 @@ const BYTES_OF_PROTOCOL: usize = 160;
 pub(crate) type Token = u64;
 
 /// Due responses with their requests.
-pub(crate) type Due = Vec<(Token, Answer)>;
+pub(crate) type Due = Vec<(Token, Response)>;
 
 /// A response that may have been delayed until other members acted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// To JoinGroup.
     Join(Joined),
     /// To SyncGroup.

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::group::{Group, JoinTimer, Rules, State};
-use super::messages::{Answer, Due, Joined, Synced};
+use super::messages::{Due, Joined, Response, Synced};
 
 /// The session timeout of a member that has not been in a generation yet, in milliseconds, as in Kafka.
 pub(super) const NEW_MEMBER_MS: u64 = 300_000;
@@ -39,7 +39,7 @@ impl Group {
             if is_unassigned || member.is_waiting() {
                 member.heard(now);
             }
-            due.extend(member.syncing.take().map(|token| (token, Answer::Sync(again.clone()))));
+            due.extend(member.syncing.take().map(|token| (token, Response::Sync(again.clone()))));
             if let Some((token, _)) = member.returning.take() {
                 member.joining = Some(token);
             }
@@ -118,13 +118,13 @@ impl Group {
         self.members.clear_assignments();
         let ids: Vec<String> = self.members.keys().cloned().collect();
         for id in ids {
-            let answer = self.joined(&id);
+            let response = self.joined(&id);
             let Some(member) = self.members.get_mut(&id) else { continue };
             member.synced = false;
             if let Some(token) = member.joining.take() {
                 member.is_new = false;
                 member.heard(now);
-                due.push((token, Answer::Join(answer)));
+                due.push((token, Response::Join(response)));
             }
         }
     }
@@ -191,19 +191,19 @@ impl Group {
     /// Sends the responses to all members that wait for their assignment or for confirmation of their new id.
     pub(super) fn send_assignments(&mut self, now: u64, due: &mut Due) {
         for member in self.members.values_mut() {
-            if let Some((token, answer)) = member.returning.take() {
+            if let Some((token, response)) = member.returning.take() {
                 member.heard(now);
-                due.push((token, Answer::Join(answer)));
+                due.push((token, Response::Join(response)));
             }
             let Some(token) = member.syncing.take() else { continue };
             member.heard(now);
-            let answer = Synced {
+            let response = Synced {
                 error: ErrorCode::None,
                 protocol_type: self.protocol_type.clone(),
                 protocol: self.protocol.clone(),
                 assignment: member.assignment(),
             };
-            due.push((token, Answer::Sync(answer)));
+            due.push((token, Response::Sync(response)));
         }
         if self.members.values().all(|member| member.synced) {
             self.sync_until = None;

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use super::coordinator::{Bounds, Coordinator, Keep};
 use super::generation::Ticket;
 use super::group::Rules;
-use super::messages::{Answer, Due, Token};
+use super::messages::{Due, Response, Token};
 
 /// The maximum interval between two calls of `tick`.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(60);
 pub(crate) struct Runner {
     begun: Instant,
     coordinator: Coordinator,
-    waiting: Mutex<HashMap<Token, oneshot::Sender<Answer>>>,
+    waiting: Mutex<HashMap<Token, oneshot::Sender<Response>>>,
     next: AtomicU64,
 }
 
@@ -41,23 +41,23 @@ impl Runner {
     pub(super) fn ask(
         &self,
         ask: impl FnOnce(&Coordinator, u64, Token, &mut Due),
-    ) -> oneshot::Receiver<Answer> {
-        let (sender, answer) = oneshot::channel();
+    ) -> oneshot::Receiver<Response> {
+        let (sender, response) = oneshot::channel();
         let token = self.next.fetch_add(1, Ordering::Relaxed);
         self.waiting().insert(token, sender);
         self.act(|coordinator, now, due| ask(coordinator, now, token, due));
-        answer
+        response
     }
 
     /// Calls a function and delivers the responses that became due.
     pub(super) fn act<T>(&self, act: impl FnOnce(&Coordinator, u64, &mut Due) -> T) -> T {
         let mut due = Due::new();
         let outcome = act(&self.coordinator, millis(self.begun.elapsed()), &mut due);
-        for (token, answer) in due {
+        for (token, response) in due {
             let sender = self.waiting().remove(&token);
             if let Some(sender) = sender {
                 // The client may have disconnected.
-                let _ = sender.send(answer);
+                let _ = sender.send(response);
             }
         }
         outcome
@@ -77,7 +77,7 @@ impl Runner {
         next.unwrap_or(SLEEP_MAX).min(SLEEP_MAX)
     }
 
-    fn waiting(&self) -> MutexGuard<'_, HashMap<Token, oneshot::Sender<Answer>>> {
+    fn waiting(&self) -> MutexGuard<'_, HashMap<Token, oneshot::Sender<Response>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

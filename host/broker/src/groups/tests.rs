@@ -17,12 +17,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::coordinator::{Bounds, Coordinator};
 use super::generation::{Generation, Ticket};
 use super::group::{Group, Rules, State};
-use super::messages::{Answer, Due, Join, Joined, Sync, Synced, Token, Who};
+use super::messages::{Due, Join, Joined, Response, Sync, Synced, Token, Who};
 
 const RULES: Rules = Rules { members_max: 4, initial_delay_ms: 3_000, session_ms: (6_000, 60_000) };
 const BOUNDS: Bounds = Bounds { groups_max: 3, bytes_max: 20_000 };
@@ -156,21 +156,21 @@ impl World {
         self.now = until;
     }
 
-    fn taken(&mut self, token: Token) -> Option<Answer> {
+    fn taken(&mut self, token: Token) -> Option<Response> {
         let at = self.due.iter().position(|(to, _)| *to == token)?;
         Some(self.due.remove(at).1)
     }
 
     fn joined(&mut self, token: Token) -> Joined {
         match self.taken(token) {
-            Some(Answer::Join(joined)) => joined,
+            Some(Response::Join(joined)) => joined,
             other => panic!("{other:?}"),
         }
     }
 
     fn synced(&mut self, token: Token) -> Synced {
         match self.taken(token) {
-            Some(Answer::Sync(synced)) => synced,
+            Some(Response::Sync(synced)) => synced,
             other => panic!("{other:?}"),
         }
     }

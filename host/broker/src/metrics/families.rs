@@ -4,79 +4,13 @@
 //! Names follow Prometheus's conventions: base units, the unit in the name, and `_total` for counters. Except
 //! for topic names, labels have few and known values.
 
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Unit;
-
-/// A metric with one series for each combination of label values.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Family {
-    /// Its name, including unit and `_total`.
-    pub name: &'static str,
-    /// Its type.
-    pub kind: Kind,
-    /// The names of its labels.
-    pub labels: &'static [&'static str],
-    /// Its description, in one sentence.
-    pub help: &'static str,
-}
-
-/// The type of a metric.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
-    /// It only increases, and starts at 0 with the process.
-    Counter,
-    /// It can increase and decrease.
-    Gauge,
-    /// The number of values in each bucket, with sum and count.
-    Histogram,
-}
-
-impl Kind {
-    /// Returns the name of the type in the output.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Counter => "counter",
-            Self::Gauge => "gauge",
-            Self::Histogram => "histogram",
-        }
-    }
-
-    pub(super) const fn metric_type(self) -> MetricType {
-        match self {
-            Self::Counter => MetricType::Counter,
-            Self::Gauge => MetricType::Gauge,
-            Self::Histogram => MetricType::Histogram,
-        }
-    }
-}
-
-impl Family {
-    /// Returns the unit in the name, or an empty string.
-    #[must_use]
-    pub fn unit(&self) -> &'static str {
-        let stem = self.name.strip_suffix("_total").unwrap_or(self.name);
-        ["seconds", "bytes"].into_iter().find(|unit| stem.ends_with(unit)).unwrap_or_default()
-    }
-
-    /// Returns the name without suffixes and the unit, as required by the encoder.
-    pub(super) fn parts(&self) -> (&'static str, Option<Unit>) {
-        let stem = match self.kind {
-            Kind::Counter => self.name.strip_suffix("_total").unwrap_or(self.name),
-            Kind::Gauge | Kind::Histogram => self.name,
-        };
-        match (stem.strip_suffix("_seconds"), stem.strip_suffix("_bytes")) {
-            (Some(stem), _) => (stem, Some(Unit::Seconds)),
-            (_, Some(stem)) => (stem, Some(Unit::Bytes)),
-            _ => (stem, None),
-        }
-    }
-}
+pub(super) use verbatim_monitor::PROBLEMS;
+use verbatim_monitor::{Family, Kind};
 
 macro_rules! families {
-    ($($constant:ident = $kind:ident $name:literal [$($label:literal),*] $help:literal;)*) => {
-        $(pub(super) const $constant: Family =
-            Family { name: $name, kind: Kind::$kind, labels: &[$($label),*], help: $help };)*
+    ($($constant:ident $(= $kind:ident $name:literal [$($label:literal),*] $help:literal)?;)*) => {
+        $($(pub(super) const $constant: Family =
+            Family { name: $name, kind: Kind::$kind, labels: &[$($label),*], help: $help };)?)*
 
         /// All metrics, in the order of the output.
         pub const FAMILIES: &[Family] = &[$($constant,)*];
@@ -114,8 +48,7 @@ families! {
         "Partitions of Produce requests that were answered after the same flush.";
     RETENTION_SEGMENTS = Counter "verbatim_retention_removed_segments_total" [] "Segments removed by retention.";
     RETENTION = Counter "verbatim_retention_removed_bytes_total" [] "Size of segments removed by retention.";
-    PROBLEMS = Gauge "verbatim_problems" []
-        "Number of problems that the status page reports, also for a mirror in a program of its own.";
+    PROBLEMS;
     PARTITIONS = Gauge "verbatim_partitions" [] "Number of partitions.";
     PARTITIONS_OFFLINE = Gauge "verbatim_partitions_offline" [] "Partitions that cannot be read or written.";
     PARTITIONS_UNDER_REPLICATED = Gauge "verbatim_partitions_under_replicated" []
@@ -156,8 +89,6 @@ mod tests {
             assert_eq!(family.kind == Kind::Counter, name.ends_with("_total"), "{name}");
             assert!(family.help.ends_with('.') && !family.help.contains(['\n', '\\', '|']), "{name}");
             assert!(FAMILIES.iter().skip(index + 1).all(|other| other.name != name), "{name} twice");
-            let (stem, unit) = family.parts();
-            assert_eq!(unit.is_some(), !family.unit().is_empty(), "{name}: {stem}");
         }
     }
 }

@@ -4,31 +4,15 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use verbatim_monitor::Health;
+
 use crate::catalogue::PartitionId;
 use crate::counters::Work;
-use crate::counters::thread::Found;
+use crate::counters::thread::Activity;
 use crate::host::Host;
 
 /// The maximum number of lines about partitions.
 const LINES_MAX: usize = 100;
-
-/// The result of a health check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Health {
-    pub(super) is_good: bool,
-    /// The reasons, one per line.
-    pub(super) text: String,
-}
-
-impl Health {
-    pub(super) fn good(text: &str) -> Self {
-        Self { is_good: true, text: format!("{text}\n") }
-    }
-
-    fn bad(text: String) -> Self {
-        Self { is_good: false, text }
-    }
-}
 
 /// Checks that every append thread is working: none has ended, and none has spent too much time on a single
 /// job. While partitions are being opened, which may take long, and while the host shuts down, only ended
@@ -41,12 +25,14 @@ pub(super) fn alive(host: &Host) -> Health {
     let mut text = String::new();
     for (index, thread) in host.counters.threads.iter().enumerate() {
         let problem = match thread.duty.found() {
-            Found::Ended => "has ended; its partitions refuse writes until the host is restarted".to_owned(),
-            Found::Busy(work, time) if time > longest && host.counters.is_opened() => {
+            Activity::Ended => {
+                "has ended; its partitions refuse writes until the host is restarted".to_owned()
+            }
+            Activity::Busy(work, time) if time > longest && host.counters.is_opened() => {
                 let (time, longest) = (time.as_secs_f64(), longest.as_secs_f64());
                 format!("has been {} for {time:.1} s, more than {longest:.1} s", doing(host, work))
             }
-            Found::Busy(..) | Found::Idle => continue,
+            Activity::Busy(..) | Activity::Idle => continue,
         };
         // Writing to a string does not fail.
         let _ = writeln!(text, "append thread {index} {problem}");

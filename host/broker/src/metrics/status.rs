@@ -1,94 +1,26 @@
-//! The data of the status page, served as `/status.json`.
+//! The sections of the status page about the host, its partitions and its consumer groups.
 //!
-//! The host, its partitions and its consumer groups are described here. Other components, such as modules and
-//! mirrors, add a [`Section`] through [`More`](super::More::section).
-//!
-//! **Limits.** Each list has a maximum length, begins with the problems, and is followed by the number of
-//! omitted elements. Long texts are truncated. The size of the answer therefore does not grow with the number
-//! of partitions. No lock is held for longer than it takes to read one group or to copy the list of
-//! partitions, so that clients are not delayed.
+//! No lock is held for longer than it takes to read one group or to copy the list of partitions, so that clients are not delayed.
 
 mod groups;
 mod host;
 mod partitions;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use serde::Serialize;
-use serde_json::Value;
+use verbatim_monitor::Section;
 
 use super::Monitor;
-use super::More;
-use crate::clock::now_ms;
 use crate::partition::PartitionView;
 
-/// The maximum number of listed problems.
-const PROBLEMS_MAX: usize = 50;
-/// The maximum length of a text in bytes. Reasons may come from other systems.
-const TEXT_BYTES_MAX: usize = 1_000;
-
-/// A problem with its remedy.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Problem {
-    /// The affected object, such as `partition orders-0`.
-    pub subject: String,
-    /// The problem and its cause.
-    pub problem: String,
-    /// The action that resolves it.
-    pub remedy: String,
-}
-
-/// A part of the status that another component provides.
-#[derive(Debug, Clone)]
-pub struct Section {
-    /// The name of its field in the JSON object.
-    pub name: &'static str,
-    /// Its content.
-    pub content: Value,
-    /// The current problems of this component, most important first.
-    pub problems: Vec<Problem>,
-}
-
-/// The beginning of a list, and the number of its other elements.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Listed<T> {
-    /// The first elements.
-    pub first: Vec<T>,
-    /// The number of elements that are not listed.
-    pub omitted: usize,
-}
-
-impl<T> Listed<T> {
-    /// Lists at most `max` elements.
-    pub fn new(all: impl IntoIterator<Item = T>, max: usize) -> Self {
-        let mut all = all.into_iter();
-        let first = all.by_ref().take(max).collect();
-        Self { first, omitted: all.count() }
-    }
-}
-
-#[derive(Serialize)]
-struct Status {
-    /// The time of this status, in milliseconds since 1970.
-    time_ms: i64,
-    version: &'static str,
-    problems: Listed<Problem>,
-    #[serde(flatten)]
-    sections: BTreeMap<&'static str, Value>,
-}
-
-/// Returns the status of a host.
-pub(super) fn of_host(monitor: &Monitor) -> serde_json::Result<Vec<u8>> {
-    let running = &*monitor.host;
-    let partitions = running.each_partition();
+/// Returns all sections, including those of other components.
+pub(super) fn sections(monitor: &Monitor) -> serde_json::Result<Vec<Section>> {
+    let partitions = monitor.host.each_partition();
     let mut sections = sections_with_problems(monitor, &partitions)?;
-    sections.push(groups::section(running, &partitions)?);
-    encode(sections)
+    sections.push(groups::section(&monitor.host, &partitions)?);
+    Ok(sections)
 }
 
-/// Returns the number of problems that the status of a host contains.
-pub(super) fn problems_of_host(monitor: &Monitor) -> serde_json::Result<usize> {
+/// Returns the number of problems in them.
+pub(super) fn problems(monitor: &Monitor) -> serde_json::Result<usize> {
     let sections = sections_with_problems(monitor, &monitor.host.each_partition())?;
     Ok(sections.iter().map(|section| section.problems.len()).sum())
 }
@@ -101,78 +33,4 @@ fn sections_with_problems(
     let mut sections = vec![host::section(running, partitions)?, partitions::section(running, partitions)?];
     sections.extend(monitor.more().iter().flat_map(|more| more.sections()));
     Ok(sections)
-}
-
-/// Returns the status of a program without a host.
-pub(super) fn of_program(more: &Arc<dyn More>) -> serde_json::Result<Vec<u8>> {
-    encode(more.sections())
-}
-
-fn encode(sections: Vec<Section>) -> serde_json::Result<Vec<u8>> {
-    let (mut problems, mut contents) = (Vec::new(), BTreeMap::new());
-    for section in sections {
-        problems.extend(section.problems);
-        contents.insert(section.name, section.content);
-    }
-    let status = Status {
-        time_ms: now_ms(),
-        version: env!("CARGO_PKG_VERSION"),
-        problems: Listed::new(problems, PROBLEMS_MAX),
-        sections: contents,
-    };
-    let mut status = serde_json::to_value(status)?;
-    shorten(&mut status);
-    serde_json::to_vec(&status)
-}
-
-/// Returns an argument for a command in a remedy, in quotation marks if the shell needs them.
-#[must_use]
-pub fn quoted(argument: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
-    if !argument.is_empty() && argument.bytes().all(is_plain) {
-        return argument.to_owned();
-    }
-    format!("'{}'", argument.replace('\'', r"'\''"))
-}
-
-/// Truncates long texts.
-fn shorten(value: &mut Value) {
-    match value {
-        Value::String(text) if text.len() > TEXT_BYTES_MAX => {
-            text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
-            text.push('…');
-        }
-        Value::Array(values) => values.iter_mut().for_each(shorten),
-        Value::Object(fields) => fields.values_mut().for_each(shorten),
-        _ => {}
-    }
-}
-
-#[cfg(test)]
-#[expect(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn arguments_are_quoted_for_the_shell() {
-        let all = ["/data/a-0", "a b", "it's", ""].map(quoted);
-        assert_eq!(all, ["/data/a-0", "'a b'", r"'it'\''s'", "''"]);
-    }
-
-    #[test]
-    fn long_lists_and_texts_are_truncated() {
-        let problem = |number: usize| Problem {
-            subject: number.to_string(),
-            problem: "ü".repeat(10_000),
-            remedy: String::new(),
-        };
-        let problems = (0..10_000).map(problem).collect();
-        let section = Section { name: "mirrors", content: Value::from("<script>"), problems };
-        let bytes = encode(vec![section]).unwrap();
-        assert!(bytes.len() < PROBLEMS_MAX * (TEXT_BYTES_MAX + 100), "{}", bytes.len());
-        let status: Value = serde_json::from_slice(&bytes).unwrap();
-        assert_eq!(status.pointer("/problems/omitted"), Some(&Value::from(10_000 - PROBLEMS_MAX)));
-        assert_eq!(status.pointer("/problems/first/0/subject"), Some(&Value::from("0")));
-        assert_eq!(status.pointer("/mirrors"), Some(&Value::from("<script>")));
-    }
 }

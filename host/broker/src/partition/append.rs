@@ -4,25 +4,22 @@
 //! changed partition once. Only then does it answer the requests (group commit).
 
 use std::collections::{BTreeSet, HashMap};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Instant;
 
 use tokio::sync::{mpsc, oneshot};
-use verbatim_engine::{Judge, Poison, Stamp};
-use verbatim_log::Io;
+use verbatim_engine::Poison;
 
-use super::assign::Waiting;
 pub(crate) use super::failures::report;
-use super::judges::Judges;
-use super::own::OwnPartition;
-use super::produce::{Outcome, Submission, Warned};
+use super::job::{Outcome, Pending, Submission, Waiting};
+use super::local::LocalPartition;
 use super::role::Role;
+use super::worker::{Setup, Worker};
 use crate::catalogue::PartitionId;
 use crate::clock::now_ms;
 use crate::config::FlushPolicy;
-use crate::counters::{Counters, ThreadCounters, Work};
+use crate::counters::{ThreadCounters, Work};
 use crate::errors::ApiError;
 
 /// The maximum number of requests and updates that share a flush. It limits the delay of the first one.
@@ -65,10 +62,10 @@ impl Appender {
         &self,
         call: impl FnOnce(&mut Worker) -> T + Send + 'static,
     ) -> Result<oneshot::Receiver<T>, ApiError> {
-        let (answer, answered) = oneshot::channel();
+        let (response, answered) = oneshot::channel();
         let job = Job::Call(Box::new(move |worker| {
             // The call takes effect even if the caller no longer waits for the result.
-            let _ = answer.send(call(worker));
+            let _ = response.send(call(worker));
         }));
         self.queue.send(job).await.map_err(|_| stopping())?;
         Ok(answered)
@@ -100,31 +97,6 @@ fn stopping() -> ApiError {
     ApiError::storage("the host is shutting down")
 }
 
-/// Checks that the module that has judged under a name is the one that all hosts of the cluster must have.
-pub(crate) type CheckDeployed = dyn Fn(&str, Option<Stamp>) -> Result<(), ApiError> + Send + Sync;
-
-/// The configuration of an append thread.
-#[derive(Clone)]
-pub(crate) struct Setup {
-    pub(crate) counters: Arc<Counters>,
-    pub(crate) judges: Arc<dyn Judges>,
-    /// Set if this host belongs to a cluster.
-    pub(crate) check_deployed: Option<Arc<CheckDeployed>>,
-    pub(crate) io: Arc<dyn Io>,
-    /// The data folder.
-    pub(crate) data: PathBuf,
-    pub(crate) node: i32,
-    pub(crate) flush: FlushPolicy,
-    /// Whether this host belongs to a cluster.
-    pub(crate) is_member: bool,
-    pub(crate) queue_max: usize,
-    pub(crate) inflate_bytes_max: usize,
-    pub(crate) exact_batch_bytes_max: usize,
-    pub(crate) segment_bytes_min: u32,
-    /// The refusals that have been logged.
-    pub(crate) warned: Arc<Warned>,
-}
-
 /// Starts an append thread.
 pub(crate) fn start(index: usize, setup: Setup) -> std::io::Result<(Appender, JoinHandle<()>)> {
     let (queue, jobs) = mpsc::channel(setup.queue_max.max(1));
@@ -144,33 +116,6 @@ impl Drop for Ending {
     fn drop(&mut self) {
         self.0.duty.end();
     }
-}
-
-/// The state of an append thread.
-pub(crate) struct Worker {
-    pub(crate) counters: Arc<ThreadCounters>,
-    pub(crate) setup: Setup,
-    pub(crate) partitions: HashMap<PartitionId, OwnPartition>,
-    /// Judges by module name, created on first use.
-    pub(crate) judges: HashMap<String, Box<dyn Judge<OwnPartition>>>,
-    /// The [revision](Judges::revision) of these names.
-    pub(crate) revision: u64,
-    /// Requests on which a module failed. All requests for a partition use the same thread, so each thread
-    /// has its own table.
-    pub(crate) poison: Poison,
-    /// Responses that wait for followers.
-    pub(crate) waiting: HashMap<PartitionId, Vec<Waiting>>,
-}
-
-/// A response that waits for the flush.
-pub(crate) struct Pending {
-    pub(crate) id: PartitionId,
-    pub(crate) outcome: Outcome,
-    pub(crate) answer: oneshot::Sender<Outcome>,
-    /// The offset that all in-sync replicas must have before the response, with acks=all.
-    pub(crate) end: Option<i64>,
-    /// The time limit for this.
-    pub(crate) until: Instant,
 }
 
 impl Worker {
@@ -248,12 +193,17 @@ impl Worker {
             let reached = self.partitions.get(&one.id).map(|partition| partition.log().view().high_watermark);
             match one.end.filter(|end| outcome.is_done() && reached.is_some_and(|reached| reached < *end)) {
                 Some(end) => {
-                    let waiting =
-                        Waiting { end, since: Instant::now(), until: one.until, outcome, answer: one.answer };
+                    let waiting = Waiting {
+                        end,
+                        since: Instant::now(),
+                        until: one.until,
+                        outcome,
+                        response: one.response,
+                    };
                     self.waiting.entry(one.id).or_default().push(waiting);
                 }
                 // The connection may be closed. The written data remains.
-                None => drop(one.answer.send(outcome)),
+                None => drop(one.response.send(outcome)),
             }
         }
     }
@@ -281,7 +231,7 @@ impl Worker {
     }
 
     /// Returns the partition if it is online.
-    pub(crate) fn online(&mut self, id: PartitionId) -> Result<&mut OwnPartition, ApiError> {
+    pub(crate) fn online(&mut self, id: PartitionId) -> Result<&mut LocalPartition, ApiError> {
         let partition = self.partitions.get_mut(&id).filter(|partition| partition.log().offline().is_none());
         partition.ok_or_else(|| {
             ApiError::storage(format!("partition is offline until restart, partition=`{}`", id.index))
@@ -320,7 +270,7 @@ mod tests {
 
     /// Queues a request for a deleted topic, which has no effect.
     async fn submit(appender: &Appender) -> oneshot::Receiver<Outcome> {
-        let (answer, answered) = oneshot::channel();
+        let (response, answered) = oneshot::channel();
         let request = Request {
             now_ms: 0,
             acks: 1,
@@ -339,7 +289,8 @@ mod tests {
         };
         let id = PartitionId { topic: Uuid::nil(), index: 0 };
         let until = Instant::now();
-        let submission = Submission { id, request, entries: Vec::new(), batches: Vec::new(), answer, until };
+        let submission =
+            Submission { id, request, entries: Vec::new(), batches: Vec::new(), response, until };
         appender.produce(submission).await.unwrap();
         answered
     }
@@ -351,11 +302,11 @@ mod tests {
         let (seen, is_answered) = std::sync::mpsc::channel();
         // The thread must not begin before all jobs are queued.
         let _waits = appender.begin(move |_| gate.recv()).await.unwrap();
-        let (mut answer, also_seen) = (submit(&appender).await, seen.clone());
-        appender.update(move |_| seen.send(answer.try_recv().is_ok()).unwrap()).await.unwrap();
-        let mut answer = submit(&appender).await;
+        let (mut response, also_seen) = (submit(&appender).await, seen.clone());
+        appender.update(move |_| seen.send(response.try_recv().is_ok()).unwrap()).await.unwrap();
+        let mut response = submit(&appender).await;
         let _called =
-            appender.begin(move |_| also_seen.send(answer.try_recv().is_ok()).unwrap()).await.unwrap();
+            appender.begin(move |_| also_seen.send(response.try_recv().is_ok()).unwrap()).await.unwrap();
         appender.stop().await;
         open.send(()).unwrap();
         thread.join().unwrap();

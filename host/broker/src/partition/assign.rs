@@ -3,36 +3,18 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::Notify;
 use verbatim_contract::SourcePosition;
 use verbatim_log::{Commit, Log};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
-use super::append::{Worker, report};
+use super::append::report;
 use super::leadership::{Assignment, Leadership};
-use super::produce::Outcome;
 use super::reader::not_leader;
 use super::role::Role;
+use super::worker::Worker;
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
-
-/// A response that waits until all in-sync replicas have the data (acks=all).
-pub(crate) struct Waiting {
-    /// The offset that the high watermark must reach.
-    pub(super) end: i64,
-    pub(super) since: Instant,
-    /// The time limit of the request.
-    pub(super) until: Instant,
-    pub(super) outcome: Outcome,
-    pub(super) answer: oneshot::Sender<Outcome>,
-}
-
-impl Waiting {
-    fn refuse(self, error: ApiError) {
-        // The connection may be closed.
-        let _ = self.answer.send(Outcome { tag: self.outcome.tag, ..Outcome::refused(error) });
-    }
-}
 
 impl Worker {
     /// Applies a change of a partition in the cluster. `None` means that this host does not lead it. `hurry` wakes the
@@ -45,7 +27,7 @@ impl Worker {
     ) -> Result<(), ApiError> {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(()) };
         let Some(assignment) = assignment else {
-            partition.set_role(Role::Idle);
+            partition.set_role(Role::NotLeader);
             partition.forget_source_start();
             partition.reader().set_source_known(false);
             let error = not_leader(&partition.topic().name, id.index);
@@ -63,9 +45,9 @@ impl Worker {
         // Truncate before anybody is served under the new epoch, so that consumers notice it.
         let cut = match partition.role() {
             Role::Leader(before) => before.truncation().filter(|to| *to < partition.log().end()),
-            Role::Sole { .. } | Role::Idle => None,
+            Role::Standalone { .. } | Role::NotLeader => None,
         };
-        let takes_over = matches!(partition.role(), Role::Idle);
+        let takes_over = matches!(partition.role(), Role::NotLeader);
         let log = partition.log_mut();
         let prepared = match cut {
             Some(_) => log.apply(&Commit { cut, ..Commit::default() }),
@@ -124,7 +106,7 @@ impl Worker {
         let Some(waiting) = self.waiting.get_mut(&id) else { return };
         for one in waiting.extract_if(.., |one| one.end <= reached) {
             // The connection may be closed.
-            let _ = one.answer.send(one.outcome);
+            let _ = one.response.send(one.outcome);
         }
         if waiting.is_empty() {
             self.waiting.remove(&id);

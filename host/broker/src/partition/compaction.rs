@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use verbatim_batch::{Attributes, Codec};
 use verbatim_log::{ApplyError, Compaction, Pass};
 
-use super::own::OwnPartition;
+use super::local::LocalPartition;
 use super::retention::FIRST_CHECK_MAX;
 use super::{Appender, Partitions, Worker};
 use crate::catalogue::settings::number;
@@ -106,7 +106,7 @@ impl Worker {
                 topic,
                 partition = id.index,
                 batches,
-                "batches are not compacted, because their records are malformed or exceed --inflate-bytes-max"
+                "batches are not compacted, because their records are malformed or exceed --decompress-bytes-max"
             );
         }
         let is_partial = pass.is_partial();
@@ -116,7 +116,7 @@ impl Worker {
 }
 
 /// Returns the compaction settings of a partition.
-fn rules(partition: &OwnPartition) -> Result<Compaction, ApiError> {
+fn rules(partition: &LocalPartition) -> Result<Compaction, ApiError> {
     let (values, mut rules) = (&partition.topic().values, Compaction::default());
     rules.min_lag_ms = number(values, "min.compaction.lag.ms")?;
     rules.max_lag_ms = number(values, "max.compaction.lag.ms")?;
@@ -128,7 +128,7 @@ fn rules(partition: &OwnPartition) -> Result<Compaction, ApiError> {
 }
 
 /// Logs a failure. The next check tries again.
-fn reported<T>(partition: &OwnPartition, id: PartitionId, result: Result<T, ApplyError>) -> Option<T> {
+fn reported<T>(partition: &LocalPartition, id: PartitionId, result: Result<T, ApplyError>) -> Option<T> {
     let topic = &partition.topic().name;
     let log = |error: &dyn std::error::Error| {
         tracing::error!(topic, partition = id.index, %error, "a partition cannot be compacted");

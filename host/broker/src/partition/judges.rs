@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use verbatim_contract::{Configuration, Membership, ProducePath};
 use verbatim_engine::{Digest, Failure, Judge, Misconfigured, Native};
 
-use super::OwnPartition;
+use super::LocalPartition;
 use crate::catalogue::properties::DEFAULT_MODULE;
 
 /// The modules that a host has loaded.
@@ -86,7 +86,7 @@ pub trait Judges: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails if there is no such module or if it cannot be instantiated.
-    fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure>;
+    fn judge(&self, module: &str) -> Result<Box<dyn Judge<LocalPartition>>, Failure>;
 }
 
 /// A compiled-in policy under the name of the default module, for tests and for brokers without a sandbox.
@@ -119,7 +119,7 @@ impl<R: ProducePath + Membership + Configuration + Clone + Send + Sync + 'static
         self.knows(module).then(|| Digest::of(module.as_bytes()))
     }
 
-    fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure> {
+    fn judge(&self, module: &str) -> Result<Box<dyn Judge<LocalPartition>>, Failure> {
         if self.knows(module) {
             return Ok(Box::new(Native::new(self.0.clone())));
         }

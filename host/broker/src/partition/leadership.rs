@@ -52,7 +52,7 @@ struct State {
     admitted: BTreeSet<i32>,
     /// In-sync replicas that have been proposed, until the controller has decided.
     proposed: Option<Vec<i32>>,
-    /// Whether the answer to the last proposal is missing, so that it must be repeated.
+    /// Whether the response to the last proposal is missing, so that it must be repeated.
     repeats: bool,
     /// The end to which the log is truncated when the next leader epoch begins.
     truncation: Option<i64>,
@@ -135,7 +135,7 @@ impl Leadership {
     pub(crate) fn assign(&self, assignment: Assignment) {
         let mut state = self.state();
         if assignment.partition_epoch <= state.assignment.partition_epoch {
-            // The answer to a proposal may arrive before or after the same change in the metadata.
+            // The response to a proposal may arrive before or after the same change in the metadata.
             state.assignment.offline = assignment.offline;
             state.assignment.min_insync = assignment.min_insync;
             state.assignment.epoch_boundary = assignment.epoch_boundary;
@@ -312,7 +312,7 @@ impl Leadership {
         (due != *isr).then_some(due)
     }
 
-    /// Requests that the last proposal is sent again, because its answer is missing.
+    /// Requests that the last proposal is sent again, because its response is missing.
     pub(crate) fn repeat(&self) {
         self.state().repeats = true;
     }

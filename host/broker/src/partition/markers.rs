@@ -2,9 +2,9 @@
 
 use verbatim_batch::{BatchBuilder, ControlType, HEADER_LEN, place};
 use verbatim_log::{ApplyError, Commit, Log, Placed};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
-use super::{OwnPartition, Worker, report};
+use super::{LocalPartition, Worker, report};
 use crate::catalogue::PartitionId;
 use crate::clock::now_ms;
 use crate::errors::ApiError;
@@ -54,7 +54,7 @@ impl Worker {
     }
 }
 
-fn check_topic(partition: &OwnPartition) -> Result<(), ApiError> {
+fn check_topic(partition: &LocalPartition) -> Result<(), ApiError> {
     let topic = &partition.topic().name;
     partition.reader().check_leads()?;
     if partition.is_sealed() {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use verbatim_contract::Replica;
 
-use super::append::Worker;
+use super::worker::Worker;
 use crate::catalogue::PartitionId;
 
 impl Worker {

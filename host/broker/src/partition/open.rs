@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use verbatim_log::{Config as LogConfig, Io, Log, LogError, Together, folder};
+use verbatim_log::{Config as LogConfig, DeferredSync, Io, Log, LogError, folder};
 
-use super::append::{Setup, Worker, report};
-use super::own::OwnPartition;
+use super::append::report;
+use super::local::LocalPartition;
 use super::reader::Reader;
 use super::role::Role;
+use super::worker::{Setup, Worker};
 use crate::catalogue::{PartitionId, Topic};
 use crate::errors::ApiError;
 
@@ -35,7 +36,7 @@ impl Worker {
         topic: &Arc<Topic>,
         path: &Path,
         kind: Folder,
-        together: Together,
+        together: DeferredSync,
     ) -> Result<Arc<Reader>, ApiError> {
         let config = log_config(topic, self.setup.segment_bytes_min);
         let io: Arc<dyn Io> = Arc::new(together);
@@ -51,18 +52,18 @@ impl Worker {
         let Setup { node, flush, inflate_bytes_max, segment_bytes_min, .. } = self.setup;
         // In a cluster, the controller decides who leads.
         let role = if self.setup.is_member {
-            Role::Idle
+            Role::NotLeader
         } else {
             Role::lead(&mut log, node, flush).map_err(|error| report(topic, id, &error))?
         };
         let parts = (log, role);
-        let own = OwnPartition::new(id, Arc::clone(topic), parts, inflate_bytes_max, segment_bytes_min);
+        let own = LocalPartition::new(id, Arc::clone(topic), parts, inflate_bytes_max, segment_bytes_min);
         let reader = Arc::clone(own.reader());
         self.partitions.insert(id, own);
         Ok(reader)
     }
 
-    /// Applies changed topic properties.
+    /// Applies changed topic configs.
     pub(crate) fn configure(&mut self, id: PartitionId, topic: &Arc<Topic>) {
         if let Some(partition) = self.partitions.get_mut(&id) {
             partition.configure(topic, &log_config(topic, self.setup.segment_bytes_min));
@@ -74,7 +75,7 @@ impl Worker {
         &mut self,
         id: PartitionId,
         path: &Path,
-        together: &Together,
+        together: &DeferredSync,
     ) -> Result<(), LogError> {
         if let Some(partition) = self.partitions.remove(&id) {
             let reader = Arc::clone(partition.reader());
@@ -86,7 +87,7 @@ impl Worker {
 
     /// Closes all partitions. Afterwards, their data is durable.
     pub(super) fn close(self) {
-        let together = Together::new(Arc::clone(&self.setup.io));
+        let together = DeferredSync::new(Arc::clone(&self.setup.io));
         for (id, partition) in self.partitions {
             let (topic, reader) = (partition.topic().name.clone(), Arc::clone(partition.reader()));
             if let Err(error) = partition.into_log().close_through(Arc::new(together.clone())) {

@@ -1,32 +1,33 @@
 //! Judges and applies a produce request for one partition on its append thread.
 
-#[cfg(test)]
-#[expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
-mod differential;
 mod judged_by;
 mod judging;
 mod keys;
+#[cfg(test)]
+#[expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
+mod tests;
 mod truncation;
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::sync::oneshot;
 use verbatim_batch::Header;
 use verbatim_contract::{EpochEntry, Policy, Reason, Refusal, Request};
 use verbatim_engine::{Call, Failure, Incoming, MAX_FAILURES, Plan, RefusedRecord};
 use verbatim_log::{Commit, Placed};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::tag::AnswerTag;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::tag::AnswerTag;
 
-use super::append::{Pending, Worker, report};
-use super::own::OwnPartition;
+use super::append::report;
+use super::job::{Done, Outcome, Pending, Refused, Submission};
+use super::local::LocalPartition;
 use super::reader::not_leader;
 use super::role::Role;
+pub(crate) use super::warned::Warned;
+use super::worker::Worker;
 use crate::catalogue::PartitionId;
 use crate::errors::{self, ApiError};
 use judged_by::JudgedBy;
-pub(crate) use judged_by::Warned;
 use judging::Denial;
 
 /// The maximum number of segments that a request may begin because of gaps between its offsets.
@@ -35,66 +36,10 @@ const RANGES_MAX: usize = 16;
 /// The value of acks that waits for all in-sync replicas.
 const ACKS_ALL: i16 = -1;
 
-/// A request for one partition. Its batches have been split and checksummed.
-#[derive(Debug)]
-pub(crate) struct Submission {
-    pub(crate) id: PartitionId,
-    pub(crate) request: Request,
-    pub(crate) entries: Vec<EpochEntry>,
-    pub(crate) batches: Vec<Incoming>,
-    pub(crate) answer: oneshot::Sender<Outcome>,
-    /// The time limit for replication with acks=all.
-    pub(crate) until: Instant,
-}
-
-/// The result of a request.
-#[derive(Clone, Debug)]
-pub(crate) struct Outcome {
-    pub(crate) result: Result<Done, Refused>,
-    /// The position of the partition, if the request had a tag.
-    pub(crate) tag: Option<AnswerTag>,
-    /// Whether the module or the disk failed. The client is throttled then.
-    pub(crate) failed: bool,
-}
-
-/// A request that was applied now or earlier.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Done {
-    /// The offset of the first batch, or -1 without batches.
-    pub(crate) base_offset: i64,
-    /// The broker's timestamp if the topic uses it, otherwise -1.
-    pub(crate) log_append_time: i64,
-    /// Log start offset.
-    pub(crate) start: i64,
-}
-
-/// A refused request.
-#[derive(Clone, Debug)]
-pub(crate) struct Refused {
-    /// Error code and message.
-    pub(crate) error: ApiError,
-    /// The index of the invalid batch.
-    pub(crate) batch: Option<u32>,
-    /// The records of this batch that a rule has refused.
-    pub(crate) records: Vec<RefusedRecord>,
-}
-
-impl Outcome {
-    /// Creates a refusal without the position of the partition.
-    pub(crate) fn refused(error: ApiError) -> Self {
-        Self { result: Err(Refused { error, batch: None, records: Vec::new() }), tag: None, failed: false }
-    }
-
-    /// Returns true if the request succeeded.
-    pub(crate) fn is_done(&self) -> bool {
-        self.result.is_ok()
-    }
-}
-
 impl Worker {
     /// Judges and applies a request. The response waits for the flush.
     pub(crate) fn produce(&mut self, submission: Submission, taken: Instant) -> Pending {
-        let Submission { id, request, entries, batches, answer, until } = submission;
+        let Submission { id, request, entries, batches, response, until } = submission;
         let is_replicated = request.acks == ACKS_ALL;
         let outcome = match self.partitions.remove(&id) {
             Some(partition) => {
@@ -120,18 +65,18 @@ impl Worker {
         };
         let replicated_end = || Some(self.partitions.get(&id)?.log().end());
         let end = if is_replicated && outcome.is_done() { replicated_end() } else { None };
-        Pending { id, outcome, answer, end, until }
+        Pending { id, outcome, response, end, until }
     }
 
     fn judge(
         &mut self,
         id: PartitionId,
-        partition: OwnPartition,
+        partition: LocalPartition,
         request: Request,
         entries: Vec<EpochEntry>,
         batches: Vec<Incoming>,
         mut since: Instant,
-    ) -> (Outcome, OwnPartition) {
+    ) -> (Outcome, LocalPartition) {
         if let Some(error) = closed(&partition, id) {
             return (Outcome { tag: tag(&partition, &request, None), ..Outcome::refused(error) }, partition);
         }
@@ -183,7 +128,7 @@ impl Worker {
 
     fn carry_out(
         &self,
-        partition: &mut OwnPartition,
+        partition: &mut LocalPartition,
         id: PartitionId,
         request: &Request,
         batches: &[Incoming],
@@ -207,13 +152,13 @@ impl Worker {
     /// Handles a refusal by the module. The first one of each kind is logged as a warning.
     fn refused(
         &self,
-        partition: &OwnPartition,
+        partition: &LocalPartition,
         request: &Request,
         mut refusal: Refusal,
         (by, mut records): (&JudgedBy, Vec<RefusedRecord>),
     ) -> Outcome {
         self.counters.refused(refusal.reason);
-        if self.setup.warned.is_first(partition, by, refusal.reason) {
+        if self.setup.warned.is_first(partition, by.stamp, refusal.reason) {
             let (topic, index) = (&partition.topic().name, partition.policy().partition);
             let reason = refusal.text.as_str();
             tracing::warn!(topic, partition = index, reason, %by, "a module refused a write");
@@ -231,7 +176,7 @@ impl Worker {
     /// topic.
     fn refuse_unsupported_keys(
         &self,
-        partition: &OwnPartition,
+        partition: &LocalPartition,
         request: &Request,
         error: ApiError,
     ) -> Outcome {
@@ -248,12 +193,12 @@ impl Worker {
 }
 
 /// Returns the reason if the partition currently refuses all writes.
-fn closed(partition: &OwnPartition, id: PartitionId) -> Option<ApiError> {
+fn closed(partition: &LocalPartition, id: PartitionId) -> Option<ApiError> {
     let place = || format!("topic=`{}`, partition=`{}`", partition.topic().name, id.index);
     if let Some(reason) = partition.log().offline() {
         return Some(ApiError::storage(format!("partition is offline until restart: {reason}, {}", place())));
     }
-    if let Role::Idle = partition.role() {
+    if let Role::NotLeader = partition.role() {
         return Some(not_leader(&partition.topic().name, id.index));
     }
     // The truncation would remove or contradict whatever is acknowledged in the meantime.
@@ -270,7 +215,7 @@ fn closed(partition: &OwnPartition, id: PartitionId) -> Option<ApiError> {
     Some(ApiError::new(ErrorCode::NotLeaderOrFollower, text))
 }
 
-fn with_producers(partition: &OwnPartition, batches: Vec<Incoming>) -> Vec<Incoming> {
+fn with_producers(partition: &LocalPartition, batches: Vec<Incoming>) -> Vec<Incoming> {
     let known = |batch: &Incoming| {
         let header = &batch.facts.header;
         let id = header.has_producer().then_some(header.producer_id)?;
@@ -338,7 +283,7 @@ fn bytes(number: u32) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
-fn apply(partition: &mut OwnPartition, id: PartitionId, request: &Request, plan: &Plan) -> Outcome {
+fn apply(partition: &mut LocalPartition, id: PartitionId, request: &Request, plan: &Plan) -> Outcome {
     let batches: Vec<Placed<'_>> = plan
         .appends()
         .iter()
@@ -374,7 +319,7 @@ fn apply(partition: &mut OwnPartition, id: PartitionId, request: &Request, plan:
     Outcome { result: Ok(done), tag: tag(partition, request, None), failed: false }
 }
 
-fn refused(partition: &OwnPartition, request: &Request, refusal: Refusal) -> Outcome {
+fn refused(partition: &LocalPartition, request: &Request, refusal: Refusal) -> Outcome {
     let diverged = refusal.expected.filter(|_| refusal.reason == Reason::Diverged);
     let error = ApiError::new(errors::refusal_code(refusal.reason), refusal.text);
     let policy = partition.policy();
@@ -384,7 +329,7 @@ fn refused(partition: &OwnPartition, request: &Request, refusal: Refusal) -> Out
 }
 
 fn poisoned(
-    partition: &OwnPartition,
+    partition: &LocalPartition,
     id: PartitionId,
     request: &Request,
     by: &JudgedBy,
@@ -409,7 +354,7 @@ fn poisoned(
 }
 
 fn module_failed(
-    partition: &OwnPartition,
+    partition: &LocalPartition,
     request: &Request,
     batches: &[Incoming],
     failure: &Failure,
@@ -438,7 +383,7 @@ fn module_failed(
     Outcome { tag: tag(partition, request, None), failed: true, ..Outcome::refused(error) }
 }
 
-fn tag(partition: &OwnPartition, request: &Request, diverged: Option<i64>) -> Option<AnswerTag> {
+fn tag(partition: &LocalPartition, request: &Request, diverged: Option<i64>) -> Option<AnswerTag> {
     let position = partition.log().position();
     request.has_tag.then(|| AnswerTag {
         end: position.end,

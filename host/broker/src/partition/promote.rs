@@ -3,9 +3,10 @@
 use verbatim_batch::{BatchBuilder, HEADER_LEN};
 use verbatim_log::{ApplyError, Commit, Log, Placed};
 
-use super::append::{Worker, report};
+use super::append::report;
+use super::local::LocalPartition;
 use super::markers;
-use super::own::OwnPartition;
+use super::worker::Worker;
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
 
@@ -135,7 +136,7 @@ impl Worker {
 }
 
 /// Checks that no truncation waits. It changes what the copy lacks, and which transactions are open.
-fn check_no_truncation(partition: &OwnPartition) -> Result<(), ApiError> {
+fn check_no_truncation(partition: &LocalPartition) -> Result<(), ApiError> {
     let Some(to) = partition.reader().leadership().and_then(|leadership| leadership.truncation()) else {
         return Ok(());
     };

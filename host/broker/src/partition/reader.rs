@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use tokio::sync::Notify;
 use verbatim_contract::EpochAnswer;
 use verbatim_log::{LogError, LogReader, View};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::health::Health;
 use super::leadership::{Assignment, Leadership};
@@ -87,7 +87,7 @@ impl Reader {
     pub(crate) fn leadership(&self) -> Option<Arc<Leadership>> {
         match &**self.role.load() {
             Role::Leader(leadership) => Some(Arc::clone(leadership)),
-            Role::Sole { .. } | Role::Idle => None,
+            Role::Standalone { .. } | Role::NotLeader => None,
         }
     }
 
@@ -102,8 +102,8 @@ impl Reader {
     /// Returns `NOT_LEADER_OR_FOLLOWER` (6).
     pub(crate) fn check_leads(&self) -> Result<(), ApiError> {
         match &**self.role.load() {
-            Role::Sole { .. } | Role::Leader(_) => Ok(()),
-            Role::Idle => Err(self.not_leader()),
+            Role::Standalone { .. } | Role::Leader(_) => Ok(()),
+            Role::NotLeader => Err(self.not_leader()),
         }
     }
 
@@ -145,8 +145,8 @@ impl Reader {
             return EpochAnswer { epoch: view.shown_epoch, end };
         }
         let end = end.max(view.source.map_or(-1, |source| source.end));
-        let answer = view.epochs.end_for(asked, view.shown_epoch, end);
-        EpochAnswer { end: answer.end.min(end), ..answer }
+        let response = view.epochs.end_for(asked, view.shown_epoch, end);
+        EpochAnswer { end: response.end.min(end), ..response }
     }
 
     /// Checks that the high watermark is known. A new leader in a cluster learns it from its followers.

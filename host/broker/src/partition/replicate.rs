@@ -4,8 +4,9 @@ use bytes::Bytes;
 use verbatim_batch::{Batch, HEADER_LEN, frames};
 use verbatim_log::{ApplyError, Commit, Log, Placed, View};
 
-use super::append::{Worker, report};
+use super::append::report;
 use super::role::Role;
+use super::worker::Worker;
 use crate::catalogue::PartitionId;
 use crate::errors::ApiError;
 
@@ -36,7 +37,7 @@ pub(crate) struct Boundary {
     pub(crate) is_sealed: bool,
 }
 
-/// The answer of a leader to a fetch of this host.
+/// The response of a leader to a fetch of this host.
 #[derive(Clone, Debug)]
 pub(crate) enum Replicated {
     /// Batches that continue this host's log, with the leader's high watermark and log start. Only those that belong to
@@ -49,7 +50,7 @@ pub(crate) enum Replicated {
 }
 
 impl Worker {
-    /// Applies a leader's answer. Has no effect if this host leads the partition in the meantime, or knows a later leader epoch.
+    /// Applies a leader's response. Has no effect if this host leads the partition in the meantime, or knows a later leader epoch.
     /// Returns the position to continue from if it is not the end of the log.
     pub(crate) fn replicate(
         &mut self,
@@ -58,7 +59,7 @@ impl Worker {
         replicated: Replicated,
     ) -> Result<Option<Skipped>, ApiError> {
         let Some(partition) = self.partitions.get_mut(&id) else { return Ok(None) };
-        if !matches!(partition.role(), Role::Idle) || !partition.observe_leader_epoch(leader_epoch) {
+        if !matches!(partition.role(), Role::NotLeader) || !partition.observe_leader_epoch(leader_epoch) {
             return Ok(None);
         }
         let mut skipped = None;

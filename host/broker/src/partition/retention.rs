@@ -115,7 +115,7 @@ fn log_removed(topic: &str, id: PartitionId, removed: &Removed, retention: &Rete
 #[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::catalogue::settings::Values;
+    use crate::catalogue::values::Values;
 
     #[test]
     fn retention_follows_the_properties() {

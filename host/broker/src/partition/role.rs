@@ -13,7 +13,7 @@ use crate::config::FlushPolicy;
 #[derive(Clone, Debug)]
 pub(crate) enum Role {
     /// Leads the partition of a standalone host, which is its only replica.
-    Sole {
+    Standalone {
         /// This node's id.
         node: i32,
         /// Determines which part of the log this replica acknowledges.
@@ -22,7 +22,7 @@ pub(crate) enum Role {
     /// Leads the partition in a cluster.
     Leader(Arc<Leadership>),
     /// Does not lead the partition.
-    Idle,
+    NotLeader,
 }
 
 impl Role {
@@ -32,7 +32,7 @@ impl Role {
         if !log.is_exact() {
             log.begin_epoch(None)?;
         }
-        let role = Self::Sole { node, flush };
+        let role = Self::Standalone { node, flush };
         role.advance(log);
         Ok(role)
     }
@@ -40,10 +40,10 @@ impl Role {
     /// Moves the high watermark to the lowest position that all in-sync replicas have acknowledged.
     pub(crate) fn advance(&self, log: &mut Log) {
         let reached = match self {
-            Self::Sole { flush: FlushPolicy::Always, .. } => log.durable_end(),
-            Self::Sole { flush: FlushPolicy::Interval | FlushPolicy::Never, .. } => log.end(),
+            Self::Standalone { flush: FlushPolicy::Always, .. } => log.durable_end(),
+            Self::Standalone { flush: FlushPolicy::Interval | FlushPolicy::Never, .. } => log.end(),
             Self::Leader(leadership) => leadership.advance(log.durable_end()),
-            Self::Idle => return,
+            Self::NotLeader => return,
         };
         log.set_high_watermark(reached);
     }
@@ -51,11 +51,11 @@ impl Role {
     /// Returns the replicas of the partition.
     pub(crate) fn replicas(&self, log: &Log) -> Vec<Replica> {
         match self {
-            Self::Sole { node, .. } => {
+            Self::Standalone { node, .. } => {
                 vec![Replica { id: *node, in_sync: true, online: log.offline().is_none() }]
             }
             Self::Leader(leadership) => leadership.replicas(),
-            Self::Idle => Vec::new(),
+            Self::NotLeader => Vec::new(),
         }
     }
 }

@@ -1,13 +1,13 @@
 //! The segment sizes that stock brokers apply to copies.
 //!
-//! A stock follower gives up a partition until the next leader epoch if the batches of one answer exceed its segment size.
+//! A stock follower gives up a partition until the next leader epoch if the batches of one response exceed its segment size.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use tokio::sync::watch;
 use verbatim_metadata::Image;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::reader::Reader;
 use crate::errors::ApiError;

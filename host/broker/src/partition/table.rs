@@ -8,14 +8,15 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 use tokio::sync::watch;
 use uuid::Uuid;
 use verbatim_log::folder::DataFolder;
-use verbatim_log::{Io, Together};
+use verbatim_log::{DeferredSync, Io};
 use verbatim_metadata::Image;
 
-use super::append::{Appender, Worker};
+use super::append::Appender;
 use super::disk::Disk;
 use super::open::Folder;
 use super::reader::{Reader, not_leader};
 use super::segments::SegmentSizes;
+use super::worker::Worker;
 use crate::catalogue::{PartitionId, Snapshot, Topic};
 use crate::errors::ApiError;
 
@@ -160,7 +161,7 @@ impl Partitions {
         topic: &Arc<Topic>,
         indices: Range<u32>,
         kind: Folder,
-        together: &Together,
+        together: &DeferredSync,
     ) -> Result<(), ApiError> {
         let mut opening = Vec::new();
         for index in indices {
@@ -208,12 +209,12 @@ impl Partitions {
     }
 
     /// Returns a group of changes that a single sync makes durable.
-    pub(crate) fn together(&self) -> Together {
-        Together::new(Arc::new(self.disk.clone()))
+    pub(crate) fn together(&self) -> DeferredSync {
+        DeferredSync::new(Arc::new(self.disk.clone()))
     }
 
     /// Makes the changes in the group durable.
-    pub(crate) async fn finish(&self, together: Together) -> Result<(), ApiError> {
+    pub(crate) async fn finish(&self, together: DeferredSync) -> Result<(), ApiError> {
         let data = self.folder.path().to_owned();
         let finished = tokio::task::spawn_blocking(move || together.finish(&data)).await;
         let finished = finished.map_err(|error| ApiError::storage(error.to_string()))?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use verbatim_wire::server::RequestContext;
+use verbatim_net::server::RequestContext;
 
 /// The direction that a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

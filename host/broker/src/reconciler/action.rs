@@ -93,7 +93,7 @@ pub(super) enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Kind {
     pub(super) name: &'static str,
-    pub(super) lane: Lane,
+    pub(super) resource: Resource,
     /// Whether the step usually fails a few times.
     pub(super) may_wait: bool,
     pub(super) needs_proof: bool,
@@ -101,7 +101,7 @@ pub(super) struct Kind {
 
 /// The resource that a step needs for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Lane {
+pub(super) enum Resource {
     /// None. Roles change even while another step of the topic runs.
     Roles,
     /// The topic's turn: one kind of step at a time.
@@ -116,39 +116,39 @@ pub(super) enum Lane {
 
 impl Action {
     pub(super) fn kind(&self) -> Kind {
-        let (name, lane) = match self.step {
-            Step::Assign(_) => ("assign roles", Lane::Roles),
-            Step::Adopt => ("store a copy", Lane::Lock),
-            Step::Align => ("apply changes of a copy", Lane::Lock),
-            Step::Replace => ("replace a damaged partition", Lane::Lock),
-            Step::MarkComplete => ("record complete partitions", Lane::Lock),
-            Step::Remove(_) => ("remove a copy", Lane::Lock),
-            Step::Forget => ("remove the record of a deleted copy", Lane::Topic),
-            Step::DeleteUnfinished => ("delete a topic whose creation was interrupted", Lane::Lock),
-            Step::Protect => ("protect a copy", Lane::Topic),
-            Step::AskEnds => ("ask for log ends", Lane::Topic),
-            Step::Abdicate => ("give up the leadership", Lane::Topic),
-            Step::Lead => ("take the leadership", Lane::Topic),
-            Step::Elect => ("elect a stock broker", Lane::Topic),
-            Step::ElectUnclean => ("elect the longest replica", Lane::Topic),
-            Step::RaiseBoundary(_) => ("raise the boundary", Lane::Lock),
-            Step::Raise { .. } => ("raise leader epochs", Lane::Spare),
-            Step::RaiseAhead { .. } => ("raise leader epochs for a promotion", Lane::Background),
-            Step::Reassign(_) => ("change replicas", Lane::Topic),
-            Step::Evict { .. } => ("move ordinary partitions", Lane::Topic),
-            Step::Admit(_) => ("report a successor as in sync", Lane::Topic),
-            Step::ForgetFactor => ("forget replication factors", Lane::Topic),
-            Step::Release => ("release a copy", Lane::Topic),
-            Step::Restore => ("restore settings", Lane::Topic),
-            Step::HandOver(_) => ("move partitions", Lane::Topic),
-            Step::End => ("end a promotion", Lane::Topic),
-            Step::ReportFailure => ("report a failed disk", Lane::Topic),
-            Step::Cordon(_) => ("cordon a stopped host", Lane::Topic),
-            Step::RemoveSpare(_) => ("remove a spare broker", Lane::Spare),
-            Step::Report(_) | Step::Wait(_) => ("report", Lane::Roles),
+        let (name, resource) = match self.step {
+            Step::Assign(_) => ("assign roles", Resource::Roles),
+            Step::Adopt => ("store a copy", Resource::Lock),
+            Step::Align => ("apply changes of a copy", Resource::Lock),
+            Step::Replace => ("replace a damaged partition", Resource::Lock),
+            Step::MarkComplete => ("record complete partitions", Resource::Lock),
+            Step::Remove(_) => ("remove a copy", Resource::Lock),
+            Step::Forget => ("remove the record of a deleted copy", Resource::Topic),
+            Step::DeleteUnfinished => ("delete a topic whose creation was interrupted", Resource::Lock),
+            Step::Protect => ("protect a copy", Resource::Topic),
+            Step::AskEnds => ("ask for log ends", Resource::Topic),
+            Step::Abdicate => ("give up the leadership", Resource::Topic),
+            Step::Lead => ("take the leadership", Resource::Topic),
+            Step::Elect => ("elect a stock broker", Resource::Topic),
+            Step::ElectUnclean => ("elect the longest replica", Resource::Topic),
+            Step::RaiseBoundary(_) => ("raise the boundary", Resource::Lock),
+            Step::Raise { .. } => ("raise leader epochs", Resource::Spare),
+            Step::RaiseAhead { .. } => ("raise leader epochs for a promotion", Resource::Background),
+            Step::Reassign(_) => ("change replicas", Resource::Topic),
+            Step::Evict { .. } => ("move ordinary partitions", Resource::Topic),
+            Step::Admit(_) => ("report a successor as in sync", Resource::Topic),
+            Step::ForgetFactor => ("forget replication factors", Resource::Topic),
+            Step::Release => ("release a copy", Resource::Topic),
+            Step::Restore => ("restore settings", Resource::Topic),
+            Step::HandOver(_) => ("move partitions", Resource::Topic),
+            Step::End => ("end a promotion", Resource::Topic),
+            Step::ReportFailure => ("report a failed disk", Resource::Topic),
+            Step::Cordon(_) => ("cordon a stopped host", Resource::Topic),
+            Step::RemoveSpare(_) => ("remove a spare broker", Resource::Spare),
+            Step::Report(_) | Step::Wait(_) => ("report", Resource::Roles),
         };
         let may_wait = matches!(self.step, Step::Release | Step::Restore | Step::AskEnds | Step::Lead);
-        Kind { name, lane, may_wait, needs_proof: self.needs_proof }
+        Kind { name, resource, may_wait, needs_proof: self.needs_proof }
     }
 
     /// Returns the number of records by which the step raises a leader epoch.

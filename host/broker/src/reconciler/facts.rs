@@ -98,7 +98,7 @@ impl Ends {
         Some((partition.leader_epoch, broker.epoch))
     }
 
-    /// Notes the answer to a question that was asked with this metadata.
+    /// Notes the response to a question that was asked with this metadata.
     pub(super) fn insert(&mut self, image: &Image, id: PartitionId, node: i32, end: i64) {
         self.0.extend(Self::epoch(image, id, node).map(|epoch| ((id, node), (epoch, end))));
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::Reconciler;
-use super::action::{Action, Lane, Step};
+use super::action::{Action, Resource, Step};
 use super::facts::Facts;
 use super::plan::plan;
 use super::schedule::{Batch, still_due};
@@ -25,13 +25,13 @@ impl Reconciler {
                 self.cluster.refresh().await?;
                 self.cluster.placement.shown(|_| false).await?;
             }
-            let locks = if batch.kind.lane == Lane::Lock { self.lock(batch) } else { Vec::new() };
+            let locks = if batch.kind.resource == Resource::Lock { self.lock(batch) } else { Vec::new() };
             let mut facts = self.facts();
             let locked: BTreeSet<&str> = locks.iter().map(Locked::name).collect();
             facts.changing.retain(|name| !locked.contains(name.as_str()));
             let mut actions = still_due(batch, plan(&facts));
             let is_locked = |action: &Action| locked.contains(facts.name_of(action.topic).as_str());
-            actions.retain(|action| batch.kind.lane != Lane::Lock || is_locked(action));
+            actions.retain(|action| batch.kind.resource != Resource::Lock || is_locked(action));
             self.run_step(&facts, &actions).await
         };
         let for_all =

@@ -3,11 +3,11 @@
 //! The actions of a topic are in the order of their urgency. Each must be right on its own, because an earlier one may fail.
 
 mod epochs;
+mod foreign_partitions;
 mod leaders;
 mod recovery;
 mod replicas;
 mod storage;
-mod strangers;
 
 use uuid::Uuid;
 use verbatim_metadata::image::{Partition, Topic};
@@ -30,7 +30,7 @@ pub(super) fn plan(facts: &Facts) -> Vec<Action> {
     if !facts.is_registered {
         return actions;
     }
-    let watched = strangers::watched(facts);
+    let watched = foreign_partitions::watched(facts);
     for topic in facts.image.topics() {
         let copy = facts.records.get(&topic.id).filter(|copy| copy.stage() != Some(Stage::Done));
         let replicas = facts.stored.get(&topic.id).map_or(&[][..], |stored| &stored.replicas);

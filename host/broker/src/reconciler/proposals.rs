@@ -70,8 +70,8 @@ impl Reconciler {
                 asked.push((id, node, leadership, self.partitions.appender(id).begin(may_join).await?));
             }
         }
-        for (id, node, leadership, answer) in asked {
-            match answer.await {
+        for (id, node, leadership, response) in asked {
+            match response.await {
                 Ok(Ok(())) => leadership.admit(node),
                 Ok(Err(reason)) => {
                     tracing::debug!(topic = %id.topic, partition = id.index, node, reason, "a replica may not join the in-sync replicas");

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
-use super::action::{Action, Kind, Lane};
+use super::action::{Action, Kind, Resource};
 use crate::errors::{ApiError, Failures};
 
 /// The first and the longest pause before actions are repeated. A stopped host cannot register for a session timeout after each request
@@ -73,7 +73,7 @@ impl Schedule {
                 .push(action);
         }
         self.attempts.retain(|key, attempt| attempt.until.is_none() || planned.contains_key(key));
-        let turn = |(topic, kind): (Uuid, Kind)| (topic, kind.lane == Lane::Roles);
+        let turn = |(topic, kind): (Uuid, Kind)| (topic, kind.resource == Resource::Roles);
         let in_progress = self.attempts.iter().filter(|(_, attempt)| attempt.until.is_none());
         let mut taken: BTreeSet<_> = in_progress.map(|(key, _)| turn(*key)).collect();
         let mut due: BTreeMap<Kind, Vec<Vec<Action>>> = BTreeMap::new();
@@ -88,19 +88,19 @@ impl Schedule {
             }
         }
         let mut due: Vec<_> = due.into_iter().collect();
-        due.sort_by_key(|(kind, _)| kind.lane);
+        due.sort_by_key(|(kind, _)| kind.resource);
         due.into_iter().filter_map(|(kind, topics)| self.batch(kind, topics)).collect()
     }
 
     /// Returns true if a batch of this kind can start.
     fn is_free(&self, kind: Kind) -> bool {
-        let is_spare_free = || self.running.iter().all(|other| other.lane < Lane::Spare);
-        match kind.lane {
-            Lane::Roles | Lane::Topic | Lane::Lock => {
+        let is_spare_free = || self.running.iter().all(|other| other.resource < Resource::Spare);
+        match kind.resource {
+            Resource::Roles | Resource::Topic | Resource::Lock => {
                 self.running.iter().filter(|other| **other == kind).count() < BATCHES_MAX
             }
-            Lane::Spare => is_spare_free(),
-            Lane::Background => is_spare_free() && self.now >= self.active + QUIET,
+            Resource::Spare => is_spare_free(),
+            Resource::Background => is_spare_free() && self.now >= self.active + QUIET,
         }
     }
 
@@ -122,7 +122,7 @@ impl Schedule {
             }));
             self.begin((topic, kind), actions);
         }
-        if kind.lane == Lane::Background {
+        if kind.resource == Resource::Background {
             self.background = batch.actions.iter().map(|action| action.topic).collect();
         }
         self.running.push(kind);
@@ -134,8 +134,8 @@ impl Schedule {
         let longest = if kind.may_wait { SHORT_PAUSE_MAX } else { PAUSES.1 };
         let repeated = last.as_ref().filter(|last| last.actions == actions);
         let pause = repeated.map(|last| last.pause.saturating_mul(2).min(longest));
-        let is_background =
-            kind.lane == Lane::Background || kind.lane == Lane::Roles && self.background.contains(&topic);
+        let is_background = kind.resource == Resource::Background
+            || kind.resource == Resource::Roles && self.background.contains(&topic);
         if pause.is_none() && !is_background {
             self.active = self.now;
         }

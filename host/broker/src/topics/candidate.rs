@@ -6,12 +6,12 @@ use std::sync::Arc;
 use verbatim_contract::Description;
 use verbatim_engine::{Digest, Failure, Judge};
 
-use super::Choosing;
+use super::ModuleUsage;
 use super::modules::check_selection;
-use crate::partition::{Judges, OwnPartition};
+use crate::partition::{Judges, LocalPartition};
 
-impl Choosing {
-    /// Checks whether topics could get these properties if the host had a module or rule with this description under this name.
+impl ModuleUsage {
+    /// Checks whether topics could get these configs if the host had a module or rule with this description under this name.
     /// The modules are not asked to validate their keys.
     ///
     /// # Errors
@@ -66,7 +66,7 @@ impl Judges for WithCandidate {
         self.others.digest(module)
     }
 
-    fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure> {
+    fn judge(&self, module: &str) -> Result<Box<dyn Judge<LocalPartition>>, Failure> {
         self.others.judge(module)
     }
 }

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::locks::Locked;
 use super::{NewTopic, Topics};
-use crate::catalogue::settings::{Settings, Values};
+use crate::catalogue::settings::Settings;
+use crate::catalogue::values::Values;
 use crate::catalogue::{PartitionId, Snapshot, Topic};
 use crate::cluster::Cluster;
 use crate::errors::ApiError;
@@ -115,7 +116,7 @@ impl Topics {
         opened
     }
 
-    /// Applies the recorded properties of a copy, so that a change of them does not undo that of another host. The caller must hold
+    /// Applies the recorded configs of a copy, so that a change of them does not undo that of another host. The caller must hold
     /// its lock.
     pub(super) async fn catch_up(&self, name: &str) -> Result<(), ApiError> {
         let (Some(cluster), Some(topic)) = (&self.cluster, self.catalogue.snapshot().topic(name).cloned())
@@ -129,7 +130,7 @@ impl Topics {
         }
     }
 
-    /// Applies what other hosts have changed: the properties of a copy, and its number of partitions. The caller must hold its lock.
+    /// Applies what other hosts have changed: the configs of a copy, and its number of partitions. The caller must hold its lock.
     pub(crate) async fn align(
         &self,
         topic: &Arc<Topic>,

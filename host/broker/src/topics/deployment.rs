@@ -5,8 +5,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use super::modules::check_selection;
-use super::{Change, Choosing, Topics};
-use crate::catalogue::settings::Values;
+use super::{Change, ModuleUsage, Topics};
+use crate::catalogue::values::Values;
 use crate::cluster::{CopyRecord, Distribution, Previous};
 use crate::errors::ApiError;
 
@@ -15,8 +15,8 @@ const ASK_INTERVAL: Duration = Duration::from_millis(100);
 
 const STOPPED: &str = "the host is shutting down";
 
-impl Choosing {
-    /// Returns the own properties of all topics by name, in a cluster also those of the copies of other hosts.
+impl ModuleUsage {
+    /// Returns the own configs of all topics by name, in a cluster also those of the copies of other hosts.
     #[must_use]
     pub fn properties(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         let Some(topics) = self.host.upgrade() else { return BTreeMap::new() };

@@ -49,7 +49,7 @@ impl Mirrors {
         }
     }
 
-    /// Returns true if a mirror that has been silent for this time may only be waiting for this host's answers.
+    /// Returns true if a mirror that has been silent for this time may only be waiting for this host's responses.
     pub(crate) fn may_be_stalled(&self, silent: Duration, now: Instant) -> bool {
         let stall = *self.stall.lock().unwrap_or_else(PoisonError::into_inner);
         stall.is_some_and(|(began, seen)| {

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use super::Topics;
-use crate::catalogue::settings::{self, Settings, Values};
+use crate::catalogue::settings::{self, Settings};
+use crate::catalogue::values::Values;
 use crate::catalogue::{Topic, module_keys, properties};
 use crate::errors::ApiError;
 use crate::partition::Judges;
@@ -59,16 +60,16 @@ pub(crate) fn check_module(judges: &dyn Judges, settings: &Settings) -> Result<(
 fn check_admission(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiError> {
     let (name, property) = (&settings.module, properties::MODULE);
     let text = if !judges.knows(name) {
-        format!("topic property {property} must name a module that is loaded on this host, value=`{name}`")
+        format!("topic config {property} must name a module that is loaded on this host, value=`{name}`")
     } else if judges.is_rule(name) {
         format!(
-            "topic property {property} cannot name a rule: put it into {}, value=`{name}`",
+            "topic config {property} cannot name a rule: put it into {}, value=`{name}`",
             properties::RULES
         )
     } else if !judges.judges(name, settings.exact) {
         let (mode, exact) = (if settings.exact { "exact" } else { "normal" }, properties::EXACT);
         format!(
-            "topic property {property} must name a module that supports {mode} topics, value=`{name}`, {exact}=`{}`",
+            "topic config {property} must name a module that supports {mode} topics, value=`{name}`, {exact}=`{}`",
             settings.exact
         )
     } else {
@@ -79,10 +80,7 @@ fn check_admission(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiEr
 
 fn check_rules(judges: &dyn Judges, before: &[String], rules: &[String]) -> Result<(), ApiError> {
     let wrong = |expected: &str, value: &str| {
-        Err(ApiError::config(format!(
-            "topic property {} must {expected}, value=`{value}`",
-            properties::RULES
-        )))
+        Err(ApiError::config(format!("topic config {} must {expected}, value=`{value}`", properties::RULES)))
     };
     if rules.len() > RULES_MAX {
         return wrong(&format!("name at most {RULES_MAX} rules"), &format!("{} names", rules.len()));

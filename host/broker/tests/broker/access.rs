@@ -2,9 +2,9 @@
 //! with Apache Kafka.
 
 use verbatim_broker::Authorizer;
-use verbatim_wire::messages::create_acls_request::AclCreation;
-use verbatim_wire::messages::delete_acls_request::DeleteAclsFilter;
-use verbatim_wire::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use verbatim_protocol::messages::create_acls_request::AclCreation;
+use verbatim_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use verbatim_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
 
 use crate::support::{DELETE, Host, SET, batch, order, text};
 
@@ -38,8 +38,8 @@ fn acl(kind: i8, name: &str, operation: i8) -> AclCreation {
 }
 
 async fn create(host: &Host, acls: Vec<AclCreation>) -> Vec<i16> {
-    let answer = host.client.call(&CreateAclsRequest::default().with_creations(acls)).await.unwrap();
-    answer.results.iter().map(|result| result.error_code).collect()
+    let response = host.client.call(&CreateAclsRequest::default().with_creations(acls)).await.unwrap();
+    response.results.iter().map(|result| result.error_code).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,12 +81,12 @@ async fn acls_are_created_described_and_deleted() {
         .with_operation(ANY)
         .with_permission_type(ANY);
     let described = async || {
-        let answer = host.client.call(&all).await.unwrap();
-        assert_eq!(answer.error_code, 0);
-        let of = |resource: &verbatim_wire::messages::describe_acls_response::DescribeAclsResource| {
+        let response = host.client.call(&all).await.unwrap();
+        assert_eq!(response.error_code, 0);
+        let of = |resource: &verbatim_protocol::messages::describe_acls_response::DescribeAclsResource| {
             (resource.resource_name.to_string(), resource.acls.len())
         };
-        answer.resources.iter().map(of).collect::<Vec<_>>()
+        response.resources.iter().map(of).collect::<Vec<_>>()
     };
     assert_eq!(described().await, [("a".to_owned(), 2), ("b".to_owned(), 1)]);
     let filter = DeleteAclsFilter::default()
@@ -97,8 +97,9 @@ async fn acls_are_created_described_and_deleted() {
         .with_pattern_type_filter(ANY)
         .with_permission_type(ANY);
     let filters = vec![filter.clone().with_operation(ALTER), filter.with_operation(0)];
-    let answer = host.client.call(&DeleteAclsRequest::default().with_filters(filters)).await.unwrap();
-    let results = answer.filter_results.iter().map(|result| (result.error_code, result.matching_acls.len()));
+    let response = host.client.call(&DeleteAclsRequest::default().with_filters(filters)).await.unwrap();
+    let results =
+        response.filter_results.iter().map(|result| (result.error_code, result.matching_acls.len()));
     assert_eq!(results.collect::<Vec<_>>(), [(0, 2), (42, 0)]);
     assert_eq!(described().await, [("a".to_owned(), 1)]);
 }
@@ -107,6 +108,6 @@ async fn acls_are_created_described_and_deleted() {
 async fn a_host_without_an_authorizer_has_no_acls() {
     let host = Host::start().await;
     assert_eq!(create(&host, vec![acl(TOPIC, "a", DESCRIBE)]).await, [54]);
-    let answer = host.client.call(&DescribeAclsRequest::default()).await.unwrap();
-    assert_eq!(answer.error_code, 54);
+    let response = host.client.call(&DescribeAclsRequest::default()).await.unwrap();
+    assert_eq!(response.error_code, 54);
 }

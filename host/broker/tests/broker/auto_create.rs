@@ -1,7 +1,7 @@
 //! Auto-creation of topics.
 
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::*;
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::*;
 
 use crate::support::{Host, batch, topic};
 
@@ -11,11 +11,11 @@ async fn ask(host: &Host, version: i16, names: &[&str], allow: bool) -> Vec<(Str
     let request = MetadataRequest::default()
         .with_topics(Some(names.iter().map(named).collect()))
         .with_allow_auto_topic_creation(allow);
-    let answer = host.client.send(version, &request).await.unwrap();
+    let response = host.client.send(version, &request).await.unwrap();
     let fields = |one: metadata_response::MetadataResponseTopic| {
         (one.name.unwrap_or_default().to_string(), one.error_code, one.partitions.len())
     };
-    answer.topics.into_iter().map(fields).collect()
+    response.topics.into_iter().map(fields).collect()
 }
 
 fn topics(all: &[(&str, i16, usize)]) -> Vec<(String, i16, usize)> {

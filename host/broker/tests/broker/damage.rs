@@ -12,9 +12,10 @@ use verbatim_batch::{BatchBuilder, ControlType, NewRecord, frames, place};
 use verbatim_broker::{Broker, Config, NativeJudges, StartError};
 use verbatim_log::Io as _;
 use verbatim_log::repair::Repair;
+use verbatim_net::client::{ClientConfig, Connection};
 use verbatim_policy::ExactMirroring;
-use verbatim_test_disk::{Random, SimDisk};
-use verbatim_wire::client::{ClientConfig, Connection};
+use verbatim_sim::Random;
+use verbatim_test_disk::SimDisk;
 
 use crate::power_loss::peer::Peer;
 use crate::support::{EXACT, Fetch, TIME_MS, fetch_on, order};
@@ -123,8 +124,8 @@ async fn written(disk: &SimDisk) -> (Broker, i64) {
         let (batch, epoch) = copied(base);
         let before = if base == 0 { -1 } else { copied(base - 1).1 };
         for name in ["copy", "masked"] {
-            let answer = peer.produce(name, &batch, Some(&order((base, before), (base + 1, epoch)))).await;
-            assert_eq!(answer.unwrap().error_code, 0);
+            let response = peer.produce(name, &batch, Some(&order((base, before), (base + 1, epoch)))).await;
+            assert_eq!(response.unwrap().error_code, 0);
         }
         assert!(peer.commit("readers", "plain", base).await && peer.commit("others", "copy", base).await);
     }
@@ -215,11 +216,11 @@ impl Case<'_> {
             // The producer is still known, and the partition accepts writes.
             let last = BATCHES - 1;
             let again = produced(last, self.producer);
-            let answer = peer.produce("plain", &again, None).await.unwrap();
+            let response = peer.produce("plain", &again, None).await.unwrap();
             // If the last batch was damaged and removed by the repair, the retry is stored as a new batch.
             let was_hit = self.hits("plain", last);
-            let is_known = answer.base_offset == last || (was_hit && answer.base_offset == last + 1);
-            assert!(answer.error_code == 0 && is_known, "a retry, {answer:?}, {}", self.hint);
+            let is_known = response.base_offset == last || (was_hit && response.base_offset == last + 1);
+            assert!(response.error_code == 0 && is_known, "a retry, {response:?}, {}", self.hint);
         }
         let found = [peer.committed("readers", "plain").await, peer.committed("others", "copy").await];
         let lost = found.iter().filter(|offset| **offset != BATCHES - 1).count();
@@ -242,7 +243,7 @@ async fn a_damaged_byte_affects_no_other_data() {
     let found: BTreeSet<_> = killed.keys().chain(stopped.keys()).map(|path| kind(path)).collect();
     assert_eq!(found, KINDS.into_iter().map(str::to_owned).collect::<BTreeSet<_>>(), "kinds of files");
 
-    let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
+    let given = verbatim_sim::given_seed();
     let count = if std::env::var_os("VERBATIM_SOAK").is_some() { 80 } else { 4 };
     let first = given.unwrap_or_else(|| u64::from(uuid::Uuid::new_v4().as_fields().0));
     let seeds = first..first + if given.is_some() { 1 } else { count };

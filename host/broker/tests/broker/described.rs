@@ -1,11 +1,10 @@
 //! Requests of administration tools: data folder, producers, resources, paged topics and authorized
 //! operations.
 
-use verbatim_batch::BatchBuilder;
-use verbatim_batch::NewRecord;
-use verbatim_wire::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use verbatim_wire::messages::*;
-use verbatim_wire::{APIS, ApiKey};
+use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
+use verbatim_protocol::messages::*;
+use verbatim_protocol::{APIS, ApiKey};
 
 use crate::support::{Host, TIME_MS, batch, order, text, topic};
 
@@ -20,9 +19,9 @@ async fn the_data_folder_is_described_with_its_partitions() {
     let api = ApiKey::DescribeLogDirs.api();
     for version in api.min..=api.max {
         let all = DescribeLogDirsRequest::default().with_topics(None);
-        let mut answer = host.client.send(version, &all).await.unwrap();
-        let folder = answer.results.remove(0);
-        assert_eq!((answer.error_code, answer.results.len(), folder.error_code), (0, 0, 0));
+        let mut response = host.client.send(version, &all).await.unwrap();
+        let folder = response.results.remove(0);
+        assert_eq!((response.error_code, response.results.len(), folder.error_code), (0, 0, 0));
         assert_eq!(*folder.log_dir, *host.data().display().to_string());
         assert!(host.data().is_absolute());
         let sizes: Vec<_> = folder
@@ -40,8 +39,8 @@ async fn the_data_folder_is_described_with_its_partitions() {
         };
         let some = vec![named("a", vec![1, 1, 7, -1]), named("none", vec![0]), named("a", vec![1])];
         let request = DescribeLogDirsRequest::default().with_topics(Some(some));
-        let answer = host.client.send(version, &request).await.unwrap();
-        let topics = &answer.results[0].topics;
+        let response = host.client.send(version, &request).await.unwrap();
+        let topics = &response.results[0].topics;
         assert_eq!((topics.len(), topics[0].partitions.len()), (1, 1), "v{version}");
         assert_eq!(topics[0].partitions[0].partition_index, 1);
     }
@@ -68,16 +67,18 @@ async fn producers_are_described_with_their_open_transactions() {
         asked("none", vec![0]),
         asked("a/b", vec![0]),
     ]);
-    let answer = host.client.send(0, &request).await.unwrap();
-    let codes: Vec<_> = answer
+    let response = host.client.send(0, &request).await.unwrap();
+    let codes: Vec<_> = response
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|part| (&*topic.name.0, part.error_code)))
         .collect();
     assert_eq!(codes, [("a/b", 17), ("copy", 0), ("none", 3), ("t", 0), ("t", 3)]);
-    assert!(answer.topics[2].partitions[0].error_message.as_ref().is_some_and(|text| text.contains("none")));
+    assert!(
+        response.topics[2].partitions[0].error_message.as_ref().is_some_and(|text| text.contains("none"))
+    );
     let listed = |index: usize| {
-        let producers = &answer.topics[index].partitions[0].active_producers;
+        let producers = &response.topics[index].partitions[0].active_producers;
         assert_eq!(producers.len(), 1);
         let one = &producers[0];
         let state = (one.producer_id.0, one.producer_epoch, one.last_sequence, one.last_timestamp);
@@ -94,10 +95,10 @@ async fn resources_are_listed_by_type() {
     host.create("a", 1, &[]).await;
     let list = async |version, types: &[i8]| {
         let request = ListConfigResourcesRequest::default().with_resource_types(types.to_vec());
-        let answer = host.client.send(version, &request).await.unwrap();
-        let listed = answer.config_resources.iter();
+        let response = host.client.send(version, &request).await.unwrap();
+        let listed = response.config_resources.iter();
         let listed = listed.map(|one| (one.resource_type, one.resource_name.to_string())).collect::<Vec<_>>();
-        (answer.error_code, listed)
+        (response.error_code, listed)
     };
     let named = |kind: i8, name: &str| (kind, name.to_owned());
     let topics = [named(2, "a"), named(2, "b")];
@@ -119,14 +120,14 @@ async fn page(host: &Host, names: &[&str], limit: i32, cursor: Option<(&str, i32
         .with_topics(names.iter().map(|name| TopicRequest::default().with_name(topic(name))).collect())
         .with_response_partition_limit(limit)
         .with_cursor(cursor);
-    let answer = host.client.send(0, &request).await.unwrap();
-    let topics = answer.topics.iter().map(|topic| {
+    let response = host.client.send(0, &request).await.unwrap();
+    let topics = response.topics.iter().map(|topic| {
         let indices = topic.partitions.iter().map(|part| part.partition_index).collect();
         assert_eq!(topic.topic_id.is_nil(), topic.error_code != 0);
         assert_eq!(topic.topic_authorized_operations, 3_576);
         (topic.name.as_ref().unwrap().to_string(), topic.error_code, indices)
     });
-    let next = answer.next_cursor.map(|next| (next.topic_name.to_string(), next.partition_index));
+    let next = response.next_cursor.map(|next| (next.topic_name.to_string(), next.partition_index));
     (topics.collect(), next)
 }
 
@@ -162,7 +163,7 @@ async fn topics_are_described_page_by_page() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_describes_2000_partitions_at_most() {
+async fn a_response_describes_2000_partitions_at_most() {
     let host = Host::start().await;
     host.create("t", 2_003, &[]).await;
     let (topics, next) = page(&host, &[], i32::MAX, None).await;
@@ -180,23 +181,26 @@ async fn authorized_operations_are_returned_on_request() {
                 .with_topics(None)
                 .with_include_topic_authorized_operations(asked)
                 .with_include_cluster_authorized_operations(asked && version <= 10);
-            let answer = host.client.send(version, &request).await.unwrap();
+            let response = host.client.send(version, &request).await.unwrap();
             let expected = if asked { 3_576 } else { i32::MIN };
-            assert_eq!(answer.topics[0].topic_authorized_operations, expected, "Metadata v{version}");
+            assert_eq!(response.topics[0].topic_authorized_operations, expected, "Metadata v{version}");
             let expected = if asked && version <= 10 { 8_096 } else { i32::MIN };
-            assert_eq!(answer.cluster_authorized_operations, expected, "Metadata v{version}");
+            assert_eq!(response.cluster_authorized_operations, expected, "Metadata v{version}");
         }
     }
     let api = ApiKey::DescribeCluster.api();
     for version in api.min..=api.max {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        let answer = host.client.send(version, &request).await.unwrap();
-        assert_eq!((answer.error_code, answer.cluster_authorized_operations), (0, 8_096), "v{version}");
+        let response = host.client.send(version, &request).await.unwrap();
+        assert_eq!((response.error_code, response.cluster_authorized_operations), (0, 8_096), "v{version}");
         if version >= 1 {
             for (kind, code) in [(2, 114), (3, 115)] {
                 let request = DescribeClusterRequest::default().with_endpoint_type(kind);
-                let answer = host.client.send(version, &request).await.unwrap();
-                assert_eq!((answer.error_code, answer.endpoint_type, answer.brokers.len()), (code, 1, 0));
+                let response = host.client.send(version, &request).await.unwrap();
+                assert_eq!(
+                    (response.error_code, response.endpoint_type, response.brokers.len()),
+                    (code, 1, 0)
+                );
             }
         }
     }
@@ -213,15 +217,15 @@ async fn brokers_are_not_altered_and_the_refusal_names_the_property() {
         .with_resource_name(text("1"))
         .with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = host.client.call(&request).await.unwrap().responses.remove(0);
-    assert_eq!(answer.error_code, 42);
-    assert!(answer.error_message.unwrap().contains("log.retention.ms"));
+    let response = host.client.call(&request).await.unwrap().responses.remove(0);
+    assert_eq!(response.error_code, 42);
+    assert!(response.error_message.unwrap().contains("log.retention.ms"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_supported_api_is_advertised() {
     let host = Host::start().await;
-    let answer = host.client.call(&ApiVersionsRequest::default()).await.unwrap();
-    let listed: Vec<i16> = answer.api_keys.iter().map(|api| api.api_key).collect();
+    let response = host.client.call(&ApiVersionsRequest::default()).await.unwrap();
+    let listed: Vec<i16> = response.api_keys.iter().map(|api| api.api_key).collect();
     assert_eq!(listed, APIS.iter().map(|api| api.key.number()).collect::<Vec<_>>());
 }

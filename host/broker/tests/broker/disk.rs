@@ -51,9 +51,12 @@ async fn a_failed_write_leaves_the_partition_as_it_was() {
     let first = batch(10, 3, &["a"]);
     host.write("bad", &first, &order((0, -1), (11, 3))).await;
     set(&faults.writes, true);
-    let answer = host.produce("bad", &batch(11, 4, &["b"]), Some(&order((11, 3), (12, 4)))).await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end, answer_tag(&answer).last_epoch), (56, 11, 3));
-    assert!(answer.error_message.unwrap_or_default().contains("the disk fails"));
+    let response = host.produce("bad", &batch(11, 4, &["b"]), Some(&order((11, 3), (12, 4)))).await;
+    assert_eq!(
+        (response.error_code, answer_tag(&response).end, answer_tag(&response).last_epoch),
+        (56, 11, 3)
+    );
+    assert!(response.error_message.unwrap_or_default().contains("the disk fails"));
     set(&faults.writes, false);
     let second = batch(11, 4, &["b"]);
     assert_eq!(host.write("bad", &second, &order((11, 3), (12, 4))).await.end, 12);
@@ -82,8 +85,8 @@ async fn a_failed_flush_is_answered_with_a_tag_too() {
     host.write("bad", &batch(10, 3, &["a"]), &order((0, -1), (11, 3))).await;
     set(&faults.flushes, true);
     for _ in 0..2 {
-        let answer = host.produce("bad", &batch(11, 4, &["b"]), Some(&order((11, 3), (12, 4)))).await;
-        assert_eq!((answer.error_code, answer_tag(&answer).diverged), (56, None));
+        let response = host.produce("bad", &batch(11, 4, &["b"]), Some(&order((11, 3), (12, 4)))).await;
+        assert_eq!((response.error_code, answer_tag(&response).diverged), (56, None));
     }
 }
 
@@ -96,9 +99,9 @@ async fn offline_until_restart(fault: impl Fn(&Faults, bool)) {
     assert_eq!(host.produce("bad", &kept, None).await.error_code, 0);
     fault(&faults, true);
     for _ in 0..2 {
-        let answer = host.produce("bad", &batch(0, 0, &["lost"]), None).await;
-        assert_eq!(answer.error_code, 56);
-        assert!(answer.error_message.unwrap_or_default().contains("topic=`bad`"));
+        let response = host.produce("bad", &batch(0, 0, &["lost"]), None).await;
+        assert_eq!(response.error_code, 56);
+        assert!(response.error_message.unwrap_or_default().contains("topic=`bad`"));
     }
     fault(&faults, false);
     assert_eq!(host.produce("bad", &batch(0, 0, &["lost"]), None).await.error_code, 56, "until restart");
@@ -106,8 +109,8 @@ async fn offline_until_restart(fault: impl Fn(&Faults, bool)) {
     assert_eq!(host.fetch("bad", Fetch::at(0)).await.error_code, 56);
     assert_eq!(host.produce("good", &batch(0, 0, &["x"]), None).await.error_code, 0);
     let host = host.restart().await;
-    let answer = host.produce("bad", &batch(0, 0, &["again"]), None).await;
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+    let response = host.produce("bad", &batch(0, 0, &["again"]), None).await;
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
     let fetched = host.fetch("bad", Fetch::at(0)).await;
     assert!(fetched.records.unwrap_or_default().starts_with(&kept));
 }

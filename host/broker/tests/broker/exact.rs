@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use verbatim_broker::{FlushPolicy, format_topic_id};
-use verbatim_wire::messages::produce_request::PartitionProduceData;
-use verbatim_wire::tag::{AnswerTag, EpochEntry, RequestTag, TAG};
+use verbatim_protocol::messages::produce_request::PartitionProduceData;
+use verbatim_protocol::tag::{AnswerTag, EpochEntry, RequestTag, TAG};
 
 use crate::support::{EXACT, Fetch, Host, answer_tag, batch, order};
 
@@ -17,11 +17,11 @@ async fn r26_an_exact_topic_takes_tagged_writes_of_its_source_for_all_replicas_o
     let tagged = order((0, -1), (101, 5));
     assert_eq!(host.produce("copy", &written, None).await.error_code, 44);
     assert_eq!(host.produce("plain", &batch(0, 0, &["a"]), Some(&tagged)).await.error_code, 44);
-    let (answer, _) = host.produce_as(12, 1, "copy", &written, Some(&tagged)).await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end), (44, 0));
+    let (response, _) = host.produce_as(12, 1, "copy", &written, Some(&tagged)).await;
+    assert_eq!((response.error_code, answer_tag(&response).end), (44, 0));
     let other = RequestTag { source_topic_id: [9; 16], ..tagged.clone() };
-    let answer = host.produce("copy", &written, Some(&other)).await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end), (103, 0));
+    let response = host.produce("copy", &written, Some(&other)).await;
+    assert_eq!((response.error_code, answer_tag(&response).end), (103, 0));
     let right = RequestTag { source_topic_id: *source.as_bytes(), ..tagged.clone() };
     assert_eq!(host.write("copy", &written, &right).await.end, 101);
     // An unknown source id matches any topic.
@@ -37,11 +37,14 @@ async fn r26a_an_invalid_tag_is_refused() {
         let mut partition =
             PartitionProduceData::default().with_records(Some(Bytes::from(batch(0, 0, &["a"]))));
         partition.unknown_tagged_fields.insert(TAG, Bytes::copy_from_slice(bytes));
-        let (answer, _) = host.produce_raw(12, -1, "copy", partition).await;
-        let text = answer.error_message.clone().unwrap_or_default();
-        assert_eq!(answer.error_code, 42, "{text:?}");
+        let (response, _) = host.produce_raw(12, -1, "copy", partition).await;
+        let text = response.error_message.clone().unwrap_or_default();
+        assert_eq!(response.error_code, 42, "{text:?}");
         assert!(text.contains("12486"), "{text:?}");
-        assert_eq!(answer_tag(&answer), AnswerTag { end: 8, shown_epoch: 3, last_epoch: 3, diverged: None });
+        assert_eq!(
+            answer_tag(&response),
+            AnswerTag { end: 8, shown_epoch: 3, last_epoch: 3, diverged: None }
+        );
     }
 }
 
@@ -56,17 +59,20 @@ async fn the_tag_of_the_response_contains_the_position() {
     assert_eq!(position, AnswerTag { end: 5_000_000_001, shown_epoch: 7, last_epoch: 7, diverged: None });
 
     // R22: the response contains the actual end and epoch.
-    let answer = host.produce("copy", &batch(102, 5, &["x"]), Some(&order((102, 5), (103, 7)))).await;
-    assert_eq!((answer.error_code, answer_tag(&answer)), (1, position));
+    let response = host.produce("copy", &batch(102, 5, &["x"]), Some(&order((102, 5), (103, 7)))).await;
+    assert_eq!((response.error_code, answer_tag(&response)), (1, position));
     // R23: the response contains the first difference.
-    let answer = host
+    let response = host
         .produce("copy", &batch(100, 5, &["a", "z"]), Some(&order((5_000_000_001, 7), (5_000_000_001, 7))))
         .await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end), (87, 5_000_000_001));
-    assert!(matches!(answer_tag(&answer).diverged, Some(100 | 101)), "{:?}", answer_tag(&answer));
+    assert_eq!((response.error_code, answer_tag(&response).end), (87, 5_000_000_001));
+    assert!(matches!(answer_tag(&response).diverged, Some(100 | 101)), "{:?}", answer_tag(&response));
     // R21: a stored batch is acknowledged at its offset, and nothing is appended.
-    let answer = host.produce("copy", &near, Some(&order((0, -1), (102, 6)))).await;
-    assert_eq!((answer.error_code, answer.base_offset, answer_tag(&answer).end), (0, 100, 5_000_000_001));
+    let response = host.produce("copy", &near, Some(&order((0, -1), (102, 6)))).await;
+    assert_eq!(
+        (response.error_code, response.base_offset, answer_tag(&response).end),
+        (0, 100, 5_000_000_001)
+    );
     // The two batches are in different segments, and a read does not cross segments.
     assert_eq!(host.fetch("copy", Fetch::at(0)).await.records, Some(Bytes::from(near)));
     assert_eq!(host.fetch("copy", Fetch::at(102)).await.records, Some(Bytes::from(far)));
@@ -77,11 +83,11 @@ async fn a_refusal_names_the_batch_and_leaves_other_partitions_alone() {
     let host = Host::start().await;
     host.exact("copy", &[]).await;
     let batches = [batch(10, 5, &["a"]), batch(11, 4, &["b"])].concat();
-    let answer = host.produce("copy", &batches, Some(&order((0, -1), (12, 5)))).await;
-    assert_eq!((answer.error_code, answer.base_offset, answer.log_start_offset), (74, -1, -1));
-    assert_eq!(answer.record_errors[0].batch_index, 1);
-    assert!(answer.error_message.is_some());
-    assert_eq!((answer_tag(&answer).end, answer_tag(&answer).last_epoch), (0, -1));
+    let response = host.produce("copy", &batches, Some(&order((0, -1), (12, 5)))).await;
+    assert_eq!((response.error_code, response.base_offset, response.log_start_offset), (74, -1, -1));
+    assert_eq!(response.record_errors[0].batch_index, 1);
+    assert!(response.error_message.is_some());
+    assert_eq!((answer_tag(&response).end, answer_tag(&response).last_epoch), (0, -1));
     assert_eq!(host.list("copy", -1, false).await.1, 0);
 }
 
@@ -91,8 +97,8 @@ async fn r36b_transactional_writes_to_normal_topics_are_refused_and_repetitions_
     host.create("plain", 1, &[]).await;
     let idempotent = crate::support::builder(0, 0, &["a", "b"]).producer(9, 0, 0).build().unwrap();
     for _ in 0..2 {
-        let answer = host.produce("plain", &idempotent, None).await;
-        assert_eq!((answer.error_code, answer.base_offset), (0, 0));
+        let response = host.produce("plain", &idempotent, None).await;
+        assert_eq!((response.error_code, response.base_offset), (0, 0));
     }
     let gap = crate::support::builder(0, 0, &["c"]).producer(9, 0, 5).build().unwrap();
     assert_eq!(host.produce("plain", &gap, None).await.error_code, 45);
@@ -162,8 +168,8 @@ async fn r31_a_truncation_is_applied_only_if_the_topic_allows_it() {
     assert_eq!(host.produce("copy", &[], Some(&rewind)).await.error_code, 44);
     let allowed = [("produce.at.offset.rewind", crate::support::SET, Some("truncate"))];
     assert_eq!(host.alter("copy", &allowed, false).await.0, 0);
-    let answer = host.produce("copy", &batch(1, 2, &["c"]), Some(&rewind)).await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end, answer_tag(&answer).last_epoch), (0, 2, 2));
+    let response = host.produce("copy", &batch(1, 2, &["c"]), Some(&rewind)).await;
+    assert_eq!((response.error_code, answer_tag(&response).end, answer_tag(&response).last_epoch), (0, 2, 2));
     let expected = [batch(0, 1, &["a"]), batch(1, 2, &["c"])].concat();
     assert_eq!(host.fetch("copy", Fetch::at(0)).await.records, Some(Bytes::from(expected)));
     assert_eq!(host.create("other", 1, &[EXACT, ("produce.at.offset.rewind", "sometimes")]).await.0, 40);
@@ -174,9 +180,12 @@ async fn r12_an_exact_topic_only_has_the_hosts_batch_limit() {
     let large = batch(5, 1, &["a", &"x".repeat(2_000)]);
     let host = Host::with_config(|config| config.limits.exact_batch_bytes_max = large.len() - 1).await;
     host.exact("copy", &[("max.message.bytes", "10"), ("segment.bytes", "100")]).await;
-    let answer =
+    let response =
         host.produce("copy", &[batch(4, 1, &["b"]), large].concat(), Some(&order((0, -1), (7, 1)))).await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end, answer.record_errors[0].batch_index), (10, 0, 1));
+    assert_eq!(
+        (response.error_code, answer_tag(&response).end, response.record_errors[0].batch_index),
+        (10, 0, 1)
+    );
     let fits = batch(5, 1, &["a", &"x".repeat(1_999)]);
     assert_eq!(host.write("copy", &fits, &order((0, -1), (7, 1))).await.end, 7);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use verbatim_broker::{Judges, NativeJudges, OwnPartition};
+use verbatim_broker::{Judges, LocalPartition, NativeJudges};
 use verbatim_contract::{Description, Position, Replica};
 use verbatim_engine::{Call, Denied, Digest, Failure, Judge, Judged, NotJoined, Partition};
 use verbatim_policy::ExactMirroring;
@@ -13,7 +13,7 @@ use crate::support::{Host, answer_tag, batch, order};
 /// Judges that trap on every batch that contains the word `trap`.
 pub(crate) struct Trapping(pub(crate) NativeJudges<ExactMirroring>);
 
-struct TrappingJudge(Box<dyn Judge<OwnPartition>>);
+struct TrappingJudge(Box<dyn Judge<LocalPartition>>);
 
 impl Judges for Trapping {
     fn knows(&self, module: &str) -> bool {
@@ -28,20 +28,20 @@ impl Judges for Trapping {
         self.0.digest(module)
     }
 
-    fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure> {
+    fn judge(&self, module: &str) -> Result<Box<dyn Judge<LocalPartition>>, Failure> {
         Ok(Box::new(TrappingJudge(self.0.judge(module)?)))
     }
 }
 
-impl Judge<OwnPartition> for TrappingJudge
+impl Judge<LocalPartition> for TrappingJudge
 where
-    OwnPartition: Partition,
+    LocalPartition: Partition,
 {
     fn describe(&self) -> &Description {
         self.0.describe()
     }
 
-    fn judge(&mut self, call: Call, partition: OwnPartition) -> Judged<OwnPartition> {
+    fn judge(&mut self, call: Call, partition: LocalPartition) -> Judged<LocalPartition> {
         let traps = call.batches.iter().any(|batch| batch.bytes.windows(4).any(|word| word == b"trap"));
         if traps {
             let verdict = Err(Denied::Failed(Failure::Trap { text: "unreachable".to_owned() }));
@@ -60,16 +60,16 @@ async fn traps_are_throttled_and_repeated_ones_are_refused() {
     let host = Host::with(Arc::new(Trapping(NativeJudges(ExactMirroring)))).await;
     host.create("plain", 1, &[]).await;
     let bad = batch(0, 0, &["trap"]);
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..5 {
-        let (answer, throttle_ms) = host.produce_as(12, -1, "plain", &bad, None).await;
-        answers.push((answer.error_code, throttle_ms));
+        let (response, throttle_ms) = host.produce_as(12, -1, "plain", &bad, None).await;
+        responses.push((response.error_code, throttle_ms));
     }
-    assert_eq!(answers, [(56, 100), (56, 200), (56, 400), (87, 0), (87, 0)]);
-    let (answer, throttle_ms) = host.produce_as(12, -1, "plain", &batch(0, 0, &["good"]), None).await;
-    assert_eq!((answer.error_code, answer.base_offset, throttle_ms), (0, 0, 0));
-    let (answer, _) = host.produce_as(12, -1, "plain", &batch(0, 0, &["trap too"]), None).await;
-    assert_eq!(answer.error_code, 56, "failures are counted separately for other data");
+    assert_eq!(responses, [(56, 100), (56, 200), (56, 400), (87, 0), (87, 0)]);
+    let (response, throttle_ms) = host.produce_as(12, -1, "plain", &batch(0, 0, &["good"]), None).await;
+    assert_eq!((response.error_code, response.base_offset, throttle_ms), (0, 0, 0));
+    let (response, _) = host.produce_as(12, -1, "plain", &batch(0, 0, &["trap too"]), None).await;
+    assert_eq!(response.error_code, 56, "failures are counted separately for other data");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,8 +90,11 @@ async fn a_failure_on_an_exact_topic_returns_the_position() {
     let host = Host::with(Arc::new(Trapping(NativeJudges(ExactMirroring)))).await;
     host.exact("copy", &[]).await;
     host.write("copy", &batch(10, 3, &["a"]), &order((0, -1), (11, 3))).await;
-    let answer = host.produce("copy", &batch(11, 3, &["trap"]), Some(&order((11, 3), (12, 3)))).await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end, answer_tag(&answer).last_epoch), (56, 11, 3));
+    let response = host.produce("copy", &batch(11, 3, &["trap"]), Some(&order((11, 3), (12, 3)))).await;
+    assert_eq!(
+        (response.error_code, answer_tag(&response).end, answer_tag(&response).last_epoch),
+        (56, 11, 3)
+    );
     assert_eq!(host.list("copy", -1, false).await.1, 11);
     assert_eq!(host.write("copy", &batch(11, 3, &["b"]), &order((11, 3), (12, 3))).await.end, 12);
 }
@@ -100,14 +103,14 @@ async fn a_failure_on_an_exact_topic_returns_the_position() {
 async fn invalid_acks_are_refused_and_acks_0_has_no_response() {
     let host = Host::start().await;
     host.create("plain", 1, &[]).await;
-    let (answer, _) = host.produce_as(12, 2, "plain", &batch(0, 0, &["a"]), None).await;
-    assert_eq!(answer.error_code, 21);
+    let (response, _) = host.produce_as(12, 2, "plain", &batch(0, 0, &["a"]), None).await;
+    assert_eq!(response.error_code, 21);
     let unanswered =
         |values: &[&str]| crate::support::produce_request("plain", batch(0, 0, values)).with_acks(0);
     let mut other = host.connect().await;
     other.send_unanswered(12, &unanswered(&["b"])).await.unwrap();
     // The next response on this connection belongs to a later request.
-    let request = verbatim_wire::messages::DescribeClusterRequest::default().with_endpoint_type(1);
+    let request = verbatim_protocol::messages::DescribeClusterRequest::default().with_endpoint_type(1);
     assert_eq!(other.call(&request).await.unwrap().error_code, 0);
     assert_eq!(host.list("plain", -1, false).await.1, 1);
     let mut broken = unanswered(&["c"]);

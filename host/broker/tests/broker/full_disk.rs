@@ -63,9 +63,9 @@ async fn a_host_started_on_a_full_disk_recovers_when_space_is_available() {
     let host = host.crash(disk.process()).await;
     for name in ["plain", "copy"] {
         assert!(host.metadata(name).await.partitions.iter().all(|partition| partition.error_code == 5));
-        let answer = host.produce(name, &crate::support::batch(0, 0, &["lost"]), None).await;
-        let text = answer.error_message.unwrap_or_default().to_string();
-        assert!(answer.error_code == 56 && text.contains("no space left on the disk"), "{text}");
+        let response = host.produce(name, &crate::support::batch(0, 0, &["lost"]), None).await;
+        let text = response.error_message.unwrap_or_default().to_string();
+        assert!(response.error_code == 56 && text.contains("no space left on the disk"), "{text}");
     }
     disk.clear_faults();
     let host = host.restart().await;
@@ -76,9 +76,7 @@ async fn a_host_started_on_a_full_disk_recovers_when_space_is_available() {
 /// Returns the first operation to fail and the interval between tested operations. Long runs test all of
 /// them.
 fn sweep() -> (u64, u64) {
-    let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse().unwrap());
-    let seed = given.unwrap_or_else(|| u64::from(uuid::Uuid::new_v4().as_fields().0));
-    println!("VERBATIM_SEED={seed}");
+    let seed = verbatim_sim::seed();
     if std::env::var_os("VERBATIM_SOAK").is_some() { (0, 1) } else { (seed % 1_000, 5) }
 }
 
@@ -99,21 +97,21 @@ async fn run(operation: u64, hint: &str, fail: impl FnOnce(&SimDisk)) -> Ran {
     let from = disk.operations() + operation;
     fail(&disk);
     for step in Step::ALL {
-        let mut answer = day.take(&host, step).await;
-        if answer.0 != 0 {
-            assert!(!failed, "{hint}: {step:?} fails too, {answer:?}");
+        let mut response = day.take(&host, step).await;
+        if response.0 != 0 {
+            assert!(!failed, "{hint}: {step:?} fails too, {response:?}");
             failed = true;
-            check_refusal(step, &answer, hint);
+            check_refusal(step, &response, hint);
             day.check(&host, hint).await;
             disk.clear_faults();
-            answer = day.take(&host, step).await;
-            if answer.0 == 56 && answer.1.contains("offline") {
+            response = day.take(&host, step).await;
+            if response.0 == 56 && response.1.contains("offline") {
                 host = host.restart().await;
                 restarted = true;
-                answer = day.take(&host, step).await;
+                response = day.take(&host, step).await;
             }
         }
-        assert_eq!(answer.0, 0, "{hint}: {step:?}, {answer:?}");
+        assert_eq!(response.0, 0, "{hint}: {step:?}, {response:?}");
         day.taken(step);
         day.check(&host, hint).await;
     }

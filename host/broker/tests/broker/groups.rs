@@ -6,15 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use verbatim_broker::{Config, NativeJudges};
+use verbatim_net::client::Connection;
 use verbatim_policy::ExactMirroring;
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use verbatim_protocol::messages::leave_group_request::MemberIdentity;
+use verbatim_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use verbatim_protocol::messages::*;
+use verbatim_protocol::protocol::StrBytes;
 use verbatim_test_disk::{Loss, SimDisk};
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::Connection;
-use verbatim_wire::messages::join_group_request::JoinGroupRequestProtocol;
-use verbatim_wire::messages::leave_group_request::MemberIdentity;
-use verbatim_wire::messages::sync_group_request::SyncGroupRequestAssignment;
-use verbatim_wire::messages::*;
-use verbatim_wire::protocol::StrBytes;
 
 use crate::support::{Host, text};
 
@@ -53,12 +53,12 @@ fn subscription(topics: &[&str]) -> bytes::Bytes {
 
 /// Joins a group. If the version requires a member id, requests one first.
 async fn join(client: &Connection, version: i16, id: &str, member: &StrBytes) -> JoinGroupResponse {
-    let answer = client.send(version, &join_request(id, member)).await.unwrap();
-    if answer.error_code != 79 {
-        return answer;
+    let response = client.send(version, &join_request(id, member)).await.unwrap();
+    if response.error_code != 79 {
+        return response;
     }
-    assert!(version >= 4 && member.is_empty() && !answer.member_id.is_empty());
-    client.send(version, &join_request(id, &answer.member_id)).await.unwrap()
+    assert!(version >= 4 && member.is_empty() && !response.member_id.is_empty());
+    client.send(version, &join_request(id, &response.member_id)).await.unwrap()
 }
 
 async fn sync(client: &Connection, version: i16, id: &str, joined: &JoinGroupResponse) -> SyncGroupResponse {
@@ -90,8 +90,8 @@ async fn leave(client: &Connection, version: i16, id: &str, member: &StrBytes) -
     } else {
         request.member_id = member.clone();
     }
-    let answer = client.send(version, &request).await.unwrap();
-    answer.members.first().map_or(answer.error_code, |one| one.error_code)
+    let response = client.send(version, &request).await.unwrap();
+    response.members.first().map_or(response.error_code, |one| one.error_code)
 }
 
 async fn describe(host: &Host, id: &str) -> describe_groups_response::DescribedGroup {
@@ -103,9 +103,9 @@ async fn describe(host: &Host, id: &str) -> describe_groups_response::DescribedG
 async fn list(host: &Host, states: &[&str]) -> Vec<String> {
     let request =
         ListGroupsRequest::default().with_states_filter(states.iter().map(|state| text(state)).collect());
-    let answer = host.client.call(&request).await.unwrap();
-    assert!(answer.groups.iter().all(|group| group.group_type.as_str() == "Classic"));
-    answer.groups.into_iter().map(|group| group.group_id.to_string()).collect()
+    let response = host.client.call(&request).await.unwrap();
+    assert!(response.groups.iter().all(|group| group.group_type.as_str() == "Classic"));
+    response.groups.into_iter().map(|group| group.group_id.to_string()).collect()
 }
 
 async fn delete(host: &Host, id: &str) -> i16 {
@@ -214,8 +214,8 @@ async fn members_continue_after_every_restart() {
         let request = offsets::commit_request("g", "plain", 0, (round, 0, ""))
             .with_generation_id_or_member_epoch(joined.generation_id)
             .with_member_id(joined.member_id.clone());
-        let answer = host.client.call(&request).await.unwrap();
-        assert_eq!(answer.topics[0].partitions[0].error_code, 0, "round {round}");
+        let response = host.client.call(&request).await.unwrap();
+        assert_eq!(response.topics[0].partitions[0].error_code, 0, "round {round}");
         assert_eq!(heartbeat(&host.client, 4, "g", &joined).await, 0, "round {round}");
         assert_eq!(sync(&host.client, 5, "g", &joined).await.assignment, synced.assignment);
         let described = describe(&host, "g").await;
@@ -251,18 +251,22 @@ async fn long_names_are_refused() {
     assert_eq!(joined.error_code, 0);
     for version in versions(ApiKey::DescribeGroups) {
         let request = DescribeGroupsRequest::default().with_groups(vec![group(&id), group("none")]);
-        let answer = host.client.send(version, &request).await.unwrap();
+        let response = host.client.send(version, &request).await.unwrap();
         let none = if version >= 6 { (69, text("Dead")) } else { (0, text("Dead")) };
-        assert_eq!(answer.groups[0].group_state.as_str(), "CompletingRebalance");
-        assert_eq!((answer.groups[1].error_code, answer.groups[1].group_state.clone()), none, "v{version}");
+        assert_eq!(response.groups[0].group_state.as_str(), "CompletingRebalance");
+        assert_eq!(
+            (response.groups[1].error_code, response.groups[1].group_state.clone()),
+            none,
+            "v{version}"
+        );
     }
     for version in versions(ApiKey::ListGroups) {
-        let answer = host.client.send(version, &ListGroupsRequest::default()).await.unwrap();
-        assert_eq!((answer.error_code, answer.groups.len()), (0, 1), "ListGroups v{version}");
+        let response = host.client.send(version, &ListGroupsRequest::default()).await.unwrap();
+        assert_eq!((response.error_code, response.groups.len()), (0, 1), "ListGroups v{version}");
     }
     for version in versions(ApiKey::DeleteGroups) {
         let request = DeleteGroupsRequest::default().with_groups_names(vec![group("none")]);
-        let answer = host.client.send(version, &request).await.unwrap();
-        assert_eq!(answer.results[0].error_code, 69, "DeleteGroups v{version}");
+        let response = host.client.send(version, &request).await.unwrap();
+        assert_eq!(response.results[0].error_code, 69, "DeleteGroups v{version}");
     }
 }

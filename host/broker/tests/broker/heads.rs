@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use verbatim_wire::APIS;
+use verbatim_protocol::APIS;
 
 #[test]
 fn every_api_has_a_file_that_documents_its_versions() {

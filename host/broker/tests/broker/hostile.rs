@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use verbatim_wire::ApiKey;
-use verbatim_wire::messages::*;
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::*;
 
 use crate::support::{
     Fetch, Host, SET, answer_tag, batch, fetch_request, order, produce_request, text, topic,
@@ -24,8 +24,8 @@ async fn a_long_value_is_refused_in_versions_whose_strings_are_short() {
             .with_replication_factor(1)
             .with_configs(vec![config]);
         let request = CreateTopicsRequest::default().with_topics(vec![asked]);
-        let answer = host.client.send(version, &request).await.unwrap();
-        assert_eq!(answer.topics[0].error_code, 40, "CreateTopics v{version}");
+        let response = host.client.send(version, &request).await.unwrap();
+        assert_eq!(response.topics[0].error_code, 40, "CreateTopics v{version}");
     }
 }
 
@@ -35,8 +35,8 @@ async fn a_topic_named_many_times_is_described_once() {
     host.create("wide", 100, &[]).await;
     let asked = metadata_request::MetadataRequestTopic::default().with_name(Some(topic("wide")));
     let request = MetadataRequest::default().with_topics(Some(vec![asked; 50_000]));
-    let answer = host.client.call(&request).await.unwrap();
-    assert_eq!(answer.topics.len(), 1);
+    let response = host.client.call(&request).await.unwrap();
+    assert_eq!(response.topics.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,10 +62,10 @@ async fn a_waiting_fetch_learns_that_its_topic_was_deleted() {
     let request = fetch_request(&[("gone", ask)], ask);
     let waiting = tokio::spawn(async move { other.send(12, &request).await.unwrap() });
     tokio::time::sleep(Duration::from_millis(200)).await;
-    let answer = host.client.call(&delete(Some("gone"), uuid::Uuid::nil())).await.unwrap();
-    assert_eq!(answer.responses[0].error_code, 0);
-    let answer = waiting.await.unwrap();
-    assert_eq!(answer.responses[0].partitions[0].error_code, 3);
+    let response = host.client.call(&delete(Some("gone"), uuid::Uuid::nil())).await.unwrap();
+    assert_eq!(response.responses[0].error_code, 0);
+    let response = waiting.await.unwrap();
+    assert_eq!(response.responses[0].partitions[0].error_code, 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -73,8 +73,8 @@ async fn a_partition_named_twice_in_a_fetch_is_read_once() {
     let host = Host::start().await;
     host.create("plain", 1, &[]).await;
     host.produce("plain", &batch(0, 0, &["a"]), None).await;
-    let answers = host.fetch_all(&[("plain", Fetch::at(0)), ("plain", Fetch::at(0))], Fetch::at(0)).await;
-    let codes: Vec<i16> = answers.iter().map(|part| part.error_code).collect();
+    let responses = host.fetch_all(&[("plain", Fetch::at(0)), ("plain", Fetch::at(0))], Fetch::at(0)).await;
+    let codes: Vec<i16> = responses.iter().map(|part| part.error_code).collect();
     assert_eq!(codes, [0, 42]);
 }
 
@@ -100,8 +100,8 @@ async fn unusual_fields_are_answered() {
         assert!(!host.fetch("copy", ask).await.records.unwrap().is_empty());
     }
     let isolation = fetch_request(&[("copy", Fetch::at(100))], Fetch::at(100)).with_isolation_level(7);
-    let answer = host.client.send(12, &isolation).await.unwrap();
-    assert_eq!(answer.responses[0].partitions[0].error_code, 42);
+    let response = host.client.send(12, &isolation).await.unwrap();
+    assert_eq!(response.responses[0].partitions[0].error_code, 42);
     assert_eq!(host.alter("copy", &[("retention.ms", SET, Some("1e9"))], true).await.0, 40);
     assert_eq!(host.alter("copy", &[("retention.ms", SET, Some(" 1"))], true).await.0, 0);
     assert_eq!(host.alter("copy", &[("retention.ms", SET, Some("\u{663}"))], true).await.0, 40);
@@ -141,19 +141,19 @@ async fn repeated_names_are_answered_once() {
         .with_resource_name(text("plain"))
         .with_configuration_keys(None);
     let request = DescribeConfigsRequest::default().with_resources(vec![resource; 2]);
-    let answer = host.client.call(&request).await.unwrap();
-    let codes: Vec<i16> = answer.results.iter().map(|result| result.error_code).collect();
+    let response = host.client.call(&request).await.unwrap();
+    let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [0, 42]);
     let partition = list_offsets_request::ListOffsetsPartition::default().with_timestamp(-1);
     let asked = list_offsets_request::ListOffsetsTopic::default()
         .with_name(topic("plain"))
         .with_partitions(vec![partition; 2]);
     let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
-    let answer = host.client.call(&request).await.unwrap();
-    let codes: Vec<i16> = answer.topics[0].partitions.iter().map(|part| part.error_code).collect();
+    let response = host.client.call(&request).await.unwrap();
+    let codes: Vec<i16> = response.topics[0].partitions.iter().map(|part| part.error_code).collect();
     assert_eq!(codes, [0, 42]);
-    let answer = host.client.call(&request.with_isolation_level(2)).await.unwrap();
-    assert_eq!(answer.topics[0].partitions[0].error_code, 42);
+    let response = host.client.call(&request.with_isolation_level(2)).await.unwrap();
+    assert_eq!(response.topics[0].partitions[0].error_code, 42);
 }
 
 fn create(name: &str, partitions: i32) -> CreateTopicsRequest {
@@ -189,8 +189,8 @@ async fn nulls_are_answered_in_every_version() {
         for (name, id, code) in
             [(None, uuid::Uuid::nil(), 42), (Some("plain"), odd, 42), (None, odd, 100), (Some(""), odd, 42)]
         {
-            let answer = host.client.send(version, &delete(name, id)).await.unwrap();
-            assert_eq!(answer.responses[0].error_code, code, "DeleteTopics v{version} {name:?}");
+            let response = host.client.send(version, &delete(name, id)).await.unwrap();
+            assert_eq!(response.responses[0].error_code, code, "DeleteTopics v{version} {name:?}");
         }
     }
 }
@@ -231,8 +231,11 @@ async fn extreme_positions_are_answered_in_every_version() {
                 .with_name(topic("plain"))
                 .with_partitions(vec![partition]);
             let request = ListOffsetsRequest::default().with_topics(vec![asked]);
-            let answer = host.client.send(version, &request).await.unwrap();
-            assert_eq!(answer.topics[0].partitions[0].error_code, code, "ListOffsets v{version} {timestamp}");
+            let response = host.client.send(version, &request).await.unwrap();
+            assert_eq!(
+                response.topics[0].partitions[0].error_code, code,
+                "ListOffsets v{version} {timestamp}"
+            );
         }
     }
 }
@@ -252,8 +255,8 @@ async fn extreme_writes_and_names_are_answered_in_every_version() {
                 .with_name(topic("plain"))
                 .with_partition_data(vec![partition]);
             let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![data]);
-            let answer = host.client.send(version, &request).await.unwrap();
-            let found = &answer.responses[0].partition_responses[0];
+            let response = host.client.send(version, &request).await.unwrap();
+            let found = &response.responses[0].partition_responses[0];
             assert_eq!((found.error_code, found.base_offset), (code, -1), "Produce v{version} {index}");
         }
         let strange = ProduceRequest::default().with_acks(i16::MIN);
@@ -261,12 +264,12 @@ async fn extreme_writes_and_names_are_answered_in_every_version() {
     }
     for version in versions(ApiKey::CreateTopics) {
         for (name, code) in [("", 17), ("..", 17), ("a/b", 17), ("\u{e4}", 17), ("plain", 36)] {
-            let answer = host.client.send(version, &create(name, 1)).await.unwrap();
-            assert_eq!(answer.topics[0].error_code, code, "CreateTopics v{version} {name}");
+            let response = host.client.send(version, &create(name, 1)).await.unwrap();
+            assert_eq!(response.topics[0].error_code, code, "CreateTopics v{version} {name}");
         }
         for partitions in [0, -2, i32::MIN, i32::MAX, 100_000] {
-            let answer = host.client.send(version, &create("t", partitions)).await.unwrap();
-            assert_eq!(answer.topics[0].error_code, 37, "CreateTopics v{version} {partitions}");
+            let response = host.client.send(version, &create("t", partitions)).await.unwrap();
+            assert_eq!(response.topics[0].error_code, 37, "CreateTopics v{version} {partitions}");
         }
         let longest = format!("{:0>249}", version);
         assert_eq!(host.client.send(version, &create(&longest, 2)).await.unwrap().topics[0].error_code, 0);
@@ -348,12 +351,12 @@ async fn misused_tags_are_answered_with_the_position() {
     for (expected, before, code) in
         [(101, 5, 1), (103, 5, 1), (102, 4, 1), (102, 6, 1), (i64::MAX, 5, 1), (102, i32::MAX, 1)]
     {
-        let answer = host.produce("copy", &next, Some(&order((expected, before), (103, 5)))).await;
-        let tag = answer_tag(&answer);
-        assert_eq!((answer.error_code, tag.end, tag.last_epoch, tag.shown_epoch), (code, 102, 5, 5));
+        let response = host.produce("copy", &next, Some(&order((expected, before), (103, 5)))).await;
+        let tag = answer_tag(&response);
+        assert_eq!((response.error_code, tag.end, tag.last_epoch, tag.shown_epoch), (code, 102, 5, 5));
     }
-    let (answer, _) = host.produce_as(12, 1, "copy", &next, Some(&order((102, 5), (103, 5)))).await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end), (44, 102));
+    let (response, _) = host.produce_as(12, 1, "copy", &next, Some(&order((102, 5), (103, 5)))).await;
+    assert_eq!((response.error_code, answer_tag(&response).end), (44, 102));
     let lost = host.produce("plain", &batch(0, 0, &["a"]), Some(&order((0, -1), (1, 0)))).await;
     assert_eq!(lost.error_code, 44);
     let other = batch(100, 5, &["a", "x"]);

@@ -1,9 +1,9 @@
 //! A host with several listeners.
 
 use verbatim_broker::Listener;
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::*;
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::*;
 
 use crate::support::{Host, text};
 
@@ -35,9 +35,9 @@ async fn clients_receive_the_address_of_their_listener() {
                 true => request.with_coordinator_keys(vec![text("g")]),
                 false => request.with_key(text("g")),
             };
-            let answer = client.send(version, &request).await.unwrap();
-            let found = answer.coordinators.first().map(|one| (&*one.host, one.port));
-            assert_eq!(found.unwrap_or((&*answer.host, answer.port)), (name, 7), "v{version}");
+            let response = client.send(version, &request).await.unwrap();
+            let found = response.coordinators.first().map(|one| (&*one.host, one.port));
+            assert_eq!(found.unwrap_or((&*response.host, response.port)), (name, 7), "v{version}");
         }
     }
 }

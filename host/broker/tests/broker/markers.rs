@@ -9,8 +9,8 @@ use verbatim_contract::{
     Refusal, Replica, Request,
 };
 use verbatim_policy::ExactMirroring;
-use verbatim_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use verbatim_wire::messages::{ProducerId, WriteTxnMarkersRequest};
+use verbatim_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use verbatim_protocol::messages::{ProducerId, WriteTxnMarkersRequest};
 
 use crate::support::{DELETE, Fetch, Host, SET, builder, order, topic};
 
@@ -71,16 +71,16 @@ fn marker(
 
 /// Sends markers in one request. Returns the error code for each partition, in order.
 async fn write(host: &Host, markers: Vec<WritableTxnMarker>) -> Vec<i16> {
-    let answer = host.client.call(&WriteTxnMarkersRequest::default().with_markers(markers)).await.unwrap();
-    let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+    let response = host.client.call(&WriteTxnMarkersRequest::default().with_markers(markers)).await.unwrap();
+    let topics = response.markers.iter().flat_map(|marker| &marker.topics);
     topics.flat_map(|topic| &topic.partitions).map(|part| part.error_code).collect()
 }
 
 /// Begins a transaction with one record.
 async fn begin(host: &Host, name: &str, producer: i64, epoch: i16, sequence: i32) {
     let batch = builder(0, 0, &["x"]).producer(producer, epoch, sequence).transactional().build().unwrap();
-    let answer = host.produce(name, &batch, None).await;
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
+    let response = host.produce(name, &batch, None).await;
+    assert_eq!(response.error_code, 0, "{:?}", response.error_message);
 }
 
 /// Returns the last stable offset, the end, and the aborted transactions with producer and first offset.

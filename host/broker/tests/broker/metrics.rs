@@ -29,52 +29,52 @@ fn listening(config: &mut Config) {
 
 /// A response with status, headers in lower case, and body.
 #[derive(Debug, PartialEq, Eq)]
-struct Answer {
+struct Response {
     status: u16,
     headers: String,
     body: String,
 }
 
 /// Sends bytes and returns the response, or `None` if the connection is closed without one.
-async fn exchange(host: &Host, request: &[u8]) -> Option<Answer> {
+async fn exchange(host: &Host, request: &[u8]) -> Option<Response> {
     let mut stream = TcpStream::connect(host.broker().metrics_addr().unwrap()).await.unwrap();
     // A refused request may be answered before it has been sent completely.
     let _ = stream.write_all(request).await;
-    read_answer(stream).await
+    read_response(stream).await
 }
 
-async fn read_answer(mut stream: TcpStream) -> Option<Answer> {
+async fn read_response(mut stream: TcpStream) -> Option<Response> {
     let mut bytes = Vec::new();
     let _ = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut bytes)).await.unwrap();
     let text = String::from_utf8(bytes).unwrap();
     let (head, body) = text.split_once("\r\n\r\n")?;
     let status = head.strip_prefix("HTTP/1.1 ").unwrap()[..3].parse().unwrap();
-    Some(Answer { status, headers: head.to_lowercase(), body: body.to_owned() })
+    Some(Response { status, headers: head.to_lowercase(), body: body.to_owned() })
 }
 
-async fn get(host: &Host, path: &str) -> Answer {
+async fn get(host: &Host, path: &str) -> Response {
     exchange(host, format!("GET {path} HTTP/1.1\r\nhost: x\r\n\r\n").as_bytes()).await.unwrap()
 }
 
 async fn scrape(host: &Host) -> Text {
     let request = "GET /metrics HTTP/1.1\r\nhost: x\r\naccept: application/openmetrics-text;version=1.0.0,*/*;q=0.1\r\n\r\n";
-    let answer = exchange(host, request.as_bytes()).await.unwrap();
-    assert_eq!(answer.status, 200);
+    let response = exchange(host, request.as_bytes()).await.unwrap();
+    assert_eq!(response.status, 200);
     assert!(
-        answer.headers.contains("content-type: application/openmetrics-text; version=1.0.0; charset=utf-8")
+        response.headers.contains("content-type: application/openmetrics-text; version=1.0.0; charset=utf-8")
     );
-    Text::open_metrics(&answer.body)
+    Text::open_metrics(&response.body)
 }
 
 /// Repeats a request until the response satisfies a condition.
-async fn until(host: &Host, path: &str, wanted: impl Fn(&Answer) -> bool) -> Answer {
+async fn until(host: &Host, path: &str, wanted: impl Fn(&Response) -> bool) -> Response {
     let since = Instant::now();
     loop {
-        let answer = get(host, path).await;
-        if wanted(&answer) {
-            return answer;
+        let response = get(host, path).await;
+        if wanted(&response) {
+            return response;
         }
-        assert!(since.elapsed() < PATIENCE, "{path} stays {answer:?}");
+        assert!(since.elapsed() < PATIENCE, "{path} stays {response:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -195,8 +195,8 @@ async fn bytes_of_requests_and_answers_are_counted_to_the_byte() {
     raw.write_all(&request).await.unwrap();
     let mut length = [0; 4];
     raw.read_exact(&mut length).await.unwrap();
-    let mut answer = vec![0; usize::try_from(u32::from_be_bytes(length)).unwrap()];
-    raw.read_exact(&mut answer).await.unwrap();
+    let mut response = vec![0; usize::try_from(u32::from_be_bytes(length)).unwrap()];
+    raw.read_exact(&mut response).await.unwrap();
     let (received, sent) = (bytes("received", "ApiVersions"), bytes("sent", "ApiVersions"));
     let grew = |text: &Text, series: &str| text.of(series) - before.of(series);
     let now = settled(&host, |now| grew(now, &sent) > 0.0).await;

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use verbatim_broker::properties::DEFAULT_MODULE;
-use verbatim_broker::{Judges, NativeJudges, OwnPartition};
+use verbatim_broker::{Judges, LocalPartition, NativeJudges};
 use verbatim_contract::*;
 use verbatim_engine::{Digest, Failure, Judge, Misconfigured};
 use verbatim_policy::ExactMirroring;
-use verbatim_wire::messages::DescribeConfigsRequest;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::DescribeConfigsRequest;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
 use crate::support::{APPEND, DELETE, EXACT, Host, SET, SUBTRACT, batch, text};
 
@@ -77,9 +77,9 @@ async fn the_module_gets_only_its_own_keys() {
     let own = [("words.of-mine.first", " a b "), ("words.of-mine.x", ""), ("retention.ms", "7")];
     assert_eq!(host.create("t", 1, &own).await, (0, String::new()));
     let asked = async |host: &Host| {
-        let answer = host.produce("t", &batch(0, 0, &["x"]), None).await;
-        assert_eq!(answer.error_code, 44);
-        let message = answer.error_message.unwrap().to_string();
+        let response = host.produce("t", &batch(0, 0, &["x"]), None).await;
+        assert_eq!(response.error_code, 44);
+        let message = response.error_message.unwrap().to_string();
         message.split_once(", refused by").unwrap().0.to_owned()
     };
     assert_eq!(asked(&host).await, r#"[Some("a b"), Some(""), None, None]"#);
@@ -310,7 +310,7 @@ impl Judges for Both {
         self.knows(module).then(|| Digest::of(module.as_bytes()))
     }
 
-    fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure> {
+    fn judge(&self, module: &str) -> Result<Box<dyn Judge<LocalPartition>>, Failure> {
         self.one(module).judge(DEFAULT_MODULE)
     }
 }
@@ -357,9 +357,9 @@ async fn writes_are_refused_while_another_module_is_active() {
     let host = Host::start_in((folder, Arc::new(NativeJudges(ExactMirroring)))).await;
     // Retries are refused with the same error, because the batch is not at fault.
     for _ in 0..5 {
-        let answer = host.produce("ruled", &batch(0, 0, &["secret"]), None).await;
-        let reply = answer.error_message.map(|text| text.to_string()).unwrap_or_default();
-        assert_eq!(answer.error_code, 56, "{reply}");
+        let response = host.produce("ruled", &batch(0, 0, &["secret"]), None).await;
+        let reply = response.error_message.map(|text| text.to_string()).unwrap_or_default();
+        assert_eq!(response.error_code, 56, "{reply}");
         for part in ["exact-mirroring", "does not support the topic's key words.of-mine.a", "topic=`ruled`"] {
             assert!(reply.contains(part), "no {part}: {reply}");
         }

@@ -1,4 +1,4 @@
-//! Compares the tables in `docs/reference` with the code: topic properties, metrics, Kafka protocol support and errors. Set
+//! Compares the tables in `docs/reference` with the code: topic configs, metrics, Kafka protocol support and errors. Set
 //! `VERBATIM_UPDATE_DOCS=1` to update them.
 
 use std::collections::BTreeSet;
@@ -6,8 +6,7 @@ use std::path::Path;
 
 use verbatim_broker::metrics::{FAMILIES, Family};
 use verbatim_broker::properties::{Change, PROPERTIES, Property};
-use verbatim_wire::messages;
-use verbatim_wire::{APIS, ApiKey, ErrorCode};
+use verbatim_protocol::{APIS, ApiKey, ErrorCode, messages};
 
 use crate::heads;
 
@@ -87,10 +86,10 @@ fn error_codes_are_documented_as_they_are() {
         assert!(row.starts_with(start), "{row}\nmust start with {start}");
         assert!(row.trim_end_matches(" |").len() > start.len() + 10, "{row} has no description");
     }
-    assert_eq!(documented.len(), known.len() + 2, "one row for each code that the wire knows");
+    assert_eq!(documented.len(), known.len() + 2, "one row for each code that the protocol knows");
 }
 
-fn api_row(api: &verbatim_wire::Api) -> String {
+fn api_row(api: &verbatim_protocol::Api) -> String {
     let (name, number) = (api.key.name(), api.key.number());
     let not_supported = heads::not_supported(number);
     let (min, max) = (api.advertised_min, api.max);

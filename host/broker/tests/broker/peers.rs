@@ -9,9 +9,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
 use verbatim_broker::Config;
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::produce_request::PartitionProduceData;
-use verbatim_wire::{Request, request};
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_protocol::messages::produce_request::PartitionProduceData;
+use verbatim_protocol::{Request, request};
 
 use crate::support::{Fetch, Host, batch, fetch_on, fetch_request, produce_request};
 
@@ -51,9 +51,9 @@ impl Good {
 
 async fn round(client: &Connection, offset: i64) {
     let value = format!("{offset}-{}", "v".repeat(20_000));
-    let answer = client.send(12, &produce_request("good", batch(0, 0, &[&value]))).await.unwrap();
-    let answer = &answer.responses[0].partition_responses[0];
-    assert_eq!((answer.error_code, answer.base_offset), (0, offset), "{:?}", answer.error_message);
+    let response = client.send(12, &produce_request("good", batch(0, 0, &[&value]))).await.unwrap();
+    let response = &response.responses[0].partition_responses[0];
+    assert_eq!((response.error_code, response.base_offset), (0, offset), "{:?}", response.error_message);
     let ask = Fetch { min_bytes: 1, wait_ms: 10_000, ..Fetch::at(offset) };
     let fetched = fetch_on(client, &[("good", ask)], ask).await.remove(0);
     assert_eq!((fetched.error_code, fetched.high_watermark), (0, offset + 1));
@@ -163,7 +163,7 @@ async fn readers_of_batches_above_the_memory_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_producer_that_never_reads_an_answer() {
+async fn a_producer_that_never_reads_a_response() {
     let host = strict(|_| {}).await;
     let good = Good::start(&host).await;
     let mut stream = narrow(&host).await;
@@ -184,13 +184,13 @@ async fn a_producer_that_pipelines_and_reads_late() {
     host.create("flood", 1, &[]).await;
     let client = host.connect().await;
     let value = "f".repeat(100_000);
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..200 {
-        answers.push(client.submit(12, &produce_request("flood", batch(0, 0, &[&value]))).await.unwrap());
+        responses.push(client.submit(12, &produce_request("flood", batch(0, 0, &[&value]))).await.unwrap());
     }
-    for (offset, answer) in (0..).zip(answers) {
-        let answer = answer.await.unwrap();
-        assert_eq!(answer.responses[0].partition_responses[0].base_offset, offset);
+    for (offset, response) in (0..).zip(responses) {
+        let response = response.await.unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].base_offset, offset);
     }
     good.stop().await;
 }

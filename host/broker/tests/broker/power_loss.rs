@@ -18,7 +18,8 @@ use std::time::Duration;
 
 use verbatim_broker::{Broker, Config, FlushPolicy, NativeJudges};
 use verbatim_policy::ExactMirroring;
-use verbatim_test_disk::{Loss, Random, SimDisk};
+use verbatim_sim::Random;
+use verbatim_test_disk::{Loss, SimDisk};
 
 use copy::Copy;
 use peer::Peer;
@@ -49,7 +50,7 @@ async fn with_periodic_flushes_only_recent_data_is_lost() {
 
 /// Returns descriptions of lost data. Panics on any other error.
 async fn rounds(flush: FlushPolicy, rounds: u64) -> Vec<String> {
-    let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse().unwrap());
+    let given = verbatim_sim::given_seed();
     let rounds = if std::env::var_os("VERBATIM_SOAK").is_some() { rounds * 10 } else { rounds };
     let mut lost = Vec::new();
     for round in 0..if given.is_some() { 1 } else { rounds } {
@@ -90,8 +91,8 @@ impl Life {
     }
 
     /// Checks a refused request. Only a power loss may cause it.
-    fn refused(&self, what: &str, answer: &dyn std::fmt::Debug) {
-        assert!(self.is_over(), "refused without a power loss: {what}, {answer:?}");
+    fn refused(&self, what: &str, response: &dyn std::fmt::Debug) {
+        assert!(self.is_over(), "refused without a power loss: {what}, {response:?}");
     }
 }
 

@@ -1,9 +1,9 @@
 //! Promotion of exact topics by removing `produce.at.offset`.
 
 use verbatim_batch::{BatchBuilder, ControlType, place};
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::{InitProducerIdRequest, ProduceRequest};
-use verbatim_wire::tag;
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{InitProducerIdRequest, ProduceRequest};
+use verbatim_protocol::tag;
 
 use crate::support::{
     DELETE, Fetch, Host, SET, TIME_MS, answer_tag, batch, builder, order, produce_request, topic,
@@ -32,10 +32,10 @@ async fn a_promoted_topic_accepts_normal_writes_under_a_higher_epoch() {
         1,
         "the declared position of the source no longer applies"
     );
-    let answer = host.produce("copy", &batch(102, 5, &["c"]), Some(&order((102, 5), (103, 9)))).await;
-    assert_eq!(answer.error_code, 44, "exact writes must be refused");
-    let answer = host.produce("copy", &batch(0, 0, &["c"]), None).await;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 102));
+    let response = host.produce("copy", &batch(102, 5, &["c"]), Some(&order((102, 5), (103, 9)))).await;
+    assert_eq!(response.error_code, 44, "exact writes must be refused");
+    let response = host.produce("copy", &batch(0, 0, &["c"]), None).await;
+    assert_eq!((response.error_code, response.base_offset), (0, 102));
     assert_eq!(host.list("copy", TIME_MS, false).await, (0, 100, TIME_MS, 5));
     let host = host.restart().await;
     assert_eq!(host.shown("copy").await, 11, "the epoch of a normal partition increases with each start");
@@ -108,10 +108,10 @@ async fn an_empty_copy_can_be_promoted_in_all_its_partitions() {
     let epochs: Vec<i32> =
         host.metadata("copy").await.partitions.iter().map(|part| part.leader_epoch).collect();
     assert_eq!(epochs, [0, 0, 0]);
-    let answer = host.produce("copy", &batch(0, 0, &["a"]), None).await;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 0));
-    let answer = host.produce("copy", &[], Some(&order((0, -1), (0, 0)))).await;
-    assert_eq!((answer.error_code, answer_tag(&answer).end), (44, 1));
+    let response = host.produce("copy", &batch(0, 0, &["a"]), None).await;
+    assert_eq!((response.error_code, response.base_offset), (0, 0));
+    let response = host.produce("copy", &[], Some(&order((0, -1), (0, 0)))).await;
+    assert_eq!((response.error_code, answer_tag(&response).end), (44, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,8 +128,8 @@ async fn a_promotion_under_load_keeps_acknowledged_data() {
             let data =
                 TopicProduceData::default().with_name(topic("copy")).with_partition_data(vec![partition]);
             let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![data]);
-            let answer = mirror.send(12, &request).await.unwrap();
-            match answer.responses[0].partition_responses[0].error_code {
+            let response = mirror.send(12, &request).await.unwrap();
+            match response.responses[0].partition_responses[0].error_code {
                 0 => {}
                 code => return (offset, code),
             }
@@ -138,8 +138,8 @@ async fn a_promotion_under_load_keeps_acknowledged_data() {
     });
     let normal = tokio::spawn(async move {
         loop {
-            let answer = plain.send(12, &produce_request("copy", batch(0, 0, &["plain"]))).await.unwrap();
-            let part = &answer.responses[0].partition_responses[0];
+            let response = plain.send(12, &produce_request("copy", batch(0, 0, &["plain"]))).await.unwrap();
+            let part = &response.responses[0].partition_responses[0];
             match part.error_code {
                 0 => return part.base_offset,
                 code => assert!([44, 6].contains(&code), "{code}"),

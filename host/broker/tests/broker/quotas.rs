@@ -1,10 +1,9 @@
 //! Client quotas: storage, description and enforcement.
 
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::alter_client_quotas_request as alter;
-use verbatim_wire::messages::describe_client_quotas_request::ComponentData;
-use verbatim_wire::messages::*;
-use verbatim_wire::{ApiKey, ErrorCode};
+use verbatim_net::client::{ClientConfig, Connection};
+use verbatim_protocol::messages::describe_client_quotas_request::ComponentData;
+use verbatim_protocol::messages::{alter_client_quotas_request as alter, *};
+use verbatim_protocol::{ApiKey, ErrorCode};
 
 use crate::support::{Fetch, Host, batch, fetch_request, produce_request, text};
 
@@ -30,8 +29,8 @@ fn entry(entity: Entity<'_>, ops: &[(&str, Option<f64>)]) -> alter::EntryData {
 /// Sets quotas. Returns error code and message.
 async fn set(host: &Host, entity: Entity<'_>, ops: &[(&str, Option<f64>)]) -> (i16, String) {
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry(entity, ops)]);
-    let answer = host.client.call(&request).await.unwrap().entries.remove(0);
-    (answer.error_code, answer.error_message.map(|text| text.to_string()).unwrap_or_default())
+    let response = host.client.call(&request).await.unwrap().entries.remove(0);
+    (response.error_code, response.error_message.map(|text| text.to_string()).unwrap_or_default())
 }
 
 /// Client id, write rate and read rate.
@@ -45,8 +44,8 @@ async fn describe(host: &Host, parts: &[(&str, i8, Option<&str>)], strict: bool)
     let request = DescribeClientQuotasRequest::default()
         .with_components(parts.iter().map(part).collect())
         .with_strict(strict);
-    let answer = host.client.call(&request).await.unwrap();
-    let Some(entries) = answer.entries else { return Err(answer.error_code) };
+    let response = host.client.call(&request).await.unwrap();
+    let Some(entries) = response.entries else { return Err(response.error_code) };
     let shown = entries.into_iter().map(|mut entry| {
         let rate = |key| entry.values.iter().find(|one| &*one.key == key).map(|one| one.value);
         let (write, read) = (rate(WRITE), rate(READ));
@@ -148,8 +147,8 @@ async fn quotas_are_answered_in_every_version() {
     }
     let api = ApiKey::DescribeClientQuotas.api();
     for version in api.min..=api.max {
-        let answer = host.client.send(version, &DescribeClientQuotasRequest::default()).await.unwrap();
-        assert_eq!(answer.entries.unwrap()[0].values[0].value, 9.0, "v{version}");
+        let response = host.client.send(version, &DescribeClientQuotasRequest::default()).await.unwrap();
+        assert_eq!(response.entries.unwrap()[0].values[0].value, 9.0, "v{version}");
     }
 }
 
@@ -161,9 +160,9 @@ async fn named(host: &Host, name: &str) -> Connection {
 
 /// Writes a record. Returns the throttle time.
 async fn write(client: &Connection, value: &str) -> i32 {
-    let answer = client.send(12, &produce_request("t", batch(0, 0, &[value]))).await.unwrap();
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
-    answer.throttle_time_ms
+    let response = client.send(12, &produce_request("t", batch(0, 0, &[value]))).await.unwrap();
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
+    response.throttle_time_ms
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -204,10 +203,10 @@ async fn clients_over_their_read_quota_get_no_records() {
     assert_eq!(set(&host, ANYBODY, &[(READ, Some(1_000.0))]).await.0, 0);
     let ask = Fetch { max_bytes: 1 << 20, ..Fetch::at(0) };
     let read = async |client: &Connection, ask: Fetch| {
-        let answer = client.send(12, &fetch_request(&[("t", ask)], ask)).await.unwrap();
-        let parts = answer.responses.iter().flat_map(|topic| &topic.partitions);
+        let response = client.send(12, &fetch_request(&[("t", ask)], ask)).await.unwrap();
+        let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
         let bytes: usize = parts.filter_map(|part| part.records.as_ref()).map(|records| records.len()).sum();
-        (answer.error_code, bytes, answer.throttle_time_ms)
+        (response.error_code, bytes, response.throttle_time_ms)
     };
     let eager = named(&host, "eager").await;
     // A response never exceeds the capacity of the window, so that the client is not blocked.

@@ -1,9 +1,10 @@
 //! The rules for reads over the network: R32 and R42 to R47.
 
-use crate::support::{Fetch, Host, TIME_MS, batch, builder, order};
 use bytes::Bytes;
 use verbatim_batch::{BatchBuilder, Codec, ControlType, place};
-use verbatim_wire::messages::fetch_response::PartitionData;
+use verbatim_protocol::messages::fetch_response::PartitionData;
+
+use crate::support::{Fetch, Host, TIME_MS, batch, builder, order};
 
 /// Creates an exact topic with offsets 100 to 102 under epoch 5, and 110 and 111 under epoch 7.
 async fn two_epochs(host: &Host) -> (Vec<u8>, Vec<u8>) {
@@ -87,7 +88,7 @@ async fn r43_a_reader_with_another_history_gets_the_diverging_epoch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn r44_a_read_inside_a_batch_or_a_hole_returns_whole_batches() {
+async fn r44_a_read_inside_a_batch_or_a_gap_returns_whole_batches() {
     let host = Host::start().await;
     let (old, new) = two_epochs(&host).await;
     let all = [old.clone(), new.clone()].concat();

@@ -1,9 +1,9 @@
 //! DeleteRecords, and reads by time and position afterwards.
 
 use verbatim_batch::{BatchBuilder, Codec, NewRecord};
-use verbatim_wire::ApiKey;
-use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use verbatim_wire::messages::*;
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::*;
 
 use crate::support::{Fetch, Host, TIME_MS, batch, fetch_on, order, topic};
 
@@ -19,8 +19,8 @@ async fn delete_as(host: &Host, version: i16, name: &str, asks: &[(i32, i64)]) -
     let asked =
         DeleteRecordsTopic::default().with_name(topic(name)).with_partitions(asks.iter().map(part).collect());
     let request = DeleteRecordsRequest::default().with_topics(vec![asked]).with_timeout_ms(1_000);
-    let mut answer = host.client.send(version, &request).await.unwrap();
-    let parts = answer.topics.remove(0).partitions;
+    let mut response = host.client.send(version, &request).await.unwrap();
+    let parts = response.topics.remove(0).partitions;
     parts.iter().map(|part| (part.partition_index, part.error_code, part.low_watermark)).collect()
 }
 
@@ -166,8 +166,8 @@ async fn special_timestamps_are_supported_since_their_version() {
             let asked = ListOffsetsTopic::default().with_name(topic("t")).with_partitions(vec![partition]);
             let request =
                 ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
-            let answer = host.client.send(version, &request).await.unwrap();
-            let part = &answer.topics[0].partitions[0];
+            let response = host.client.send(version, &request).await.unwrap();
+            let part = &response.topics[0].partitions[0];
             let expected = if version >= from { (0, offset) } else { (35, -1) };
             assert_eq!((part.error_code, part.offset), expected, "v{version} {timestamp}");
         }

@@ -22,8 +22,8 @@ fn values() -> [&'static str; 3] {
 
 async fn fill(host: &Host, name: &str, batches: i64) {
     for index in 0..batches {
-        let answer = host.produce(name, &batch(0, 0, &values()), None).await;
-        assert_eq!((answer.error_code, answer.base_offset % 3), (0, 0), "batch {index}");
+        let response = host.produce(name, &batch(0, 0, &values()), None).await;
+        assert_eq!((response.error_code, response.base_offset % 3), (0, 0), "batch {index}");
     }
 }
 
@@ -147,6 +147,6 @@ async fn retention_skips_exact_topics_until_their_promotion() {
     }
     assert_eq!(host.alter("copy", &[("produce.at.offset", DELETE, None)], false).await, (0, String::new()));
     reaches(&host, "copy", 18).await;
-    let answer = host.produce("copy", &batch(0, 0, &values()), None).await;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 18));
+    let response = host.produce("copy", &batch(0, 0, &values()), None).await;
+    assert_eq!((response.error_code, response.base_offset), (0, 18));
 }

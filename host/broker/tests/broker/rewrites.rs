@@ -11,8 +11,8 @@ use verbatim_contract::{
     self as contract, Callbacks, Configuration, Description, EpochEntry, Membership, Placement, Policy,
     Position, ProducePath, Refusal, Replica, Request,
 };
-use verbatim_log::{Config, DiskIo, Log, Together, folder};
-use verbatim_wire::tag::RequestTag;
+use verbatim_log::{Config, DeferredSync, DiskIo, Log, folder};
+use verbatim_protocol::tag::RequestTag;
 
 use crate::support::{DELETE, Fetch, Host, SET, TIME_MS, answer_tag, batch, builder, order};
 
@@ -68,12 +68,12 @@ async fn retries_are_recognised_by_the_received_batch() {
     let stored = host.fetch("copy", Fetch::at(0)).await.records.unwrap();
     let mut host = host;
     for _ in 0..2 {
-        let answer = host.produce("copy", &first, Some(&at_start)).await;
-        assert_eq!((answer.error_code, answer.base_offset, answer_tag(&answer).end), (0, 100, 104));
+        let response = host.produce("copy", &first, Some(&at_start)).await;
+        assert_eq!((response.error_code, response.base_offset, answer_tag(&response).end), (0, 100, 104));
         // The stored batch and other batches differ from the received one.
         for other in [&stored[..], &batch(100, 5, &[values[0], values[1], r#"{"mask":2,"b":2}"#])] {
-            let answer = host.produce("copy", other, Some(&order((104, 5), (104, 5)))).await;
-            assert_eq!((answer.error_code, answer_tag(&answer).diverged), (87, Some(100)));
+            let response = host.produce("copy", other, Some(&order((104, 5), (104, 5)))).await;
+            assert_eq!((response.error_code, answer_tag(&response).diverged), (87, Some(100)));
         }
         // Changed rules do not affect the result.
         host.alter("copy", &[(MASK.0, SET, Some("$.b")), (DROP.0, DELETE, None)], false).await;
@@ -94,9 +94,9 @@ async fn rewritten_records_are_refused_unless_the_topic_allows_them() {
     let (kept, masked) = (batch(0, 0, &[r#"{"a":1}"#]), batch(0, 0, &[r#"{"mask":1}"#]));
     let tag = order((0, -1), (1, 0));
     for (name, tag) in [("copy", Some(&tag)), ("plain", None)] {
-        let answer = host.produce(name, &masked, tag).await;
-        assert_eq!(answer.error_code, 44, "{name}: {:?}", answer.error_message);
-        assert!(answer.error_message.unwrap().contains("produce.at.offset.rewrite"));
+        let response = host.produce(name, &masked, tag).await;
+        assert_eq!(response.error_code, 44, "{name}: {:?}", response.error_message);
+        assert!(response.error_message.unwrap().contains("produce.at.offset.rewrite"));
         assert_eq!(host.list(name, -1, false).await.1, 0);
         assert_eq!(host.produce(name, &kept, tag).await.error_code, 0);
     }
@@ -117,8 +117,8 @@ async fn a_truncation_removes_digests() {
         let again = |bytes: Vec<u8>| {
             let host = &host;
             async move {
-                let answer = host.produce("copy", &bytes, Some(&order((2, 2), (2, 2)))).await;
-                (answer.error_code, answer_tag(&answer).diverged)
+                let response = host.produce("copy", &bytes, Some(&order((2, 2), (2, 2)))).await;
+                (response.error_code, answer_tag(&response).diverged)
             }
         };
         assert_eq!(again(other.clone()).await, (0, None));
@@ -148,8 +148,8 @@ async fn normal_and_promoted_topics_can_be_redacted() {
     for (name, base) in [("copy", 1), ("plain", 0)] {
         // R33: a retry by the same producer is recognised by its sequence number.
         for _ in 0..2 {
-            let answer = host.produce(name, &sent, None).await;
-            assert_eq!((answer.error_code, answer.base_offset), (0, base), "{name}");
+            let response = host.produce(name, &sent, None).await;
+            assert_eq!((response.error_code, response.base_offset), (0, base), "{name}");
         }
         assert_eq!(left(&host, name).await.last(), Some(&(base + 1, r#"{"mask":"***"}"#.to_owned())));
         assert_eq!(host.list(name, -1, false).await.1, base + 2);
@@ -262,9 +262,9 @@ async fn the_limits_apply_to_stored_batches() {
         ("segment", &sent, None, 18, "segment.bytes"),
         ("copy", &large, Some(&tag), 10, "exact topics"),
     ] {
-        let answer = host.produce(name, sent, tag).await;
-        assert_eq!(answer.error_code, code, "{name}: {:?}", answer.error_message);
-        let text = answer.error_message.unwrap();
+        let response = host.produce(name, sent, tag).await;
+        assert_eq!(response.error_code, code, "{name}: {:?}", response.error_message);
+        let text = response.error_message.unwrap();
         assert!(text.contains(part) && text.contains("length=`"), "{text}");
         assert_eq!(host.list(name, -1, false).await.1, 0);
     }
@@ -277,7 +277,7 @@ async fn a_log_without_digests_is_served_but_not_redacted() {
     let id = host.metadata("copy").await.topic_id;
     let path = host.data().join("copy-0");
     let stopped = host.stop().await;
-    let together = Together::new(Arc::new(DiskIo));
+    let together = DeferredSync::new(Arc::new(DiskIo));
     folder::remove_partition(&together, &path).unwrap();
     let config = Config { exact: true, topic_id: id.as_u64_pair(), ..Config::default() };
     Log::create(&path, config, Arc::new(DiskIo)).unwrap().close().unwrap();
@@ -365,8 +365,8 @@ async fn only_subsets_of_records_are_stored() {
         for (name, sent, tag) in
             [("copy", lie, Some(&tag)), ("plain", lie, None), ("refuses", &honest, Some(&tag))]
         {
-            let answer = host.produce(name, sent, tag).await;
-            assert_eq!(answer.error_code, 56, "{name} {sent:?}: {:?}", answer.error_message);
+            let response = host.produce(name, sent, tag).await;
+            assert_eq!(response.error_code, 56, "{name} {sent:?}: {:?}", response.error_message);
             assert_eq!(host.list(name, -1, false).await.1, 0);
         }
         for (name, tag) in [("copy", Some(&tag)), ("plain", None)] {

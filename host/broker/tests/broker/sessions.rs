@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
+use verbatim_protocol::messages::{DeleteRecordsRequest, FetchRequest, FetchResponse, TopicName};
+
 use crate::support::{Fetch, Host, batch, order, topic};
-use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-use verbatim_wire::messages::{DeleteRecordsRequest, FetchRequest, FetchResponse, TopicName};
 
 /// Creates a request of a session from id and epoch, and partitions with topic, index and offset.
 fn ask(session: (i32, i32), partitions: &[(&str, i32, i64)]) -> FetchRequest {
@@ -41,8 +42,8 @@ fn forget(mut request: FetchRequest, partitions: &[(&str, i32)]) -> FetchRequest
 }
 
 /// Returns topic, partition and error code of all partitions in a response.
-fn partitions_in(answer: &FetchResponse) -> Vec<(String, i32, i16)> {
-    let topics = answer.responses.iter();
+fn partitions_in(response: &FetchResponse) -> Vec<(String, i32, i16)> {
+    let topics = response.responses.iter();
     let parts = topics.flat_map(|topic| topic.partitions.iter().map(|part| (topic.topic.to_string(), part)));
     parts.map(|(name, part)| (name, part.partition_index, part.error_code)).collect()
 }
@@ -54,16 +55,16 @@ fn named(parts: &[(&str, i32, i16)]) -> Vec<(String, i32, i16)> {
 /// Sends a request in v12. Returns the partitions in the response, which must belong to the session and have
 /// no top-level error.
 async fn fetch(host: &Host, request: FetchRequest) -> Vec<(String, i32, i16)> {
-    let answer = host.client.send(12, &request).await.unwrap();
-    assert_eq!((answer.error_code, answer.session_id), (0, request.session_id));
-    partitions_in(&answer)
+    let response = host.client.send(12, &request).await.unwrap();
+    assert_eq!((response.error_code, response.session_id), (0, request.session_id));
+    partitions_in(&response)
 }
 
 /// Begins a session in v12. Returns its id and the partitions in the response.
 async fn begin(host: &Host, partitions: &[(&str, i32, i64)]) -> (i32, Vec<(String, i32, i16)>) {
-    let answer = host.client.send(12, &ask((0, 0), partitions)).await.unwrap();
-    assert_eq!(answer.error_code, 0);
-    (answer.session_id, partitions_in(&answer))
+    let response = host.client.send(12, &ask((0, 0), partitions)).await.unwrap();
+    assert_eq!(response.error_code, 0);
+    (response.session_id, partitions_in(&response))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,10 +120,10 @@ async fn invalid_ids_epochs_and_topics_are_refused() {
         (12, (id, -1), 0),
         (12, (id, 3), 70),
     ] {
-        let answer = host.client.send(version, &ask(session, &[])).await.unwrap();
-        assert_eq!(answer.error_code, code, "v{version} {session:?}");
-        assert!(answer.responses.is_empty());
-        assert_eq!(answer.session_id, if code == 0 && session.1 > 0 { id } else { 0 });
+        let response = host.client.send(version, &ask(session, &[])).await.unwrap();
+        assert_eq!(response.error_code, code, "v{version} {session:?}");
+        assert!(response.responses.is_empty());
+        assert_eq!(response.session_id, if code == 0 && session.1 > 0 { id } else { 0 });
     }
 }
 
@@ -216,9 +217,9 @@ async fn a_re_created_topic_is_followed_by_name_but_not_by_id() {
     let unknown = uuid::Uuid::from_u128(9);
     let id = host.client.send(13, &by_id((0, 0), &[old, unknown])).await.unwrap().session_id;
     let ids = async |epoch| {
-        let answer = host.client.send(13, &by_id((id, epoch), &[])).await.unwrap();
-        assert_eq!((answer.error_code, answer.session_id), (0, id));
-        answer.responses.iter().map(|t| (t.topic_id, t.partitions[0].error_code)).collect::<Vec<_>>()
+        let response = host.client.send(13, &by_id((id, epoch), &[])).await.unwrap();
+        assert_eq!((response.error_code, response.session_id), (0, id));
+        response.responses.iter().map(|t| (t.topic_id, t.partitions[0].error_code)).collect::<Vec<_>>()
     };
     assert_eq!(ids(1).await, [(unknown, 100)]);
     host.delete("plain").await;
@@ -229,8 +230,8 @@ async fn a_re_created_topic_is_followed_by_name_but_not_by_id() {
     assert_eq!(fetch(&host, ask((name, 3), &[])).await, []);
     assert_eq!(ids(3).await, [(old, 103), (unknown, 100)]);
     let new = host.metadata("plain").await.topic_id;
-    let answer = host.client.send(13, &by_id((id, 4), &[new])).await.unwrap();
-    let codes: Vec<i16> = answer.responses.iter().map(|topic| topic.partitions[0].error_code).collect();
+    let response = host.client.send(13, &by_id((id, 4), &[new])).await.unwrap();
+    let codes: Vec<i16> = response.responses.iter().map(|topic| topic.partitions[0].error_code).collect();
     assert_eq!(codes, [103, 100, 0]);
 }
 
@@ -255,12 +256,12 @@ async fn r32_r43_a_session_repeats_errors() {
         (7, 5, 103, (0, 5)),
         (-1, 9, 103, (1, -1)),
     ] {
-        let mut answer = host.client.send(12, &at(0, current, last, offset)).await.unwrap();
-        let id = answer.session_id;
+        let mut response = host.client.send(12, &at(0, current, last, offset)).await.unwrap();
+        let id = response.session_id;
         for epoch in 1..4 {
-            let part = &answer.responses[0].partitions[0];
+            let part = &response.responses[0].partitions[0];
             assert_eq!((part.error_code, part.diverging_epoch.epoch), expected, "{current} {last} {offset}");
-            answer = host.client.send(12, &ask((id, epoch), &[])).await.unwrap();
+            response = host.client.send(12, &ask((id, epoch), &[])).await.unwrap();
         }
     }
     // If the client continues with a version that cannot report a diverging epoch, it gets the available
@@ -273,9 +274,9 @@ async fn r32_r43_a_session_repeats_errors() {
     let (id, first) = begin(&host, &[("copy", 0, 104)]).await;
     assert_eq!(first, named(&[("copy", 0, 78)]));
     host.write("copy", &batch(103, 7, &["d", "e"]), &order((103, 7), (110, 7))).await;
-    let answer = host.client.send(12, &ask((id, 1), &[])).await.unwrap();
-    assert_eq!(partitions_in(&answer), named(&[("copy", 0, 0)]));
-    assert!(answer.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty()));
+    let response = host.client.send(12, &ask((id, 1), &[])).await.unwrap();
+    assert_eq!(partitions_in(&response), named(&[("copy", 0, 0)]));
+    assert!(response.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

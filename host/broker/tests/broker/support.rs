@@ -9,25 +9,25 @@ use tempfile::TempDir;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_broker::{Broker, Config, Judges, NativeJudges};
 use verbatim_log::{DiskIo, Io};
+use verbatim_net::client::{ClientConfig, Connection};
 use verbatim_policy::ExactMirroring;
-use verbatim_wire::client::{ClientConfig, Connection};
-use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_wire::messages::fetch_response::PartitionData;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::metadata_response::MetadataResponseTopic;
-use verbatim_wire::messages::offset_for_leader_epoch_request::{
+use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use verbatim_protocol::messages::fetch_response::PartitionData;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::metadata_response::MetadataResponseTopic;
+use verbatim_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::produce_response::PartitionProduceResponse;
-use verbatim_wire::messages::*;
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::tag::{self, AnswerTag, Marked as _, RequestTag};
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::produce_response::PartitionProduceResponse;
+use verbatim_protocol::messages::*;
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::tag::{self, AnswerTag, Marked as _, RequestTag};
 
 /// The timestamp of the first record of every batch, in milliseconds since 1970.
 pub(crate) const TIME_MS: i64 = 1_700_000_000_000;
@@ -133,8 +133,8 @@ impl Host {
     pub(crate) async fn delete(&self, name: &str) {
         let gone = DeleteTopicState::default().with_name(Some(topic(name)));
         let request = DeleteTopicsRequest::default().with_topics(vec![gone]);
-        let answer = self.client.call(&request).await.unwrap();
-        assert_eq!(answer.responses[0].error_code, 0);
+        let response = self.client.call(&request).await.unwrap();
+        assert_eq!(response.responses[0].error_code, 0);
     }
 
     pub(crate) async fn create(
@@ -163,8 +163,8 @@ impl Host {
             .with_configs(configs.iter().map(config).collect());
         let request =
             CreateTopicsRequest::default().with_topics(vec![topic]).with_validate_only(validate_only);
-        let answer = self.client.call(&request).await.unwrap().topics.remove(0);
-        (answer.error_code, answer.error_message.map(|text| text.to_string()).unwrap_or_default())
+        let response = self.client.call(&request).await.unwrap().topics.remove(0);
+        (response.error_code, response.error_message.map(|text| text.to_string()).unwrap_or_default())
     }
 
     /// Creates an exact topic with one partition.
@@ -220,15 +220,15 @@ impl Host {
         let data = TopicProduceData::default().with_name(topic(name)).with_partition_data(vec![partition]);
         let request =
             ProduceRequest::default().with_acks(acks).with_timeout_ms(1_000).with_topic_data(vec![data]);
-        let mut answer = self.client.send(version, &request).await.unwrap();
-        (answer.responses.remove(0).partition_responses.remove(0), answer.throttle_time_ms)
+        let mut response = self.client.send(version, &request).await.unwrap();
+        (response.responses.remove(0).partition_responses.remove(0), response.throttle_time_ms)
     }
 
     /// Sends an exact write that must succeed. Returns the tag of the response.
     pub(crate) async fn write(&self, name: &str, batches: &[u8], tag: &RequestTag) -> AnswerTag {
-        let answer = self.produce(name, batches, Some(tag)).await;
-        assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-        answer_tag(&answer)
+        let response = self.produce(name, batches, Some(tag)).await;
+        assert_eq!(response.error_code, 0, "{:?}", response.error_message);
+        answer_tag(&response)
     }
 
     pub(crate) async fn fetch(&self, name: &str, ask: Fetch) -> PartitionData {
@@ -318,8 +318,8 @@ impl Host {
             .with_resource_name(text(name))
             .with_configs(configs.iter().map(config).collect());
         let request = AlterConfigsRequest::default().with_resources(vec![resource]);
-        let answer = self.client.call(&request).await.unwrap().responses.remove(0);
-        (answer.error_code, answer.error_message.map(|text| text.to_string()).unwrap_or_default())
+        let response = self.client.call(&request).await.unwrap().responses.remove(0);
+        (response.error_code, response.error_message.map(|text| text.to_string()).unwrap_or_default())
     }
 
     pub(crate) async fn alter(
@@ -342,8 +342,8 @@ impl Host {
         if marked {
             request.set_mark();
         }
-        let answer = self.client.call(&request).await.unwrap().responses.remove(0);
-        (answer.error_code, answer.error_message.map(|text| text.to_string()).unwrap_or_default())
+        let response = self.client.call(&request).await.unwrap().responses.remove(0);
+        (response.error_code, response.error_message.map(|text| text.to_string()).unwrap_or_default())
     }
 }
 
@@ -360,9 +360,9 @@ pub(crate) async fn fetch_on(
     asks: &[(&str, Fetch)],
     common: Fetch,
 ) -> Vec<PartitionData> {
-    let answer = client.send(common.version, &fetch_request(asks, common)).await.unwrap();
-    assert_eq!(answer.error_code, 0);
-    answer.responses.into_iter().flat_map(|topic| topic.partitions).collect()
+    let response = client.send(common.version, &fetch_request(asks, common)).await.unwrap();
+    assert_eq!(response.error_code, 0);
+    response.responses.into_iter().flat_map(|topic| topic.partitions).collect()
 }
 
 /// Creates the request for [`fetch_on`].
@@ -468,8 +468,8 @@ pub(crate) fn order(
 }
 
 /// Returns the tag of a response.
-pub(crate) fn answer_tag(answer: &PartitionProduceResponse) -> AnswerTag {
-    tag::answer_tag(answer).unwrap().unwrap()
+pub(crate) fn answer_tag(response: &PartitionProduceResponse) -> AnswerTag {
+    tag::answer_tag(response).unwrap().unwrap()
 }
 
 pub(crate) fn topic(name: &str) -> TopicName {

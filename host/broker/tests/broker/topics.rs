@@ -1,16 +1,16 @@
 //! Topics and their properties: creation, description, changes, deletion and restarts.
 
 use verbatim_batch::NewRecord;
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::create_topics_request::CreatableTopic;
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::{
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
     MetadataRequest,
 };
-use verbatim_wire::tag::Marked as _;
+use verbatim_protocol::tag::Marked as _;
 
 use crate::support::{
     APPEND, DELETE, EXACT, Fetch, Host, SET, SUBTRACT, TIME_MS, batch, builder, order, text, topic,
@@ -37,8 +37,8 @@ async fn small_segments_are_refused_on_normal_topics() {
     // limited.
     host.exact("far", &[]).await;
     let far = |count: i64| (0..count).flat_map(|at| batch(at << 32, 0, &["a"])).collect::<Vec<u8>>();
-    let answer = host.produce("far", &far(17), Some(&order((0, -1), (1 << 40, 0)))).await;
-    assert_eq!(answer.error_code, 10, "{:?}", answer.error_message);
+    let response = host.produce("far", &far(17), Some(&order((0, -1), (1 << 40, 0)))).await;
+    assert_eq!(response.error_code, 10, "{:?}", response.error_message);
     host.write("far", &far(16), &order((0, -1), (1 << 40, 0))).await;
 }
 
@@ -98,8 +98,8 @@ async fn replicas_and_assignments_beyond_one_node_are_refused() {
     };
     let assigned = new(-1).with_assignments(vec![Default::default()]);
     for (asked, code) in [(vec![new(2)], 38), (vec![assigned], 39), (vec![new(1), new(1)], 42)] {
-        let answer = host.client.call(&CreateTopicsRequest::default().with_topics(asked)).await.unwrap();
-        assert!(answer.topics.iter().all(|topic| topic.error_code == code), "{answer:?}");
+        let response = host.client.call(&CreateTopicsRequest::default().with_topics(asked)).await.unwrap();
+        assert!(response.topics.iter().all(|topic| topic.error_code == code), "{response:?}");
     }
     assert_eq!(host.create_as("n", 3, &[], true).await.0, 0);
     assert_eq!(host.metadata("n").await.error_code, 3, "the request only validates");
@@ -118,8 +118,9 @@ async fn properties_are_described_with_their_sources_and_survive_a_restart() {
     let found = host.metadata("t").await;
     assert_eq!((found.error_code, found.partitions.len()), (0, 2));
     let by_id = MetadataRequestTopic::default().with_topic_id(found.topic_id).with_name(None);
-    let answer = host.client.call(&MetadataRequest::default().with_topics(Some(vec![by_id]))).await.unwrap();
-    assert_eq!(answer.topics[0].name, Some(topic("t")));
+    let response =
+        host.client.call(&MetadataRequest::default().with_topics(Some(vec![by_id]))).await.unwrap();
+    assert_eq!(response.topics[0].name, Some(topic("t")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,10 +136,11 @@ async fn the_broker_describes_its_configuration() {
         .with_include_synonyms(true)
         .with_include_documentation(true)
         .with_resources(vec![ask(4, "1"), ask(4, "2"), ask(2, "none"), ask(8, "1")]);
-    let answer = host.client.call(&request).await.unwrap();
-    let codes: Vec<i16> = answer.results.iter().map(|result| result.error_code).collect();
+    let response = host.client.call(&request).await.unwrap();
+    let codes: Vec<i16> = response.results.iter().map(|result| result.error_code).collect();
     assert_eq!(codes, [0, 42, 3, 42]);
-    let row = answer.results[0].configs.iter().find(|row| row.name.as_str() == "message.max.bytes").unwrap();
+    let row =
+        response.results[0].configs.iter().find(|row| row.name.as_str() == "message.max.bytes").unwrap();
     assert!(row.read_only && row.config_type == 3 && !row.synonyms.is_empty());
     assert!(row.documentation.as_ref().is_some_and(|doc| doc.contains("batch")));
 }
@@ -196,8 +198,8 @@ async fn only_the_mirror_changes_properties_that_affect_the_data() {
         assert_eq!(host.alter("copy", &changes, marked).await.0, code, "{changes:?} marked {marked}");
     }
     // R41: two replicas are required, and there is only one.
-    let answer = host.produce("copy", &batch(0, 0, &["a"]), Some(&order((0, -1), (1, 0)))).await;
-    assert_eq!(answer.error_code, 19);
+    let response = host.produce("copy", &batch(0, 0, &["a"]), Some(&order((0, -1), (1, 0)))).await;
+    assert_eq!(response.error_code, 19);
 }
 
 /// Many tools send only the properties that they change in AlterConfigs.
@@ -263,9 +265,9 @@ async fn a_deleted_topic_is_gone_with_its_data_and_its_name_is_free() {
     host.produce("t", &batch(0, 0, &["old"]), None).await;
     let id = host.metadata("t").await.topic_id;
     let delete = async |state| {
-        let answer =
+        let response =
             host.client.call(&DeleteTopicsRequest::default().with_topics(vec![state])).await.unwrap();
-        answer.responses[0].error_code
+        response.responses[0].error_code
     };
     let by_id = DeleteTopicState::default().with_name(None).with_topic_id(id);
     assert_eq!(delete(by_id.clone()).await, 0);
@@ -289,9 +291,9 @@ async fn a_damaged_partition_is_offline_by_name_and_the_others_serve() {
     let left = host.stop().await;
     std::fs::rename(&folder, folder.with_extension("gone")).unwrap();
     let host = Host::start_in(left).await;
-    let answer = host.produce("bad", &batch(0, 0, &["y"]), None).await;
-    assert_eq!(answer.error_code, 56);
-    assert!(answer.error_message.unwrap().contains("bad"));
+    let response = host.produce("bad", &batch(0, 0, &["y"]), None).await;
+    assert_eq!(response.error_code, 56);
+    assert!(response.error_message.unwrap().contains("bad"));
     let partition = &host.metadata("bad").await.partitions[0];
     assert_eq!((partition.error_code, partition.leader_id.0, partition.offline_replicas.len()), (5, -1, 1));
     assert_eq!(host.fetch("bad", Fetch::at(0)).await.error_code, 56);

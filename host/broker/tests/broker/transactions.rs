@@ -16,16 +16,8 @@ struct Model {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn read_committed_readers_get_all_committed_records() {
-    let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse().unwrap());
-    let seed = given.unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0);
-    println!("VERBATIM_SEED={seed}");
-    let mut random = seed | 1;
-    let mut below = move |bound: u64| {
-        random ^= random << 13;
-        random ^= random >> 7;
-        random ^= random << 17;
-        random % bound
-    };
+    let mut random = verbatim_sim::Random::new(verbatim_sim::seed());
+    let mut below = move |bound: u64| random.below(bound);
     let mut host = Host::start().await;
     host.exact("copy", &[("segment.bytes", "2000")]).await;
     let (mut model, mut end, mut epoch) = (Model::default(), 0_i64, -1);

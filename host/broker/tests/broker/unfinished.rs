@@ -39,8 +39,8 @@ async fn an_interrupted_promotion_continues() {
     edit(&data, "\"produce.at.offset\": \"true\"", "\"retention.ms\": \"1000\"");
     let host = Host::start_in(left).await;
     assert_eq!(host.shown("copy").await, 7);
-    let answer = host.produce("copy", &batch(0, 0, &["b"]), None).await;
-    assert_eq!((answer.error_code, answer.base_offset), (0, 11));
+    let response = host.produce("copy", &batch(0, 0, &["b"]), None).await;
+    assert_eq!((response.error_code, response.base_offset), (0, 11));
     let left = host.stop().await;
     // Simulate a crash after the log was promoted but before the catalogue was updated.
     set_state(&data, "copy", "promoting");

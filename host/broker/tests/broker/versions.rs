@@ -1,7 +1,7 @@
 //! Every version of every advertised API is answered in a format that its clients can read.
 
-use verbatim_wire::messages::*;
-use verbatim_wire::{APIS, ApiKey};
+use verbatim_protocol::messages::*;
+use verbatim_protocol::{APIS, ApiKey};
 
 use crate::support::{Fetch, Host, batch, order, text, topic};
 
@@ -28,9 +28,9 @@ async fn reads_and_writes_are_answered_in_every_version() {
                 data.name = TopicName::default();
             }
             let request = ProduceRequest::default().with_acks(-1).with_topic_data(vec![data]);
-            let answer = host.client.send(version, &request).await.unwrap();
+            let response = host.client.send(version, &request).await.unwrap();
             assert_eq!(
-                answer.responses[0].partition_responses[0].error_code, code,
+                response.responses[0].partition_responses[0].error_code, code,
                 "Produce v{version} {name}"
             );
         }
@@ -52,11 +52,11 @@ async fn reads_and_writes_are_answered_in_every_version() {
             fetch_request::FetchTopic::default().with_topic_id(id).with_partitions(vec![partition])
         };
         let request = FetchRequest::default().with_topics(vec![ask(id), ask(uuid::Uuid::from_u128(1))]);
-        let answer = host.client.send(version, &request).await.unwrap();
-        let codes: Vec<i16> = answer.responses.iter().map(|topic| topic.partitions[0].error_code).collect();
+        let response = host.client.send(version, &request).await.unwrap();
+        let codes: Vec<i16> = response.responses.iter().map(|topic| topic.partitions[0].error_code).collect();
         assert_eq!(codes, [0, 100], "Fetch v{version}");
         assert!(
-            answer.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty())
+            response.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty())
         );
     }
     let session = FetchRequest::default().with_session_id(5).with_session_epoch(1);
@@ -76,9 +76,9 @@ async fn positions_are_answered_in_every_version() {
                 .with_partitions(vec![partition]);
             let request =
                 ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![asked]);
-            let answer = host.client.send(version, &request).await.unwrap();
+            let response = host.client.send(version, &request).await.unwrap();
             let expected = if name == "copy" { (0, 101) } else { (3, -1) };
-            let found = &answer.topics[0].partitions[0];
+            let found = &response.topics[0].partitions[0];
             assert_eq!((found.error_code, found.offset), expected, "ListOffsets v{version} {name}");
         }
     }
@@ -89,8 +89,8 @@ async fn positions_are_answered_in_every_version() {
             .with_topic(topic("copy"))
             .with_partitions(vec![partition]);
         let request = OffsetForLeaderEpochRequest::default().with_topics(vec![asked]);
-        let answer = host.client.send(version, &request).await.unwrap();
-        assert_eq!(answer.topics[0].partitions[0].end_offset, 120, "OffsetForLeaderEpoch v{version}");
+        let response = host.client.send(version, &request).await.unwrap();
+        assert_eq!(response.topics[0].partitions[0].end_offset, 120, "OffsetForLeaderEpoch v{version}");
     }
 }
 
@@ -101,13 +101,13 @@ async fn topics_and_cluster_are_described_in_every_version() {
     for version in versions(ApiKey::Metadata) {
         let ask = |name: &str| metadata_request::MetadataRequestTopic::default().with_name(Some(topic(name)));
         let named = MetadataRequest::default().with_topics(Some(vec![ask("plain"), ask("none"), ask("a/b")]));
-        let answer = host.client.send(version, &named).await.unwrap();
-        let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
+        let response = host.client.send(version, &named).await.unwrap();
+        let codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
         assert_eq!(codes, [0, 3, 17], "Metadata v{version}");
         let all = MetadataRequest::default().with_topics((version == 0).then(Vec::new));
-        let answer = host.client.send(version, &all).await.unwrap();
-        assert_eq!((answer.topics.len(), answer.brokers.len()), (1, 1), "Metadata v{version}");
-        assert!(version < 2 || answer.cluster_id.is_some());
+        let response = host.client.send(version, &all).await.unwrap();
+        assert_eq!((response.topics.len(), response.brokers.len()), (1, 1), "Metadata v{version}");
+        assert!(version < 2 || response.cluster_id.is_some());
     }
     for version in versions(ApiKey::DescribeConfigs) {
         let ask = |kind, name: &str| {
@@ -119,16 +119,16 @@ async fn topics_and_cluster_are_described_in_every_version() {
         let request = DescribeConfigsRequest::default()
             .with_include_synonyms(true)
             .with_resources(vec![ask(2, "plain"), ask(4, "1")]);
-        let answer = host.client.send(version, &request).await.unwrap();
-        assert!(answer.results.iter().all(|result| result.error_code == 0 && !result.configs.is_empty()));
+        let response = host.client.send(version, &request).await.unwrap();
+        assert!(response.results.iter().all(|result| result.error_code == 0 && !result.configs.is_empty()));
     }
     for version in versions(ApiKey::DescribeCluster) {
-        let answer = host.client.send(version, &DescribeClusterRequest::default()).await.unwrap();
-        assert_eq!((answer.error_code, answer.brokers.len()), (0, 1), "DescribeCluster v{version}");
+        let response = host.client.send(version, &DescribeClusterRequest::default()).await.unwrap();
+        assert_eq!((response.error_code, response.brokers.len()), (0, 1), "DescribeCluster v{version}");
     }
     for version in versions(ApiKey::ApiVersions) {
-        let answer = host.client.send(version, &ApiVersionsRequest::default()).await.unwrap();
-        assert_eq!((answer.error_code, answer.api_keys.len()), (0, APIS.len()), "ApiVersions v{version}");
+        let response = host.client.send(version, &ApiVersionsRequest::default()).await.unwrap();
+        assert_eq!((response.error_code, response.api_keys.len()), (0, APIS.len()), "ApiVersions v{version}");
     }
 }
 
@@ -144,8 +144,8 @@ async fn changes_are_answered_in_every_version() {
         };
         let request =
             CreateTopicsRequest::default().with_topics(vec![ask(&format!("t{version}"), 1), ask("bad", 0)]);
-        let answer = host.client.send(version, &request).await.unwrap();
-        let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.error_code).collect();
+        let response = host.client.send(version, &request).await.unwrap();
+        let codes: Vec<i16> = response.topics.iter().map(|topic| topic.error_code).collect();
         assert_eq!(codes, [0, 37], "CreateTopics v{version}");
     }
     for version in versions(ApiKey::CreatePartitions) {
@@ -153,17 +153,17 @@ async fn changes_are_answered_in_every_version() {
             .with_name(topic("t2"))
             .with_count(i32::from(version) + 2)
             .with_assignments(None);
-        let answer =
+        let response =
             host.client.send(version, &CreatePartitionsRequest::default().with_topics(vec![asked])).await;
-        assert_eq!(answer.unwrap().results[0].error_code, 0, "CreatePartitions v{version}");
+        assert_eq!(response.unwrap().results[0].error_code, 0, "CreatePartitions v{version}");
     }
     for version in versions(ApiKey::AlterConfigs) {
         let resource = alter_configs_request::AlterConfigsResource::default()
             .with_resource_type(2)
             .with_resource_name(text("t2"));
-        let answer =
+        let response =
             host.client.send(version, &AlterConfigsRequest::default().with_resources(vec![resource])).await;
-        assert_eq!(answer.unwrap().responses[0].error_code, 0, "AlterConfigs v{version}");
+        assert_eq!(response.unwrap().responses[0].error_code, 0, "AlterConfigs v{version}");
     }
     for version in versions(ApiKey::IncrementalAlterConfigs) {
         let resource = |kind| {
@@ -173,8 +173,8 @@ async fn changes_are_answered_in_every_version() {
         };
         let request =
             IncrementalAlterConfigsRequest::default().with_resources(vec![resource(2), resource(4)]);
-        let answer = host.client.send(version, &request).await.unwrap();
-        let codes: Vec<i16> = answer.responses.iter().map(|one| one.error_code).collect();
+        let response = host.client.send(version, &request).await.unwrap();
+        let codes: Vec<i16> = response.responses.iter().map(|one| one.error_code).collect();
         assert_eq!(codes, [0, 42], "IncrementalAlterConfigs v{version}");
     }
     for version in versions(ApiKey::DeleteTopics) {
@@ -185,9 +185,9 @@ async fn changes_are_answered_in_every_version() {
         } else {
             request.topic_names = vec![name, topic("none")];
         }
-        let answer = host.client.send(version, &request).await.unwrap();
+        let response = host.client.send(version, &request).await.unwrap();
         assert_eq!(
-            answer.responses[0].error_code,
+            response.responses[0].error_code,
             if version == 0 { 3 } else { 0 },
             "DeleteTopics v{version}"
         );
@@ -204,8 +204,8 @@ async fn coordinators_and_producer_ids_are_answered_in_every_version() {
         } else {
             request.key = text("group");
         }
-        let answer = host.client.send(version, &request).await.unwrap();
-        let one = answer.coordinators.first().map_or((answer.error_code, answer.node_id), |one| {
+        let response = host.client.send(version, &request).await.unwrap();
+        let one = response.coordinators.first().map_or((response.error_code, response.node_id), |one| {
             assert_eq!(one.key, text("group"));
             (one.error_code, one.node_id)
         });
@@ -213,13 +213,13 @@ async fn coordinators_and_producer_ids_are_answered_in_every_version() {
     }
     let mut seen = std::collections::HashSet::new();
     for version in versions(ApiKey::InitProducerId) {
-        let answer = host
+        let response = host
             .client
             .send(version, &InitProducerIdRequest::default().with_transactional_id(None))
             .await
             .unwrap();
-        assert_eq!(answer.error_code, 0, "InitProducerId v{version}");
-        assert!(seen.insert(answer.producer_id.0));
+        assert_eq!(response.error_code, 0, "InitProducerId v{version}");
+        assert!(seen.insert(response.producer_id.0));
         let transactional =
             InitProducerIdRequest::default().with_transactional_id(Some(TransactionalId(text("t"))));
         assert_eq!(host.client.send(version, &transactional).await.unwrap().error_code, 53);

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::create_acls_request::AclCreation;
-use verbatim_wire::messages::delete_acls_request::DeleteAclsFilter;
-use verbatim_wire::messages::{
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::create_acls_request::AclCreation;
+use verbatim_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use verbatim_protocol::messages::{
     CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 use super::{Cluster, ClusterError, is_passing};
 
@@ -109,7 +109,7 @@ impl std::fmt::Display for Acl {
 }
 
 impl Cluster {
-    /// Returns all ACLs from a single answer (DescribeAcls).
+    /// Returns all ACLs from a single response (DescribeAcls).
     ///
     /// # Errors
     /// As [`Cluster::topics`], or the cluster has no authorizer, or an ACL has an unknown pattern type.
@@ -123,10 +123,10 @@ impl Cluster {
             .with_host_filter(None)
             .with_operation(ANY)
             .with_permission_type(ANY);
-        let answer = self.call_any(what, 1, &request, |answer| answer.error_code).await?;
-        accepted(what, answer.error_code)?;
+        let response = self.call_any(what, 1, &request, |response| response.error_code).await?;
+        accepted(what, response.error_code)?;
         let mut acls = BTreeSet::new();
-        for resource in answer.resources {
+        for resource in response.resources {
             let pattern = resource.pattern_type;
             if ![LITERAL, PREFIXED].contains(&pattern) {
                 let text = format!("{what}: pattern_type must be 3 or 4, pattern_type=`{pattern}`");
@@ -152,10 +152,10 @@ impl Cluster {
     pub async fn check_may_change_acls(&self) -> Result<(), ClusterError> {
         let what = "DescribeCluster";
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        let answer = self.call_any(what, 0, &request, |answer| answer.error_code).await?;
-        accepted(what, answer.error_code)?;
+        let response = self.call_any(what, 0, &request, |response| response.error_code).await?;
+        accepted(what, response.error_code)?;
         // A negative number means that the cluster does not report the operations.
-        let operations = answer.cluster_authorized_operations;
+        let operations = response.cluster_authorized_operations;
         if operations < 0 || operations & (1 << ALTER) != 0 {
             return Ok(());
         }
@@ -210,7 +210,7 @@ pub(super) fn outcomes(
     results: Vec<(i16, Option<StrBytes>)>,
 ) -> Result<Vec<Outcome>, ClusterError> {
     if results.len() != expected {
-        let text = format!("{what}: the answer must have {expected} results, results=`{}`", results.len());
+        let text = format!("{what}: the response must have {expected} results, results=`{}`", results.len());
         return Err(ClusterError::Contradictory(text));
     }
     let outcome = |(code, message): (i16, Option<StrBytes>)| match message.filter(|text| !text.is_empty()) {

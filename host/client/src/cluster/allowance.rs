@@ -1,6 +1,6 @@
-//! The size of answers that the consumer quota of a cluster lets through.
+//! The size of responses that the consumer quota of a cluster lets through.
 //!
-//! Before Kafka 2.6, a broker discards each answer that is larger than the quota allows in its window, and does not
+//! Before Kafka 2.6, a broker discards each response that is larger than the quota allows in its window, and does not
 //! send a smaller one instead (KAFKA-9677). So requests shrink if answers are discarded for some seconds, and grow again
 //! with data. Shorter pauses are normal for a client at its quota.
 
@@ -13,10 +13,10 @@ use tokio::time::Instant;
 const BYTES_MIN: usize = 16 * 1024;
 /// The time without data after which requests shrink.
 const SHRINK_AFTER: Duration = Duration::from_secs(3);
-/// Kafka's default window for quotas, in seconds. An answer of twice the allowed size is throttled for this time.
+/// Kafka's default window for quotas, in seconds. A response of twice the allowed size is throttled for this time.
 const WINDOW_SECONDS: u64 = 10;
 
-/// The maximum size of an answer to Fetch.
+/// The maximum size of a response to Fetch.
 #[derive(Debug, Default)]
 pub(crate) struct Allowance(Mutex<State>);
 
@@ -39,7 +39,7 @@ impl Allowance {
         self.state().bytes.unwrap_or(usize::MAX)
     }
 
-    /// Records an answer with this number of bytes to a request for at most `asked` bytes.
+    /// Records a response with this number of bytes to a request for at most `asked` bytes.
     pub(crate) fn answered(&self, asked: usize, bytes: usize, throttle: Duration) {
         let mut state = self.state();
         if bytes > 0 {

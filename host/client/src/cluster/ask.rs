@@ -1,27 +1,27 @@
-//! Requests about one partition or topic, and the evaluation of their answers.
+//! Requests about one partition or topic, and the evaluation of their responses.
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::ErrorCode;
-use verbatim_wire::error::describe;
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::describe_producers_request::TopicRequest;
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::offset_for_leader_epoch_request::{
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::error::describe;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::describe_producers_request::TopicRequest;
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use verbatim_wire::messages::{
+use verbatim_protocol::messages::{
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeProducersRequest, DescribeProducersResponse,
     ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     TopicName,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 use super::tries::Fault;
 use super::types::{At, ClusterError, ListedOffset, Partition, Producer, TopicConfig};
+use crate::exact_producer::EpochEnd;
 
-/// The error code if the answer does not contain the requested partition or topic: UNKNOWN_SERVER_ERROR.
+/// The error code if the response does not contain the requested partition or topic: UNKNOWN_SERVER_ERROR.
 pub(super) const NOT_ANSWERED: i16 = -1;
 /// The resource type of topics in DescribeConfigs.
 const TOPIC: i8 = 2;
@@ -38,7 +38,7 @@ pub(super) fn is_other_epoch(code: i16) -> bool {
 
 /// Classifies an error of ListOffsets or OffsetForLeaderEpoch. Like Java's consumer, retries all errors except missing
 /// permissions. A request for which the broker is too old is not repeated either.
-pub(super) fn fault(what: &str, code: i16) -> Fault {
+pub(crate) fn fault(what: &str, code: i16) -> Fault {
     match Fault::of_code(what, code) {
         Fault::Final(error @ ClusterError::Refused { .. })
             if !error.is_unauthorized() && code != ErrorCode::UnsupportedVersion.number() =>
@@ -63,7 +63,7 @@ pub(super) fn list_offsets_version_min(at: At, read_committed: bool) -> i16 {
     }
 }
 
-pub(super) fn list_offsets(
+pub(crate) fn list_offsets(
     partition: &Partition,
     leader_epoch: i32,
     at: At,
@@ -87,8 +87,8 @@ pub(super) fn list_offsets(
         .with_topics(vec![topic])
 }
 
-pub(super) fn listed(answer: ListOffsetsResponse, of: &Partition) -> Result<Option<ListedOffset>, i16> {
-    let topic = answer.topics.into_iter().find(|topic| topic.name.as_str() == of.topic);
+pub(crate) fn listed(response: ListOffsetsResponse, of: &Partition) -> Result<Option<ListedOffset>, i16> {
+    let topic = response.topics.into_iter().find(|topic| topic.name.as_str() == of.topic);
     let listed =
         topic.and_then(|topic| topic.partitions.into_iter().find(|one| one.partition_index == of.index));
     let listed = listed.ok_or(NOT_ANSWERED)?;
@@ -105,7 +105,7 @@ pub(super) fn listed(answer: ListOffsetsResponse, of: &Partition) -> Result<Opti
     }))
 }
 
-pub(super) fn epoch_end(partition: &Partition, leader_epoch: i32, epoch: i32) -> OffsetForLeaderEpochRequest {
+pub(crate) fn epoch_end(partition: &Partition, leader_epoch: i32, epoch: i32) -> OffsetForLeaderEpochRequest {
     let asked = OffsetForLeaderPartition::default()
         .with_partition(partition.index)
         .with_current_leader_epoch(leader_epoch)
@@ -114,8 +114,8 @@ pub(super) fn epoch_end(partition: &Partition, leader_epoch: i32, epoch: i32) ->
     OffsetForLeaderEpochRequest::default().with_replica_id((-1).into()).with_topics(vec![topic])
 }
 
-pub(super) fn ended(answer: &OffsetForLeaderEpochResponse, of: &Partition) -> Result<EpochEnd, i16> {
-    let topic = answer.topics.iter().find(|topic| topic.topic.as_str() == of.topic);
+pub(crate) fn ended(response: &OffsetForLeaderEpochResponse, of: &Partition) -> Result<EpochEnd, i16> {
+    let topic = response.topics.iter().find(|topic| topic.topic.as_str() == of.topic);
     let end = topic.and_then(|topic| topic.partitions.iter().find(|one| one.partition == of.index));
     let end = end.ok_or(NOT_ANSWERED)?;
     match end.error_code {
@@ -137,12 +137,12 @@ pub(super) fn describe_configs(topics: &[&str], property: Option<&'static str>) 
     DescribeConfigsRequest::default().with_resources(topics.iter().map(resource).collect())
 }
 
-pub(super) fn described_code(answer: &DescribeConfigsResponse) -> i16 {
-    answer.results.first().map_or(NOT_ANSWERED, |result| result.error_code)
+pub(super) fn described_code(response: &DescribeConfigsResponse) -> i16 {
+    response.results.first().map_or(NOT_ANSWERED, |result| result.error_code)
 }
 
-pub(super) fn described(answer: DescribeConfigsResponse) -> BTreeMap<String, TopicConfig> {
-    let configs = answer.results.into_iter().flat_map(|result| result.configs);
+pub(super) fn described(response: DescribeConfigsResponse) -> BTreeMap<String, TopicConfig> {
+    let configs = response.results.into_iter().flat_map(|result| result.configs);
     let config = |value: Option<StrBytes>, source| TopicConfig {
         is_set: source == SET_BY_TOPIC,
         value: value.map(|value| value.to_string()),
@@ -157,21 +157,21 @@ pub(super) fn describe_producers(partition: &Partition) -> DescribeProducersRequ
 }
 
 /// Returns the broker's reason if the requested partition is offline.
-pub(super) fn offline(answer: DescribeProducersResponse) -> Option<String> {
-    let reported = answer.topics.into_iter().next()?.partitions.into_iter().next()?;
+pub(super) fn offline(response: DescribeProducersResponse) -> Option<String> {
+    let reported = response.topics.into_iter().next()?.partitions.into_iter().next()?;
     let is_offline = reported.error_code == ErrorCode::KafkaStorageError.number();
     reported.error_message.filter(|_| is_offline).map(|text| text.to_string())
 }
 
-pub(super) fn producers(answer: DescribeProducersResponse, of: &Partition) -> Result<Vec<Producer>, i16> {
-    let topic = answer.topics.into_iter().find(|topic| topic.name.as_str() == of.topic);
+pub(super) fn producers(response: DescribeProducersResponse, of: &Partition) -> Result<Vec<Producer>, i16> {
+    let topic = response.topics.into_iter().find(|topic| topic.name.as_str() == of.topic);
     let found =
         topic.and_then(|topic| topic.partitions.into_iter().find(|one| one.partition_index == of.index));
     let found = found.ok_or(NOT_ANSWERED)?;
     if found.error_code != 0 {
         return Err(found.error_code);
     }
-    let producer = |one: verbatim_wire::messages::describe_producers_response::ProducerState| Producer {
+    let producer = |one: verbatim_protocol::messages::describe_producers_response::ProducerState| Producer {
         id: one.producer_id.0,
         epoch: one.producer_epoch,
         last_sequence: one.last_sequence,

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::{ApiKey, RequestBody};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::{ApiKey, RequestBody};
 
 use super::link::Link;
-use super::tries::{Fault, is_passing};
-use super::types::{ClusterError, Partition, PartitionInfo};
+use super::tries::Fault;
+use super::types::{ClusterError, Partition, PartitionInfo, is_passing};
 use super::{Cluster, Topics};
 
 /// The first version of Metadata (Kafka 2.4) whose leader epochs are current while a partition is reassigned (KAFKA-9212).
@@ -16,7 +16,7 @@ const RELIABLE_EPOCHS_FROM: i16 = 9;
 
 impl Cluster {
     /// Sends a request to a partition's leader in the highest common version from `version_min` on. `build`
-    /// creates it for the leader and the version. `read` returns the result from the answer, or the answer's
+    /// creates it for the leader and the version. `read` returns the result from the response, or the response's
     /// error code. If the error is retriable, this refreshes the leader and sends the request again. `what`
     /// describes the request in errors.
     ///
@@ -47,14 +47,14 @@ impl Cluster {
         self.repeat(what.to_owned(), |refresh| async move {
             let (leader, link) = self.leader(partition, refresh).await?;
             let (connection, version) = self.reach::<R>(&link, version_min).await?;
-            let answer = send(&link, &connection, version, &build(&leader, version)).await?;
-            read(answer).map_err(|code| fault(what, code))
+            let response = send(&link, &connection, version, &build(&leader, version)).await?;
+            read(response).map_err(|code| fault(what, code))
         })
         .await
     }
 
-    /// Sends a request to any broker. `code` returns the error code of an answer. If the error is retriable,
-    /// the request is repeated to the next broker. An answer with another error is returned to the caller.
+    /// Sends a request to any broker. `code` returns the error code of a response. If the error is retriable,
+    /// the request is repeated to the next broker. A response with another error is returned to the caller.
     ///
     /// # Errors
     /// An error that is not retriable, or that persists after all attempts.
@@ -73,7 +73,7 @@ impl Cluster {
     }
 
     /// Does the same as [`Cluster::call_any`], but sends the request to the controller, which changes the
-    /// cluster (CreateTopics, CreatePartitions, IncrementalAlterConfigs). If an answer is lost, the request
+    /// cluster (CreateTopics, CreatePartitions, IncrementalAlterConfigs). If a response is lost, the request
     /// is sent again, so it may find its changes already made.
     ///
     /// # Errors
@@ -143,7 +143,7 @@ impl Cluster {
         let mut tries = self.tries(what);
         loop {
             match ask(!tries.is_first()).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(fault) => tries.failed(fault).await?,
             }
         }
@@ -181,11 +181,11 @@ impl Cluster {
         let mut fault = Fault::Passing("no address to connect to".to_owned());
         for (index, link) in links.iter().enumerate() {
             match self.ask(link, version_min, request).await {
-                Ok(answer) => {
+                Ok(response) => {
                     if index < known {
                         self.close_bootstrap().await;
                     }
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(failed) => fault = failed,
             }
@@ -206,7 +206,7 @@ impl Cluster {
     }
 
     /// Sends one request to one broker.
-    pub(super) async fn ask<R: RequestBody>(
+    pub(crate) async fn ask<R: RequestBody>(
         &self,
         link: &Link,
         version_min: i16,
@@ -217,7 +217,7 @@ impl Cluster {
     }
 
     /// Returns a connection and the version for a request.
-    pub(super) async fn reach<R: RequestBody>(
+    pub(crate) async fn reach<R: RequestBody>(
         &self,
         link: &Link,
         version_min: i16,
@@ -237,11 +237,11 @@ async fn send<R: RequestBody>(
     version: i16,
     request: &R,
 ) -> Result<R::Response, Fault> {
-    let answer = connection.send(version, request).await;
-    if matches!(answer, Err(ClientError::Timeout { .. })) {
+    let response = connection.send(version, request).await;
+    if matches!(response, Err(ClientError::Timeout { .. })) {
         link.forget(connection).await;
     }
-    Ok(answer.map_err(|error| match error {
+    Ok(response.map_err(|error| match error {
         ClientError::Closed { reason } => {
             ClientError::Closed { reason: format!("{}: {reason}", link.address()) }
         }
@@ -257,8 +257,8 @@ pub(crate) fn version_of<R: RequestBody>(
     connection.versions().highest(R::KEY, version_min, R::KEY.api().max)
 }
 
-/// Converts an answer with a retriable error code to a fault.
-fn passing<A>(what: &str, answer: A, code: impl Fn(&A) -> i16) -> Result<A, Fault> {
-    let code = code(&answer);
-    if is_passing(code) { Err(Fault::of_code(what, code)) } else { Ok(answer) }
+/// Converts a response with a retriable error code to a fault.
+fn passing<A>(what: &str, response: A, code: impl Fn(&A) -> i16) -> Result<A, Fault> {
+    let code = code(&response);
+    if is_passing(code) { Err(Fault::of_code(what, code)) } else { Ok(response) }
 }

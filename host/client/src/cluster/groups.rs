@@ -1,18 +1,18 @@
 //! Requests about consumer groups: coordinators, members and committed offsets.
 
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::offset_commit_request::{
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use verbatim_wire::messages::offset_delete_request::{
+use verbatim_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use verbatim_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use verbatim_wire::messages::{
+use verbatim_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use verbatim_protocol::messages::{
     DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest,
     OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse, TopicName,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 use super::ask::NOT_ANSWERED;
 use super::{Cluster, ClusterError, Partition};
@@ -49,11 +49,12 @@ impl Cluster {
             let mut groups = Vec::new();
             for broker in self.brokers().await? {
                 let what = format!("groups of broker {}", broker.id);
-                let answer = self
+                let response = self
                     .call_broker(broker.id, &what, 0, &ListGroupsRequest::default(), |one| one.error_code)
                     .await?;
-                refuse(&what, answer.error_code)?;
-                groups.extend(answer.groups.into_iter().map(|group| (group.group_id.to_string(), broker.id)));
+                refuse(&what, response.error_code)?;
+                groups
+                    .extend(response.groups.into_iter().map(|group| (group.group_id.to_string(), broker.id)));
             }
             groups.sort();
             // While a group moves, both brokers may report it.
@@ -71,18 +72,18 @@ impl Cluster {
             let what = format!("coordinator of group {group}");
             let key = StrBytes::from_string(group.to_owned());
             let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![key.clone()]);
-            let code = |answer: &verbatim_wire::messages::FindCoordinatorResponse| {
-                answer.coordinators.first().map_or(answer.error_code, |one| one.error_code)
+            let code = |response: &verbatim_protocol::messages::FindCoordinatorResponse| {
+                response.coordinators.first().map_or(response.error_code, |one| one.error_code)
             };
-            let answer = match self.call_any(&what, COORDINATORS_FROM, &request, code).await {
+            let response = match self.call_any(&what, COORDINATORS_FROM, &request, code).await {
                 Err(ClusterError::Unsupported(_)) => {
                     let request = FindCoordinatorRequest::default().with_key(key);
                     self.call_any(&what, 0, &request, code).await?
                 }
-                answer => answer?,
+                response => response?,
             };
-            refuse(&what, code(&answer))?;
-            Ok(answer.coordinators.first().map_or(answer.node_id, |one| one.node_id).0)
+            refuse(&what, code(&response))?;
+            Ok(response.coordinators.first().map_or(response.node_id, |one| one.node_id).0)
         })
     }
 
@@ -100,18 +101,18 @@ impl Cluster {
             let id = group_id(group);
             let asked = OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None);
             let request = OffsetFetchRequest::default().with_groups(vec![asked]);
-            let code = |answer: &OffsetFetchResponse| {
-                answer.groups.first().map_or(answer.error_code, |group| group.error_code)
+            let code = |response: &OffsetFetchResponse| {
+                response.groups.first().map_or(response.error_code, |group| group.error_code)
             };
-            let answer = match self.call_broker(node, &what, GROUPS_FROM, &request, elsewhere(code)).await {
+            let response = match self.call_broker(node, &what, GROUPS_FROM, &request, elsewhere(code)).await {
                 Err(ClusterError::Unsupported(_)) => {
                     let request = OffsetFetchRequest::default().with_group_id(id).with_topics(None);
                     self.call_broker(node, &what, ALL_TOPICS_FROM, &request, elsewhere(code)).await?
                 }
-                answer => answer?,
+                response => response?,
             };
-            refuse(&what, code(&answer))?;
-            Ok(read_offsets(answer))
+            refuse(&what, code(&response))?;
+            Ok(read_offsets(response))
         })
     }
 
@@ -125,16 +126,16 @@ impl Cluster {
             let what = format!("members of group {group}");
             let id = group_id(group);
             let request = DescribeGroupsRequest::default().with_groups(vec![id]);
-            let code = |answer: &verbatim_wire::messages::DescribeGroupsResponse| {
-                answer.groups.first().map_or(0, |group| group.error_code)
+            let code = |response: &verbatim_protocol::messages::DescribeGroupsResponse| {
+                response.groups.first().map_or(0, |group| group.error_code)
             };
-            let answer = self.call_broker(node, &what, 0, &request, elsewhere(code)).await?;
-            if code(&answer) == NOT_FOUND {
+            let response = self.call_broker(node, &what, 0, &request, elsewhere(code)).await?;
+            if code(&response) == NOT_FOUND {
                 return Ok(false);
             }
-            refuse(&what, code(&answer))?;
+            refuse(&what, code(&response))?;
             let is_empty = |state: &str| matches!(state, "Empty" | "Dead" | "");
-            Ok(answer
+            Ok(response
                 .groups
                 .first()
                 .is_some_and(|group| !is_empty(&group.group_state) || !group.members.is_empty()))
@@ -168,9 +169,13 @@ impl Cluster {
                 .with_generation_id_or_member_epoch(-1)
                 .with_topics(offsets.iter().map(topic).collect());
             let what = format!("OffsetCommit of group {group}");
-            let answer = self.call_broker(node, &what, EPOCHS_FROM, &request, |_| 0).await?;
-            let codes: Vec<i16> =
-                answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code).collect();
+            let response = self.call_broker(node, &what, EPOCHS_FROM, &request, |_| 0).await?;
+            let codes: Vec<i16> = response
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .map(|one| one.error_code)
+                .collect();
             if codes.len() == offsets.len() {
                 return Ok(codes);
             }
@@ -189,8 +194,8 @@ impl Cluster {
         Box::pin(async move {
             let what = format!("deletion of group {group}");
             let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
-            let answer = self.call_broker(node, &what, 0, &request, |_| 0).await?;
-            refuse_unless_absent(&what, answer.results.first().map_or(NOT_ANSWERED, |one| one.error_code))
+            let response = self.call_broker(node, &what, 0, &request, |_| 0).await?;
+            refuse_unless_absent(&what, response.results.first().map_or(NOT_ANSWERED, |one| one.error_code))
         })
     }
 
@@ -216,9 +221,9 @@ impl Cluster {
             };
             let topics = partitions.chunk_by(|one, other| one.topic == other.topic).map(topic).collect();
             let request = OffsetDeleteRequest::default().with_group_id(group_id(group)).with_topics(topics);
-            let answer = self.call_broker(node, &what, 0, &request, |_| 0).await?;
-            let codes = answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
-            [answer.error_code]
+            let response = self.call_broker(node, &what, 0, &request, |_| 0).await?;
+            let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+            [response.error_code]
                 .into_iter()
                 .chain(codes)
                 .try_for_each(|code| refuse_unless_absent(&what, code))
@@ -238,15 +243,15 @@ pub(super) fn refuse_unless_absent(what: &str, code: i16) -> Result<(), ClusterE
 /// Treats NOT_COORDINATOR as success: the caller must ask another broker, so a retry here does not help.
 fn elsewhere<A>(code: impl Fn(&A) -> i16) -> impl Fn(&A) -> i16 {
     const NOT_COORDINATOR: i16 = 16;
-    move |answer| if code(answer) == NOT_COORDINATOR { 0 } else { code(answer) }
+    move |response| if code(response) == NOT_COORDINATOR { 0 } else { code(response) }
 }
 
 pub(super) fn refuse(what: &str, code: i16) -> Result<(), ClusterError> {
     if code == 0 { Ok(()) } else { Err(ClusterError::Refused { what: what.to_owned(), code }) }
 }
 
-/// Reads both versions of the answer. A negative offset means that nothing was committed.
-pub(super) fn read_offsets(answer: OffsetFetchResponse) -> Vec<GroupOffset> {
+/// Reads both versions of the response. A negative offset means that nothing was committed.
+pub(super) fn read_offsets(response: OffsetFetchResponse) -> Vec<GroupOffset> {
     let mut offsets = Vec::new();
     let mut add = |topic: &str, index, offset, leader_epoch, metadata: Option<StrBytes>| {
         if offset >= 0 {
@@ -255,13 +260,13 @@ pub(super) fn read_offsets(answer: OffsetFetchResponse) -> Vec<GroupOffset> {
             offsets.push(GroupOffset { partition, offset, leader_epoch, metadata });
         }
     };
-    for topic in answer.groups.into_iter().flat_map(|group| group.topics) {
+    for topic in response.groups.into_iter().flat_map(|group| group.topics) {
         for one in topic.partitions {
             let (index, offset) = (one.partition_index, one.committed_offset);
             add(&topic.name, index, offset, one.committed_leader_epoch, one.metadata);
         }
     }
-    for topic in answer.topics {
+    for topic in response.topics {
         for one in topic.partitions {
             let (index, offset) = (one.partition_index, one.committed_offset);
             add(&topic.name, index, offset, one.committed_leader_epoch, one.metadata);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::timeout;
-use verbatim_wire::client::{ClientConfig, ClientError, Connection};
-use verbatim_wire::messages::MetadataRequest;
+use verbatim_net::client::{ClientConfig, ClientError, Connection};
+use verbatim_protocol::messages::MetadataRequest;
 
 use super::{Cluster, ClusterError, Topics};
 use crate::BoxFuture;

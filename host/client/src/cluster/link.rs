@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use verbatim_wire::client::{ClientError, Connection};
+use verbatim_net::client::{ClientError, Connection};
 
 use super::Inner;
 
 /// A broker's address and the connection to it.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(crate) struct Link {
     address: String,
     state: Mutex<State>,
 }
@@ -89,7 +89,7 @@ impl Link {
         }
     }
 
-    /// Drops a connection that did not answer in time. Other callers may still wait for its answers.
+    /// Drops a connection that did not answer in time. Other callers may still wait for its responses.
     pub(super) async fn forget(&self, connection: &Arc<Connection>) {
         let mut state = self.state.lock().await;
         if state.connection.as_ref().is_some_and(|held| Arc::ptr_eq(held, connection)) {

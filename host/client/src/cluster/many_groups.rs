@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashMap};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::iter;
-use verbatim_wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
-use verbatim_wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
-use verbatim_wire::messages::{
+use verbatim_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
+use verbatim_protocol::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use verbatim_protocol::messages::{
     FindCoordinatorRequest, ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
 
@@ -60,8 +60,12 @@ impl Cluster {
         Box::pin(async move {
             let list = |node: i32| async move {
                 let (what, request) = (format!("groups of broker {node}"), ListGroupsRequest::default());
-                let answer = self.call_broker(node, &what, 0, &request, |one| one.error_code).await;
-                (node, answer.and_then(|answer| refuse(&what, answer.error_code).map(|()| answer.groups)))
+                let response = self.call_broker(node, &what, 0, &request, |one| one.error_code).await;
+                (
+                    node,
+                    response
+                        .and_then(|response| refuse(&what, response.error_code).map(|()| response.groups)),
+                )
             };
             let lists: Vec<_> = self.brokers().await?.into_iter().map(|broker| list(broker.id)).collect();
             let mut listing = GroupListing::default();
@@ -88,9 +92,9 @@ impl Cluster {
             let batch = |groups: &'a [&'a str]| async move {
                 let keys = groups.iter().map(|group| group_id(group).0).collect();
                 let request = FindCoordinatorRequest::default().with_coordinator_keys(keys);
-                let answer =
+                let response =
                     self.call_broker(node, "FindCoordinator", COORDINATORS_FROM, &request, |_| 0).await?;
-                let found: HashMap<&str, _> = answer
+                let found: HashMap<&str, _> = response
                     .coordinators
                     .iter()
                     .map(|one| (one.key.as_str(), (one.error_code, one.node_id.0)))
@@ -117,9 +121,9 @@ impl Cluster {
                     OffsetFetchRequestGroup::default().with_group_id(group_id(group)).with_topics(None)
                 };
                 let request = OffsetFetchRequest::default().with_groups(groups.iter().map(asked).collect());
-                let answer = self.call_broker(node, "OffsetFetch", GROUPS_FROM, &request, |_| 0).await?;
+                let response = self.call_broker(node, "OffsetFetch", GROUPS_FROM, &request, |_| 0).await?;
                 let mut found: HashMap<String, _> =
-                    answer.groups.into_iter().map(|one| (one.group_id.to_string(), one)).collect();
+                    response.groups.into_iter().map(|one| (one.group_id.to_string(), one)).collect();
                 Ok(groups.iter().map(|group| offsets_of(found.remove(*group))).collect())
             };
             batched(groups, GROUPS_MAX, batch, |group| self.group_offsets(node, group)).await
@@ -154,8 +158,8 @@ where
         batches.push(Box::pin(batch(groups)));
     }
     let (mut batches, mut all) = (iter(batches).buffered(BATCHES_MAX), Each::new());
-    while let Some(answer) = batches.next().await {
-        match answer {
+    while let Some(response) = batches.next().await {
+        match response {
             Ok(results) => all.extend(results),
             Err(ClusterError::Unsupported(_)) => break,
             // The other requests would only wait for the same broker.

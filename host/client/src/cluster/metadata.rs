@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::{MetadataRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::{MetadataRequest, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 
 use super::link::Link;
 use super::tries::Fault;
@@ -33,12 +33,12 @@ pub(super) struct Asked {
 }
 
 impl Cluster {
-    /// Returns the replication factor of a topic according to the last Metadata answer, without a request.
+    /// Returns the replication factor of a topic according to the last Metadata response, without a request.
     pub fn replication_factor(&self, topic: &str) -> Option<i16> {
         self.known().replicas(topic).and_then(|replicas| i16::try_from(replicas).ok())
     }
 
-    /// Requests these topics, and returns the errors of all topics that may exist but cannot be described. The answer
+    /// Requests these topics, and returns the errors of all topics that may exist but cannot be described. The response
     /// to [`Topics::All`] omits them, for example if this user lacks the permission.
     ///
     /// # Errors
@@ -64,7 +64,7 @@ impl Cluster {
         }))
     }
 
-    /// Requests topics and returns the cluster's answer.
+    /// Requests topics and returns the cluster's response.
     pub(super) async fn ask_topics(&self, which: Topics<'_>) -> Result<Vec<TopicInfo>, Fault> {
         let _turn = self.inner.asked.turn.lock().await;
         let names = match which {
@@ -121,7 +121,7 @@ impl Cluster {
     }
 
     /// Returns a partition that has a leader, and the leader's link.
-    pub(super) async fn leader(
+    pub(crate) async fn leader(
         &self,
         partition: &Partition,
         refresh: bool,
@@ -167,15 +167,16 @@ impl Cluster {
                 .with_topics(names.map(|names| names.iter().map(topic).collect()))
                 .with_allow_auto_topic_creation(false);
             let question = self.inner.asked.begun.fetch_add(1, Ordering::SeqCst).saturating_add(1);
-            let answer = self.ask_any(VERSION_MIN, &request).await?;
-            if answer.error_code != 0 {
-                return Err(Fault::of_code("Metadata", answer.error_code));
+            let response = self.ask_any(VERSION_MIN, &request).await?;
+            if response.error_code != 0 {
+                return Err(Fault::of_code("Metadata", response.error_code));
             }
             // A broker with ZooKeeper answers like this from its start until the controller has informed it.
-            if answer.brokers.is_empty() && answer.topics.iter().all(|topic| topic.partitions.is_empty()) {
+            if response.brokers.is_empty() && response.topics.iter().all(|topic| topic.partitions.is_empty())
+            {
                 return Err(Fault::Passing("the broker does not know its cluster yet".to_owned()));
             }
-            self.known().absorb(&answer, question, names.is_none());
+            self.known().absorb(&response, question, names.is_none());
             Ok(())
         })
     }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::in_cluster::RecordedCopy;
-use verbatim_wire::messages::DescribeConfigsRequest;
-use verbatim_wire::messages::create_topics_response::CreatableTopicConfigs;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::describe_configs_response::{
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::in_cluster::RecordedCopy;
+use verbatim_protocol::messages::DescribeConfigsRequest;
+use verbatim_protocol::messages::create_topics_response::CreatableTopicConfigs;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 use super::ask::{self, NOT_ANSWERED, SET_BY_TOPIC};
 use super::{Cluster, ClusterError};
@@ -69,7 +69,7 @@ impl TopicSettings {
         self.all.get(name)?.value.as_deref()
     }
 
-    /// Reads the settings in an answer to CreateTopics.
+    /// Reads the settings in a response to CreateTopics.
     pub fn of_created(configs: Vec<CreatableTopicConfigs>) -> Self {
         let setting = |one: CreatableTopicConfigs| {
             let (value, is_override) = (one.value.as_deref(), one.config_source == SET_BY_TOPIC);
@@ -114,11 +114,11 @@ impl Cluster {
             for topics in topics.chunks(TOPICS_MAX) {
                 let (what, request) =
                     ("DescribeConfigs", ask::describe_configs(topics, None).with_include_synonyms(true));
-                let answer = match node {
+                let response = match node {
                     Some(node) => self.call_broker(node, what, 1, &request, |_| 0).await?,
                     None => self.call_any(what, 1, &request, |_| 0).await?,
                 };
-                let mut results: BTreeMap<String, _> = answer
+                let mut results: BTreeMap<String, _> = response
                     .results
                     .into_iter()
                     .map(|result| (result.resource_name.to_string(), result))
@@ -146,8 +146,8 @@ impl Cluster {
                 .with_resource_name(StrBytes::from_string(node.to_string()))
                 .with_configuration_keys(Some(vec![StrBytes::from_static_str(name)]));
             let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-            let answer = self.call_broker(node, "DescribeConfigs of a broker", 1, &request, |_| 0).await?;
-            let mut configs = answer.results.into_iter().flat_map(|result| result.configs);
+            let response = self.call_broker(node, "DescribeConfigs of a broker", 1, &request, |_| 0).await?;
+            let mut configs = response.results.into_iter().flat_map(|result| result.configs);
             Ok(configs.find(|one| one.name.as_str() == name).and_then(|one| Some(one.value?.to_string())))
         })
     }

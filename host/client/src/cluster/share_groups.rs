@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::messages::alter_share_group_offsets_request::{
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
-use verbatim_wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use verbatim_wire::messages::{AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use verbatim_protocol::messages::{
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, TopicName,
+};
+use verbatim_protocol::protocol::StrBytes;
 
 use super::ask::NOT_ANSWERED;
 use super::groups::{group_id, refuse, refuse_unless_absent};
@@ -33,8 +35,8 @@ impl Cluster {
                 .with_topics(None);
             let request = &DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
             let ask = |_| async move {
-                let answer = self.coordinating(node).await?.describe_share_offsets(request).await;
-                answer.map_err(|error| fault(what, error))
+                let response = self.coordinating(node).await?.describe_share_offsets(request).await;
+                response.map_err(|error| fault(what, error))
             };
             let group = self.repeat(what.to_owned(), ask).await?.groups.pop();
             refuse_unless_absent(what, group.as_ref().map_or(NOT_ANSWERED, |group| group.error_code))?;
@@ -87,12 +89,13 @@ impl Cluster {
             let request =
                 &AlterShareGroupOffsetsRequest::default().with_group_id(group_id(group)).with_topics(topics);
             let ask = |_| async move {
-                let answer = self.coordinating(node).await?.alter_share_offsets(request).await;
-                answer.map_err(|error| fault(what, error))
+                let response = self.coordinating(node).await?.alter_share_offsets(request).await;
+                response.map_err(|error| fault(what, error))
             };
-            let answer = self.repeat(what.to_owned(), ask).await?;
-            let codes = answer.responses.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
-            [answer.error_code].into_iter().chain(codes).try_for_each(|code| refuse(what, code))
+            let response = self.repeat(what.to_owned(), ask).await?;
+            let codes =
+                response.responses.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
+            [response.error_code].into_iter().chain(codes).try_for_each(|code| refuse(what, code))
         })
     }
 

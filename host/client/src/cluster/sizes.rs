@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::time::timeout;
-use verbatim_wire::ErrorCode;
-use verbatim_wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use verbatim_wire::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use verbatim_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse, TopicName};
+use verbatim_protocol::protocol::StrBytes;
 
 use super::{Cluster, ClusterError, Partition};
 use crate::BoxFuture;
 
 /// The time for which [`Cluster::stored_topics`] waits for a broker.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_MAX: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Returns the topics of which brokers have logs, including those that this user may not describe. This needs
@@ -25,10 +25,10 @@ impl Cluster {
             let links: Vec<_> = self.known().nodes().map(|(_, link)| std::sync::Arc::clone(link)).collect();
             let mut asked = Vec::new();
             for link in &links {
-                asked.push(timeout(ANSWER_MAX, self.ask(link, 1, &request)));
+                asked.push(timeout(RESPONSE_MAX, self.ask(link, 1, &request)));
             }
             let folders =
-                join_all(asked).await.into_iter().flatten().flatten().flat_map(|answer| answer.results);
+                join_all(asked).await.into_iter().flatten().flatten().flat_map(|response| response.results);
             folders.flat_map(|folder| folder.topics).map(|topic| topic.name.to_string()).collect()
         })
     }
@@ -59,11 +59,12 @@ impl Cluster {
                 let topics = topics.into_iter().map(topic).collect();
                 let request = DescribeLogDirsRequest::default().with_topics(Some(topics));
                 let what = format!("DescribeLogDirs of broker {leader}");
-                let answer = self.call_broker(leader, &what, 1, &request, |answer| answer.error_code).await?;
-                if answer.error_code != ErrorCode::None.number() {
-                    return Err(ClusterError::Refused { what, code: answer.error_code });
+                let response =
+                    self.call_broker(leader, &what, 1, &request, |response| response.error_code).await?;
+                if response.error_code != ErrorCode::None.number() {
+                    return Err(ClusterError::Refused { what, code: response.error_code });
                 }
-                sizes.extend(read(answer));
+                sizes.extend(read(response));
             }
             Ok(sizes)
         })
@@ -71,8 +72,8 @@ impl Cluster {
 }
 
 /// Reads the sizes. A replica that is being moved to another disk is reported twice but counted once.
-fn read(answer: DescribeLogDirsResponse) -> impl Iterator<Item = (Partition, u64)> {
-    let topics = answer.results.into_iter().flat_map(|folder| folder.topics);
+fn read(response: DescribeLogDirsResponse) -> impl Iterator<Item = (Partition, u64)> {
+    let topics = response.results.into_iter().flat_map(|folder| folder.topics);
     topics.flat_map(|topic| {
         let name = topic.name.to_string();
         let present = topic.partitions.into_iter().filter(|one| !one.is_future_key);

@@ -2,19 +2,15 @@
 
 use std::time::Duration;
 
-use verbatim_wire::ErrorCode;
-use verbatim_wire::client::ClientError;
-use verbatim_wire::error::describe;
+use verbatim_net::client::ClientError;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::error::describe;
 
-use super::types::{ClusterConfig, ClusterError};
+use super::types::{ClusterConfig, ClusterError, is_passing};
 
-/// The number of answers after which a topic or partition is considered missing. A broker that has just
+/// The number of responses after which a topic or partition is considered missing. A broker that has just
 /// started reports everything as missing.
 const UNKNOWN_LOOKS: u32 = 4;
-
-/// Other retriable errors of Kafka, which a Verbatim host never returns: REPLICA_NOT_AVAILABLE,
-/// NETWORK_EXCEPTION, LISTENER_NOT_FOUND.
-const PASSING: &[i16] = &[9, 13, 72];
 
 /// The failure of one attempt.
 #[derive(Debug)]
@@ -57,11 +53,6 @@ impl From<ClientError> for Fault {
             | ClientError::NoVersion { .. } => Self::Final(ClusterError::Unsupported(error)),
         }
     }
-}
-
-/// Returns true if a retry may help.
-pub(crate) fn is_passing(code: i16) -> bool {
-    ErrorCode::from_number(code).is_some_and(ErrorCode::is_retriable) || PASSING.contains(&code)
 }
 
 /// The attempts of one request.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use uuid::Uuid;
-use verbatim_wire::client::{ClientConfig, ClientError};
-use verbatim_wire::error::{ErrorCode, describe};
+use verbatim_net::client::{ClientConfig, ClientError};
+use verbatim_protocol::error::{ErrorCode, describe};
 
 /// Configuration for connecting to a cluster.
 #[derive(Debug, Clone)]
@@ -159,9 +159,9 @@ const UNAUTHORIZED: [ErrorCode; 3] = [
 
 /// The remedy for these errors.
 const PERMISSIONS: &str = "grant this user Read, Describe and DescribeConfigs on the topics there; \
-    at its destination, a mirror also needs Create, Write, Alter and AlterConfigs on them, and ClusterAction on the cluster";
+    at its target, a mirror also needs Create, Write, Alter and AlterConfigs on them, and ClusterAction on the cluster";
 
-const GROUP_PERMISSIONS: &str = "grant this user Describe on the group there; at its destination, a mirror needs Read and \
+const GROUP_PERMISSIONS: &str = "grant this user Describe on the group there; at its target, a mirror needs Read and \
     Delete on it";
 
 /// The reason why a request to a cluster failed.
@@ -181,8 +181,8 @@ pub enum ClusterError {
     /// The cluster expects other security settings, or refuses the client.
     #[error(transparent)]
     Denied(ClientError),
-    /// The answers of the cluster contradict each other.
-    #[error("contradictory answers: {0}")]
+    /// The responses of the cluster contradict each other.
+    #[error("contradictory responses: {0}")]
     Contradictory(String),
     /// The required version of an API is not supported.
     #[error("not supported: {0}")]
@@ -236,7 +236,7 @@ impl ClusterError {
     pub fn is_temporary(&self) -> bool {
         match self {
             Self::Unavailable { .. } | Self::Unknown(_) => true,
-            Self::Refused { code, .. } => super::is_passing(*code),
+            Self::Refused { code, .. } => is_passing(*code),
             Self::Denied(_) | Self::Contradictory(_) | Self::Unsupported(_) => false,
         }
     }
@@ -254,3 +254,21 @@ impl ClusterError {
 fn unauthorized(code: i16) -> Option<&'static str> {
     UNAUTHORIZED.iter().find(|known| known.number() == code).map(|known| known.name())
 }
+
+/// The message formats that a client reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Formats {
+    /// Only format 2.
+    Current,
+    /// Also the formats 0 and 1, which are converted.
+    All,
+}
+
+/// Returns true if a retry may help.
+pub(crate) fn is_passing(code: i16) -> bool {
+    ErrorCode::from_number(code).is_some_and(ErrorCode::is_retriable) || PASSING.contains(&code)
+}
+
+/// Other retriable errors of Kafka, which a Verbatim host never returns: REPLICA_NOT_AVAILABLE,
+/// NETWORK_EXCEPTION, LISTENER_NOT_FOUND.
+const PASSING: &[i16] = &[9, 13, 72];

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use verbatim_wire::messages::{
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use verbatim_protocol::messages::{
     AlterClientQuotasRequest, DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 use super::acls::{Outcome, accepted, outcomes, retriable};
 use super::{Cluster, ClusterError};
@@ -30,10 +30,11 @@ impl Cluster {
     pub async fn scram_users(&self) -> Result<BTreeMap<(String, i8), i32>, ClusterError> {
         let what = "DescribeUserScramCredentials";
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-        let answer = self.call_any(what, 0, &request, |answer| answer.error_code).await?;
-        accepted(what, answer.error_code)?;
+        let response = self.call_any(what, 0, &request, |response| response.error_code).await?;
+        accepted(what, response.error_code)?;
         let mut users = BTreeMap::new();
-        for one in answer.results.iter().filter(|one| one.error_code != ErrorCode::ResourceNotFound.number())
+        for one in
+            response.results.iter().filter(|one| one.error_code != ErrorCode::ResourceNotFound.number())
         {
             accepted(what, one.error_code)?;
             let infos = one.credential_infos.iter();
@@ -48,10 +49,10 @@ impl Cluster {
     /// As [`Cluster::topics`].
     pub async fn quotas(&self) -> Result<BTreeMap<Quota, f64>, ClusterError> {
         let (what, request) = ("DescribeClientQuotas", DescribeClientQuotasRequest::default());
-        let answer = self.call_any(what, 0, &request, |answer| answer.error_code).await?;
-        accepted(what, answer.error_code)?;
+        let response = self.call_any(what, 0, &request, |response| response.error_code).await?;
+        accepted(what, response.error_code)?;
         let mut quotas = BTreeMap::new();
-        for entry in answer.entries.unwrap_or_default() {
+        for entry in response.entries.unwrap_or_default() {
             let entity = entity(entry.entity.into_iter().map(|part| (part.entity_type, part.entity_name)));
             for one in entry.values {
                 quotas.insert(Quota { key: one.key.to_string(), entity: entity.clone() }, one.value);

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use verbatim_wire::exact_producer::EpochEnd;
 
-use super::board::{Line, Patience, Phase, Raw};
-use super::exchange::Ask;
+use super::exchange::PartitionFetch;
 use super::settle::{Circumstances, LATER};
 use super::shared::Shared;
-use super::{Leader, Place, Stop};
+use super::states::{Line, Patience, Phase, Raw};
+use super::{FetchPosition, Leader, Stop};
 use crate::cluster::ClusterError;
+use crate::exact_producer::EpochEnd;
 
 /// The interval at which missing data is explained again while its reader remains before it, without and with
 /// requests that wait.
@@ -33,22 +33,24 @@ enum Absence {
 }
 
 impl Shared {
-    /// Explains an empty answer with further requests, and continues accordingly.
-    pub(super) fn explain(self: &Arc<Self>, ask: Ask, leader: Leader, about: Circumstances) {
+    /// Explains an empty response with further requests, and continues accordingly.
+    pub(super) fn explain(self: &Arc<Self>, ask: PartitionFetch, leader: Leader, about: Circumstances) {
         let shared = Arc::clone(self);
         self.spawn(async move {
             let end = shared.readable_end(leader);
             let absence = shared.absence(&ask, end, about).await;
-            let mut board = shared.board();
-            let Some(line) = board.line(ask.line, ask.generation) else { return };
+            let mut states = shared.states();
+            let Some(line) = states.line(ask.line, ask.generation) else { return };
             let again = if about.waited.is_zero() { AGAIN } else { AGAIN_AFTER_WAIT };
             match absence {
                 Ok(Absence::Slow(patience)) => {
                     line.patience = Some(patience);
-                    shared.queue(&mut board, ask.line, Phase::Patient, false);
+                    shared.queue(&mut states, ask.line, Phase::Patient, false);
                 }
                 // Only a reader that stores the batches needs to know. Others wait for the next batch.
-                Ok(Absence::Unexplained(error)) if line.holder.is_some() => line.stop(Stop::Failed(error)),
+                Ok(Absence::Unexplained(error)) if line.incarnation.is_some() => {
+                    line.stop(Stop::Failed(error))
+                }
                 Ok(Absence::Unexplained(_)) => line.explained(ask.place, leader, (end, again), false),
                 Ok(Absence::Gap) => line.explained(ask.place, leader, (end, again), about.proves),
                 Ok(Absence::Truncated(end)) if end.epoch < 0 => line.stop(Stop::OutOfRange),
@@ -59,8 +61,13 @@ impl Shared {
         });
     }
 
-    async fn absence(&self, ask: &Ask, end: i64, about: Circumstances) -> Result<Absence, ClusterError> {
-        let Place { offset, last_epoch } = ask.place;
+    async fn absence(
+        &self,
+        ask: &PartitionFetch,
+        end: i64,
+        about: Circumstances,
+    ) -> Result<Absence, ClusterError> {
+        let FetchPosition { offset, last_epoch } = ask.place;
         if let Some(doubt) = self.cluster.doubt_gap(&ask.partition, offset..end, about.waited).await? {
             let until = doubt.until;
             let wait = doubt.next_wait(&ask.partition, about.waited);
@@ -79,7 +86,13 @@ impl Shared {
 
 impl Line {
     /// Records that the missing data up to an end needs no further requests for some time, and tells the reader.
-    fn explained(&mut self, place: Place, leader: Leader, (end, time): (i64, Duration), is_proved: bool) {
+    fn explained(
+        &mut self,
+        place: FetchPosition,
+        leader: Leader,
+        (end, time): (i64, Duration),
+        is_proved: bool,
+    ) {
         self.explained = Some((end, Instant::now() + time));
         self.patience = None;
         self.phase = Phase::Full;

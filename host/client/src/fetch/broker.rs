@@ -10,21 +10,21 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
-use verbatim_wire::client::{ClientError, Connection};
+use verbatim_net::client::{ClientError, Connection};
 
-use super::board::Picked;
-use super::exchange::{Answer, Ask, Terms, exchange};
-use super::holder::Sent;
-use super::room;
+use super::examine::{self, examine};
+use super::exchange::{PartitionFetch, Response, Terms, exchange};
+use super::incarnation::Sent;
+use super::memory;
 use super::shared::Shared;
-use super::witness::{self, examine};
+use super::states::Picked;
 use crate::cluster::{Fault, REMOTE_WAIT_MAX};
 
 /// The time for which connections remain open after a broker has lost all followed partitions.
 const LINGER: Duration = Duration::from_secs(10);
 /// Minimum size of a request for data, in bytes.
-const ANSWER_MIN: usize = 64 * 1024;
-/// Maximum size of an answer that is waited for, and the maximum fraction of the available memory. This
+const RESPONSE_MIN: usize = 64 * 1024;
+/// Maximum size of a response that is waited for, and the maximum fraction of the available memory. This
 /// memory is unused while the request waits, so it is only a small part.
 const COLD_BYTES: usize = 256 * 1024;
 const COLD_PART: usize = 8;
@@ -33,13 +33,17 @@ const PARK_AFTER: Duration = Duration::from_millis(500);
 /// The shortest interval between checks of partitions without data.
 const LOOK_MIN: Duration = Duration::from_millis(10);
 
-/// Starts a broker's task. The board already contains the broker.
+/// Starts a broker's task. The states already contains the broker.
 pub(super) fn start(shared: &Arc<Shared>, node: i32) {
     let task = Arc::clone(shared);
     shared.spawn(async move {
-        let lane = |wait_max| Lane { shared: Arc::clone(&task), node, wait_max, link: None };
-        let (hot, cold, patient) =
-            (lane(task.config.wait_max), lane(task.config.wait_max), lane(REMOTE_WAIT_MAX));
+        let connection_with =
+            |wait_max| FetchConnection { shared: Arc::clone(&task), node, wait_max, link: None };
+        let (hot, cold, patient) = (
+            connection_with(task.config.wait_max),
+            connection_with(task.config.wait_max),
+            connection_with(REMOTE_WAIT_MAX),
+        );
         tokio::select! {
             () = hot.ask_at_once() => {}
             () = cold.wait_for_data() => {}
@@ -49,20 +53,20 @@ pub(super) fn start(shared: &Arc<Shared>, node: i32) {
     });
 }
 
-/// Returns once the broker is no longer needed and is removed from the board.
+/// Returns once the broker is no longer needed and is removed from the states.
 async fn unused(shared: &Shared, node: i32) {
     loop {
         sleep(LINGER).await;
-        let mut board = shared.board();
-        if board.is_unused(node) {
-            board.nodes.remove(&node);
+        let mut states = shared.states();
+        if states.is_unused(node) {
+            states.nodes.remove(&node);
             return;
         }
     }
 }
 
 /// One connection and its requests.
-struct Lane {
+struct FetchConnection {
     shared: Arc<Shared>,
     node: i32,
     /// The longest time for which its requests let the broker wait.
@@ -76,15 +80,15 @@ struct Link {
     since: Instant,
 }
 
-impl Lane {
+impl FetchConnection {
     async fn ask_at_once(mut self) {
         let Some(wake) = self.wake(|node| &node.wake_hot) else { return };
         let look = (self.shared.config.wait_max / 10).max(LOOK_MIN);
         loop {
             let bytes_max = self.shared.config.partition_bytes_max.min(self.paced_bytes());
-            let Picked { asks, is_alone } = self.shared.board().pick_hot(self.node, bytes_max, look);
+            let Picked { asks, is_alone } = self.shared.states().pick_hot(self.node, bytes_max, look);
             if asks.is_empty() {
-                let look_at = self.shared.board().look_at(self.node);
+                let look_at = self.shared.states().look_at(self.node);
                 tokio::select! {
                     () = wake.notified() => {}
                     () = until(look_at) => {}
@@ -94,7 +98,7 @@ impl Lane {
             }
             let sum = asks.iter().fold(0_usize, |sum, ask| sum.saturating_add(ask.bytes_max));
             let largest = asks.iter().map(|ask| ask.bytes_max).max().unwrap_or(0);
-            let bytes = sum.min(self.answer_bytes().max(if is_alone { largest } else { 0 })).max(1);
+            let bytes = sum.min(self.response_bytes().max(if is_alone { largest } else { 0 })).max(1);
             self.ask(asks, Duration::ZERO, i32::from(!is_alone), bytes, is_alone).await;
         }
     }
@@ -102,12 +106,12 @@ impl Lane {
     async fn wait_for_data(mut self) {
         let Some(wake) = self.wake(|node| &node.wake_cold) else { return };
         loop {
-            let brokers = self.shared.board().nodes.len().max(1);
+            let brokers = self.shared.states().nodes.len().max(1);
             let part = self.shared.config.buffered_bytes_max / brokers.saturating_mul(COLD_PART);
             // If there is almost no memory left, the request reserves none and returns a single batch.
-            let bytes = room::rounded_down(self.answer_bytes().min(COLD_BYTES).min(part));
+            let bytes = memory::rounded_down(self.response_bytes().min(COLD_BYTES).min(part));
             let bytes_max = self.shared.config.partition_bytes_max.min(bytes.max(1));
-            let asks = self.shared.board().pick_cold(self.node, bytes_max);
+            let asks = self.shared.states().pick_cold(self.node, bytes_max);
             if asks.is_empty() {
                 tokio::select! {
                     () = wake.notified() => {}
@@ -117,7 +121,7 @@ impl Lane {
             }
             let wait = self.shared.config.wait_max;
             self.ask(asks, wait, 1, bytes, false).await;
-            self.shared.board().waited(self.node);
+            self.shared.states().waited(self.node);
         }
     }
 
@@ -125,8 +129,8 @@ impl Lane {
     async fn wait_for_storage(mut self) {
         let Some(wake) = self.wake(|node| &node.wake_patient) else { return };
         loop {
-            let bytes_max = self.shared.config.partition_bytes_max.min(self.answer_bytes());
-            let picked = self.shared.board().pick_patient(self.node, bytes_max);
+            let bytes_max = self.shared.config.partition_bytes_max.min(self.response_bytes());
+            let picked = self.shared.states().pick_patient(self.node, bytes_max);
             match picked {
                 Some((ask, wait)) => {
                     let bytes = ask.bytes_max;
@@ -137,37 +141,44 @@ impl Lane {
         }
     }
 
-    fn wake(&self, of: impl Fn(&super::board::Node) -> &Arc<Notify>) -> Option<Arc<Notify>> {
-        self.shared.board().nodes.get(&self.node).map(|node| Arc::clone(of(node)))
+    fn wake(&self, of: impl Fn(&super::states::Node) -> &Arc<Notify>) -> Option<Arc<Notify>> {
+        self.shared.states().nodes.get(&self.node).map(|node| Arc::clone(of(node)))
     }
 
-    /// Returns the maximum size of an answer without waiting. All brokers together use at most half of the
+    /// Returns the maximum size of a response without waiting. All brokers together use at most half of the
     /// memory, and no more than the rate limit allows.
-    fn answer_bytes(&self) -> usize {
+    fn response_bytes(&self) -> usize {
         let config = &self.shared.config;
-        let brokers = self.shared.board().nodes.len().max(1);
+        let brokers = self.shared.states().nodes.len().max(1);
         let part = config.buffered_bytes_max / brokers.saturating_mul(2);
-        config.answer_bytes_max.min(part.max(ANSWER_MIN)).min(self.paced_bytes()).max(1)
+        config.answer_bytes_max.min(part.max(RESPONSE_MIN)).min(self.paced_bytes()).max(1)
     }
 
-    /// Returns the maximum size of an answer at which the traffic is smooth, and which a quota lets through.
+    /// Returns the maximum size of a response at which the traffic is smooth, and which a quota lets through.
     fn paced_bytes(&self) -> usize {
-        let paced = self.shared.pace.answer_bytes_max(self.shared.board().nodes.len());
+        let paced = self.shared.pace.answer_bytes_max(self.shared.states().nodes.len());
         paced.min(self.shared.cluster.allowance().bytes())
     }
 
-    /// Sends a request and handles the answer.
-    async fn ask(&mut self, asks: Vec<Ask>, wait: Duration, bytes_min: i32, bytes: usize, is_alone: bool) {
+    /// Sends a request and handles the response.
+    async fn ask(
+        &mut self,
+        asks: Vec<PartitionFetch>,
+        wait: Duration,
+        bytes_min: i32,
+        bytes: usize,
+        is_alone: bool,
+    ) {
         let room = self.room(bytes).await;
         self.keep_quiet().await;
-        // The answer contains at least one batch in any case.
+        // The response contains at least one batch in any case.
         let bytes_max = bytes.min(room.bytes()).max(1);
         let (read_committed, formats) = (self.shared.read_committed, self.shared.cluster.formats());
         let terms = Terms { wait, bytes_min, bytes_max, read_committed, formats };
         match self.exchange(&asks, terms).await {
-            Ok((sent, answer)) => {
-                let read = answer.bytes.saturating_add(answer.other_bytes);
-                self.shared.settle(sent, asks, answer, room, terms, is_alone);
+            Ok((sent, response)) => {
+                let read = response.bytes.saturating_add(response.other_bytes);
+                self.shared.settle(sent, asks, response, room, terms, is_alone);
                 self.shared.pace.pay(read).await;
             }
             Err(fault) => self.shared.unanswered(asks, fault),
@@ -176,12 +187,12 @@ impl Lane {
 
     /// Reserves memory. Meanwhile drops pieces that their readers do not take, so that they do not block
     /// other readers.
-    async fn room(&self, bytes: usize) -> room::Reserved {
+    async fn room(&self, bytes: usize) -> memory::Reserved {
         let mut reserved = std::pin::pin!(self.shared.rooms.reserve(bytes));
         loop {
             tokio::select! {
                 room = &mut reserved => return room,
-                () = sleep(PARK_AFTER) => self.shared.board().park(PARK_AFTER),
+                () = sleep(PARK_AFTER) => self.shared.states().park(PARK_AFTER),
             }
         }
     }
@@ -189,34 +200,39 @@ impl Lane {
     /// Waits until the end of the broker's throttle time.
     async fn keep_quiet(&self) {
         loop {
-            let until = self.shared.board().quiet_until(self.node).filter(|at| *at > Instant::now());
+            let until = self.shared.states().quiet_until(self.node).filter(|at| *at > Instant::now());
             let Some(until) = until else { return };
             sleep_until(until).await;
         }
     }
 
-    async fn exchange(&mut self, asks: &[Ask], terms: Terms) -> Result<(Sent, Answer), Fault> {
+    async fn exchange(&mut self, asks: &[PartitionFetch], terms: Terms) -> Result<(Sent, Response), Fault> {
         let link = match self.link.take().filter(|link| !link.connection.is_closed()) {
             Some(link) => link,
             None => self.dial().await?,
         };
         let sent = Sent { node: self.node, connected: link.since, asked: Instant::now() };
-        let answer = async {
-            let mut answer = exchange(&link.connection, asks, terms).await?;
-            let wait = terms.wait.max(witness::WAIT_MIN);
-            let terms =
-                Terms { wait, bytes_min: 1, bytes_max: self.answer_bytes(), read_committed: false, ..terms };
-            examine(&link.connection, asks, &mut answer, terms).await.map(|()| answer)
+        let response = async {
+            let mut response = exchange(&link.connection, asks, terms).await?;
+            let wait = terms.wait.max(examine::WAIT_MIN);
+            let terms = Terms {
+                wait,
+                bytes_min: 1,
+                bytes_max: self.response_bytes(),
+                read_committed: false,
+                ..terms
+            };
+            examine(&link.connection, asks, &mut response, terms).await.map(|()| response)
         };
-        let answer = answer.await;
+        let response = response.await;
         // After such a failure, the connection is not used again.
         if !matches!(
-            answer,
+            response,
             Err(ClientError::Timeout { .. } | ClientError::Closed { .. } | ClientError::Response(_))
         ) {
             self.link = Some(link);
         }
-        Ok((sent, answer?))
+        Ok((sent, response?))
     }
 
     async fn dial(&self) -> Result<Link, Fault> {
@@ -227,7 +243,7 @@ impl Lane {
     }
 
     /// Keeps a connection open while there is nothing to request. If it is opened before the other one is
-    /// used again, its answers need no comparison (see `holder.rs`).
+    /// used again, its responses need no comparison (see `incarnation.rs`).
     async fn stay_connected(&mut self) {
         loop {
             match &mut self.link {

@@ -1,28 +1,27 @@
-//! Sends Fetch requests and evaluates their answers per partition.
+//! Sends Fetch requests and evaluates their responses per partition.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use uuid::Uuid;
-use verbatim_wire::ApiKey;
-use verbatim_wire::ErrorCode;
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_wire::messages::fetch_response::PartitionData;
-use verbatim_wire::messages::{FetchRequest, FetchResponse, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use verbatim_protocol::messages::fetch_response::PartitionData;
+use verbatim_protocol::messages::{FetchRequest, FetchResponse, TopicName};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::{ApiKey, ErrorCode};
 
 use super::frames::{Unusable, Whole, whole};
-use super::legacy;
 use super::witness::{Examined, Witness};
-use super::{Leader, Place};
+use super::{FetchPosition, Leader, legacy};
+use crate::cluster::types::Formats;
 use crate::cluster::{Partition, is_passing};
+use crate::exact_producer::EpochEnd;
 
 /// The lowest supported version: the first one with record batches.
 const VERSION_MIN: i16 = 4;
-/// The first version with the current leader epoch, which only the leader of that epoch answers.
+/// The first version with the current leader epoch, which only the leader of that epoch responses.
 const FENCED_FROM: i16 = 9;
 /// The first version with the last fetched epoch, which detects truncation.
 const TRUNCATION_FROM: i16 = 12;
@@ -33,12 +32,12 @@ const THROTTLE_MAX: Duration = Duration::from_secs(60);
 
 /// A partition in a request.
 #[derive(Debug, Clone)]
-pub(super) struct Ask {
+pub(super) struct PartitionFetch {
     pub(super) line: u64,
     pub(super) generation: u64,
     pub(super) partition: Partition,
     pub(super) topic_id: Uuid,
-    pub(super) place: Place,
+    pub(super) place: FetchPosition,
     pub(super) leader_epoch: i32,
     pub(super) bytes_max: usize,
     pub(super) witness: Witness,
@@ -54,18 +53,9 @@ pub(super) struct Terms {
     pub(super) formats: Formats,
 }
 
-/// The message formats that a client reads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Formats {
-    /// Only format 2.
-    Current,
-    /// Also the formats 0 and 1, which are converted.
-    All,
-}
-
-/// An answer, with partitions in the order of the request.
+/// A response, with partitions in the order of the request.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct Response {
     pub(super) throttle: Duration,
     /// The size of its records in bytes.
     pub(super) bytes: usize,
@@ -75,21 +65,21 @@ pub(super) struct Answer {
     pub(super) notices_truncation: bool,
     /// True if the request contained the topic ids.
     pub(super) is_by_id: bool,
-    pub(super) found: Vec<Found>,
+    pub(super) found: Vec<PartitionResult>,
     /// The origins of the partitions that needed an examination, by their index in `found`.
     pub(super) examined: HashMap<usize, Examined>,
     /// The size of the records that were read for the examination, in bytes.
     pub(super) other_bytes: usize,
 }
 
-impl Answer {
+impl Response {
     /// Returns true if the broker has sent no data because of a quota.
     pub(super) fn is_withheld(&self) -> bool {
         self.bytes == 0 && !self.throttle.is_zero()
     }
 
     /// Replaces the result for a partition with an error.
-    pub(super) fn replace(&mut self, index: usize, error: Found) {
+    pub(super) fn replace(&mut self, index: usize, error: PartitionResult) {
         self.examined.remove(&index);
         if let Some(found) = self.found.get_mut(index) {
             *found = error;
@@ -99,7 +89,7 @@ impl Answer {
 
 /// The result for one partition.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum PartitionResult {
     Data {
         whole: Whole,
         leader: Leader,
@@ -120,67 +110,76 @@ pub(super) enum Found {
     Passing(i16),
     /// An error that is not retriable.
     Refused(i16),
-    /// The answer does not contain the partition.
+    /// The response does not contain the partition.
     Missing,
 }
 
-/// Sends a request and reads its answer.
+/// Sends a request and reads its response.
 pub(super) async fn exchange(
     connection: &Connection,
-    asks: &[Ask],
+    asks: &[PartitionFetch],
     terms: Terms,
-) -> Result<Answer, ClientError> {
-    let mut answer = send(connection, asks, terms).await?;
-    if terms.formats == Formats::All && answer.notices_truncation {
-        repeat_without_epochs(connection, asks, &mut answer, terms).await?;
+) -> Result<Response, ClientError> {
+    let mut response = send(connection, asks, terms).await?;
+    if terms.formats == Formats::All && response.notices_truncation {
+        repeat_without_epochs(connection, asks, &mut response, terms).await?;
     }
-    Ok(answer)
+    Ok(response)
 }
 
 /// Fetches the partitions again for which the leader cannot know a last fetched epoch that is not above its own. It
 /// forgets all epochs when a topic returns to an old format, and then answers OFFSET_OUT_OF_RANGE to them.
 async fn repeat_without_epochs(
     connection: &Connection,
-    asks: &[Ask],
-    answer: &mut Answer,
+    asks: &[PartitionFetch],
+    response: &mut Response,
     terms: Terms,
 ) -> Result<(), ClientError> {
-    let (results, asks): (Vec<&mut Found>, Vec<Ask>) = (answer.found.iter_mut().zip(asks))
-        .filter(|(found, ask)| {
-            matches!(found, Found::OutOfRange) && (0..=ask.leader_epoch).contains(&ask.place.last_epoch)
-        })
-        .map(|(found, ask)| (found, Ask { place: Place { last_epoch: -1, ..ask.place }, ..ask.clone() }))
-        .unzip();
+    let (results, asks): (Vec<&mut PartitionResult>, Vec<PartitionFetch>) = (response
+        .found
+        .iter_mut()
+        .zip(asks))
+    .filter(|(found, ask)| {
+        matches!(found, PartitionResult::OutOfRange) && (0..=ask.leader_epoch).contains(&ask.place.last_epoch)
+    })
+    .map(|(found, ask)| {
+        (found, PartitionFetch { place: FetchPosition { last_epoch: -1, ..ask.place }, ..ask.clone() })
+    })
+    .unzip();
     if asks.is_empty() {
         return Ok(());
     }
-    let bytes_max = terms.bytes_max.saturating_sub(answer.bytes).max(1);
+    let bytes_max = terms.bytes_max.saturating_sub(response.bytes).max(1);
     let again = send(connection, &asks, Terms { bytes_max, ..terms }).await?;
     results.into_iter().zip(again.found).for_each(|(result, found)| *result = found);
-    answer.bytes = answer.bytes.saturating_add(again.bytes);
-    answer.throttle = answer.throttle.max(again.throttle);
+    response.bytes = response.bytes.saturating_add(again.bytes);
+    response.throttle = response.throttle.max(again.throttle);
     Ok(())
 }
 
-async fn send(connection: &Connection, asks: &[Ask], terms: Terms) -> Result<Answer, ClientError> {
+async fn send(
+    connection: &Connection,
+    asks: &[PartitionFetch],
+    terms: Terms,
+) -> Result<Response, ClientError> {
     let has_ids = asks.iter().all(|ask| !ask.topic_id.is_nil());
     let max = if has_ids { ApiKey::Fetch.api().max } else { IDS_FROM.saturating_sub(1) };
     let version = connection.versions().highest(ApiKey::Fetch, VERSION_MIN, max)?;
-    let answer = connection.send(version, &request(asks, version, terms)).await?;
+    let response = connection.send(version, &request(asks, version, terms)).await?;
     let mut records =
-        answer.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.records);
+        response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.records);
     if terms.formats == Formats::Current || !records.any(|records| legacy::is_in(records)) {
-        return Ok(read(answer, version, asks, whole));
+        return Ok(read(response, version, asks, whole));
     }
-    // Compressing a whole answer again may take seconds.
+    // Compressing a whole response again may take seconds.
     let asks = asks.to_vec();
-    let converted = tokio::task::spawn_blocking(move || read(answer, version, &asks, legacy::converted));
+    let converted = tokio::task::spawn_blocking(move || read(response, version, &asks, legacy::converted));
     converted.await.map_err(|error| ClientError::Closed { reason: error.to_string() })
 }
 
 /// Creates a request without a fetch session (session id 0, epoch -1). It names all its partitions, at about
 /// 50 bytes each.
-fn request(asks: &[Ask], version: i16, terms: Terms) -> FetchRequest {
+fn request(asks: &[PartitionFetch], version: i16, terms: Terms) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for ask in asks {
         let partition = FetchPartition::default()
@@ -213,15 +212,15 @@ fn int(bytes: usize) -> i32 {
 }
 
 /// A function that finds the usable batches in the bytes of a partition.
-type Split = fn(&Bytes, Place) -> Result<Whole, Unusable>;
+type Split = fn(&Bytes, FetchPosition) -> Result<Whole, Unusable>;
 
-fn read(answer: FetchResponse, version: i16, asks: &[Ask], split: Split) -> Answer {
+fn read(response: FetchResponse, version: i16, asks: &[PartitionFetch], split: Split) -> Response {
     let throttle =
-        Duration::from_millis(u64::try_from(answer.throttle_time_ms).unwrap_or(0)).min(THROTTLE_MAX);
+        Duration::from_millis(u64::try_from(response.throttle_time_ms).unwrap_or(0)).min(THROTTLE_MAX);
     let by_id = version >= IDS_FROM;
     let mut bytes = 0_usize;
     let mut reported: HashMap<(Uuid, StrBytes, i32), PartitionData> = HashMap::new();
-    for topic in answer.responses {
+    for topic in response.responses {
         let (id, name) =
             if by_id { (topic.topic_id, StrBytes::default()) } else { (Uuid::nil(), topic.topic.0) };
         for partition in topic.partitions {
@@ -229,12 +228,12 @@ fn read(answer: FetchResponse, version: i16, asks: &[Ask], split: Split) -> Answ
             reported.insert((id, name.clone(), partition.partition_index), partition);
         }
     }
-    let mut find = |ask: &Ask| {
-        if answer.error_code != 0 {
-            // Java's consumer retries every error of a whole answer.
-            return match by_code(answer.error_code, ask) {
-                Found::Refused(code) if code != ErrorCode::TopicAuthorizationFailed.number() => {
-                    Found::Passing(code)
+    let mut find = |ask: &PartitionFetch| {
+        if response.error_code != 0 {
+            // Java's consumer retries every error of a whole response.
+            return match by_code(response.error_code, ask) {
+                PartitionResult::Refused(code) if code != ErrorCode::TopicAuthorizationFailed.number() => {
+                    PartitionResult::Passing(code)
                 }
                 found => found,
             };
@@ -246,12 +245,12 @@ fn read(answer: FetchResponse, version: i16, asks: &[Ask], split: Split) -> Answ
         };
         reported
             .remove(&(id, name, ask.partition.index))
-            .map_or(Found::Missing, |data| found(data, ask, split))
+            .map_or(PartitionResult::Missing, |data| found(data, ask, split))
     };
     let found = asks.iter().map(&mut find).collect();
     let (is_fenced, notices_truncation) = (version >= FENCED_FROM, version >= TRUNCATION_FROM);
     let examined = HashMap::new();
-    Answer {
+    Response {
         throttle,
         bytes,
         is_fenced,
@@ -263,13 +262,13 @@ fn read(answer: FetchResponse, version: i16, asks: &[Ask], split: Split) -> Answ
     }
 }
 
-fn found(data: PartitionData, ask: &Ask, split: Split) -> Found {
+fn found(data: PartitionData, ask: &PartitionFetch, split: Split) -> PartitionResult {
     if data.error_code != 0 {
         return by_code(data.error_code, ask);
     }
     if data.diverging_epoch.end_offset >= 0 || data.diverging_epoch.epoch >= 0 {
         let diverging = data.diverging_epoch;
-        return Found::Diverging(EpochEnd { epoch: diverging.epoch, end: diverging.end_offset });
+        return PartitionResult::Diverging(EpochEnd { epoch: diverging.epoch, end: diverging.end_offset });
     }
     let leader = Leader {
         epoch: ask.leader_epoch,
@@ -282,18 +281,18 @@ fn found(data: PartitionData, ask: &Ask, split: Split) -> Found {
     let records = data.records.unwrap_or_default();
     if records.is_empty() {
         let is_plain = data.preferred_read_replica.0 < 0;
-        return Found::Nothing { leader, is_plain, aborted };
+        return PartitionResult::Nothing { leader, is_plain, aborted };
     }
     match split(&records, ask.place) {
-        Ok(whole) => Found::Data { whole, leader, aborted },
-        Err(unusable) => Found::Unusable(unusable),
+        Ok(whole) => PartitionResult::Data { whole, leader, aborted },
+        Err(unusable) => PartitionResult::Unusable(unusable),
     }
 }
 
-fn by_code(code: i16, ask: &Ask) -> Found {
+fn by_code(code: i16, ask: &PartitionFetch) -> PartitionResult {
     match ErrorCode::from_number(code) {
-        Some(ErrorCode::OffsetOutOfRange) => Found::OutOfRange,
-        Some(ErrorCode::CorruptMessage) => Found::Unusable(Unusable::Damaged {
+        Some(ErrorCode::OffsetOutOfRange) => PartitionResult::OutOfRange,
+        Some(ErrorCode::CorruptMessage) => PartitionResult::Unusable(Unusable::Damaged {
             offset: ask.place.offset,
             why: "its leader cannot read it".to_owned(),
         }),
@@ -305,10 +304,10 @@ fn by_code(code: i16, ask: &Ask) -> Found {
             | ErrorCode::NotLeaderOrFollower
             | ErrorCode::FencedLeaderEpoch
             | ErrorCode::UnknownLeaderEpoch,
-        ) => Found::Moved(code),
+        ) => PartitionResult::Moved(code),
         // Brokers answer a failed read of remote storage with this error.
-        Some(ErrorCode::UnknownServerError) => Found::Passing(code),
-        _ if is_passing(code) => Found::Passing(code),
-        _ => Found::Refused(code),
+        Some(ErrorCode::UnknownServerError) => PartitionResult::Passing(code),
+        _ if is_passing(code) => PartitionResult::Passing(code),
+        _ => PartitionResult::Refused(code),
     }
 }

@@ -8,10 +8,10 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use super::Stop;
-use super::board::{Node, Phase};
 use super::broker;
-use super::holder::Holder;
+use super::incarnation::BrokerIncarnation;
 use super::shared::Shared;
+use super::states::{Node, Phase};
 use crate::cluster::{ClusterError, Partition, PartitionInfo, id_text};
 
 /// A topic is considered deleted once the cluster has reported this as often as `GONE_LOOKS` over this time.
@@ -39,8 +39,8 @@ impl Shared {
     /// Counts a retriable failure and looks up the leader again. After too many consecutive failures, the
     /// partition stops.
     pub(super) fn failed(self: &Arc<Self>, id: u64, generation: u64, why: &str) {
-        let mut board = self.board();
-        let Some(line) = board.line(id, generation) else { return };
+        let mut states = self.states();
+        let Some(line) = states.line(id, generation) else { return };
         line.phase = Phase::Finding;
         line.failures = line.failures.saturating_add(1);
         let (failures, attempts_max) = (line.failures, self.cluster.config().attempts_max);
@@ -50,7 +50,7 @@ impl Shared {
             line.stop(Stop::Failed(ClusterError::Unavailable { what, attempts: failures, last }));
             return;
         }
-        drop(board);
+        drop(states);
         self.find(id, generation, self.pause(failures), true);
     }
 
@@ -58,7 +58,8 @@ impl Shared {
         let mut missing: Option<(Instant, u32)> = None;
         let mut looks = 0_u32;
         loop {
-            let Some(partition) = self.board().line(id, generation).map(|line| line.partition.clone()) else {
+            let Some(partition) = self.states().line(id, generation).map(|line| line.partition.clone())
+            else {
                 return;
             };
             looks = looks.saturating_add(1);
@@ -92,8 +93,8 @@ impl Shared {
 
     /// Evaluates the cluster's information about a leader.
     fn found(self: &Arc<Self>, id: u64, generation: u64, partition: &Partition, info: PartitionInfo) -> Look {
-        let mut board = self.board();
-        let Some(line) = board.line(id, generation) else { return Look::Done };
+        let mut states = self.states();
+        let Some(line) = states.line(id, generation) else { return Look::Done };
         if !line.topic_id.is_nil() && !info.topic_id.is_nil() && info.topic_id != line.topic_id {
             let why = recreated_text(partition, line.topic_id, info.topic_id);
             line.stop(Stop::Gone(why));
@@ -102,7 +103,7 @@ impl Shared {
         if line.topic_id.is_nil() && !info.topic_id.is_nil() {
             // An upgrade gives topics their first ids. Only a comparison shows that it is still the same topic.
             line.topic_id = info.topic_id;
-            line.holder.iter_mut().for_each(Holder::doubt);
+            line.incarnation.iter_mut().for_each(BrokerIncarnation::doubt);
         }
         if info.leader_epoch > line.leader_epoch {
             line.stop(Stop::NewEpoch { epoch: info.leader_epoch });
@@ -118,16 +119,16 @@ impl Shared {
             return Look::Again("the partition has no leader".to_owned());
         }
         line.node = info.leader;
-        if let Entry::Vacant(vacant) = board.nodes.entry(info.leader) {
+        if let Entry::Vacant(vacant) = states.nodes.entry(info.leader) {
             vacant.insert(Node::default());
             broker::start(self, info.leader);
         }
-        self.queue(&mut board, id, Phase::Hot, false);
+        self.queue(&mut states, id, Phase::Hot, false);
         Look::Done
     }
 
     fn stop(&self, id: u64, generation: u64, stop: impl FnOnce(Uuid) -> Stop) {
-        if let Some(line) = self.board().line(id, generation) {
+        if let Some(line) = self.states().line(id, generation) {
             let topic_id = line.topic_id;
             line.stop(stop(topic_id));
         }

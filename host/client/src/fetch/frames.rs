@@ -1,9 +1,9 @@
-//! Splits the bytes of an answer into whole batches.
+//! Splits the bytes of a response into whole batches.
 
 use bytes::Bytes;
 use verbatim_batch::{FramesEnd, crc_matches, frames};
 
-use super::Place;
+use super::FetchPosition;
 
 /// The only supported message format (R3).
 const MAGIC: i8 = 2;
@@ -16,10 +16,10 @@ const OVERHEAD: usize = verbatim_batch::OVERHEAD_LEN;
 pub(super) struct Whole {
     pub(super) batches: Bytes,
     /// The position after them.
-    pub(super) next: Place,
+    pub(super) next: FetchPosition,
 }
 
-/// The reason why an answer contains no usable batch.
+/// The reason why a response contains no usable batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Unusable {
     /// Its only batch is incomplete. Contains the batch's size in bytes, if the length field was received.
@@ -40,10 +40,10 @@ pub(super) enum Unusable {
     },
 }
 
-/// Returns the whole batches of an answer. Omits batches that end below the position and an incomplete last
+/// Returns the whole batches of a response. Omits batches that end below the position and an incomplete last
 /// batch; the first batch may begin below the position. If an unusable batch follows usable ones, returns
 /// only the batches before it.
-pub(super) fn whole(records: &Bytes, place: Place) -> Result<Whole, Unusable> {
+pub(super) fn whole(records: &Bytes, place: FetchPosition) -> Result<Whole, Unusable> {
     let mut walk = Walk { start: 0, end: 0, next: place };
     let mut frames = frames(records);
     let mut unusable = None;
@@ -69,7 +69,7 @@ pub(super) fn whole(records: &Bytes, place: Place) -> Result<Whole, Unusable> {
             damaged(&format!("batchLength {value}, expected 14 or more"))
         }
         Some(FramesEnd::Complete) | None => {
-            damaged("all batches of the answer are below the requested offset")
+            damaged("all batches of the response are below the requested offset")
         }
     }))
 }
@@ -78,7 +78,7 @@ struct Walk {
     /// The start of the first batch to be returned, and the end of the last one.
     start: usize,
     end: usize,
-    next: Place,
+    next: FetchPosition,
 }
 
 impl Walk {
@@ -107,21 +107,21 @@ impl Walk {
             return Err(Unusable::Damaged { offset, why });
         }
         self.end = range.end;
-        self.next = Place { offset: next, last_epoch: prefix.leader_epoch };
+        self.next = FetchPosition { offset: next, last_epoch: prefix.leader_epoch };
         Ok(())
     }
 }
 
 /// Verifies all checksums. Returns `None` if they are correct. Otherwise returns the batches before the first
 /// incorrect one, the position after them, and the offset of the incorrect batch.
-pub(super) fn first_false(batches: &Bytes, from: Place) -> Option<(Bytes, Place, i64)> {
+pub(super) fn first_false(batches: &Bytes, from: FetchPosition) -> Option<(Bytes, FetchPosition, i64)> {
     let mut place = from;
     for frame in frames(batches) {
         if !crc_matches(frame.bytes()) {
             return Some((batches.slice(..frame.range().start), place, frame.prefix().base_offset));
         }
         let next = frame.header().and_then(|header| header.next_offset()).unwrap_or(place.offset);
-        place = Place { offset: next, last_epoch: frame.prefix().leader_epoch };
+        place = FetchPosition { offset: next, last_epoch: frame.prefix().leader_epoch };
     }
     None
 }

@@ -8,11 +8,11 @@ use twox_hash::XxHash32;
 use verbatim_batch::{Attributes, BatchBuilder, Codec, FramesEnd, NewRecord, frames};
 use verbatim_compression::{DEFAULT_LIMIT_BYTES, deflate, inflate};
 
-use super::Place;
+use super::FetchPosition;
 use super::frames::{Unusable, Whole, whole};
 
-/// The number of inflated bytes after which the rest of a partition's answer is left to the next fetch.
-const INFLATED_BYTES_MAX: usize = 32 << 20;
+/// The number of decompressed bytes after which the rest of a partition's response is left to the next fetch.
+const DECOMPRESSED_BYTES_MAX: usize = 32 << 20;
 const CODEC_BITS: u8 = 0x07;
 const LOG_APPEND_TIME_BIT: u8 = 0x08;
 const NO_TIMESTAMP: i64 = -1;
@@ -28,7 +28,7 @@ struct Message<'a> {
     value: Option<&'a [u8]>,
 }
 
-/// Returns true if these bytes of an answer contain a whole message of an old format.
+/// Returns true if these bytes of a response contain a whole message of an old format.
 pub(super) fn is_in(records: &[u8]) -> bool {
     frames(records).any(|frame| is_old(frame.prefix().magic))
 }
@@ -38,7 +38,7 @@ fn is_old(magic: i8) -> bool {
 }
 
 /// Does the same as [`whole`], after converting old messages.
-pub(super) fn converted(records: &Bytes, place: Place) -> Result<Whole, Unusable> {
+pub(super) fn converted(records: &Bytes, place: FetchPosition) -> Result<Whole, Unusable> {
     if !is_in(records) {
         return whole(records, place);
     }
@@ -55,7 +55,7 @@ pub(super) fn converted(records: &Bytes, place: Place) -> Result<Whole, Unusable
                 Err(why) => return whole(&batches.into(), place).or(Err(Unusable::Damaged { offset, why })),
             }
         }
-        if inflated >= INFLATED_BYTES_MAX {
+        if inflated >= DECOMPRESSED_BYTES_MAX {
             break;
         }
     }
@@ -67,7 +67,7 @@ pub(super) fn converted(records: &Bytes, place: Place) -> Result<Whole, Unusable
     whole(&batches.into(), place)
 }
 
-/// Returns the batch for a message, and adds the size of its inflated records to `inflated`.
+/// Returns the batch for a message, and adds the size of its decompressed records to `inflated`.
 fn convert(bytes: &[u8], inflated: &mut usize) -> Result<Vec<u8>, String> {
     let outer = Message::read(bytes)?;
     if outer.codec == Codec::None {

@@ -1,16 +1,16 @@
-//! A single fetch of one partition, for callers that need only one answer.
+//! A single fetch of one partition, for callers that need only one response.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
-use verbatim_wire::error::describe;
+use verbatim_protocol::error::describe;
 
-use super::exchange::{Ask, Found, Terms, exchange};
+use super::exchange::{PartitionFetch, PartitionResult, Terms, exchange};
 use super::frames::{Unusable, first_false};
 use super::witness::Witness;
-use super::{Leader, Place, Stop};
+use super::{FetchPosition, Leader, Stop};
 use crate::BoxFuture;
 use crate::cluster::{Allowance, Cluster, ClusterError, Fault, NO_DATA, Partition};
 
@@ -28,13 +28,13 @@ pub struct FetchOnce {
 /// The result of a single fetch of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
-    /// Whole batches, as in a [`Piece`](super::Piece).
+    /// Whole batches, as in a [`FetchedBatches`](super::FetchedBatches).
     pub batches: Bytes,
     /// The position after them.
-    pub next: Place,
+    pub next: FetchPosition,
     /// The state of the leader's log.
     pub leader: Leader,
-    /// The same as in a [`Piece`](super::Piece), but data in remote storage is only excluded by
+    /// The same as in a [`FetchedBatches`](super::FetchedBatches), but data in remote storage is only excluded by
     /// [`Cluster::fetch_patiently`].
     pub proves_end: bool,
     /// The aborted transactions to which these batches belong, as producer ids and first offsets in the
@@ -47,11 +47,11 @@ impl Cluster {
     /// shared connection, which is blocked while the leader waits for data.
     ///
     /// # Errors
-    /// As [`Followed::next`](super::Followed::next).
+    /// As [`PartitionStream::next`](super::PartitionStream::next).
     pub fn fetch_once<'a>(
         &'a self,
         partition: &'a Partition,
-        place: Place,
+        place: FetchPosition,
         leader_epoch: i32,
         how: FetchOnce,
     ) -> BoxFuture<'a, Result<Fetched, Stop>> {
@@ -62,7 +62,7 @@ impl Cluster {
         &'a self,
         via: Via,
         partition: &'a Partition,
-        place: Place,
+        place: FetchPosition,
         leader_epoch: i32,
         mut how: FetchOnce,
     ) -> BoxFuture<'a, Result<Fetched, Stop>> {
@@ -111,7 +111,7 @@ impl Cluster {
     pub fn fetch_patiently<'a>(
         &'a self,
         partition: &'a Partition,
-        place: Place,
+        place: FetchPosition,
         leader_epoch: i32,
         mut how: FetchOnce,
     ) -> BoxFuture<'a, Result<Fetched, Stop>> {
@@ -145,7 +145,7 @@ impl Cluster {
         &self,
         via: Via,
         partition: &Partition,
-        place: Place,
+        place: FetchPosition,
         leader_epoch: i32,
         how: FetchOnce,
         refresh: bool,
@@ -162,7 +162,7 @@ impl Cluster {
                 Arc::new(self.dial(info.leader, config).await?)
             }
         };
-        let ask = Ask {
+        let ask = PartitionFetch {
             line: 0,
             generation: 0,
             partition: partition.clone(),
@@ -179,16 +179,16 @@ impl Cluster {
             read_committed: how.read_committed,
             formats: self.formats(),
         };
-        let answer = exchange(&connection, std::slice::from_ref(&ask), terms).await?;
-        self.allowance().answered(terms.bytes_max, answer.bytes, answer.throttle);
-        if answer.is_withheld() && matches!(answer.found.first(), Some(Found::Missing)) {
-            return Ok(Once::Withheld(answer.throttle));
+        let response = exchange(&connection, std::slice::from_ref(&ask), terms).await?;
+        self.allowance().answered(terms.bytes_max, response.bytes, response.throttle);
+        if response.is_withheld() && matches!(response.found.first(), Some(PartitionResult::Missing)) {
+            return Ok(Once::Withheld(response.throttle));
         }
         // If no data was read before, none can have been truncated.
-        let is_sure = answer.notices_truncation || (answer.is_fenced && place.last_epoch < 0);
-        let proves = is_sure && answer.throttle.is_zero() && leader_epoch >= 0;
-        let found = answer.found.into_iter().next().unwrap_or(Found::Missing);
-        once(found, &ask, proves && answer.bytes == 0)
+        let is_sure = response.notices_truncation || (response.is_fenced && place.last_epoch < 0);
+        let proves = is_sure && response.throttle.is_zero() && leader_epoch >= 0;
+        let found = response.found.into_iter().next().unwrap_or(PartitionResult::Missing);
+        once(found, &ask, proves && response.bytes == 0)
     }
 }
 
@@ -210,10 +210,10 @@ enum Once {
     Withheld(Duration),
 }
 
-fn once(found: Found, ask: &Ask, proves: bool) -> Result<Once, Fault> {
+fn once(found: PartitionResult, ask: &PartitionFetch, proves: bool) -> Result<Once, Fault> {
     let what = || format!("Fetch of {}", ask.partition);
     Ok(match found {
-        Found::Data { whole, leader, aborted } => match first_false(&whole.batches, ask.place) {
+        PartitionResult::Data { whole, leader, aborted } => match first_false(&whole.batches, ask.place) {
             Some((before, _, offset)) if before.is_empty() => Once::Damaged(offset),
             Some((batches, next, _)) => {
                 Once::Fetched(Fetched { batches, next, leader, proves_end: false, aborted })
@@ -223,23 +223,29 @@ fn once(found: Found, ask: &Ask, proves: bool) -> Result<Once, Fault> {
                 Once::Fetched(Fetched { batches, next, leader, proves_end: false, aborted })
             }
         },
-        Found::Nothing { leader, is_plain, aborted } => Once::Fetched(Fetched {
+        PartitionResult::Nothing { leader, is_plain, aborted } => Once::Fetched(Fetched {
             batches: Bytes::new(),
             next: ask.place,
             leader,
             proves_end: proves && is_plain,
             aborted,
         }),
-        Found::Unusable(Unusable::CutOff(length)) => {
+        PartitionResult::Unusable(Unusable::CutOff(length)) => {
             Once::CutOff(length.unwrap_or(0).max(ask.bytes_max.saturating_mul(2)))
         }
-        Found::Unusable(Unusable::Damaged { offset, .. }) => Once::Damaged(offset),
-        Found::Unusable(Unusable::Format { offset, magic }) => Once::Stop(old_format(ask, offset, magic)),
-        Found::Diverging(end) => Once::Stop(Stop::Diverging { epoch: end.epoch, end: end.end }),
-        Found::OutOfRange => Once::Stop(Stop::OutOfRange),
-        Found::Moved(code) | Found::Refused(code) => return Err(Fault::of_code(&what(), code)),
-        Found::Passing(code) => return Err(Fault::Passing(describe(code))),
-        Found::Missing => return Err(Fault::Passing("the answer does not contain it".to_owned())),
+        PartitionResult::Unusable(Unusable::Damaged { offset, .. }) => Once::Damaged(offset),
+        PartitionResult::Unusable(Unusable::Format { offset, magic }) => {
+            Once::Stop(old_format(ask, offset, magic))
+        }
+        PartitionResult::Diverging(end) => Once::Stop(Stop::Diverging { epoch: end.epoch, end: end.end }),
+        PartitionResult::OutOfRange => Once::Stop(Stop::OutOfRange),
+        PartitionResult::Moved(code) | PartitionResult::Refused(code) => {
+            return Err(Fault::of_code(&what(), code));
+        }
+        PartitionResult::Passing(code) => return Err(Fault::Passing(describe(code))),
+        PartitionResult::Missing => {
+            return Err(Fault::Passing("the response does not contain it".to_owned()));
+        }
     })
 }
 
@@ -268,7 +274,7 @@ impl Stop {
 const OLD_FORMAT: i16 = 43;
 
 /// Creates the stop for messages in the format of Kafka before 0.11.
-pub(super) fn old_format(ask: &Ask, offset: i64, magic: i8) -> Stop {
+pub(super) fn old_format(ask: &PartitionFetch, offset: i64, magic: i8) -> Stop {
     let what = format!("message format at {offset} of {}: magic {magic}, expected 2", ask.partition);
     Stop::Failed(ClusterError::Refused { what, code: OLD_FORMAT })
 }

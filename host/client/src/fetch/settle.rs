@@ -1,116 +1,119 @@
-//! Updates the partitions after an answer or a failed request.
+//! Updates the partitions after a response or a failed request.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use verbatim_wire::error::describe;
+use verbatim_protocol::error::describe;
 
-use super::board::{Board, Phase, Raw};
-use super::exchange::{Answer, Ask, Found, Terms};
+use super::exchange::{PartitionFetch, PartitionResult, Response, Terms};
 use super::frames::Unusable;
-use super::holder::Sent;
+use super::incarnation::Sent;
+use super::memory::Reserved;
 use super::once::{old_format, starved};
-use super::room::Reserved;
 use super::shared::Shared;
-use super::{Leader, Place, Stop};
+use super::states::{PartitionStates, Phase, Raw};
+use super::{FetchPosition, Leader, Stop};
 use crate::cluster::{Allowance, ClusterError, Fault};
 
-/// The pause before the next fetch of a partition that the answer omitted, or whose leader answered
+/// The pause before the next fetch of a partition that the response omitted, or whose leader answered
 /// OFFSET_NOT_AVAILABLE.
 pub(super) const LATER: Duration = Duration::from_millis(100);
 
-/// Properties of the whole answer.
+/// Properties of the whole response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Circumstances {
     /// The request was for a single partition, and the leader gave no reason for sending no data.
     is_bare: bool,
-    /// The answer can be part of a proof that there is no data.
+    /// The response can be part of a proof that there is no data.
     pub(super) proves: bool,
     /// The leader would have reported a truncation.
     pub(super) notices_truncation: bool,
     /// The time for which the leader could wait.
     pub(super) waited: Duration,
-    /// The answer may have had no space for other partitions than the first one.
+    /// The response may have had no space for other partitions than the first one.
     is_full: bool,
     is_throttled: bool,
     is_alone: bool,
 }
 
 impl Shared {
-    /// Processes an answer.
+    /// Processes a response.
     pub(super) fn settle(
         self: &Arc<Self>,
         sent: Sent,
-        asks: Vec<Ask>,
-        answer: Answer,
+        asks: Vec<PartitionFetch>,
+        response: Response,
         room: Reserved,
         Terms { bytes_max, wait, .. }: Terms,
         is_alone: bool,
     ) {
-        self.cluster.allowance().answered(bytes_max, answer.bytes, answer.throttle);
-        let is_throttled = !answer.throttle.is_zero();
+        self.cluster.allowance().answered(bytes_max, response.bytes, response.throttle);
+        let is_throttled = !response.throttle.is_zero();
         let full_from = bytes_max.saturating_sub(self.config.partition_bytes_max.min(bytes_max / 2));
         let circumstances = Circumstances {
-            is_bare: is_alone && asks.len() == 1 && !is_throttled && answer.bytes == 0,
-            proves: answer.is_fenced && !self.read_committed,
+            is_bare: is_alone && asks.len() == 1 && !is_throttled && response.bytes == 0,
+            proves: response.is_fenced && !self.read_committed,
             waited: wait,
-            notices_truncation: answer.notices_truncation,
-            is_full: answer.bytes >= full_from,
+            notices_truncation: response.notices_truncation,
+            is_full: response.bytes >= full_from,
             is_throttled,
             is_alone,
         };
-        let batches = |found: &Found| match found {
-            Found::Data { whole, .. } => Some(whole.batches.clone()),
+        let batches = |found: &PartitionResult| match found {
+            PartitionResult::Data { whole, .. } => Some(whole.batches.clone()),
             _ => None,
         };
-        let mut pieces = room.deal(answer.found.iter().filter_map(batches).collect()).into_iter();
+        let mut pieces = room.deal(response.found.iter().filter_map(batches).collect()).into_iter();
         let mut omitted = Vec::new();
-        let mut board = self.board();
-        board.throttle(sent.node, answer.throttle);
-        for (index, (ask, found)) in asks.into_iter().zip(answer.found).enumerate() {
-            let piece = if matches!(found, Found::Data { .. }) { pieces.next() } else { None };
-            let Some(line) = board.line(ask.line, ask.generation) else { continue };
-            let tells_of_log = matches!(found, Found::Data { .. } | Found::Nothing { .. });
+        let mut states = self.states();
+        states.throttle(sent.node, response.throttle);
+        for (index, (ask, found)) in asks.into_iter().zip(response.found).enumerate() {
+            let piece = if matches!(found, PartitionResult::Data { .. }) { pieces.next() } else { None };
+            let Some(line) = states.line(ask.line, ask.generation) else { continue };
+            let tells_of_log =
+                matches!(found, PartitionResult::Data { .. } | PartitionResult::Nothing { .. });
             if tells_of_log {
                 line.withheld_since = None;
-                if let Some(stop) = line.refusal(sent, answer.examined.get(&index).copied()) {
+                if let Some(stop) = line.refusal(sent, response.examined.get(&index).copied()) {
                     line.stop(stop);
                     continue;
                 }
             }
             let starves = circumstances.is_full && index > 0;
             match found {
-                Found::Data { whole, leader, aborted } => {
+                PartitionResult::Data { whole, leader, aborted } => {
                     let (batches, room) = piece.unwrap_or_default();
                     let from = ask.place;
                     let raw = Raw { batches, from, leader, proves_end: false, aborted, room };
-                    data(&mut board, &ask, whole.next, raw);
+                    data(&mut states, &ask, whole.next, raw);
                 }
-                Found::Nothing { leader, .. } if starves && ask.place.offset < self.readable_end(leader) => {
+                PartitionResult::Nothing { leader, .. }
+                    if starves && ask.place.offset < self.readable_end(leader) =>
+                {
                     omitted.push(ask);
                 }
-                Found::Nothing { leader, is_plain, .. } => {
+                PartitionResult::Nothing { leader, is_plain, .. } => {
                     let is_bare = circumstances.is_bare && is_plain;
                     let proves = circumstances.proves && ask.leader_epoch >= 0;
                     self.nothing(
-                        &mut board,
+                        &mut states,
                         &ask,
                         leader,
                         Circumstances { is_bare, proves, ..circumstances },
                     );
                 }
-                other => self.odd(&mut board, &ask, other, is_throttled),
+                other => self.odd(&mut states, &ask, other, is_throttled),
             }
         }
         // Reverse order, so that the first omitted partition becomes the first of the queue.
         for ask in omitted.into_iter().rev() {
-            self.queue(&mut board, ask.line, Phase::Hot, true);
+            self.queue(&mut states, ask.line, Phase::Hot, true);
         }
     }
 
     /// Handles a failed request.
-    pub(super) fn unanswered(self: &Arc<Self>, asks: Vec<Ask>, fault: Fault) {
+    pub(super) fn unanswered(self: &Arc<Self>, asks: Vec<PartitionFetch>, fault: Fault) {
         match fault {
             Fault::Passing(why) | Fault::Unknown(why) => {
                 for ask in asks {
@@ -118,9 +121,9 @@ impl Shared {
                 }
             }
             Fault::Final(error) => {
-                let mut board = self.board();
+                let mut states = self.states();
                 for ask in asks {
-                    if let Some(line) = board.line(ask.line, ask.generation) {
+                    if let Some(line) = states.line(ask.line, ask.generation) {
                         line.stop(Stop::Failed(error.clone()));
                     }
                 }
@@ -128,8 +131,14 @@ impl Shared {
         }
     }
 
-    fn nothing(self: &Arc<Self>, board: &mut Board, ask: &Ask, leader: Leader, about: Circumstances) {
-        let Some(line) = board.line(ask.line, ask.generation) else { return };
+    fn nothing(
+        self: &Arc<Self>,
+        states: &mut PartitionStates,
+        ask: &PartitionFetch,
+        leader: Leader,
+        about: Circumstances,
+    ) {
+        let Some(line) = states.line(ask.line, ask.generation) else { return };
         line.failures = 0;
         let now = Instant::now();
         let readable_end = self.readable_end(leader);
@@ -141,62 +150,68 @@ impl Shared {
             }
             if !about.is_alone || about.is_throttled {
                 let phase = line.patient_or(Phase::Alone);
-                return self.queue(board, ask.line, phase, false);
+                return self.queue(states, ask.line, phase, false);
             }
         }
-        // Slightly less than the wait time. Otherwise every other answer would arrive too early.
+        // Slightly less than the wait time. Otherwise every other response would arrive too early.
         let reported_for = self.config.wait_max.mul_f32(0.75);
         let is_news =
             line.reported.is_none_or(|(reported, at)| reported != leader || now - at >= reported_for);
         if is_news {
             line.give(Raw::empty(ask.place, leader, false));
         }
-        self.queue(board, ask.line, Phase::Cold, false);
+        self.queue(states, ask.line, Phase::Cold, false);
     }
 
     /// Handles all results other than data and its absence.
-    fn odd(self: &Arc<Self>, board: &mut Board, ask: &Ask, found: Found, is_throttled: bool) {
+    fn odd(
+        self: &Arc<Self>,
+        states: &mut PartitionStates,
+        ask: &PartitionFetch,
+        found: PartitionResult,
+        is_throttled: bool,
+    ) {
         let (id, generation) = (ask.line, ask.generation);
-        let Some(line) = board.line(id, generation) else { return };
+        let Some(line) = states.line(id, generation) else { return };
         let stop = match found {
-            Found::Diverging(end) => Stop::Diverging { epoch: end.epoch, end: end.end },
-            Found::OutOfRange => Stop::OutOfRange,
-            Found::Refused(code) => {
+            PartitionResult::Diverging(end) => Stop::Diverging { epoch: end.epoch, end: end.end },
+            PartitionResult::OutOfRange => Stop::OutOfRange,
+            PartitionResult::Refused(code) => {
                 Stop::Failed(ClusterError::Refused { what: format!("Fetch of {}", ask.partition), code })
             }
-            Found::Unusable(Unusable::Format { offset, magic }) => old_format(ask, offset, magic),
-            Found::Unusable(Unusable::Damaged { offset, why }) => {
+            PartitionResult::Unusable(Unusable::Format { offset, magic }) => old_format(ask, offset, magic),
+            PartitionResult::Unusable(Unusable::Damaged { offset, why }) => {
                 tracing::warn!(partition = %ask.partition, offset, why, "received a damaged batch");
                 line.phase = Phase::Finding;
-                return self.damaged(board, id, offset);
+                return self.damaged(states, id, offset);
             }
-            Found::Unusable(Unusable::CutOff(length)) => return self.cut_off(board, ask, length),
-            Found::Missing if is_throttled => {
+            PartitionResult::Unusable(Unusable::CutOff(length)) => return self.cut_off(states, ask, length),
+            PartitionResult::Missing if is_throttled => {
                 if line.withheld_since.get_or_insert_with(Instant::now).elapsed() < Allowance::STARVED_AFTER {
                     let phase = line.patient_or(Phase::Hot);
-                    return self.queue(board, id, phase, true);
+                    return self.queue(states, id, phase, true);
                 }
                 starved(&ask.partition)
             }
-            Found::Missing => {
-                return self.later(board, ask, "the answer does not contain it".to_owned(), true);
+            PartitionResult::Missing => {
+                return self.later(states, ask, "the response does not contain it".to_owned(), true);
             }
-            Found::Moved(code) => {
+            PartitionResult::Moved(code) => {
                 line.witness.doubt();
-                return self.later(board, ask, describe(code), true);
+                return self.later(states, ask, describe(code), true);
             }
-            Found::Passing(code) => {
-                let counts = code != verbatim_wire::ErrorCode::OffsetNotAvailable.number();
-                return self.later(board, ask, describe(code), counts);
+            PartitionResult::Passing(code) => {
+                let counts = code != verbatim_protocol::ErrorCode::OffsetNotAvailable.number();
+                return self.later(states, ask, describe(code), counts);
             }
-            Found::Data { .. } | Found::Nothing { .. } => return,
+            PartitionResult::Data { .. } | PartitionResult::Nothing { .. } => return,
         };
         line.stop(stop);
     }
 
-    /// Requests a batch again with enough space, after an answer that contained only a part of it.
-    fn cut_off(self: &Arc<Self>, board: &mut Board, ask: &Ask, length: Option<usize>) {
-        let Some(line) = board.line(ask.line, ask.generation) else { return };
+    /// Requests a batch again with enough space, after a response that contained only a part of it.
+    fn cut_off(self: &Arc<Self>, states: &mut PartitionStates, ask: &PartitionFetch, length: Option<usize>) {
+        let Some(line) = states.line(ask.line, ask.generation) else { return };
         let wanted = length.unwrap_or(0).max(ask.bytes_max.saturating_mul(2));
         let most = self.cluster.config().client.answer_bytes_max;
         if wanted > most && ask.bytes_max >= most {
@@ -205,13 +220,19 @@ impl Shared {
             return line.stop(Stop::Failed(ClusterError::Refused { what, code: 10 }));
         }
         line.bytes_wanted = wanted.min(most);
-        self.queue(board, ask.line, Phase::Alone, false);
+        self.queue(states, ask.line, Phase::Alone, false);
     }
 
-    /// Looks up the leader again after a pause, once the board is unlocked.
-    fn later(self: &Arc<Self>, board: &mut Board, ask: &Ask, why: String, counts: bool) {
+    /// Looks up the leader again after a pause, once the states is unlocked.
+    fn later(
+        self: &Arc<Self>,
+        states: &mut PartitionStates,
+        ask: &PartitionFetch,
+        why: String,
+        counts: bool,
+    ) {
         let (id, generation) = (ask.line, ask.generation);
-        if let Some(line) = board.line(id, generation) {
+        if let Some(line) = states.line(id, generation) {
             line.phase = Phase::Finding;
         }
         let shared = Arc::clone(self);
@@ -225,8 +246,8 @@ impl Shared {
     }
 }
 
-fn data(board: &mut Board, ask: &Ask, next: Place, piece: Raw) {
-    let Some(line) = board.line(ask.line, ask.generation) else { return };
+fn data(states: &mut PartitionStates, ask: &PartitionFetch, next: FetchPosition, piece: Raw) {
+    let Some(line) = states.line(ask.line, ask.generation) else { return };
     (line.failures, line.bytes_wanted) = (0, 0);
     line.place = next;
     line.phase = Phase::Full;

@@ -9,13 +9,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use super::board::{Board, Line, Phase, Raw};
 use super::frames::first_false;
-use super::holder::Holder;
-use super::pace::Pace;
-use super::room::Rooms;
+use super::incarnation::BrokerIncarnation;
+use super::memory::Rooms;
+use super::rate_limiter::RateLimiter;
+use super::states::{Line, PartitionStates, Phase, Raw};
 use super::witness::Witness;
-use super::{FetchConfig, Leader, Piece, Place, Stop};
+use super::{FetchConfig, FetchPosition, FetchedBatches, Leader, Stop};
 use crate::cluster::{Cluster, Partition};
 
 /// The state that handles own. The tasks end when the last handle is dropped.
@@ -27,9 +27,9 @@ pub(super) struct Inner {
 impl Inner {
     pub(super) fn new(cluster: Cluster, config: FetchConfig, read_committed: bool) -> Self {
         let rooms = Rooms::new(config.buffered_bytes_max);
-        let (board, ended, runtime) = (Mutex::default(), CancellationToken::new(), Handle::current());
-        let pace = Pace::new(config.bytes_per_second);
-        let shared = Shared { cluster, config, read_committed, rooms, pace, board, ended, runtime };
+        let (states, ended, runtime) = (Mutex::default(), CancellationToken::new(), Handle::current());
+        let pace = RateLimiter::new(config.bytes_per_second);
+        let shared = Shared { cluster, config, read_committed, rooms, pace, states, ended, runtime };
         Self { shared: Arc::new(shared) }
     }
 }
@@ -47,22 +47,22 @@ pub(super) struct Shared {
     pub(super) config: FetchConfig,
     pub(super) read_committed: bool,
     pub(super) rooms: Rooms,
-    pub(super) pace: Pace,
-    board: Mutex<Board>,
+    pub(super) pace: RateLimiter,
+    states: Mutex<PartitionStates>,
     ended: CancellationToken,
     runtime: Handle,
 }
 
 /// The result of asking for the next piece.
 pub(super) enum Taken {
-    Piece(Piece),
+    Piece(FetchedBatches),
     Stop(Stop),
     Nothing,
 }
 
 impl Shared {
-    pub(super) fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn states(&self) -> MutexGuard<'_, PartitionStates> {
+        self.states.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs a task until it or the fetcher ends.
@@ -78,11 +78,11 @@ impl Shared {
         self: &Arc<Self>,
         partition: Partition,
         topic_id: Uuid,
-        (place, leader_epoch): (Place, i32),
-        holder: Option<Holder>,
+        (place, leader_epoch): (FetchPosition, i32),
+        incarnation: Option<BrokerIncarnation>,
     ) -> (u64, Arc<Notify>) {
         let news = Arc::new(Notify::new());
-        let id = self.board().add(Line {
+        let id = self.states().add(Line {
             partition,
             topic_id,
             place,
@@ -100,7 +100,7 @@ impl Shared {
             patience: None,
             withheld_since: None,
             witness: Witness::default(),
-            holder,
+            incarnation,
             news: Arc::clone(&news),
         });
         self.find(id, 0, Duration::ZERO, false);
@@ -108,20 +108,26 @@ impl Shared {
     }
 
     pub(super) fn leave(&self, id: u64) {
-        self.board().lines.remove(&id);
+        self.states().lines.remove(&id);
     }
 
-    /// Sets the position of a partition. If `holder` is `None`, the existing one remains valid.
-    pub(super) fn resume(self: &Arc<Self>, id: u64, place: Place, leader_epoch: i32, holder: Option<Holder>) {
-        let mut board = self.board();
-        let Some(line) = board.lines.get_mut(&id) else { return };
+    /// Sets the position of a partition. If `incarnation` is `None`, the existing one remains valid.
+    pub(super) fn resume(
+        self: &Arc<Self>,
+        id: u64,
+        place: FetchPosition,
+        leader_epoch: i32,
+        incarnation: Option<BrokerIncarnation>,
+    ) {
+        let mut states = self.states();
+        let Some(line) = states.lines.get_mut(&id) else { return };
         line.put(place);
         line.leader_epoch = leader_epoch;
-        line.holder = holder.or(line.holder);
+        line.incarnation = incarnation.or(line.incarnation);
         (line.stop, line.reported, line.explained, line.damaged) = (None, None, None, None);
         (line.failures, line.bytes_wanted, line.withheld_since) = (0, 0, None);
         let generation = line.generation;
-        drop(board);
+        drop(states);
         self.find(id, generation, Duration::ZERO, false);
     }
 
@@ -129,11 +135,11 @@ impl Shared {
     /// request is in flight.
     pub(super) fn take(self: &Arc<Self>, id: u64) -> Taken {
         loop {
-            let mut board = self.board();
-            let Some(line) = board.lines.get_mut(&id) else { return Taken::Nothing };
+            let mut states = self.states();
+            let Some(line) = states.lines.get_mut(&id) else { return Taken::Nothing };
             let Some(raw) = line.piece.take() else {
                 if line.phase == Phase::Parked {
-                    self.queue(&mut board, id, Phase::Hot, false);
+                    self.queue(&mut states, id, Phase::Hot, false);
                     return Taken::Nothing;
                 }
                 return line.stop.as_ref().map_or(Taken::Nothing, |stop| Taken::Stop(stop.clone()));
@@ -141,9 +147,9 @@ impl Shared {
             let generation = line.generation;
             if line.phase == Phase::Full {
                 let next = if raw.batches.is_empty() { Phase::Cold } else { line.patient_or(Phase::Hot) };
-                self.queue(&mut board, id, next, false);
+                self.queue(&mut states, id, next, false);
             }
-            drop(board);
+            drop(states);
             match self.check(id, generation, raw) {
                 Some(piece) => return Taken::Piece(piece),
                 None => continue,
@@ -153,47 +159,47 @@ impl Shared {
 
     /// Verifies the checksums. If one is incorrect, the partition is fetched again from this batch on. It
     /// stops if the batch is damaged again.
-    fn check(self: &Arc<Self>, id: u64, generation: u64, raw: Raw) -> Option<Piece> {
+    fn check(self: &Arc<Self>, id: u64, generation: u64, raw: Raw) -> Option<FetchedBatches> {
         let Raw { batches, from, leader, proves_end, aborted, room } = raw;
         let false_one = first_false(&batches, from);
         let (batches, again) = match false_one {
             None => (batches, None),
             Some((before, place, offset)) => (before, Some((place, offset))),
         };
-        let mut board = self.board();
-        if let Some(line) = board.line(id, generation) {
+        let mut states = self.states();
+        if let Some(line) = states.line(id, generation) {
             match again {
                 None if !batches.is_empty() => line.damaged = None,
                 None => {}
                 Some((place, offset)) => {
                     line.put(place);
-                    self.damaged(&mut board, id, offset);
+                    self.damaged(&mut states, id, offset);
                 }
             }
         }
-        drop(board);
+        drop(states);
         if again.is_some() && batches.is_empty() {
             return None;
         }
-        Some(Piece { batches, leader, proves_end, aborted, room })
+        Some(FetchedBatches { batches, leader, proves_end, aborted, room })
     }
 
     /// Handles a damaged batch: requests it again, or stops the partition if it was damaged last time as
     /// well.
-    pub(super) fn damaged(self: &Arc<Self>, board: &mut Board, id: u64, offset: i64) {
-        let Some(line) = board.lines.get_mut(&id) else { return };
+    pub(super) fn damaged(self: &Arc<Self>, states: &mut PartitionStates, id: u64, offset: i64) {
+        let Some(line) = states.lines.get_mut(&id) else { return };
         if line.damaged == Some(offset) {
             line.stop(Stop::Corrupt(offset));
         } else {
             line.damaged = Some(offset);
-            self.queue(board, id, Phase::Hot, false);
+            self.queue(states, id, Phase::Hot, false);
         }
     }
 
     /// Adds a partition to a queue. Looks up its leader first if necessary.
-    pub(super) fn queue(self: &Arc<Self>, board: &mut Board, id: u64, phase: Phase, front: bool) {
-        let generation = board.lines.get(&id).map_or(0, |line| line.generation);
-        if !board.enqueue(id, phase, front) {
+    pub(super) fn queue(self: &Arc<Self>, states: &mut PartitionStates, id: u64, phase: Phase, front: bool) {
+        let generation = states.lines.get(&id).map_or(0, |line| line.generation);
+        if !states.enqueue(id, phase, front) {
             self.find(id, generation, Duration::ZERO, false);
         }
     }
@@ -207,14 +213,13 @@ impl Shared {
     /// Returns the pause after this number of consecutive failures.
     pub(super) fn pause(&self, failures: u32) -> Duration {
         let config = self.cluster.config();
-        let doubled = 1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX);
-        config.pause_min.saturating_mul(doubled).min(config.pause_max)
+        verbatim_net::backoff::pause(failures, config.pause_min, config.pause_max)
     }
 }
 
 impl Line {
     /// Sets the position. Answers to earlier requests are then ignored.
-    fn put(&mut self, place: Place) {
+    fn put(&mut self, place: FetchPosition) {
         self.generation = self.generation.saturating_add(1);
         self.place = place;
         self.piece = None;

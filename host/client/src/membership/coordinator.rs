@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
-use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::messages::GroupId;
-use verbatim_wire::protocol::StrBytes;
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::RequestBody;
+use verbatim_protocol::messages::GroupId;
+use verbatim_protocol::protocol::StrBytes;
 
 use crate::cluster::{Cluster, ClusterConfig, ClusterError, Fault};
 
@@ -15,7 +15,7 @@ use crate::cluster::{Cluster, ClusterConfig, ClusterError, Fault};
 /// was replaced.
 const LOOKUP_EVERY: Duration = Duration::from_secs(1);
 /// The time after which a lookup tries another broker.
-const LOOKUP_ANSWER_MAX: Duration = Duration::from_secs(3);
+const LOOKUP_RESPONSE_MAX: Duration = Duration::from_secs(3);
 const LOOKUP_ATTEMPTS: u32 = 5;
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub(super) struct Line(Option<(i32, Connection)>);
 impl Coordinator {
     pub(super) fn new(mut config: ClusterConfig, group: &str) -> Self {
         config.attempts_max = LOOKUP_ATTEMPTS;
-        config.client.answer_max = config.client.answer_max.min(LOOKUP_ANSWER_MAX);
+        config.client.answer_max = config.client.answer_max.min(LOOKUP_RESPONSE_MAX);
         let group = GroupId(StrBytes::from_string(group.to_owned()));
         Self { cluster: Cluster::new(config), group, node: watch::Sender::new(None) }
     }
@@ -62,7 +62,7 @@ impl Coordinator {
         }
     }
 
-    /// Sends the request that `build` creates for a connection. Gives up if no answer arrives within `patience`, or if
+    /// Sends the request that `build` creates for a connection. Gives up if no response arrives within `patience`, or if
     /// another broker becomes the coordinator. Cancel safe: the connection is then closed.
     pub(super) async fn call<R: RequestBody>(
         &self,
@@ -81,13 +81,14 @@ impl Coordinator {
                 Some((to, connection)) if to == node && !connection.is_closed() => connection,
                 _ => self.dial(node).await?,
             };
-            let answer = timeout(patience, connection.call(&build(&connection))).await;
-            let answer = answer.map_err(|_| ClientError::Timeout { what: "answer", waited: patience })??;
+            let response = timeout(patience, connection.call(&build(&connection))).await;
+            let response =
+                response.map_err(|_| ClientError::Timeout { what: "answer", waited: patience })??;
             line.0 = Some((node, connection));
-            Ok(answer)
+            Ok(response)
         };
         tokio::select! {
-            answer = exchange => answer,
+            response = exchange => response,
             _ = known.changed() => Err(Fault::Passing("another broker is the coordinator now".to_owned())),
         }
     }

@@ -149,7 +149,7 @@ impl Ledger {
         subscription
     }
 
-    /// Applies the answer to the last subscription.
+    /// Applies the response to the last subscription.
     pub(super) fn adopt(&mut self, assignment: &Assignment) {
         for (Partition { topic, index }, entry) in &mut self.entries {
             let stage = match entry.stage {

@@ -7,16 +7,16 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
-use verbatim_wire::client::Connection;
-use verbatim_wire::messages::join_group_request::JoinGroupRequestProtocol;
-use verbatim_wire::messages::join_group_response::JoinGroupResponseMember;
-use verbatim_wire::messages::leave_group_request::MemberIdentity;
-use verbatim_wire::messages::sync_group_request::SyncGroupRequestAssignment;
-use verbatim_wire::messages::{
+use verbatim_net::client::Connection;
+use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use verbatim_protocol::messages::join_group_response::JoinGroupResponseMember;
+use verbatim_protocol::messages::leave_group_request::MemberIdentity;
+use verbatim_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
+use verbatim_protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, SyncGroupRequest,
 };
-use verbatim_wire::protocol::StrBytes;
-use verbatim_wire::{ApiKey, ErrorCode};
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_protocol::{ApiKey, ErrorCode};
 
 use super::assign::assign;
 use super::coordinator::{Coordinator, Line};
@@ -25,7 +25,7 @@ use super::session::{Beat, MARGIN};
 use super::shared::{Shared, State};
 use crate::cluster::{ClusterError, Fault};
 
-/// The interval between heartbeats. It is short because members learn of a rebalance from their answers.
+/// The interval between heartbeats. It is short because members learn of a rebalance from their responses.
 const BEAT_EVERY: Duration = Duration::from_millis(300);
 /// The time for which changes are collected for one rebalance.
 const DEBOUNCE: Duration = Duration::from_millis(30);
@@ -44,7 +44,7 @@ struct Member {
     coordinator: Coordinator,
     /// Requests a heartbeat at once.
     beat_now: Notify,
-    /// Signals that a heartbeat has shown that it is useless to wait for the answers of a rebalance.
+    /// Signals that a heartbeat has shown that it is useless to wait for the responses of a rebalance.
     lost: Notify,
 }
 
@@ -135,9 +135,9 @@ impl Member {
             .with_protocol_name(Some(PROTOCOL.into()))
             .with_assignments(assignments.map_err(|error| Fault::Passing(error.to_string()))?);
         let sent = Instant::now();
-        let answer = self.coordinator.call(line, patience, |_| request).await?;
-        self.shared.update(|state| self.check(state, &member_id, answer.error_code))?;
-        let assignment = decode::<Assignment>(answer.assignment);
+        let response = self.coordinator.call(line, patience, |_| request).await?;
+        self.shared.update(|state| self.check(state, &member_id, response.error_code))?;
+        let assignment = decode::<Assignment>(response.assignment);
         self.shared.update(|state| {
             self.check(state, &member_id, 0)?;
             // The partitions of an unreadable assignment may be about to move.
@@ -153,7 +153,7 @@ impl Member {
         })
     }
 
-    /// Sends JoinGroup. Returns its answer, and the time limit for the requests of a rebalance.
+    /// Sends JoinGroup. Returns its response, and the time limit for the requests of a rebalance.
     async fn join(&self, line: &mut Line) -> Result<(JoinGroupResponse, Duration), Setback> {
         let (subscription, member, session_timeout, rebalance_timeout) = self.shared.update(|state| {
             let State { ledger, session, .. } = state;
@@ -177,21 +177,21 @@ impl Member {
             .with_protocol_type(PROTOCOL_TYPE.into())
             .with_protocols(vec![protocol]);
         let patience = rebalance_timeout + session_timeout;
-        let answer = self.coordinator.call(line, patience, |_| request).await?;
+        let response = self.coordinator.call(line, patience, |_| request).await?;
         self.shared.update(|state| {
-            if answer.error_code == ErrorCode::MemberIdRequired.number() {
-                state.session.member = answer.member_id.clone();
+            if response.error_code == ErrorCode::MemberIdRequired.number() {
+                state.session.member = response.member_id.clone();
                 return Err(Setback::Again);
             }
-            self.check(state, &member, answer.error_code)?;
+            self.check(state, &member, response.error_code)?;
             (state.session.member, state.session.generation) =
-                (answer.member_id.clone(), Some(answer.generation_id));
+                (response.member_id.clone(), Some(response.generation_id));
             Ok(())
         })?;
-        Ok((answer, patience))
+        Ok((response, patience))
     }
 
-    /// Handles the error code of an answer to JoinGroup or SyncGroup for this member id.
+    /// Handles the error code of a response to JoinGroup or SyncGroup for this member id.
     fn check(&self, state: &mut State, member: &StrBytes, code: i16) -> Result<(), Setback> {
         match ErrorCode::from_number(code) {
             _ if state.session.member != *member => {}
@@ -216,13 +216,13 @@ impl Member {
                 .with_generation_id(beat.generation)
                 .with_member_id(beat.member.clone());
             match self.coordinator.call(line, patience, |_| request).await {
-                Ok(answer) => self.shared.update(|state| self.heard(state, &beat, answer.error_code)),
+                Ok(response) => self.shared.update(|state| self.heard(state, &beat, response.error_code)),
                 Err(_) => self.lost.notify_waiters(),
             }
         }
     }
 
-    /// Handles the answer to a heartbeat. After other errors, the term ends by itself, and JoinGroup reports them.
+    /// Handles the response to a heartbeat. After other errors, the term ends by itself, and JoinGroup reports them.
     fn heard(&self, state: &mut State, beat: &Beat, code: i16) {
         match ErrorCode::from_number(code) {
             _ if state.session.member != beat.member => {}

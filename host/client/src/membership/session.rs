@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 /// The time between the end of a lease and the earliest moment at which another member can get the partition.
 pub(super) const MARGIN: Duration = Duration::from_secs(2);

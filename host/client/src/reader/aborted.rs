@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use verbatim_batch::{ControlKey, ControlType, HEADER_LEN, Header, Records, frames};
 
-/// Returns for each batch of a fetch answer whether a consumer sees its records at read_committed. `aborted` is the
+/// Returns for each batch of a fetch response whether a consumer sees its records at read_committed. `aborted` is the
 /// answer's list of producer ids and first offsets.
 pub fn visible_batches<'a>(
     batches: &'a [u8],
@@ -24,7 +24,7 @@ pub fn visible_batches<'a>(
     })
 }
 
-/// The aborted transactions in a fetch answer's list, and the progress of reading them.
+/// The aborted transactions in a fetch response's list, and the progress of reading them.
 #[derive(Debug, Default)]
 pub(super) struct AbortedTransactions {
     /// First offsets and producer ids of transactions that the reader has not reached yet.

@@ -1,9 +1,8 @@
 //! The reset policies: decisions about a position that a log no longer contains. Sends no requests.
 
-use verbatim_wire::exact_producer::EpochEnd;
-
 use super::trail::Truncation;
 use super::{Position, Reset};
+use crate::exact_producer::EpochEnd;
 
 /// The reason why a position is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,21 +71,21 @@ pub(super) enum Nearest {
     GoOn(EpochEnd),
 }
 
-/// Determines the nearest position from the log start offset and the leader's answer to OffsetForLeaderEpoch
+/// Determines the nearest position from the log start offset and the leader's response to OffsetForLeaderEpoch
 /// for the position's epoch. A position without an epoch always matches.
-pub(super) fn nearest(position: Position, log_start: i64, answer: Option<EpochEnd>) -> Nearest {
-    let nearest = match (position.leader_epoch, answer) {
-        (Some(epoch), Some(answer)) if answer.epoch < 0 || answer.end < 0 || answer.epoch > epoch => {
+pub(super) fn nearest(position: Position, log_start: i64, response: Option<EpochEnd>) -> Nearest {
+    let nearest = match (position.leader_epoch, response) {
+        (Some(epoch), Some(response)) if response.epoch < 0 || response.end < 0 || response.epoch > epoch => {
             Nearest::End
         }
-        (Some(epoch), Some(answer)) if answer.epoch < epoch || answer.end < position.offset => {
-            Nearest::GoOn(answer)
+        (Some(epoch), Some(response)) if response.epoch < epoch || response.end < position.offset => {
+            Nearest::GoOn(response)
         }
         _ => Nearest::Same,
     };
     let offset = match nearest {
         Nearest::Same => position.offset,
-        Nearest::GoOn(answer) => answer.end,
+        Nearest::GoOn(response) => response.end,
         Nearest::Start | Nearest::End => return nearest,
     };
     if offset < log_start { Nearest::Start } else { nearest }

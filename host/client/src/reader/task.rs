@@ -7,13 +7,13 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tracing::warn;
 use verbatim_batch::frames;
-use verbatim_wire::exact_producer::EpochEnd;
 
 use super::reset::{Bounds, Fault, Nearest, Remedy, nearest, out_of_range};
-use super::trail::{Found, Search, Trail};
+use super::trail::{Search, SearchResult, Trail};
 use super::{Isolation, Position, ReadErrorKind, ReaderConfig, Seek};
 use crate::cluster::{At, Cluster, ClusterError, ListedOffset, Partition};
-use crate::fetch::{Fetcher, Piece, Place, Stop};
+use crate::exact_producer::EpochEnd;
+use crate::fetch::{FetchPosition, FetchedBatches, Fetcher, Stop};
 
 /// Maximum number of consecutive stops without data that are attributed to leader changes.
 const STOPS_MAX: u32 = 10;
@@ -47,7 +47,7 @@ pub(super) enum What {
     /// The new position after a seek or a reset.
     At(Position),
     /// Fetched batches.
-    Piece(Piece),
+    Piece(FetchedBatches),
     /// The task has ended with an error.
     Failed(ReadErrorKind),
 }
@@ -88,7 +88,7 @@ impl Task {
                 }
                 Err(stop) => {
                     if stops > 0 {
-                        tokio::time::sleep(pause(stops)).await;
+                        tokio::time::sleep(verbatim_net::backoff::pause(stops, PAUSE_MIN, PAUSE_MAX)).await;
                     }
                     stops = stops.saturating_add(1);
                     if let Stop::NewEpoch { epoch } = stop {
@@ -125,21 +125,21 @@ impl Task {
     async fn agree(&self, trail: &mut Trail, mut first: Option<EpochEnd>) -> Result<(), ReadErrorKind> {
         let Some(mut search) = Search::new(trail) else { return Ok(()) };
         let found = loop {
-            let answer = match first.take() {
-                Some(answer) => answer,
+            let response = match first.take() {
+                Some(response) => response,
                 None => self.epoch_end(search.question()).await?,
             };
-            if let Some(found) = search.answer(answer) {
+            if let Some(found) = search.response(response) {
                 break found;
             }
         };
         match found {
-            Found::Agreed => Ok(()),
-            Found::AgreedAs(at) => {
+            SearchResult::Agreed => Ok(()),
+            SearchResult::AgreedAs(at) => {
                 trail.cut(at);
                 Ok(())
             }
-            Found::Truncated(truncation) => self.reset(trail, Fault::Truncated(truncation)).await,
+            SearchResult::Truncated(truncation) => self.reset(trail, Fault::Truncated(truncation)).await,
         }
     }
 
@@ -195,11 +195,11 @@ impl Task {
             Seek::To(position) => Ok(Trail::read_before(position)),
             Seek::Nearest(position) => {
                 let start = self.listed(At::Earliest, false).await?;
-                let answer = match position.leader_epoch {
+                let response = match position.leader_epoch {
                     Some(epoch) => Some(self.epoch_end(epoch).await?),
                     None => None,
                 };
-                match nearest(position, start.offset, answer) {
+                match nearest(position, start.offset, response) {
                     Nearest::Same => Ok(Trail::read_before(position)),
                     Nearest::Start => Ok(begins_at(start)),
                     Nearest::End => self.end().await,
@@ -221,7 +221,8 @@ impl Task {
         let listed = self.cluster.list_offset(&self.partition, at, read_committed).await?;
         listed.ok_or_else(|| {
             let what = format!("ListOffsets of {} at {at:?}", self.partition);
-            ClusterError::Unavailable { what, attempts: 1, last: "no offset in the answer".to_owned() }.into()
+            ClusterError::Unavailable { what, attempts: 1, last: "no offset in the response".to_owned() }
+                .into()
         })
     }
 
@@ -230,12 +231,12 @@ impl Task {
     async fn epoch_end(&self, epoch: i32) -> Result<EpochEnd, ReadErrorKind> {
         let mut tries = 0;
         loop {
-            let answer = self.cluster.epoch_end(&self.partition, epoch).await?;
-            if answer.epoch >= 0 || tries == UNKNOWN_EPOCH_TRIES {
-                return Ok(answer);
+            let response = self.cluster.epoch_end(&self.partition, epoch).await?;
+            if response.epoch >= 0 || tries == UNKNOWN_EPOCH_TRIES {
+                return Ok(response);
             }
             tries = tries.saturating_add(1);
-            tokio::time::sleep(pause(tries)).await;
+            tokio::time::sleep(verbatim_net::backoff::pause(tries, PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 
@@ -271,9 +272,9 @@ fn position_at(at: EpochEnd) -> Position {
     Position::from_committed(at.end, at.epoch)
 }
 
-fn place(trail: &Trail) -> Place {
+fn place(trail: &Trail) -> FetchPosition {
     let position = trail.position();
-    Place { offset: position.offset, last_epoch: position.committed_leader_epoch() }
+    FetchPosition { offset: position.offset, last_epoch: position.committed_leader_epoch() }
 }
 
 /// Adds fetched batches to the trail.
@@ -283,9 +284,4 @@ fn advance(trail: &mut Trail, batches: &[u8]) {
             trail.read(header.base_offset, next, header.leader_epoch);
         }
     }
-}
-
-/// Returns the pause before attempt `nth`, counted from 1.
-fn pause(nth: u32) -> Duration {
-    PAUSE_MIN.saturating_mul(1_u32.checked_shl(nth.saturating_sub(1)).unwrap_or(u32::MAX)).min(PAUSE_MAX)
 }

@@ -7,9 +7,8 @@
 
 use std::collections::VecDeque;
 
-use verbatim_wire::exact_producer::EpochEnd;
-
 use super::Position;
+use crate::exact_producer::EpochEnd;
 
 /// Maximum number of epochs per partition. Older ones are dropped, as if reading had begun after them.
 const ENTRIES_MAX: usize = 64;
@@ -33,7 +32,7 @@ struct Entry {
 
 /// The result of a [`Search`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum SearchResult {
     /// The leader's log contains all data that is known to have been read.
     Agreed,
     /// The same, but the leader does not have the epoch of the position. It has this epoch instead, which
@@ -135,7 +134,7 @@ pub(super) struct Search<'a> {
     trail: &'a Trail,
     /// The entry whose epoch is requested next.
     index: usize,
-    /// The end of the first answer if its epoch is smaller than the requested one: the next larger epoch
+    /// The end of the first response if its epoch is smaller than the requested one: the next larger epoch
     /// begins there.
     next_larger: Option<EpochEnd>,
 }
@@ -151,55 +150,55 @@ impl<'a> Search<'a> {
         self.trail.entries.get(self.index).map_or(-1, |entry| entry.epoch)
     }
 
-    /// Evaluates an answer. Returns `None` if another request is needed.
-    pub(super) fn answer(&mut self, answer: EpochEnd) -> Option<Found> {
+    /// Evaluates a response. Returns `None` if another request is needed.
+    pub(super) fn response(&mut self, response: EpochEnd) -> Option<SearchResult> {
         let asked = self.question();
-        if answer.epoch < 0 || answer.end < 0 || answer.epoch > asked {
+        if response.epoch < 0 || response.end < 0 || response.epoch > asked {
             // The leader's own epoch is smaller than the requested one, or it has none. This is another
-            // history, about which the answer contains no information.
+            // history, about which the response contains no information.
             return Some(self.truncated(None));
         }
-        if answer.epoch == asked {
-            return Some(self.common(self.index, answer));
+        if response.epoch == asked {
+            return Some(self.common(self.index, response));
         }
-        self.next_larger.get_or_insert(answer);
-        let Some(index) = self.trail.entries.iter().rposition(|entry| entry.epoch <= answer.epoch) else {
-            return Some(self.nothing_in_common(answer));
+        self.next_larger.get_or_insert(response);
+        let Some(index) = self.trail.entries.iter().rposition(|entry| entry.epoch <= response.epoch) else {
+            return Some(self.nothing_in_common(response));
         };
         self.index = index;
-        if self.question() == answer.epoch { Some(self.common(index, answer)) } else { None }
+        if self.question() == response.epoch { Some(self.common(index, response)) } else { None }
     }
 
     /// Handles an epoch that both sides have, that of entry `index`. They agree up to the smaller of its two
     /// ends.
-    fn common(&self, index: usize, answer: EpochEnd) -> Found {
-        let end = answer.end.min(self.trail.end_of(index));
-        if end >= self.trail.next && answer.epoch == self.trail.position().leader_epoch.unwrap_or(-1) {
-            return Found::Agreed;
+    fn common(&self, index: usize, response: EpochEnd) -> SearchResult {
+        let end = response.end.min(self.trail.end_of(index));
+        if end >= self.trail.next && response.epoch == self.trail.position().leader_epoch.unwrap_or(-1) {
+            return SearchResult::Agreed;
         }
-        self.agreed_up_to(EpochEnd { epoch: answer.epoch, end })
+        self.agreed_up_to(EpochEnd { epoch: response.epoch, end })
     }
 
     /// Handles histories without a common epoch. Below `answer.end`, the leader's epochs are smaller than any
     /// that is known to have been read. From there on, they are larger than the one that was requested first.
-    fn nothing_in_common(&self, answer: EpochEnd) -> Found {
+    fn nothing_in_common(&self, response: EpochEnd) -> SearchResult {
         let next = self.trail.next;
         let (from, unsure) =
             self.trail.entries.front().map_or((next, false), |entry| (entry.from, entry.read_below));
-        if unsure && answer.end > from {
+        if unsure && response.end > from {
             return self.truncated(None);
         }
-        self.agreed_up_to(EpochEnd { epoch: answer.epoch, end: answer.end.min(from) })
+        self.agreed_up_to(EpochEnd { epoch: response.epoch, end: response.end.min(from) })
     }
 
-    fn agreed_up_to(&self, at: EpochEnd) -> Found {
+    fn agreed_up_to(&self, at: EpochEnd) -> SearchResult {
         if at.end >= self.trail.next {
-            return Found::AgreedAs(EpochEnd { end: self.trail.next, ..at });
+            return SearchResult::AgreedAs(EpochEnd { end: self.trail.next, ..at });
         }
         self.truncated(Some(at))
     }
 
-    fn truncated(&self, first: Option<EpochEnd>) -> Found {
-        Found::Truncated(Truncation { first, next_larger: self.next_larger })
+    fn truncated(&self, first: Option<EpochEnd>) -> SearchResult {
+        SearchResult::Truncated(Truncation { first, next_larger: self.next_larger })
     }
 }

@@ -127,7 +127,7 @@ impl Default for ReaderConfig {
 
 /// A record.
 ///
-/// Keys, values and headers are slices of the fetch answer or, if the batch is compressed, of the
+/// Keys, values and headers are slices of the fetch response or, if the batch is compressed, of the
 /// decompressed batch. A slice keeps all of it in memory, so copy data that is kept for a long time.
 #[derive(Debug, Clone)]
 pub struct Record {

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use verbatim_batch::frames;
-use verbatim_client::fetch::{FetchConfig, FetchOnce, Fetcher, Place};
+use verbatim_client::fetch::{FetchConfig, FetchOnce, FetchPosition, Fetcher};
+use verbatim_sim::brokers::{Brokers, only};
+use verbatim_sim::log::{Log, batch};
 
-use crate::brokers::{Brokers, only};
-use crate::log::{Log, batch};
 use crate::{cluster, data, fetch_config, fetcher, partition, place, read_to};
 
 #[tokio::test]
@@ -29,7 +29,7 @@ async fn a_log_is_returned_completely_and_new_batches_follow() {
 async fn requests_contain_epochs_but_no_fields_of_consumers() {
     let brokers = Brokers::start(1, vec![Log::new(1).filled(10, 100)]).await;
     brokers.change(0, |log| log.elect(1));
-    let mut followed = fetcher(&brokers).follow(partition(0), Place { offset: 4, last_epoch: 0 }, 1);
+    let mut followed = fetcher(&brokers).follow(partition(0), FetchPosition { offset: 4, last_epoch: 0 }, 1);
     read_to(&mut followed, 10).await;
     brokers.change(0, |log| log.append(10));
     read_to(&mut followed, 11).await;
@@ -60,12 +60,12 @@ async fn requests_to_older_brokers_use_topic_names() {
 #[tokio::test]
 async fn the_first_batch_may_begin_below_the_position_and_earlier_ones_are_dropped() {
     let brokers = Brokers::start(1, vec![Log::new(1).filled(10, 100)]).await;
-    // An answer that begins two batches before the requested one.
+    // A response that begins two batches before the requested one.
     let log = brokers.log(0);
-    brokers.bend(move |seen, mut answer| {
+    brokers.bend(move |seen, mut response| {
         let from = seen.partitions[0].fetch_offset.saturating_sub(2);
-        only(&mut answer).records = Some(log.bytes_from(from).into());
-        Some(answer)
+        only(&mut response).records = Some(log.bytes_from(from).into());
+        Some(response)
     });
     let mut followed = fetcher(&brokers).follow(partition(0), place(6), 0);
     let piece = data(&mut followed).await;
@@ -76,9 +76,9 @@ async fn the_first_batch_may_begin_below_the_position_and_earlier_ones_are_dropp
     verbatim_batch::reseal(&mut wide).unwrap();
     let wide = Bytes::from(wide);
     let bent = wide.clone();
-    brokers.bend(move |_, mut answer| {
-        only(&mut answer).records = Some(bent.clone());
-        Some(answer)
+    brokers.bend(move |_, mut response| {
+        only(&mut response).records = Some(bent.clone());
+        Some(response)
     });
     brokers.change(0, |log| log.end = 15);
     followed.resume(place(13), 0);
@@ -87,7 +87,7 @@ async fn the_first_batch_may_begin_below_the_position_and_earlier_ones_are_dropp
 
 #[tokio::test]
 async fn no_partition_starves() {
-    // The first partition alone could fill every answer.
+    // The first partition alone could fill every response.
     let mut logs = vec![Log::new(1).filled(2_000, 4_000)];
     logs.extend((0..20).map(|_| Log::new(1).filled(20, 3_000)));
     let brokers = Brokers::start(1, logs).await;
@@ -151,7 +151,7 @@ async fn memory_is_bounded_and_idle_readers_do_not_block_others() {
     }
     let sum: usize = held.iter().map(|piece| piece.batches.len()).sum();
     assert!(sum <= 512 * 1024, "{sum} bytes are held");
-    // A piece that is kept reserves the memory of its whole answer.
+    // A piece that is kept reserves the memory of its whole response.
     assert!(sum > 128 * 1024, "{sum} bytes are held");
     // Once they are dropped, all data can be read.
     drop(held);
@@ -178,10 +178,10 @@ async fn one_fetch_by_itself() {
     let cluster = cluster(&brokers);
     let how = FetchOnce { wait: Duration::ZERO, bytes_max: 10, read_committed: true };
     let fetched = cluster.fetch_once(&partition(0), place(3), 0, how).await.unwrap();
-    assert_eq!(fetched.next, Place { offset: 4, last_epoch: 0 });
+    assert_eq!(fetched.next, FetchPosition { offset: 4, last_epoch: 0 });
     assert!(fetched.batches == brokers.log(0).batches[3]);
     let fetched =
-        cluster.fetch_once(&partition(0), Place { offset: 10, last_epoch: 0 }, 0, how).await.unwrap();
+        cluster.fetch_once(&partition(0), FetchPosition { offset: 10, last_epoch: 0 }, 0, how).await.unwrap();
     assert!(fetched.proves_end && fetched.batches.is_empty());
     assert_eq!(brokers.state().fetches.last().unwrap().isolation_level, 1);
 }

@@ -1,28 +1,22 @@
-//! Tests the client with simulated brokers: the requests, the treatment of answers, and invariants.
+//! Tests the client with simulated brokers: the requests, the treatment of responses, and invariants.
 
 #![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
 
-mod brokers;
 mod ends;
 mod fetching;
-mod log;
 mod moves;
 mod odd;
 mod old;
 mod property;
 mod questions;
-#[path = "../../../wire/tests/exact_producer/random.rs"]
-mod random;
 
 use std::time::Duration;
 
 use verbatim_client::cluster::{Cluster, ClusterConfig, Partition};
-use verbatim_client::fetch::{FetchConfig, Fetcher, Followed, Piece, Place, Stop};
-use verbatim_wire::client::ClientConfig;
-
-use brokers::Brokers;
-
-const TOPIC: &str = "t";
+use verbatim_client::fetch::{FetchConfig, FetchPosition, FetchedBatches, Fetcher, PartitionStream, Stop};
+use verbatim_net::client::ClientConfig;
+use verbatim_sim::TOPIC;
+use verbatim_sim::brokers::Brokers;
 
 fn partition(index: i32) -> Partition {
     Partition { topic: TOPIC.to_owned(), index }
@@ -54,12 +48,12 @@ fn fetcher(brokers: &Brokers) -> Fetcher {
 }
 
 /// Returns the position of a reader without data at this offset.
-fn place(offset: i64) -> Place {
-    Place { offset, last_epoch: -1 }
+fn place(offset: i64) -> FetchPosition {
+    FetchPosition { offset, last_epoch: -1 }
 }
 
 /// Returns the next piece with batches.
-async fn data(followed: &mut Followed) -> Piece {
+async fn data(followed: &mut PartitionStream) -> FetchedBatches {
     loop {
         let piece = followed.next().await.unwrap();
         if !piece.batches.is_empty() {
@@ -69,7 +63,7 @@ async fn data(followed: &mut Followed) -> Piece {
 }
 
 /// Returns the next stop, ignoring the pieces before it.
-async fn stop(followed: &mut Followed) -> Stop {
+async fn stop(followed: &mut PartitionStream) -> Stop {
     loop {
         if let Err(stop) = followed.next().await {
             return stop;
@@ -78,7 +72,7 @@ async fn stop(followed: &mut Followed) -> Stop {
 }
 
 /// Returns all bytes up to this offset.
-async fn read_to(followed: &mut Followed, end: i64) -> Vec<u8> {
+async fn read_to(followed: &mut PartitionStream, end: i64) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut at = i64::MIN;
     while at < end {

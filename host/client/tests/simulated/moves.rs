@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use uuid::Uuid;
-use verbatim_client::fetch::{Fetcher, Followed, Place, Stop};
+use verbatim_client::fetch::{FetchPosition, Fetcher, PartitionStream, Stop};
+use verbatim_sim::brokers::{Brokers, recreate};
+use verbatim_sim::log::{Log, next};
 
-use crate::brokers::{Brokers, recreate};
-use crate::log::{Log, next};
 use crate::{cluster, data, fetch_config, fetcher, partition, place, read_to, stop};
 
 #[tokio::test]
@@ -28,7 +28,7 @@ async fn a_leader_that_moves_stops_its_partition_until_the_reader_knows_the_epoc
         // The same result is returned repeatedly.
         assert!(matches!(followed.next().await, Err(Stop::NewEpoch { .. })));
         let end = 10 + i64::try_from(round).unwrap();
-        followed.resume(Place { offset: end, last_epoch: epoch - 1 }, epoch);
+        followed.resume(FetchPosition { offset: end, last_epoch: epoch - 1 }, epoch);
         bytes.extend(read_to(&mut followed, end + 1).await);
     }
     assert!(bytes == brokers.log(0).bytes_from(0));
@@ -65,10 +65,10 @@ async fn a_position_above_the_new_leaders_end_is_a_divergence() {
         (0..5).for_each(|_| log.append(30));
     });
     assert!(matches!(stop(&mut followed).await, Stop::NewEpoch { epoch: 1 }));
-    followed.resume(Place { offset: 10, last_epoch: 0 }, 1);
+    followed.resume(FetchPosition { offset: 10, last_epoch: 0 }, 1);
     let stopped = stop(&mut followed).await;
     assert!(matches!(stopped, Stop::Diverging { epoch: 0, end: 6 }), "{stopped:?}");
-    followed.resume(Place { offset: 6, last_epoch: 0 }, 1);
+    followed.resume(FetchPosition { offset: 6, last_epoch: 0 }, 1);
     assert!(read_to(&mut followed, 11).await == brokers.log(0).bytes_from(6));
 }
 
@@ -90,7 +90,7 @@ async fn a_restarted_broker_is_found_at_its_new_address() {
 }
 
 /// Reads up to `end`, and confirms a comparison whenever the fetcher requires one.
-async fn read_comparing(followed: &mut Followed, at: &mut i64, end: i64) {
+async fn read_comparing(followed: &mut PartitionStream, at: &mut i64, end: i64) {
     while *at < end {
         match followed.next().await {
             Ok(piece) => {
@@ -143,9 +143,9 @@ async fn a_restarted_broker_returns_no_data_before_its_log_is_compared() {
 async fn lost_connections_neither_lose_nor_repeat_data() {
     let brokers = Brokers::start(1, vec![Log::new(1).filled(300, 1_000), Log::new(1).filled(300, 700)]).await;
     let mut count = 0;
-    brokers.bend(move |_, answer| {
+    brokers.bend(move |_, response| {
         count += 1;
-        (count % 3 != 0).then_some(answer)
+        (count % 3 != 0).then_some(response)
     });
     let fetcher = fetcher(&brokers);
     for index in 0..2 {
@@ -181,9 +181,9 @@ async fn a_topic_that_remains_missing_is_deleted() {
     let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
     read_to(&mut followed, 3).await;
     brokers.state().topic_code = 3;
-    brokers.bend(|_, mut answer| {
-        crate::brokers::only(&mut answer).error_code = 100;
-        Some(answer)
+    brokers.bend(|_, mut response| {
+        verbatim_sim::brokers::only(&mut response).error_code = 100;
+        Some(response)
     });
     let Stop::Gone(why) = stop(&mut followed).await else { panic!() };
     let expected = "topic t: UNKNOWN_TOPIC_OR_PARTITION (3); its topic id was AAAAAAAAAAAAAAAAAAAABw";

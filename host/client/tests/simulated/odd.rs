@@ -1,4 +1,4 @@
-//! Tests unusual and incorrect answers.
+//! Tests unusual and incorrect responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use verbatim_client::cluster::ClusterError;
-use verbatim_client::fetch::{Place, Stop};
-use verbatim_wire::messages::FetchResponse;
+use verbatim_client::fetch::{FetchPosition, Stop};
+use verbatim_protocol::messages::FetchResponse;
+use verbatim_sim::brokers::{Brokers, Seen, only};
+use verbatim_sim::log::Log;
 
-use crate::brokers::{Brokers, Seen, only};
-use crate::log::Log;
 use crate::{data, fetcher, partition, place, read_to, stop};
 
 async fn ten() -> Brokers {
@@ -25,13 +25,13 @@ fn bend_data(
 ) -> Arc<AtomicUsize> {
     let bent = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&bent);
-    brokers.bend(move |_: &Seen, mut answer| {
-        let has_records = only(&mut answer).records.as_ref().is_some_and(|records| !records.is_empty());
+    brokers.bend(move |_: &Seen, mut response| {
+        let has_records = only(&mut response).records.as_ref().is_some_and(|records| !records.is_empty());
         if has_records && count.load(Ordering::SeqCst) < times {
             count.fetch_add(1, Ordering::SeqCst);
-            bend(&mut answer);
+            bend(&mut response);
         }
-        Some(answer)
+        Some(response)
     });
     bent
 }
@@ -40,7 +40,7 @@ fn bend_data(
 async fn a_broker_that_asks_for_silence_gets_it() {
     let brokers = ten().await;
     let silence = Duration::from_millis(300);
-    bend_data(&brokers, 1, |answer| answer.throttle_time_ms = 300);
+    bend_data(&brokers, 1, |response| response.throttle_time_ms = 300);
     let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
     read_to(&mut followed, 10).await;
     brokers.change(0, |log| log.append(10));
@@ -56,13 +56,13 @@ async fn a_throttled_answer_that_names_no_partition_is_no_failure() {
     let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
     // More often than the number of consecutive failures that is allowed.
     let mut count = 0;
-    brokers.bend(move |_, mut answer| {
+    brokers.bend(move |_, mut response| {
         count += 1;
         if count < 30 {
-            answer.throttle_time_ms = 1;
-            answer.responses.clear();
+            response.throttle_time_ms = 1;
+            response.responses.clear();
         }
-        Some(answer)
+        Some(response)
     });
     read_to(&mut followed, 10).await;
 }
@@ -81,13 +81,13 @@ async fn a_batch_that_is_cut_off_is_asked_for_with_more_room() {
     let brokers = Brokers::start(1, vec![Log::new(1).filled(1, 300_000).filled(1, 100)]).await;
     // As brokers before KIP-74 do, and also with an incomplete length field.
     for tail in [usize::MAX, 5] {
-        brokers.bend(move |seen, mut answer| {
+        brokers.bend(move |seen, mut response| {
             let limit = usize::try_from(seen.partitions[0].partition_max_bytes).unwrap();
-            let records = only(&mut answer).records.as_mut().unwrap();
+            let records = only(&mut response).records.as_mut().unwrap();
             if records.len() > limit {
                 records.truncate(limit.min(tail));
             }
-            Some(answer)
+            Some(response)
         });
         let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
         assert!(read_to(&mut followed, 2).await == brokers.log(0).bytes_from(0));
@@ -97,8 +97,8 @@ async fn a_batch_that_is_cut_off_is_asked_for_with_more_room() {
 #[tokio::test]
 async fn a_damaged_batch_is_fetched_again_and_earlier_ones_are_returned() {
     let brokers = ten().await;
-    let damage = |answer: &mut FetchResponse| {
-        let records = only(answer).records.as_mut().unwrap();
+    let damage = |response: &mut FetchResponse| {
+        let records = only(response).records.as_mut().unwrap();
         let one = records.len() / 10;
         let mut bytes = records.to_vec();
         bytes[4 * one + 80] ^= 1;
@@ -115,11 +115,11 @@ async fn a_damaged_batch_is_fetched_again_and_earlier_ones_are_returned() {
 #[tokio::test]
 async fn batches_that_are_damaged_only_once_do_not_stop_the_partition() {
     let brokers = ten().await;
-    // A different batch in each answer: 1, then 3, then 6.
+    // A different batch in each response: 1, then 3, then 6.
     let mut index = 0;
-    bend_data(&brokers, 3, move |answer| {
+    bend_data(&brokers, 3, move |response| {
         index += 1;
-        let records = only(answer).records.as_mut().unwrap();
+        let records = only(response).records.as_mut().unwrap();
         let at = verbatim_batch::frames(records).nth(index).unwrap().range().end - 1;
         let mut bytes = records.to_vec();
         bytes[at] ^= 1;
@@ -165,13 +165,13 @@ async fn malformed_batches_stop_the_partition() {
         let brokers = Brokers::start(1, vec![log.clone()]).await;
         let records = Bytes::from(records);
         let bent = records.clone();
-        brokers.bend(move |seen, mut answer| {
+        brokers.bend(move |seen, mut response| {
             if seen.partitions[0].fetch_offset < 4 {
-                only(&mut answer).records = Some(bent.clone());
+                only(&mut response).records = Some(bent.clone());
             } else {
-                only(&mut answer).records = Some(bent.slice(bent.len() / 2..));
+                only(&mut response).records = Some(bent.slice(bent.len() / 2..));
             }
-            Some(answer)
+            Some(response)
         });
         let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
         let stopped = stop(&mut followed).await;
@@ -184,12 +184,12 @@ async fn malformed_batches_stop_the_partition() {
 async fn older_message_formats_are_refused_by_name() {
     for magic in [0, 1] {
         let brokers = ten().await;
-        brokers.bend(move |_, mut answer| {
-            let records = only(&mut answer).records.as_mut().unwrap();
+        brokers.bend(move |_, mut response| {
+            let records = only(&mut response).records.as_mut().unwrap();
             let mut bytes = records.to_vec();
             bytes[16] = magic;
             *records = bytes.into();
-            Some(answer)
+            Some(response)
         });
         let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
         let Stop::Failed(error) = stop(&mut followed).await else { panic!() };
@@ -217,7 +217,7 @@ async fn an_epoch_that_ends_below_the_place_is_a_divergence() {
         log.elect(1);
         (0..5).for_each(|_| log.append(10));
     });
-    let mut followed = fetcher(&brokers).follow(partition(0), Place { offset: 8, last_epoch: 0 }, 1);
+    let mut followed = fetcher(&brokers).follow(partition(0), FetchPosition { offset: 8, last_epoch: 0 }, 1);
     assert!(matches!(stop(&mut followed).await, Stop::Diverging { epoch: 0, end: 5 }));
 }
 
@@ -226,20 +226,20 @@ async fn codes_that_pass_are_waited_out_and_others_stop() {
     for (code, times) in [(78, 30), (7, 5), (56, 5), (6, 5), (3, 5), (100, 5), (103, 5), (9, 5), (-1, 5)] {
         let brokers = ten().await;
         let left = Arc::new(AtomicUsize::new(times));
-        brokers.bend(move |_, mut answer| {
+        brokers.bend(move |_, mut response| {
             if left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1)).is_ok() {
-                *only(&mut answer) = only(&mut answer).clone().with_error_code(code).with_records(None);
+                *only(&mut response) = only(&mut response).clone().with_error_code(code).with_records(None);
             }
-            Some(answer)
+            Some(response)
         });
         let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
         read_to(&mut followed, 10).await;
     }
     for code in [29, 76] {
         let brokers = ten().await;
-        brokers.bend(move |_, mut answer| {
-            only(&mut answer).error_code = code;
-            Some(answer)
+        brokers.bend(move |_, mut response| {
+            only(&mut response).error_code = code;
+            Some(response)
         });
         let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
         let stopped = stop(&mut followed).await;
@@ -252,9 +252,9 @@ async fn codes_that_pass_are_waited_out_and_others_stop() {
 #[tokio::test]
 async fn persistent_errors_are_given_up_after_few_requests() {
     let brokers = ten().await;
-    brokers.bend(|_, mut answer| {
-        only(&mut answer).error_code = 56;
-        Some(answer)
+    brokers.bend(|_, mut response| {
+        only(&mut response).error_code = 56;
+        Some(response)
     });
     let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
     let Stop::Failed(error) = stop(&mut followed).await else { panic!() };

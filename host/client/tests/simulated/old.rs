@@ -6,9 +6,9 @@ use bytes::Bytes;
 use verbatim_client::cluster::{At, ClusterError, Topics};
 use verbatim_client::fetch::{FetchConfig, FetchOnce, Fetcher, Stop};
 use verbatim_client::reader::{Isolation, ReadErrorKind, Reader, ReaderConfig, Seek};
+use verbatim_sim::brokers::{Brokers, only, recreate};
+use verbatim_sim::log::Log;
 
-use crate::brokers::{Brokers, only, recreate};
-use crate::log::Log;
 use crate::{cluster, fetch_config, fetcher, partition, place, read_to, stop};
 
 /// Starts a broker whose Fetch has no topic ids, with this version of Metadata.
@@ -96,14 +96,14 @@ async fn the_leader_epoch_is_found_while_metadata_is_outdated_by_a_reassignment(
 }
 
 #[tokio::test]
-async fn requests_shrink_until_a_quota_lets_their_answers_through() {
+async fn requests_shrink_until_a_quota_lets_their_responses_through() {
     let brokers = old(7, vec![Log::new(1).filled(300, 1_000)]).await;
-    brokers.bend(|_, mut answer| {
-        if only(&mut answer).records.as_ref().map_or(0, Bytes::len) > 70_000 {
-            answer.responses.clear();
-            answer.throttle_time_ms = 1_000;
+    brokers.bend(|_, mut response| {
+        if only(&mut response).records.as_ref().map_or(0, Bytes::len) > 70_000 {
+            response.responses.clear();
+            response.throttle_time_ms = 1_000;
         }
-        Some(answer)
+        Some(response)
     });
     let config = FetchConfig { answer_bytes_max: 1 << 17, partition_bytes_max: 1 << 17, ..fetch_config() };
     let mut followed = Fetcher::start(cluster(&brokers), config).follow(partition(0), place(0), 0);
@@ -115,11 +115,11 @@ async fn requests_shrink_until_a_quota_lets_their_answers_through() {
 #[tokio::test]
 async fn remote_storage_gets_the_time_that_it_needs() {
     let brokers = Brokers::start(1, vec![Log { local_start: 30, ..Log::new(1).filled(40, 1_000) }]).await;
-    brokers.bend(|seen, mut answer| {
+    brokers.bend(|seen, mut response| {
         if seen.partitions[0].fetch_offset < 30 && (seen.max_wait_ms < 3_000 || seen.min_bytes == 0) {
-            only(&mut answer).records = None;
+            only(&mut response).records = None;
         }
-        Some(answer)
+        Some(response)
     });
     let mut followed = fetcher(&brokers).follow(partition(0), place(0), 0);
     assert!(!followed.next().await.unwrap().batches.is_empty());

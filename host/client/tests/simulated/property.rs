@@ -5,11 +5,11 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use verbatim_client::cluster::Cluster;
-use verbatim_client::fetch::{FetchConfig, Fetcher, Followed, Place, Stop};
+use verbatim_client::fetch::{FetchConfig, FetchPosition, Fetcher, PartitionStream, Stop};
+use verbatim_sim::Random;
+use verbatim_sim::brokers::{Brokers, State};
+use verbatim_sim::log::{Log, next};
 
-use crate::brokers::{Brokers, State};
-use crate::log::{Log, next};
-use crate::random::Random;
 use crate::{cluster, partition};
 
 const PARTITIONS: i32 = 5;
@@ -21,18 +21,18 @@ const COVERED_FROM: usize = 21;
 /// is fetched alone and without waiting, existing data is never omitted without an error, because no broker
 /// does that.
 fn make_trouble(brokers: &Brokers, mut random: Random) {
-    brokers.bend(move |seen, mut answer| {
+    brokers.bend(move |seen, mut response| {
         if random.one_in(15) {
             return None;
         }
-        answer.throttle_time_ms = if random.one_in(20) { 2 } else { 0 };
-        for data in answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        response.throttle_time_ms = if random.one_in(20) { 2 } else { 0 };
+        for data in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
             let records = data.records.clone().unwrap_or_default();
-            match random.below(40) {
-                0 => data.error_code = [6, 7, 9, 56, 75, 78, 100][random.below(7)],
+            match random.index(40) {
+                0 => data.error_code = [6, 7, 9, 56, 75, 78, 100][random.index(7)],
                 1 if seen.min_bytes > 0 => data.records = None,
                 2 if !records.is_empty() => {
-                    data.records = Some(records.slice(..random.below(records.len()).max(1)));
+                    data.records = Some(records.slice(..random.index(records.len()).max(1)));
                 }
                 3 if !records.is_empty() => {
                     data.records = Some(damaged(&records, &mut random).into());
@@ -45,9 +45,9 @@ fn make_trouble(brokers: &Brokers, mut random: Random) {
             }
         }
         if random.one_in(30) {
-            answer.responses.clear();
+            response.responses.clear();
         }
-        Some(answer)
+        Some(response)
     });
 }
 
@@ -56,21 +56,21 @@ fn damaged(records: &[u8], random: &mut Random) -> Vec<u8> {
     let mut bytes = records.to_vec();
     let batches: Vec<_> = verbatim_batch::frames(records).map(|frame| frame.range()).collect();
     if !batches.is_empty() {
-        let batch = batches[random.below(batches.len())].clone();
-        bytes[batch.start + COVERED_FROM + random.below(batch.len() - COVERED_FROM)] ^= 1;
+        let batch = batches[random.index(batches.len())].clone();
+        bytes[batch.start + COVERED_FROM + random.index(batch.len() - COVERED_FROM)] ^= 1;
     }
     bytes
 }
 
 /// Appends data, moves leaders and closes connections.
 fn live(state: &mut State, random: &mut Random) {
-    let index = i32::try_from(random.below(usize::try_from(PARTITIONS).unwrap())).unwrap();
+    let index = i32::try_from(random.index(usize::try_from(PARTITIONS).unwrap())).unwrap();
     let log = state.logs.get_mut(&index).unwrap();
-    match random.below(12) {
-        0 => log.elect(1 + i32::try_from(random.below(usize::try_from(BROKERS).unwrap())).unwrap()),
+    match random.index(12) {
+        0 => log.elect(1 + i32::try_from(random.index(usize::try_from(BROKERS).unwrap())).unwrap()),
         1 => log.end += 3,
         2 => log.append(20_000),
-        _ => (0..random.below(20)).for_each(|_| log.append(500)),
+        _ => (0..random.index(20)).for_each(|_| log.append(500)),
     }
     if random.one_in(10) {
         state.cut = 1;
@@ -78,9 +78,14 @@ fn live(state: &mut State, random: &mut Random) {
 }
 
 /// Reads up to the end of the log.
-async fn reader(cluster: Cluster, mut followed: Followed, index: i32, end: i64) -> BTreeMap<i64, Vec<u8>> {
+async fn reader(
+    cluster: Cluster,
+    mut followed: PartitionStream,
+    index: i32,
+    end: i64,
+) -> BTreeMap<i64, Vec<u8>> {
     let mut batches = BTreeMap::new();
-    let mut at = Place { offset: 0, last_epoch: -1 };
+    let mut at = FetchPosition { offset: 0, last_epoch: -1 };
     let mut epoch = 0;
     while at.offset < end {
         match followed.next().await {
@@ -89,13 +94,16 @@ async fn reader(cluster: Cluster, mut followed: Followed, index: i32, end: i64) 
                     let base = frame.prefix().base_offset;
                     assert!(base >= at.offset, "t-{index}: {base} after {at:?}");
                     assert!(batches.insert(base, frame.bytes().to_vec()).is_none());
-                    at = Place { offset: next(frame.bytes()), last_epoch: frame.prefix().leader_epoch };
+                    at = FetchPosition {
+                        offset: next(frame.bytes()),
+                        last_epoch: frame.prefix().leader_epoch,
+                    };
                 }
                 if piece.proves_end && piece.leader.high_watermark > at.offset {
                     let offset = piece.leader.high_watermark;
                     let (_, entries) = cluster.epochs(&partition(index), -1).await.unwrap();
                     let last = entries.iter().rev().find(|entry| entry.start < offset).unwrap();
-                    at = Place { offset, last_epoch: last.epoch };
+                    at = FetchPosition { offset, last_epoch: last.epoch };
                     followed.resume(at, epoch);
                 }
             }
@@ -115,7 +123,7 @@ async fn reader(cluster: Cluster, mut followed: Followed, index: i32, end: i64) 
 async fn each_byte_is_read_once_and_in_order_despite_failures() {
     let mut random = Random::announced("each_byte_is_read_once_and_in_order_despite_failures");
     for _ in 0..4 {
-        let logs = (0..PARTITIONS).map(|index| Log::new(1 + index % BROKERS).filled(random.below(60), 700));
+        let logs = (0..PARTITIONS).map(|index| Log::new(1 + index % BROKERS).filled(random.index(60), 700));
         let brokers = Brokers::start(BROKERS, logs.collect()).await;
         make_trouble(&brokers, random.fork());
         if random.one_in(2) {
@@ -123,15 +131,15 @@ async fn each_byte_is_read_once_and_in_order_despite_failures() {
         }
         let config = FetchConfig {
             wait_max: Duration::from_millis(20),
-            answer_bytes_max: 1 + random.below(40_000),
-            partition_bytes_max: 1 + random.below(20_000),
-            buffered_bytes_max: 1 + random.below(100_000),
+            answer_bytes_max: 1 + random.index(40_000),
+            partition_bytes_max: 1 + random.index(20_000),
+            buffered_bytes_max: 1 + random.index(100_000),
             bytes_per_second: NonZeroU64::new(100_000_000).filter(|_| random.one_in(2)),
         };
         let cluster = cluster(&brokers);
         let fetcher = Fetcher::start(cluster.clone(), config);
-        let mut followed: Vec<Followed> = (0..PARTITIONS)
-            .map(|index| fetcher.follow(partition(index), Place { offset: 0, last_epoch: -1 }, 0))
+        let mut followed: Vec<PartitionStream> = (0..PARTITIONS)
+            .map(|index| fetcher.follow(partition(index), FetchPosition { offset: 0, last_epoch: -1 }, 0))
             .collect();
         for _ in 0..60 {
             live(&mut brokers.state(), &mut random);

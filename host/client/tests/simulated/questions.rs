@@ -1,12 +1,12 @@
 //! Tests the requests to a cluster and their number.
 
 use verbatim_client::cluster::{At, ClusterError, Partition, Topics};
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::messages::{MetadataRequest, MetadataResponse};
-use verbatim_wire::tag::EpochEntry;
+use verbatim_client::exact_producer::EpochEnd;
+use verbatim_protocol::messages::{MetadataRequest, MetadataResponse};
+use verbatim_protocol::tag::EpochEntry;
+use verbatim_sim::brokers::Brokers;
+use verbatim_sim::log::Log;
 
-use crate::brokers::Brokers;
-use crate::log::Log;
 use crate::{TOPIC, cluster, partition};
 
 /// Creates a log with these epoch entries. The last one is the current epoch.
@@ -91,7 +91,7 @@ async fn a_leader_epoch_never_goes_back_but_for_another_topic() {
     let topics = cluster.topics(Topics::All).await.unwrap();
     assert_eq!(topics[0].partitions, [known]);
     brokers.state().stale.clear();
-    crate::brokers::recreate(&mut brokers.state(), 8);
+    verbatim_sim::brokers::recreate(&mut brokers.state(), 8);
     assert_eq!(cluster.partition(&partition(0), true).await.unwrap().leader_epoch, 0);
 }
 
@@ -177,7 +177,7 @@ async fn callers_can_send_their_own_requests() {
     let cluster = cluster(&brokers);
     assert_eq!(cluster.brokers().await.unwrap().len(), 2);
     let request = MetadataRequest::default().with_topics(Some(Vec::new()));
-    let code = |answer: &MetadataResponse| answer.error_code;
+    let code = |response: &MetadataResponse| response.error_code;
     assert_eq!(cluster.call_any("Metadata", 4, &request, code).await.unwrap().brokers.len(), 2);
     assert_eq!(cluster.call_controller("Metadata", 4, &request, code).await.unwrap().brokers.len(), 2);
     assert_eq!(cluster.call_broker(2, "Metadata", 4, &request, code).await.unwrap().brokers.len(), 2);

@@ -7,8 +7,9 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
+use super::limits::config;
 use super::machine_code::MachineCode;
-use super::{Limits, LoadError, engine};
+use super::{Limits, LoadError};
 use crate::Digest;
 
 /// The last byte of an answer that contains machine code. Other answers contain an error text.
@@ -52,7 +53,7 @@ impl Compiler {
         input.read_exact(&mut memory_bytes)?;
         input.read_to_end(&mut module)?;
         let memory_bytes = usize::try_from(u64::from_le_bytes(memory_bytes)).unwrap_or(usize::MAX);
-        let engine = wasmtime::Engine::new(&engine::config(Limits { memory_bytes, ..Limits::default() }));
+        let engine = wasmtime::Engine::new(&config(Limits { memory_bytes, ..Limits::default() }));
         match engine.and_then(|engine| MachineCode::compile(&engine, &module)) {
             Ok(code) => output.write_all(code.as_bytes()).and_then(|()| output.write_all(&[CODE])),
             Err(error) => write!(output, "{error:#}").and_then(|()| output.write_all(&[REFUSAL])),

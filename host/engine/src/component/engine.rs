@@ -3,21 +3,15 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rustix::process::{Resource, getrlimit};
-use wasmtime::Config;
 use wasmtime::component::Component;
 
 use super::cache::Cache;
 use super::deadline::Allowance;
+use super::limits::config;
 use super::machine_code::MachineCode;
 use super::ticker::{Running, Ticker};
 use super::{Budgets, Compiler, Limits, LoadError};
 use crate::Digest;
-
-/// If the process's address space is limited to less than this, a memory reserves no more than it may use.
-/// Otherwise each one reserves 4 GiB, which makes bounds checks free but would soon exhaust a limited address
-/// space.
-const AMPLE_ADDRESS_SPACE: u64 = 1 << 40;
 
 /// Compiles modules. Cheap to clone; one engine serves a whole process. Its ticker thread ends when the last
 /// clone and the last module and instance created from it are dropped.
@@ -134,19 +128,4 @@ impl Engine {
         }
         code.load(wasmtime).map_err(|error| LoadError::Engine { text: format!("{error:#}") })
     }
-}
-
-/// Returns the configuration of wasmtime. A process that compiles for an engine needs the same settings.
-pub(super) fn config(limits: Limits) -> Config {
-    let mut config = Config::new();
-    config.epoch_interruption(true);
-    // Enabled by default, and makes a call two to three times as expensive.
-    config.concurrency_support(false);
-    let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
-    if address_space < AMPLE_ADDRESS_SPACE {
-        config.memory_reservation(u64::try_from(limits.memory_bytes).unwrap_or(u64::MAX));
-        config.memory_reservation_for_growth(0);
-        config.memory_guard_size(64 << 10);
-    }
-    config
 }

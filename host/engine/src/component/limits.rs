@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use wasmtime::ResourceLimiter;
+use rustix::process::{Resource, getrlimit};
+use wasmtime::{Config, ResourceLimiter};
 
 /// Limits for each instance of a module. Only the host sets them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,3 +120,29 @@ impl ResourceLimiter for Limiter {
         MAX_PARTS
     }
 }
+
+/// If the process's address space is limited to less than this, a memory reserves no more than it may use.
+/// Otherwise each one reserves 4 GiB, which makes bounds checks free but would soon exhaust a limited address
+/// space.
+const AMPLE_ADDRESS_SPACE: u64 = 1 << 40;
+
+/// Returns the configuration of wasmtime. A process that compiles for an engine needs the same settings.
+pub(super) fn config(limits: Limits) -> Config {
+    let mut config = Config::new();
+    config.epoch_interruption(true);
+    // Enabled by default, and makes a call two to three times as expensive.
+    config.concurrency_support(false);
+    let address_space = getrlimit(Resource::As).current.unwrap_or(u64::MAX);
+    if address_space < AMPLE_ADDRESS_SPACE {
+        config.memory_reservation(u64::try_from(limits.memory_bytes).unwrap_or(u64::MAX));
+        config.memory_reservation_for_growth(0);
+        config.memory_guard_size(64 << 10);
+    }
+    config
+}
+
+/// The version of the contract (the package `verbatim:produce` in `wit/`) that this host implements.
+pub const CONTRACT_VERSION: &str = "1.1.0";
+
+/// The maximum length of a module file, in bytes.
+pub const MAX_MODULE_LEN: usize = 64 << 20;

@@ -1,8 +1,7 @@
 //! Errors that occur when a module is loaded.
 
+use super::limits::{CONTRACT_VERSION, MAX_MODULE_LEN};
 use crate::Failure;
-
-use super::module::{CONTRACT_VERSION, MAX_MODULE_LEN};
 
 /// The reason why a module was not loaded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

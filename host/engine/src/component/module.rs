@@ -8,17 +8,12 @@ use wasmtime::component::{Component, HasSelf, Linker};
 
 use super::bindings::verbatim::produce::{config, log, trace, types};
 use super::instance::Running;
+use super::limits::{CONTRACT_VERSION, MAX_MODULE_LEN};
 use super::rule::{self, Rule};
 use super::sandbox::{self, Sandbox};
 use super::state::State;
 use super::{Engine, Instance, Limits, LoadError};
 use crate::{Digest, Failure, Misconfigured, Partition};
-
-/// The version of the contract (the package `verbatim:produce` in `wit/`) that this host implements.
-pub const CONTRACT_VERSION: &str = "1.1.0";
-
-/// The maximum length of a module file, in bytes.
-pub const MAX_MODULE_LEN: usize = 64 << 20;
 
 const PACKAGE: &str = "verbatim:produce/";
 const PRODUCE_PATH: &str = "produce-path";
@@ -228,7 +223,7 @@ fn shown(name: &str, item: &ComponentItem) -> String {
 fn names_fit(imports: &[String], exports: &[String]) -> Result<(), LoadError> {
     for name in imports.iter().chain(exports).filter(|name| name.starts_with(PACKAGE)) {
         let version = name.split_once('@').map_or("", |(_, version)| version);
-        if !is_spoken(version) {
+        if !supports_contract_version(version) {
             return Err(LoadError::ContractVersion { found: name.clone() });
         }
     }
@@ -247,7 +242,7 @@ fn contract_version(exports: &[String]) -> String {
 
 /// Tells whether this host supports a version of the contract.
 #[must_use]
-pub fn is_spoken(version: &str) -> bool {
+pub fn supports_contract_version(version: &str) -> bool {
     compatible(version) == compatible(CONTRACT_VERSION)
 }
 

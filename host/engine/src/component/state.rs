@@ -117,8 +117,8 @@ impl log::Host for State {
 
     fn records(&mut self, index: u32, max: u32) -> wasmtime::Result<Result<Vec<u8>, log::Unreadable>> {
         let stage = self.stage()?;
-        // The broker may now inflate the whole batch.
-        let pause = stage.starts_inflating(index).then(Pause::begin);
+        // The broker may now decompress the whole batch.
+        let pause = stage.starts_decompressing(index).then(Pause::begin);
         let answer = stage.records(index, max).map_err(convert::unreadable);
         if let Some(pause) = pause {
             self.deadline.end(pause);

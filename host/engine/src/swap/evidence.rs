@@ -9,8 +9,8 @@ use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
-use super::TakenBack;
-use crate::{Call, Digest, Failure, TopicId};
+use crate::swap::topic_id;
+use crate::{Call, Digest, Failure};
 
 /// The time after a swap during which a generation can be rolled back automatically.
 pub const ROLLBACK_WINDOW: Duration = Duration::from_secs(600);
@@ -80,14 +80,14 @@ impl Evidence {
 
     /// Adds a request on which the previous generation did not fail. Returns the reason for a rollback as
     /// soon as there is enough evidence, but only once.
-    pub(super) fn add(&mut self, witness: Witness) -> Option<TakenBack> {
+    pub(super) fn add(&mut self, witness: Witness) -> Option<RollbackReason> {
         if self.decided {
             return None;
         }
         self.witnesses.push(witness);
         let partitions: HashSet<_> = self.witnesses.iter().map(Witness::place).collect();
         self.decided = self.witnesses.len() >= REQUESTS_NEEDED && partitions.len() >= PARTITIONS_NEEDED;
-        self.decided.then(|| TakenBack::Failing { witnesses: self.witnesses.clone() })
+        self.decided.then(|| RollbackReason::Failing { witnesses: self.witnesses.clone() })
     }
 }
 
@@ -108,7 +108,7 @@ impl Witness {
 
 impl fmt::Display for Witness {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "topic id {}, partition `{}`", TopicId(self.topic_id), self.partition)?;
+        write!(formatter, "topic id {}, partition `{}`", topic_id::text(self.topic_id), self.partition)?;
         if let Some(base) = self.base_offset {
             write!(formatter, ", base offset `{base}`")?;
         }
@@ -125,4 +125,35 @@ fn batches(call: &Call) -> Vec<Batch> {
         return vec![Batch(None)];
     }
     call.batches.iter().map(|batch| Batch(Some(Digest::of(&batch.bytes)))).collect()
+}
+
+/// The reason why a generation was rolled back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RollbackReason {
+    /// A rollback was requested.
+    Asked {
+        /// The given reason.
+        reason: String,
+    },
+    /// An automatic rollback: the generation failed on these requests, and the previous one does not.
+    Failing {
+        /// The requests, in the order in which they arrived.
+        witnesses: Vec<Witness>,
+    },
+}
+
+impl fmt::Display for RollbackReason {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Asked { reason } => formatter.write_str(reason),
+            Self::Failing { witnesses } => {
+                let all: Vec<String> = witnesses.iter().map(Witness::to_string).collect();
+                write!(
+                    formatter,
+                    "it failed on requests on which the previous generation does not fail: {}",
+                    all.join("; ")
+                )
+            }
+        }
+    }
 }

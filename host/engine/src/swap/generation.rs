@@ -5,7 +5,8 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime};
 
 use super::counters::{Counters, Counts};
-use super::evidence::{Evidence, Witness};
+use super::evidence::{Evidence, RollbackReason};
+use crate::stamp::Stamp;
 use crate::{Digest, Module};
 
 /// A module in a slot's service, with its counters and history.
@@ -29,40 +30,16 @@ pub enum Cause {
     /// An operator or the host chose it.
     Swap,
     /// The generation after it was rolled back.
-    Rollback(TakenBack),
-}
-
-/// The reason why a generation was rolled back.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum TakenBack {
-    /// A rollback was requested.
-    Asked {
-        /// The given reason.
-        reason: String,
-    },
-    /// An automatic rollback: the generation failed on these requests, and the previous one does not.
-    Failing {
-        /// The requests, in the order in which they arrived.
-        witnesses: Vec<Witness>,
-    },
+    Rollback(RollbackReason),
 }
 
 /// The rollback of a generation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RolledBack {
     /// The reason.
-    pub why: TakenBack,
+    pub why: RollbackReason,
     /// The time.
     pub at: SystemTime,
-}
-
-/// Identifies the module that judged a call, for log lines and for counting its failures.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Stamp {
-    /// SHA-256 of the module's file.
-    pub digest: Digest,
-    /// The generation in its slot.
-    pub generation: u64,
 }
 
 impl Generation {
@@ -143,7 +120,7 @@ impl Generation {
         self.began
     }
 
-    pub(super) fn set_rolled_back(&self, why: TakenBack) {
+    pub(super) fn set_rolled_back(&self, why: RollbackReason) {
         // Only the first reason counts.
         let _ = self.rolled_back.set(RolledBack { why, at: SystemTime::now() });
     }
@@ -168,27 +145,5 @@ impl fmt::Display for Cause {
             Self::Swap => formatter.write_str("swap"),
             Self::Rollback(why) => write!(formatter, "rollback: {why}"),
         }
-    }
-}
-
-impl fmt::Display for TakenBack {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Asked { reason } => formatter.write_str(reason),
-            Self::Failing { witnesses } => {
-                let all: Vec<String> = witnesses.iter().map(Witness::to_string).collect();
-                write!(
-                    formatter,
-                    "it failed on requests on which the previous generation does not fail: {}",
-                    all.join("; ")
-                )
-            }
-        }
-    }
-}
-
-impl fmt::Display for Stamp {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "generation {}, digest {}", self.generation, self.digest)
     }
 }

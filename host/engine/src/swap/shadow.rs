@@ -1,7 +1,7 @@
 //! Shadow runs: a candidate judges live calls without delaying them.
 //!
-//! Followers pass calls with their tapes and verdicts through a bounded queue. The run's own thread judges
-//! each call again from its tape and compares the verdicts.
+//! Followers pass calls with their recordings and verdicts through a bounded queue. The run's own thread judges
+//! each call again from its recording and compares the verdicts.
 
 mod compare;
 mod queue;
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-pub use compare::{Difference, Said};
+pub use compare::{Difference, VerdictSummary};
 pub use queue::MAX_QUEUED_BYTES;
 use queue::{Case, Cases};
 pub(super) use queue::{Meter, Tap};
@@ -272,8 +272,8 @@ impl Work {
     }
 
     fn judge(&mut self, case: Case) {
-        let Case { call, tape, live, .. } = case;
-        let judged = self.judge.answer(call, Replay::new(tape));
+        let Case { call, recording, live, .. } = case;
+        let judged = self.judge.answer(call, Replay::new(recording));
         let outcome = if judged.partition.is_inconclusive() {
             Outcome::Inconclusive
         } else {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 use arc_swap::{ArcSwap, Cache};
 
 use super::shadow::{Bound, Meter, Shadow, ShadowError, Tap};
-use super::{Cause, Follower, Generation, Stamp, TakenBack, Witness};
+use super::{Cause, Generation, RollbackReason, SlotJudge, Stamp, Witness};
 use crate::{Digest, Module, Partition};
 
 /// The maximum number of generations that a slot remembers, including the one in service.
@@ -18,7 +18,7 @@ pub const MAX_HISTORY: usize = 16;
 /// A named place for a module that can be swapped while it serves. Cheap to clone; all clones refer to the
 /// same slot.
 ///
-/// Threads judge with a [`Follower`] of the slot. Exactly one generation judges a call: the one in service
+/// Threads judge with a [`SlotJudge`] of the slot. Exactly one generation judges a call: the one in service
 /// when the call starts. After [`Self::switch`] has returned, the new generation judges every call that
 /// starts. A swap waits for nothing; running calls end with the generation with which they started.
 #[derive(Clone)]
@@ -178,8 +178,8 @@ impl Slot {
 
     /// Creates a judge that always uses the generation in service. Each judging thread needs its own.
     #[must_use]
-    pub fn follower<P: Partition>(&self) -> Follower<P> {
-        Follower::new(self.clone())
+    pub fn follower<P: Partition>(&self) -> SlotJudge<P> {
+        SlotJudge::new(self.clone())
     }
 
     /// Puts a module into service, replacing the current one. When this function returns, the new module
@@ -205,7 +205,7 @@ impl Slot {
                 refused = NoRollback::WasRolledBack { number: previous.number() };
                 return None;
             }
-            let why = TakenBack::Asked { reason: reason.into() };
+            let why = RollbackReason::Asked { reason: reason.into() };
             Some((previous.module().clone(), Cause::Rollback(why)))
         });
         switched.ok_or(refused)
@@ -228,7 +228,7 @@ impl Slot {
     }
 
     /// Puts the module of `to` back into service if `from` is still in service.
-    pub(super) fn roll_back_from(&self, from: &Generation, to: &Generation, why: TakenBack) {
+    pub(super) fn roll_back_from(&self, from: &Generation, to: &Generation, why: RollbackReason) {
         self.replace(|service| {
             let still = service.generation.number() == from.number();
             still.then(|| (to.module().clone(), Cause::Rollback(why)))

@@ -5,7 +5,7 @@ use verbatim_contract::{Comparison, EpochEntry, Placement, SourcePosition};
 use super::base::{Base, base};
 use super::{Settled, next_offset, parts, validated};
 use crate::rewrite::sealed;
-use crate::stage::Settlement;
+use crate::settlement::Settlement;
 use crate::{Broken, Call, Duplicate, Invariant, Partition, Placed, Plan};
 
 pub(super) fn plan(

@@ -6,7 +6,7 @@ use verbatim_contract::{EpochEntry, Placement};
 
 use super::{Settled, next_offset, parts, validated};
 use crate::rewrite::{Rewritten, sealed};
-use crate::stage::Settlement;
+use crate::settlement::Settlement;
 use crate::{Broken, Call, Duplicate, Invariant, Partition, Placed, Plan};
 
 pub(super) fn plan(
@@ -58,8 +58,7 @@ fn placed(
     let span = validated(settled)?;
     if i64::from(batch.facts.header.record_count) != span {
         let count = batch.facts.header.record_count;
-        let text =
-            format!("batch {index} would leave a hole: it spans {span} offsets, recordCount=`{count}`");
+        let text = format!("batch {index} would leave a gap: it spans {span} offsets, recordCount=`{count}`");
         return Err(Broken::new(Invariant::Offsets, text));
     }
     if placement.base_offset != *end {

@@ -135,8 +135,8 @@ fn a_recorded_call_includes_hidden_bytes() {
     let (memory, request) = topic(exact(), true);
     let call = memory.call(request, vec![], &Bytes::from(batch(HIDDEN)));
     let live = Native::new(policy(READS)).judge(call.clone(), Recorded::recording(memory));
-    let (_, tape) = live.partition.into_parts();
-    let again = Native::new(policy(READS)).judge(call, Replay::new(*tape.unwrap()));
+    let (_, recording) = live.partition.into_parts();
+    let again = Native::new(policy(READS)).judge(call, Replay::new(*recording.unwrap()));
     assert!(!again.partition.is_inconclusive());
     assert_eq!(again.verdict, live.verdict);
     assert_eq!(again.verdict.unwrap().appends()[0].payload, batch(b"")[HEADER_LEN..]);

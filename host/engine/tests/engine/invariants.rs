@@ -68,8 +68,8 @@ fn offsets_strictly_increase() {
     }
     let top = batch(i64::MAX, 3, 1);
     assert_eq!(broken(ten(), place_all, request, &[], &[top]), Invariant::Offsets);
-    let hole = [batch(15, 3, 1), batch(20, 3, 1)];
-    let (memory, verdict) = judge(ten(), place_all, request, &[], &hole);
+    let gap = [batch(15, 3, 1), batch(20, 3, 1)];
+    let (memory, verdict) = judge(ten(), place_all, request, &[], &gap);
     verdict.unwrap();
     assert_eq!(memory.end, 21);
 }
@@ -189,8 +189,8 @@ fn a_normal_batch_is_placed_at_the_end_with_the_partitions_epoch() {
         );
     }
     let record = NewRecord::new(0, 0).value(b"v");
-    let holed = BatchBuilder::new(0).record(record).last_offset_delta(4).build().unwrap();
-    assert_eq!(broken(normal(), placed(0, 0), request(), &[], &[holed]), Invariant::Offsets);
+    let with_gap_inside = BatchBuilder::new(0).record(record).last_offset_delta(4).build().unwrap();
+    assert_eq!(broken(normal(), placed(0, 0), request(), &[], &[with_gap_inside]), Invariant::Offsets);
     let (memory, verdict) = judge(normal(), placed(0, 0), request(), &[], &[batch(0, 9, 2)]);
     verdict.unwrap();
     assert_eq!((memory.end, memory.stored.batches()[0].0.leader_epoch), (2, 0));

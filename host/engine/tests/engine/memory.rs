@@ -44,7 +44,7 @@ fn transactions_hold_the_stable_offset() {
 }
 
 #[test]
-fn a_truncation_is_previewed_at_boundaries_and_in_holes() {
+fn a_truncation_is_previewed_at_boundaries_and_in_gaps() {
     let mut memory = produce(exact(), &[batch(0, 0, 5), batch(8, 1, 2)]);
     let expected = |at_boundary, last_entry, highest_epoch_cut| CutPreview {
         at_boundary,

@@ -9,8 +9,8 @@ use hostile_module::Behaviour;
 use verbatim_batch::Codec;
 use verbatim_contract::{Comparison, CutPreview, ProducerState, Replica, Unreadable};
 use verbatim_engine::{
-    Before, Cause, Denied, Engine, Event, Failure, Follower, Incoming, Judge, Limits, MAX_PROBES, Memory,
-    Module, Partition, ROLLBACK_WINDOW, Slot, SlotSettings, TakenBack,
+    Before, Cause, Denied, Engine, Event, Failure, Incoming, Judge, Limits, MAX_PROBES, Memory, Module,
+    Partition, ROLLBACK_WINDOW, RollbackReason, Slot, SlotJudge, SlotSettings,
 };
 
 use crate::support::{exact, exact_mirroring, hostile, relabelled, run, tagged, valued};
@@ -18,7 +18,7 @@ use crate::support::{exact, exact_mirroring, hostile, relabelled, run, tagged, v
 /// A slot that was just swapped from one module to another, with a clock controlled by the test.
 struct Swapped {
     slot: Slot,
-    follower: Follower<Memory>,
+    follower: SlotJudge<Memory>,
     clock_ms: Arc<AtomicU64>,
     events: Arc<Mutex<Vec<Event>>>,
 }
@@ -64,7 +64,7 @@ impl Swapped {
     }
 }
 
-fn ask(follower: &mut Follower<Memory>, behaviour: Behaviour, values: &[&str]) -> Result<(), Denied> {
+fn ask(follower: &mut SlotJudge<Memory>, behaviour: Behaviour, values: &[&str]) -> Result<(), Denied> {
     let mut memory = exact();
     memory.policy.partition = behaviour.partition();
     let batches: Vec<_> =
@@ -92,7 +92,7 @@ fn three_requests_from_two_partitions_are_enough() {
     assert_eq!(back.digest(), exact_mirroring().inspect().digest);
     let why = &failed.rolled_back().unwrap().why;
     assert_eq!(*back.cause(), Cause::Rollback(why.clone()));
-    let TakenBack::Failing { witnesses } = why else { panic!("{why:?}") };
+    let RollbackReason::Failing { witnesses } = why else { panic!("{why:?}") };
     assert_eq!(witnesses.iter().map(|one| one.partition).collect::<Vec<_>>(), [1, 1, 6]);
     let reason = why.to_string();
     for part in [

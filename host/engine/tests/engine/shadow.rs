@@ -3,8 +3,8 @@
 use hostile_module::Behaviour;
 use verbatim_contract::Reason;
 use verbatim_engine::{
-    Bound, Cause, Denied, Failure, Follower, MAX_DIFFERENCES, Memory, Module, Said, Shadow, ShadowEnd,
-    ShadowError, ShadowReport, Slot,
+    Bound, Cause, Denied, Failure, MAX_DIFFERENCES, Memory, Module, Shadow, ShadowEnd, ShadowError,
+    ShadowReport, Slot, SlotJudge, VerdictSummary,
 };
 
 use crate::support::{
@@ -12,7 +12,7 @@ use crate::support::{
 };
 
 /// Sends one batch to an exact partition with this number, at this offset of an empty log.
-fn ask(follower: &mut Follower<Memory>, behaviour: Behaviour, base: i64) -> Result<(), Denied> {
+fn ask(follower: &mut SlotJudge<Memory>, behaviour: Behaviour, base: i64) -> Result<(), Denied> {
     let mut memory = exact();
     memory.policy.partition = behaviour.partition();
     let request = tagged(&memory, (base + 10, 3));
@@ -93,11 +93,11 @@ fn a_difference_is_named() {
     let [refuses, traps, accepts] = &report.differences[..] else { panic!("{report:?}") };
     assert_eq!(refuses.partition, Behaviour::RefusesAfterPlacing.partition());
     assert_eq!((refuses.topic_id, refuses.base_offset, refuses.batches), ((1, 2), Some(200), 1));
-    assert_eq!(refuses.live, Said::Accepted { placed: 1, duplicates: 0, end: 202 });
-    assert!(matches!(&refuses.candidate, Said::Refused { reason: Reason::Other(42), .. }));
-    assert!(matches!(&traps.candidate, Said::Failed(Failure::Trap { .. })), "{traps:?}");
-    assert!(matches!(&accepts.live, Said::Refused { reason: Reason::PositionMismatch, .. }));
-    assert!(matches!(&accepts.candidate, Said::Accepted { placed: 1, .. }), "{accepts:?}");
+    assert_eq!(refuses.live, VerdictSummary::Accepted { placed: 1, duplicates: 0, end: 202 });
+    assert!(matches!(&refuses.candidate, VerdictSummary::Refused { reason: Reason::Other(42), .. }));
+    assert!(matches!(&traps.candidate, VerdictSummary::Failed(Failure::Trap { .. })), "{traps:?}");
+    assert!(matches!(&accepts.live, VerdictSummary::Refused { reason: Reason::PositionMismatch, .. }));
+    assert!(matches!(&accepts.candidate, VerdictSummary::Accepted { placed: 1, .. }), "{accepts:?}");
     let told = refuses.to_string();
     for part in
         ["partition `13`", "base offset `200`", "live accepts: 1 batches", "candidate refuses (other)"]

@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use hostile_module::Behaviour;
 use verbatim_contract::{Reason, Replica};
 use verbatim_engine::{
-    Cause, Denied, Follower, Judge, MAX_HISTORY, Memory, NoRollback, NotJoined, REASON_LABELS, Slot,
-    SlotSettings, TakenBack,
+    Cause, Denied, Judge, MAX_HISTORY, Memory, NoRollback, NotJoined, REASON_LABELS, RollbackReason, Slot,
+    SlotJudge, SlotSettings,
 };
 
 use crate::support::{batch, exact, exact_mirroring, hostile, normal, request, run, tagged};
 
 /// Sends a request that `exact-mirroring` accepts and the hostile module refuses. Returns true if it was
 /// accepted.
-fn ask(follower: &mut Follower<Memory>) -> bool {
+fn ask(follower: &mut SlotJudge<Memory>) -> bool {
     let mut memory = exact();
     memory.policy.partition = Behaviour::RefusesAfterPlacing.partition();
     let request = tagged(&memory, (10, 3));
@@ -38,7 +38,7 @@ fn a_swap_replaces_the_judging_module() {
     assert_eq!(follower.describe().name, "hostile");
     assert_eq!(slot.current().number(), 2);
     assert_eq!(slot.previous().map(|one| one.number()), Some(1));
-    assert_eq!(Follower::<Memory>::follow(&mut slot.follower()).map(|stamp| stamp.generation), Some(2));
+    assert_eq!(SlotJudge::<Memory>::follow(&mut slot.follower()).map(|stamp| stamp.generation), Some(2));
 }
 
 #[test]
@@ -84,7 +84,10 @@ fn a_slot_rolls_back_once_and_keeps_its_history() {
     slot.switch(hostile().clone(), Cause::Swap);
     let back = slot.roll_back("it is defective").unwrap();
     assert_eq!((back.number(), back.digest()), (42, exact_mirroring().inspect().digest));
-    assert_eq!(*back.cause(), Cause::Rollback(TakenBack::Asked { reason: "it is defective".to_owned() }));
+    assert_eq!(
+        *back.cause(),
+        Cause::Rollback(RollbackReason::Asked { reason: "it is defective".to_owned() })
+    );
     assert!(ask(&mut slot.follower()));
     assert_eq!(slot.roll_back("again").unwrap_err(), NoRollback::WasRolledBack { number: 41 });
 

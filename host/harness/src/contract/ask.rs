@@ -2,16 +2,17 @@
 
 use bytes::Bytes;
 use verbatim_batch::{HEADER_LEN, Header, reseal};
-use verbatim_engine::contract::{EpochEntry, Framing, Request};
+use verbatim_engine::contract::{EpochEntry, Request};
 use verbatim_engine::{Judge, Memory};
 
 use super::Verdict;
 use crate::batch::{self, Named};
+use crate::codecs::decompress_within;
 use crate::format::{BatchSpec, LogSpec, Mode, PolicySpec, ProducerSpec, Rewind};
-use crate::state;
+use crate::state::{self, fitting_request};
 
-/// The limit for inflated batches in this suite, which is low so that exceeding it takes little time.
-const INFLATE_LIMIT: usize = 256 << 10;
+/// The limit for decompressed batches in this suite, which is low so that exceeding it takes little time.
+const DECOMPRESS_LIMIT: usize = 256 << 10;
 
 /// A request and the log to which it is sent.
 #[derive(Clone)]
@@ -48,28 +49,6 @@ impl Ask {
     }
 }
 
-/// Returns a request that fits the state of the log. On an exact topic, its source begins at 0 and is far
-/// ahead.
-pub(crate) fn fitting_request(log: &Memory) -> Request {
-    let exact = log.policy.exact;
-    Request {
-        now_ms: state::NOW_MS,
-        acks: -1,
-        api_version: state::API_VERSION,
-        transactional: false,
-        framing: Framing::Complete,
-        has_tag: exact,
-        source_topic_matches: true,
-        expected_end: if exact { log.end } else { 0 },
-        epoch_before: if exact { log.epochs.before(log.end) } else { 0 },
-        source_start: 0,
-        source_end: if exact { i64::MAX } else { 0 },
-        source_epoch: if exact { 100 } else { 0 },
-        end_to: None,
-        truncate_to: None,
-    }
-}
-
 /// Returns the logs for all requests: empty ones and ones with data, for a topic with default settings and
 /// for one with more settings.
 pub(super) fn logs(mode: Mode) -> Result<Vec<Memory>, String> {
@@ -87,14 +66,14 @@ pub(super) fn logs(mode: Mode) -> Result<Vec<Memory>, String> {
         for batches in [Vec::new(), stored(mode)] {
             let spec = LogSpec { batches, ..LogSpec::default() };
             let mut log = state::log(mode, &policy, &spec, &Named::new())?;
-            log.inflate = |codec, payload| state::inflate_within(INFLATE_LIMIT, codec, payload);
+            log.inflate = |codec, payload| decompress_within(DECOMPRESS_LIMIT, codec, payload);
             logs.push(log);
         }
     }
     Ok(logs)
 }
 
-/// Describes the stored data: two batches of a producer, a hole where the mode allows it, and an open
+/// Describes the stored data: two batches of a producer, a gap where the mode allows it, and an open
 /// transaction.
 fn stored(mode: Mode) -> Vec<BatchSpec> {
     let exact = mode == Mode::Exact;

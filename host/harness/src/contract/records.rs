@@ -1,4 +1,4 @@
-//! Records that cannot be inflated or parsed, or do not match the header.
+//! Records that cannot be decompressed or parsed, or do not match the header.
 
 use verbatim_batch::{Codec, Header, assemble};
 use verbatim_engine::Memory;
@@ -10,8 +10,8 @@ use crate::format::{BatchSpec, RecordSpec};
 
 pub(super) const ODD: (&str, Make) = ("records with unusual offsets and sizes", odd);
 pub(super) const KINDS: &[(&str, Make)] = &[
-    ("records that cannot be inflated", damaged),
-    ("records that inflate beyond the limit", bombs),
+    ("records that cannot be decompressed", damaged),
+    ("records that decompress beyond the limit", bombs),
     ("records that cannot be parsed", malformed),
     ODD,
     ("control batches", control),

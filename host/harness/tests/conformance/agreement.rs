@@ -10,7 +10,7 @@ use proptest::test_runner::{Config, RngAlgorithm, TestCaseError, TestRng, TestRu
 use verbatim_batch::{Header, frames};
 use verbatim_engine::contract::{EpochEntry, Position, Request};
 use verbatim_engine::{Denied, Instance, Judge, Memory, Native, NotJoined, Plan};
-use verbatim_harness::random::{self, Sent, Tape};
+use verbatim_harness::random::{self, Choices, Sent};
 use verbatim_harness::reason_name;
 use verbatim_policy::ExactMirroring;
 
@@ -19,7 +19,7 @@ use crate::{SEED_VARIABLE, component, seed};
 const CASES: u32 = 4000;
 const REQUESTS: usize = 6;
 /// Enough numbers for all choices of a case.
-const TAPE_LEN: usize = 600;
+const CHOICES_LEN: usize = 600;
 
 /// Rare events that must occur in the run, so that it covers them.
 const HAPPENINGS: [&str; 6] = [
@@ -52,9 +52,9 @@ fn native_and_component_agree_on_random_requests() {
     let config = Config { cases: CASES, failure_persistence: None, ..Config::default() };
     let mut runner =
         TestRunner::new_with_rng(config, TestRng::from_seed(RngAlgorithm::ChaCha, &seed_bytes(seed)));
-    let tape = vec(proptest::num::u16::ANY, TAPE_LEN);
+    let choices = vec(proptest::num::u16::ANY, CHOICES_LEN);
     runner
-        .run(&tape, |numbers| judges.borrow_mut().case(&mut Tape::new(&numbers)))
+        .run(&choices, |numbers| judges.borrow_mut().case(&mut Choices::new(&numbers)))
         .unwrap_or_else(|error| panic!("{SEED_VARIABLE}={seed}: {error}"));
     let Judges { verdicts, happenings, .. } = judges.into_inner();
     println!("{verdicts:?} {happenings:?}");
@@ -68,11 +68,11 @@ fn native_and_component_agree_on_random_requests() {
 }
 
 impl Judges {
-    fn case(&mut self, tape: &mut Tape<'_>) -> Result<(), TestCaseError> {
-        let mut log = random::log(tape);
+    fn case(&mut self, choices: &mut Choices<'_>) -> Result<(), TestCaseError> {
+        let mut log = random::log(choices);
         let mut sent: Vec<Sent> = Vec::new();
         for _ in 0..REQUESTS {
-            let one = random::request(tape, &log, &sent);
+            let one = random::request(choices, &log, &sent);
             let before = |sent: &Sent| sent.0 == one.0 && sent.1 == one.1 && one.2.starts_with(&sent.2);
             let repeats = sent.iter().any(before);
             sent.push(one.clone());
@@ -98,7 +98,7 @@ impl Judges {
             }
             log = native;
             for replica in log.replicas.clone() {
-                let end = log.end - i64::from(tape.below(3));
+                let end = log.end - i64::from(choices.below(3));
                 let reason = |answer: Result<(), NotJoined>| answer.map_err(|error| error.to_string());
                 let position = log.position();
                 let may = Judge::<Memory>::may_join(&mut self.native, &replica, end, &position);

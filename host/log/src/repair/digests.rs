@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use crate::checked::read_whole;
-use crate::received::{ENTRY_LEN, Entry};
+use crate::format::checked::read_whole;
+use crate::format::received::{ENTRY_LEN, Entry};
 use crate::{Io, LogError};
 
 /// The placeholder for a lost digest. A repeated batch then counts as different from the stored one.
@@ -41,5 +41,7 @@ fn correct_entry(bytes: &[u8], is_own: impl Fn(&Entry) -> bool) -> Option<Entry>
     if let Some(entry) = Entry::read(bytes) {
         return Some(entry).filter(is_own);
     }
-    crate::checked::one_byte_off(bytes, 0..=255, |bytes| Entry::read(bytes).filter(|entry| is_own(entry)))
+    crate::format::checked::one_byte_off(bytes, 0..=255, |bytes| {
+        Entry::read(bytes).filter(|entry| is_own(entry))
+    })
 }

@@ -4,16 +4,24 @@
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
-use super::sift::{Bounds, Found};
+use verbatim_batch::Header;
+use verbatim_contract::EpochHistory;
+
+use crate::format::walk::Stored;
 
 /// The number of batches examined after the one to restore.
 pub(super) const AHEAD: usize = 16;
 
 /// Determines the base offset of a batch that follows offset `end`. Returns its own offset if that fits, or
 /// the only possible correction. `None` if there are several possible offsets or none.
-pub(super) fn place(found: &Found, end: i64, ahead: &VecDeque<Found>, bounds: &Bounds<'_>) -> Option<i64> {
+pub(super) fn place(
+    found: &ValidBatch,
+    end: i64,
+    ahead: &VecDeque<ValidBatch>,
+    bounds: &Bounds<'_>,
+) -> Option<i64> {
     let (base, own) = (base(found), span(found));
-    let room = Room::before(end.saturating_add(own), ahead, bounds, 0);
+    let room = FreeRange::before(end.saturating_add(own), ahead, bounds, 0);
     let highest = room.until.saturating_sub(own);
     if ahead.is_empty() && bounds.ends_there && highest >= end {
         return Some(highest);
@@ -26,17 +34,17 @@ pub(super) fn place(found: &Found, end: i64, ahead: &VecDeque<Found>, bounds: &B
 }
 
 /// The range that the following batches leave for a batch.
-struct Room {
+struct FreeRange {
     /// The highest possible offset after the batch.
     until: i64,
     /// The batch that limits the range, and the number of offsets needed by the batches before it.
     by: Option<(usize, i64)>,
 }
 
-impl Room {
+impl FreeRange {
     /// Determines the range for a batch that ends at `end` or later. The next batch may be damaged too, so
     /// the limit is the first batch from index `from` on whose offset is consistent with most of the others.
-    fn before(end: i64, ahead: &VecDeque<Found>, bounds: &Bounds<'_>, from: usize) -> Self {
+    fn before(end: i64, ahead: &VecDeque<ValidBatch>, bounds: &Bounds<'_>, from: usize) -> Self {
         let mut between = 0_i64;
         for (index, next) in ahead.iter().enumerate() {
             let lowest = end.saturating_add(between);
@@ -52,9 +60,9 @@ impl Room {
     /// limiting batch, but not `found`.
     fn is_false(
         &self,
-        found: &Found,
+        found: &ValidBatch,
         fitting: &RangeInclusive<i64>,
-        ahead: &VecDeque<Found>,
+        ahead: &VecDeque<ValidBatch>,
         bounds: &Bounds<'_>,
     ) -> bool {
         let Some((index, between)) = self.by else { return false };
@@ -67,8 +75,8 @@ impl Room {
 }
 
 /// Returns true if the offset of a following batch is consistent with at least half of the others.
-fn fits_most(index: usize, judged: &Found, ahead: &VecDeque<Found>, bounds: &Bounds<'_>) -> bool {
-    let end = |found: &Found| base(found).saturating_add(span(found));
+fn fits_most(index: usize, judged: &ValidBatch, ahead: &VecDeque<ValidBatch>, bounds: &Bounds<'_>) -> bool {
+    let end = |found: &ValidBatch| base(found).saturating_add(span(found));
     let in_order = ahead.iter().enumerate().filter(|(other, found)| match other.cmp(&index) {
         std::cmp::Ordering::Less => end(found) <= base(judged),
         std::cmp::Ordering::Equal => false,
@@ -77,11 +85,11 @@ fn fits_most(index: usize, judged: &Found, ahead: &VecDeque<Found>, bounds: &Bou
     end(judged) <= bounds.ceiling && in_order.count().saturating_mul(2) >= ahead.len().saturating_sub(1)
 }
 
-fn base(found: &Found) -> i64 {
+fn base(found: &ValidBatch) -> i64 {
     found.stored.header.base_offset
 }
 
-fn span(found: &Found) -> i64 {
+fn span(found: &ValidBatch) -> i64 {
     i64::from(found.stored.header.last_offset_delta) + 1
 }
 
@@ -95,4 +103,26 @@ fn only_near(value: i64, range: &RangeInclusive<i64>) -> Option<i64> {
     let mut fitting = near.filter(|near| range.contains(near));
     let only = fitting.next()?;
     fitting.next().is_none().then_some(only)
+}
+
+/// The limits of a segment, derived from its neighbours and the facts.
+pub(super) struct Bounds<'a> {
+    /// The lowest possible base offset of its batches.
+    pub(super) floor: i64,
+    /// The highest possible offset after its last batch.
+    pub(super) ceiling: i64,
+    /// Whether the segment ends exactly at `ceiling`.
+    pub(super) ends_there: bool,
+    /// The position from which on the file may end in the middle of a batch.
+    pub(super) torn_from: u64,
+    /// The log start offset. The leader epochs of batches below it are no longer known.
+    pub(super) start: i64,
+    pub(super) epochs: &'a EpochHistory,
+}
+
+/// A whole batch with a correct checksum. Length and magic may have been corrected.
+pub(super) struct ValidBatch {
+    pub(super) stored: Stored,
+    /// The header as stored in the file.
+    pub(super) was: Header,
 }

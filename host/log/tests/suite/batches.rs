@@ -2,8 +2,7 @@
 
 use verbatim_batch::{BatchBuilder, ControlType, HEADER_LEN, Header, NewRecord, place};
 use verbatim_log::Placed;
-
-use crate::rng::Rng;
+use verbatim_sim::Random;
 
 /// Returns an uncompressed batch of `count` records.
 pub(crate) fn plain(base: i64, epoch: i32, count: i32) -> Vec<u8> {
@@ -72,9 +71,9 @@ pub(crate) fn placed_for(batch: &[u8], original: u64) -> Placed<'_> {
 /// Returns a substitute for the SHA-256 of the received batch.
 pub(crate) fn digest(batch: &[u8], original: u64) -> [u8; 32] {
     let seed = u64::from(verbatim_batch::crc32c(batch)) << 32 | original;
-    let mut numbers = Rng::new(seed);
+    let mut numbers = Random::new(seed);
     let mut digest = [0; 32];
-    digest.chunks_mut(8).for_each(|part| part.copy_from_slice(&numbers.next().to_be_bytes()));
+    digest.chunks_mut(8).for_each(|part| part.copy_from_slice(&numbers.number().to_be_bytes()));
     digest
 }
 

@@ -91,7 +91,7 @@ fn offsets_far_apart_roll_segments_instead_of_overflowing() {
 }
 
 #[test]
-fn a_tail_hole_is_a_new_segment_and_survives() {
+fn a_tail_gap_is_a_new_segment_and_survives() {
     let disk = Disk::default();
     let mut log = create(&disk, &exact());
     append(&mut log, &[plain(10, 1, 5)]);

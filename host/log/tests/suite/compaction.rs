@@ -7,13 +7,13 @@ use bytes::Bytes;
 use verbatim_batch::{BatchBuilder, Codec, HEADER_LEN, NewRecord, Records, frames};
 use verbatim_contract::Comparison;
 use verbatim_log::{ApplyError, Commit, Compaction, Config, Log, LogReader, Pass};
+use verbatim_sim::{Random, seeds};
 
 use crate::batches::{header, marker_at, next};
 use crate::cases::{FOLDER, append, create, exact, segments, try_open};
 use crate::disk::{Disk, Fault, Loss};
 use crate::leader::flush;
 use crate::model::read_all;
-use crate::rng::{Rng, seeds};
 
 /// A time after all timestamps, and the retention of tombstones.
 const NOW: i64 = 1_000_000;
@@ -65,8 +65,8 @@ fn one(base: i64, key: u8, value: Option<u64>) -> Vec<u8> {
     keyed(BatchBuilder::new(base).leader_epoch(1), base, &[(key, value)], Codec::None)
 }
 
-/// Appends batches with tombstones, holes, codecs, and transactions that all end.
-fn write(log: &mut Log, rng: &mut Rng, count: u64) {
+/// Appends batches with tombstones, gaps, codecs, and transactions that all end.
+fn write(log: &mut Log, rng: &mut Random, count: u64) {
     let mut open = [false; 3];
     for step in 0..count + 3 {
         let base = log.end() + i64::from(rng.one_in(8));
@@ -82,7 +82,7 @@ fn write(log: &mut Log, rng: &mut Rng, count: u64) {
                 builder = builder.producer(id as i64, 0, base as i32).transactional();
             }
             let records: Vec<_> = (0..=rng.below(3))
-                .map(|_| (rng.below(10) as u8, (!rng.one_in(4)).then(|| rng.next())))
+                .map(|_| (rng.below(10) as u8, (!rng.one_in(4)).then(|| rng.number())))
                 .collect();
             keyed(builder, base, &records, if rng.one_in(3) { Codec::Gzip } else { Codec::None })
         };
@@ -148,7 +148,7 @@ fn state(log: &Log) -> impl PartialEq + std::fmt::Debug + use<> {
     (consume(&log.reader()).0, log.position(), log.epochs().clone(), producers)
 }
 
-fn restart(log: Log, disk: &Disk, rng: &mut Rng) -> Log {
+fn restart(log: Log, disk: &Disk, rng: &mut Random) -> Log {
     match rng.below(3) {
         0 if log.offline().is_none() => log.close().unwrap(),
         1 => drop(log),
@@ -161,7 +161,7 @@ fn restart(log: Log, disk: &Disk, rng: &mut Rng) -> Log {
 fn only_the_last_values_remain_after_any_failures() {
     for seed in seeds(300) {
         println!("VERBATIM_SEED={seed}");
-        let (disk, mut rng, mut now) = (Disk::new(seed), Rng::new(seed), NOW);
+        let (disk, mut rng, mut now) = (Disk::new(seed), Random::new(seed), NOW);
         let (mut log, mut whole) = (create(&disk, &config()), create(&Disk::default(), &config()));
         for _ in 0..12 {
             if rng.one_in(2) {
@@ -203,7 +203,7 @@ fn a_power_loss_at_each_operation_of_a_pass_loses_nothing() {
     for seed in seeds(5) {
         println!("VERBATIM_SEED={seed}");
         for operation in 0.. {
-            let (disk, mut rng) = (Disk::new(seed.wrapping_add(operation)), Rng::new(seed));
+            let (disk, mut rng) = (Disk::new(seed.wrapping_add(operation)), Random::new(seed));
             let mut log = create(&disk, &config());
             write(&mut log, &mut rng, 30);
             compact(&mut log, NOW, &rules()).unwrap();
@@ -225,7 +225,7 @@ fn a_power_loss_at_each_operation_of_a_pass_loses_nothing() {
 
 #[test]
 fn segments_and_markers_do_not_accumulate() {
-    let (disk, mut rng) = (Disk::default(), Rng::new(1));
+    let (disk, mut rng) = (Disk::default(), Random::new(1));
     let mut log = create(&disk, &Config { segment_bytes: 1 << 20, ..config() });
     for round in 0..100 {
         write(&mut log, &mut rng, 20);
@@ -347,7 +347,7 @@ fn a_batch_that_becomes_readable_does_not_outlive_its_tombstone() {
     while log.continue_compaction(&mut pass).unwrap() {
         pass.work(&|_, _| Err("too large".to_owned()), &|_, plain| Ok(reversed(plain)), &|| false);
     }
-    let mut log = restart(log, &disk, &mut Rng::new(0));
+    let mut log = restart(log, &disk, &mut Random::new(0));
     for round in 1..=3 {
         append(&mut log, &[one(2 + round, 2, Some(3))]);
         flush(&mut log).unwrap();
@@ -360,7 +360,7 @@ fn a_batch_that_becomes_readable_does_not_outlive_its_tombstone() {
 fn readers_see_the_same_values_during_a_compaction() {
     for seed in seeds(30) {
         println!("VERBATIM_SEED={seed}");
-        let (disk, mut rng) = (Disk::new(seed), Rng::new(seed));
+        let (disk, mut rng) = (Disk::new(seed), Random::new(seed));
         let mut log = create(&disk, &config());
         write(&mut log, &mut rng, 300);
         let (reader, is_done) = (log.reader(), AtomicBool::new(false));

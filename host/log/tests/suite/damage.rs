@@ -7,13 +7,13 @@ use std::sync::Arc;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_log::repair::Repair;
 use verbatim_log::{Commit, Config, Io, Log, LogError};
+use verbatim_sim::{Random, seeds};
 
 use crate::batches::{header, marker, next, plain, produced};
 use crate::cases::{append, create, exact, try_open};
 use crate::disk::{Disk, Fault};
 use crate::leader::flush;
 use crate::model::read_all;
-use crate::rng::{Rng, seeds};
 
 const FOLDER: &str = "/data/topic-0";
 const MARK: &str = "verbatim.flushed";
@@ -69,8 +69,8 @@ fn an_offset_that_is_too_high_removes_no_later_batch() {
     assert_eq!(read_all(&try_open(&disk, &config).unwrap().0), batches.concat());
 }
 
-/// Returns batches for a few segments, with holes, epochs and a transaction.
-fn some(random: &mut Rng, is_exact: bool) -> Vec<Vec<u8>> {
+/// Returns batches for a few segments, with gaps, epochs and a transaction.
+fn some(random: &mut Random, is_exact: bool) -> Vec<Vec<u8>> {
     let (mut batches, mut base, mut epoch) = (Vec::new(), 0, 0);
     for index in 0..20 {
         if is_exact && random.one_in(4) {
@@ -119,7 +119,7 @@ fn flip_in_segments(disk: &Disk, mut place: usize, by: u8) {
 fn a_damaged_byte_removes_no_other_batch() {
     for seed in seeds(400) {
         println!("VERBATIM_SEED={seed}");
-        let mut random = Rng::new(seed);
+        let mut random = Random::new(seed);
         let (is_exact, marked, clean) = (random.one_in(2), !random.one_in(3), random.one_in(3));
         let segment_bytes = if random.one_in(2) { 1 << 20 } else { 700 };
         let config = Config { exact: is_exact, segment_bytes, index_interval_bytes: 200, ..exact() };
@@ -167,7 +167,7 @@ fn a_damaged_byte_removes_no_other_batch() {
         drop(opened);
         disk.end_process();
         if is_exact && at < 8 {
-            // Next to a hole, several offsets may be equally possible. The command removes such batches only
+            // Next to a gap, several offsets may be equally possible. The command removes such batches only
             // on request.
             continue;
         }
@@ -187,12 +187,12 @@ fn a_damaged_byte_removes_no_other_batch() {
     }
 }
 
-/// Damaged indexes never change the log's answers, because the batches contain the same information.
+/// Damaged indexes never change the log's responses, because the batches contain the same information.
 #[test]
 fn damaged_indexes_hide_nothing() {
     for seed in seeds(150) {
         println!("VERBATIM_SEED={seed}");
-        let mut random = Rng::new(seed);
+        let mut random = Random::new(seed);
         let config = Config { segment_bytes: 900, index_interval_bytes: 0, keeps_received: false, ..exact() };
         let batches = some(&mut random, true);
         let disk = killed(&config, &batches);
@@ -347,7 +347,7 @@ fn a_leader_epoch_changed_to_its_neighbours_is_detected() {
 }
 
 #[test]
-fn a_batch_before_a_hole_at_the_end_is_never_truncated() {
+fn a_batch_before_a_gap_at_the_end_is_never_truncated() {
     let batches: Vec<_> = (0..9).map(|index| plain(index * 3, 1, 3)).collect();
     for (closed, bit) in [(false, 4), (true, 4), (false, 0), (true, 0)] {
         let disk = killed(&exact(), &batches);

@@ -8,7 +8,7 @@ use verbatim_contract::EpochEntry;
 use verbatim_log::dump::Dump;
 use verbatim_log::folder::{DataFolder, atomic_replace, read_checked, remove_partition};
 use verbatim_log::{
-    Commit, Config, DiskIo, Io, LogError, Reason, Removed, RemovedSegment, Retention, Together,
+    Commit, Config, DeferredSync, DiskIo, Io, LogError, Reason, Removed, RemovedSegment, Retention,
 };
 
 use crate::batches::{placed, plain, plain_at};
@@ -115,7 +115,7 @@ fn a_partition_folder_is_kafkas() {
 fn files_replaced_together_do_not_depend_on_a_failed_replacement() {
     let (disk, data) = (Disk::default(), Path::new("/data"));
     disk.create_folder(data).unwrap();
-    let together = Together::new(Arc::new(disk.clone()));
+    let together = DeferredSync::new(Arc::new(disk.clone()));
     let replace = |name, content| atomic_replace(&together, &data.join(name), "notes", 1, content);
     replace("first", b"a").unwrap();
     replace("second", b"a").unwrap();

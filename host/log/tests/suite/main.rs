@@ -24,5 +24,4 @@ mod model;
 mod random;
 mod readers;
 mod received;
-mod rng;
 mod sweep;

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use verbatim_contract::{EpochEntry, SourcePosition};
 use verbatim_log::{ApplyError, Commit, Config, Log};
+use verbatim_sim::{Random, seeds};
 
 use crate::batches::{header, marker_at, next, plain, plain_at, produced_at};
 use crate::disk::{Disk, Fault, Loss};
 use crate::layout::Layout;
 use crate::leader::{self, flush};
 use crate::model::{Model, Request, read_all};
-use crate::rng::{Rng, seeds};
 
 const STEPS: u64 = 80;
 const FAR: i64 = 3_000_000_000;
@@ -31,7 +31,7 @@ struct World {
     disk: Disk,
     folder: PathBuf,
     config: Config,
-    rng: Rng,
+    rng: Random,
     /// Whether the high watermark includes data that is not durable.
     eager: bool,
     log: Option<Log>,
@@ -87,7 +87,7 @@ impl World {
     fn new(seed: u64, kind: Kind) -> Self {
         println!("VERBATIM_SEED={seed} {kind:?}");
         let (exact, keeps_received) = (kind != Kind::Normal, kind == Kind::Rewriting);
-        let mut rng = Rng::new(seed);
+        let mut rng = Random::new(seed);
         let (disk, folder) = (Disk::new(seed), PathBuf::from("/data/topic-0"));
         let config = Config {
             exact,
@@ -404,7 +404,7 @@ impl World {
         }
     }
 
-    /// Returns a batch boundary, an offset in a hole, or the log end.
+    /// Returns a batch boundary, an offset in a gap, or the log end.
     fn cut_target(&mut self) -> Option<i64> {
         let (start, end) = (self.model.start, self.model.end);
         let mut targets = vec![end, start + self.rng.below((end - start) as u64 + 1) as i64];
@@ -420,7 +420,7 @@ impl World {
 }
 
 /// Simulates a power loss, sometimes one that loses everything that was not durable.
-fn power_loss(rng: &mut Rng, disk: &Disk) {
+fn power_loss(rng: &mut Random, disk: &Disk) {
     disk.power_loss(if rng.one_in(3) { Loss::Everything } else { Loss::Random });
 }
 

@@ -36,8 +36,8 @@ fn reads_give_whole_batches_within_bounds() {
         batches[..2].concat(),
         "from the batch that holds the offset (R44)"
     );
-    assert_eq!(read(0, one, 36, false), batches[0], "the first after a hole");
-    assert_eq!(read(20, 2 * one - 1, 36, true), batches[2], "the next segment after a hole");
+    assert_eq!(read(0, one, 36, false), batches[0], "the first after a gap");
+    assert_eq!(read(20, 2 * one - 1, 36, true), batches[2], "the next segment after a gap");
     assert_eq!(read(10, one - 1, 36, true), batches[0]);
     assert!(read(10, one - 1, 36, false).is_empty());
     assert_eq!(read(10, 10_000, 15, true), batches[0], "never past the bound");
@@ -114,14 +114,14 @@ fn epoch_answers_stay_below_the_high_watermark() {
     flush(&mut log).unwrap();
     append(&mut log, &[plain(10, 2, 10), plain(20, 4, 10)]);
     let reader = log.reader();
-    let answer = |epoch, end| EpochAnswer { epoch, end };
-    assert_eq!(reader.epoch_end(1), answer(1, 10));
-    assert_eq!(reader.epoch_end(2), answer(2, 10), "20 is not durable yet");
+    let response = |epoch, end| EpochAnswer { epoch, end };
+    assert_eq!(reader.epoch_end(1), response(1, 10));
+    assert_eq!(reader.epoch_end(2), response(2, 10), "20 is not durable yet");
     flush(&mut log).unwrap();
-    assert_eq!((reader.epoch_end(2), reader.epoch_end(4)), (answer(2, 20), answer(4, 30)));
+    assert_eq!((reader.epoch_end(2), reader.epoch_end(4)), (response(2, 20), response(4, 30)));
     assert_eq!(reader.epoch_end(5), EpochAnswer::UNDEFINED);
     log.declare_source(SourcePosition { start: 0, end: 77, epoch: 4 }).unwrap();
-    assert_eq!(reader.epoch_end(4), answer(4, 77));
+    assert_eq!(reader.epoch_end(4), response(4, 77));
 }
 
 /// Returns the batch at `offset` in the history that began with `generation`.

@@ -272,7 +272,7 @@ fn promotion_removes_digests() {
         append_for(&mut log, &threes(0, 3), 1);
         let mut log = promote(&disk, log);
         assert!(!log.is_exact() && !log.keeps_received());
-        assert_eq!(kept(&disk), []);
+        assert_eq!(kept(&disk), [0_i64; 0]);
         // From now on, stored bytes are compared.
         assert_eq!(compare(&log, &plain(3, 1, 3), 8), Comparison::Same);
         assert_eq!(compare(&log, &plain(3, 2, 3), 1), Comparison::Differs(3));

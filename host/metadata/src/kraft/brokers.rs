@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use verbatim_wire::client::{ClientConfig, ClientError};
-use verbatim_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use verbatim_wire::server::Protocol;
+use verbatim_net::client::{ClientConfig, ClientError};
+use verbatim_net::server::Protocol;
+use verbatim_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 
-use super::follow::text;
+use super::text;
 use crate::Pool;
 use crate::image::Broker;
 
 /// The time within which a broker must answer to count as running.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_MAX: Duration = Duration::from_secs(1);
 
 /// Connections to other brokers.
 #[derive(Debug)]
@@ -47,10 +47,10 @@ impl Brokers {
         let mut asked = JoinSet::new();
         for address in addresses {
             let brokers = Arc::clone(self);
-            asked.spawn(async move { tokio::time::timeout(ANSWER_MAX, brokers.versions(&address)).await });
+            asked.spawn(async move { tokio::time::timeout(RESPONSE_MAX, brokers.versions(&address)).await });
         }
-        while let Some(answer) = asked.join_next().await {
-            if matches!(answer, Ok(Ok(Ok(_) | Err(ClientError::Denied { .. })))) {
+        while let Some(response) = asked.join_next().await {
+            if matches!(response, Ok(Ok(Ok(_) | Err(ClientError::Denied { .. })))) {
                 return true;
             }
         }

@@ -5,17 +5,18 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientConfig, ClientError, Connection, Peer};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::{EnvelopeRequest, EnvelopeResponse};
+use verbatim_net::client::{ClientConfig, ClientError, Connection, Peer};
+use verbatim_protocol::RequestBody;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::{EnvelopeRequest, EnvelopeResponse};
 
 use super::discover::Cluster;
+use super::is_passing;
 use crate::Pool;
 
 /// The pause before a request is repeated.
 const PAUSE: Duration = Duration::from_millis(200);
-/// The time limit for answers to heartbeats and requests for metadata. A controller that does not answer is soon replaced, and the host must
+/// The time limit for responses to heartbeats and requests for metadata. A controller that does not answer is soon replaced, and the host must
 /// find the next one before its session expires.
 const QUICK_MAX: Duration = Duration::from_secs(3);
 
@@ -54,8 +55,8 @@ struct Open {
     connection: Arc<Connection>,
 }
 
-/// The address of the controller that was asked last, with its answer or the error.
-type Answer<'a, T> = Pin<Box<dyn Future<Output = (String, Result<T, ClientError>)> + Send + 'a>>;
+/// The address of the controller that was asked last, with its response or the error.
+type Response<'a, T> = Pin<Box<dyn Future<Output = (String, Result<T, ClientError>)> + Send + 'a>>;
 
 impl Controllers {
     /// Creates a client for the configured controllers, or else for those that the brokers have reported. There must be at least one.
@@ -133,7 +134,7 @@ impl Controllers {
     }
 
     /// Sends a request to the active controller. Follows changes of the active controller, and repeats the request after
-    /// connection errors, for at most `patience`. `code` returns the error code of an answer.
+    /// connection errors, for at most `patience`. `code` returns the error code of a response.
     pub(super) async fn call<R: RequestBody + Sync>(
         &self,
         request: &R,
@@ -152,7 +153,7 @@ impl Controllers {
         request: &'a R,
         patience: Duration,
         code: fn(&R::Response) -> i16,
-    ) -> Answer<'a, R::Response>
+    ) -> Response<'a, R::Response>
     where
         R::Response: Send,
     {
@@ -165,7 +166,7 @@ impl Controllers {
         request: &'a R,
         patience: Duration,
         code: fn(&R::Response) -> i16,
-    ) -> Answer<'a, R::Response>
+    ) -> Response<'a, R::Response>
     where
         R::Response: Send,
     {
@@ -182,16 +183,16 @@ impl Controllers {
         let deadline = tokio::time::Instant::now() + patience;
         loop {
             let address = self.active();
-            let answer = tokio::select! {
-                answer = self.for_clients.send(&address, 0, request) => answer,
+            let response = tokio::select! {
+                response = self.for_clients.send(&address, 0, request) => response,
                 error = self.replaced(&address) => Err(error),
             };
-            let is_unprocessed = match &answer {
-                Ok(answer) => answer.error_code == ErrorCode::NotController.number(),
+            let is_unprocessed = match &response {
+                Ok(response) => response.error_code == ErrorCode::NotController.number(),
                 Err(error) => matches!(error, ClientError::Connect { .. }),
             };
             if !is_unprocessed || tokio::time::Instant::now() >= deadline {
-                return answer;
+                return response;
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -203,7 +204,7 @@ impl Controllers {
         request: &'a R,
         patience: Duration,
         code: fn(&R::Response) -> i16,
-    ) -> Answer<'a, R::Response>
+    ) -> Response<'a, R::Response>
     where
         R::Response: Send,
     {
@@ -211,20 +212,20 @@ impl Controllers {
             let deadline = tokio::time::Instant::now() + patience;
             loop {
                 let address = self.active();
-                let answer = tokio::select! {
-                    answer = line.ask(&address, request) => answer,
+                let response = tokio::select! {
+                    response = line.ask(&address, request) => response,
                     // Another request has found out that this controller is not active any more.
                     error = self.replaced(&address) => Err(error),
                 };
-                let moved = match &answer {
-                    Ok(answer) => code(answer) == ErrorCode::NotController.number(),
+                let moved = match &response {
+                    Ok(response) => code(response) == ErrorCode::NotController.number(),
                     Err(error) => is_passing(error),
                 };
                 if moved {
                     self.give_up(&address);
                 }
                 if !moved || tokio::time::Instant::now() >= deadline {
-                    return (address, answer);
+                    return (address, response);
                 }
                 tokio::time::sleep(PAUSE).await;
             }
@@ -262,9 +263,4 @@ impl Line {
         };
         connection.call(request).await
     }
-}
-
-/// Returns true if another node, or a later attempt, may succeed.
-pub(super) fn is_passing(error: &ClientError) -> bool {
-    matches!(error, ClientError::Connect { .. } | ClientError::Closed { .. } | ClientError::Timeout { .. })
 }

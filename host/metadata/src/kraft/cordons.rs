@@ -9,15 +9,14 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::{BufMut as _, Bytes, BytesMut};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use verbatim_wire::client::ClientError;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::BrokerHeartbeatResponse;
+use uuid::Uuid;
+use verbatim_protocol::messages::{BrokerHeartbeatRequest, BrokerId};
 
 use super::features::has_cordons;
-use super::session::{Pulse, heartbeat_of};
 use super::{Member, PATIENCE};
 use crate::image::Broker;
 
@@ -26,7 +25,7 @@ const RESTORE_MAX: Duration = Duration::from_secs(5);
 /// The time after which a cordon that [`Member::let_accept`] has lifted is restored if no request follows.
 const UNUSED_MAX: Duration = Duration::from_secs(3);
 /// The pause between attempts to restore a cordon.
-const PAUSE: Duration = Duration::from_millis(500);
+pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
 /// The cordons that this host has lifted.
 #[derive(Debug, Default)]
@@ -38,7 +37,7 @@ pub(super) struct Cordons {
 }
 
 impl Cordons {
-    fn lifted(&self) -> MutexGuard<'_, BTreeMap<i32, Broker>> {
+    pub(super) fn lifted(&self) -> MutexGuard<'_, BTreeMap<i32, Broker>> {
         self.lifted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -67,26 +66,26 @@ impl Member {
         }
         let ((open, opened), (done, ended)) = (oneshot::channel(), oneshot::channel::<()>());
         let (restoring, restored) = oneshot::channel::<()>();
-        let pulse = Arc::clone(&self.pulse);
+        let heartbeats = Arc::clone(&self.heartbeats);
         // A task completes this even if the caller gives up.
         self.spawn(async move {
-            let _turn = pulse.cordons.turn.lock().await;
+            let _turn = heartbeats.cordons.turn.lock().await;
             if open.is_closed() {
                 return;
             }
             // Without a controller, the request fails by itself.
-            let _ = timeout(PATIENCE, pulse.lift(&hosts)).await;
+            let _ = timeout(PATIENCE, heartbeats.lift(&hosts)).await;
             if open.send(()).is_ok() {
                 let _ = ended.await;
             }
-            pulse.restore().await;
+            heartbeats.restore().await;
             drop(restoring);
         });
         let _ = timeout(PATIENCE.saturating_mul(2), opened).await;
-        let answer = request.await;
+        let response = request.await;
         drop(done);
         let _ = timeout(RESTORE_MAX, restored).await;
-        answer
+        response
     }
 
     /// Lets another host accept partitions until its next heartbeat. One that has stopped is cordoned again after the next call of
@@ -94,14 +93,14 @@ impl Member {
     ///
     /// This also extends the session of the other host, which must therefore be known to work or to have ended.
     pub async fn let_accept(&self, host: i32) {
-        let pulse = Arc::clone(&self.pulse);
-        let _turn = self.pulse.cordons.turn.lock().await;
+        let heartbeats = Arc::clone(&self.heartbeats);
+        let _turn = self.heartbeats.cordons.turn.lock().await;
         self.spawn(async move {
             sleep(UNUSED_MAX).await;
-            let _turn = pulse.cordons.turn.lock().await;
-            pulse.restore().await;
+            let _turn = heartbeats.cordons.turn.lock().await;
+            heartbeats.restore().await;
         });
-        self.pulse.lift_other(host).await;
+        self.heartbeats.lift_other(host).await;
     }
 
     /// Cordons another host that is fenced and accepts partitions. Has no effect below `metadata.version` 4.3. If it fails, the
@@ -112,22 +111,22 @@ impl Member {
         let is_open = || {
             let is_open =
                 |broker: &Arc<Broker>| broker.directories.iter().any(|id| !broker.cordoned.contains(id));
-            self.pulse.other_host(host).filter(|broker| broker.fenced).filter(is_open)
+            self.heartbeats.other_host(host).filter(|broker| broker.fenced).filter(is_open)
         };
         if is_open().is_none() {
             return;
         }
-        let _turn = self.pulse.cordons.turn.lock().await;
+        let _turn = self.heartbeats.cordons.turn.lock().await;
         if let Some(broker) = is_open() {
-            let _ = self.pulse.set_cordon(host, &broker, true).await;
+            let _ = self.heartbeats.set_cordon(host, &broker, true).await;
         }
     }
 
     /// Waits until the cordons that are lifted at the moment have been restored.
     pub(super) async fn restore_cordons(&self) {
         let restored = async {
-            let _turn = self.pulse.cordons.turn.lock().await;
-            self.pulse.restore().await;
+            let _turn = self.heartbeats.cordons.turn.lock().await;
+            self.heartbeats.restore().await;
         };
         let _ = timeout(RESTORE_MAX, restored).await;
     }
@@ -140,8 +139,8 @@ impl Member {
             hosts.insert(self.node());
         }
         for node in nodes {
-            let Some(broker) = self.pulse.other_host(node) else { continue };
-            let brokers = &self.pulse.brokers;
+            let Some(broker) = self.heartbeats.other_host(node) else { continue };
+            let brokers = &self.heartbeats.brokers;
             if broker.fenced || brokers.is_running(brokers.addresses(&broker)).await {
                 hosts.insert(node);
             }
@@ -158,80 +157,28 @@ impl Member {
     }
 }
 
-impl Pulse {
-    /// Returns the registration of another host if the cluster has cordons.
-    fn other_host(&self, node: i32) -> Option<Arc<Broker>> {
-        let image = self.image();
-        // A heartbeat could disturb a shutdown in progress. At its end, the broker is fenced.
-        let is_host = |broker: &&Arc<Broker>| broker.is_host && (broker.fenced || !broker.shutting_down);
-        let is_other = node != self.identity.node && has_cordons(&image);
-        image.brokers.get(&node).filter(|_| is_other).filter(is_host).cloned()
-    }
+/// The tagged field of a heartbeat with the log directories that receive no new partitions.
+pub(super) const CORDONED_DIRECTORIES: i32 = 1;
 
-    async fn lift(&self, hosts: &BTreeSet<i32>) {
-        let own = async {
-            if hosts.contains(&self.identity.node) {
-                self.wish(|wishes| wishes.cordoned = false, |session| !session.wishes.cordoned).await;
-            }
-        };
-        let others = async {
-            for host in hosts {
-                self.lift_other(*host).await;
-            }
-        };
-        tokio::join!(own, others);
-    }
+/// Creates a heartbeat for another host, which only sets its cordoned directories.
+///
+/// It leaves the host fenced or unfenced, even if this has just changed: it does not ask for fencing, and with its offset, the host has not
+/// caught up enough to be unfenced.
+pub(super) fn heartbeat_of(node: i32, epoch: i64, cordoned: &[Uuid]) -> BrokerHeartbeatRequest {
+    let mut request = BrokerHeartbeatRequest::default()
+        .with_broker_id(BrokerId(node))
+        .with_broker_epoch(epoch)
+        .with_current_metadata_offset(-1)
+        .with_want_fence(false);
+    request.unknown_tagged_fields.insert(CORDONED_DIRECTORIES, directories(cordoned));
+    request
+}
 
-    async fn lift_other(&self, host: i32) {
-        // A host that is stopping may not be able to restore the cordon.
-        let is_stopping = self.wishes().shut_down;
-        let Some(broker) = self.other_host(host).filter(|_| !is_stopping) else { return };
-        self.cordons.lifted().insert(host, Broker::clone(&broker));
-        // After an error, the controller refuses the following request. An answer can be newer than the metadata.
-        if self.set_cordon(host, &broker, false).await.is_ok_and(|answer| answer.is_fenced) {
-            self.cordons.lifted().entry(host).and_modify(|broker| broker.fenced = true);
-        }
-    }
-
-    /// Restores all cordons. Ends when the controller has confirmed them.
-    async fn restore(&self) {
-        let own = async {
-            if !self.wishes().cordoned {
-                self.wish(|wishes| wishes.cordoned = true, |session| session.wishes.cordoned).await;
-            }
-        };
-        let others = async {
-            let lifted = self.cordons.lifted().clone();
-            for (host, broker) in lifted {
-                while !self.restore_other(host, &broker).await {
-                    sleep(PAUSE).await;
-                }
-                self.cordons.lifted().remove(&host);
-            }
-        };
-        tokio::join!(own, others);
-    }
-
-    /// Returns false if the attempt must be repeated.
-    async fn restore_other(&self, host: i32, broker: &Broker) -> bool {
-        // A running host restores its own cordon, and may have lifted it for a request of its own.
-        if !broker.fenced && self.image().brokers.get(&host).is_none_or(|now| now.is_active()) {
-            return true;
-        }
-        let answer = self.set_cordon(host, broker, true).await;
-        answer.is_ok_and(|answer| {
-            !ErrorCode::from_number(answer.error_code).is_some_and(ErrorCode::is_retriable)
-        })
-    }
-
-    /// Sets the cordon of another host or of a spare broker.
-    pub(super) async fn set_cordon(
-        &self,
-        node: i32,
-        broker: &Broker,
-        is_cordoned: bool,
-    ) -> Result<BrokerHeartbeatResponse, ClientError> {
-        let request = heartbeat_of(node, broker.epoch, if is_cordoned { &broker.directories } else { &[] });
-        self.controllers.call(&request, PATIENCE, |answer| answer.error_code).await
-    }
+/// Encodes the directories of a host, which has at most one.
+pub(super) fn directories(ids: &[Uuid]) -> Bytes {
+    let mut encoded = BytesMut::new();
+    // The length of the array plus one.
+    encoded.put_u8(if ids.is_empty() { 1 } else { 2 });
+    ids.iter().take(1).for_each(|id| encoded.put_u128(id.as_u128()));
+    encoded.freeze()
 }

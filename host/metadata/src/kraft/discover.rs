@@ -1,22 +1,20 @@
 //! Asks the brokers of a cluster for its id and its controllers, before the host registers.
 
 use tokio::task::JoinSet;
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::{ClientConfig, ClientError, Connection};
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::describe_quorum_request::{PartitionData, TopicData};
-use verbatim_wire::messages::describe_quorum_response::Node;
-use verbatim_wire::messages::{
+use verbatim_net::client::{ClientConfig, ClientError, Connection};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use verbatim_protocol::messages::describe_quorum_response::Node;
+use verbatim_protocol::messages::{
     DescribeAclsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
     MetadataRequest, MetadataResponse, TopicName,
 };
 
-use super::controllers::is_passing;
 use super::errors::Setback;
-use super::follow::text;
 use super::logins::{self, Settings};
-use super::{Endpoint, JoinError, quorum};
+use super::{Endpoint, JoinError, is_passing, quorum, text};
 use crate::image::BROKER;
 
 /// Any value, in the filter of DescribeAcls.
@@ -86,9 +84,9 @@ async fn ask(
 ) -> Result<Cluster, Setback> {
     let failed = |error| unanswered(address, error);
     let has_authorizer = has_authorizer(broker).await.map_err(failed)?;
-    let answer = metadata(broker).await.map_err(failed)?;
-    let id = answer.cluster_id.ok_or(JoinError::NotKafka { address: address.to_owned() })?.to_string();
-    let brokers = answer.brokers.iter();
+    let response = metadata(broker).await.map_err(failed)?;
+    let id = response.cluster_id.ok_or(JoinError::NotKafka { address: address.to_owned() })?.to_string();
+    let brokers = response.brokers.iter();
     let brokers: Vec<(i32, String)> =
         brokers.map(|node| (node.node_id.0, format!("{}:{}", node.host.as_str(), node.port))).collect();
     let missing = missing_permissions(broker).await.map_err(failed)?;
@@ -128,14 +126,15 @@ async fn settings(brokers: &[(i32, String)], client: &ClientConfig) -> Result<Se
             .with_configuration_keys(None);
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         asked.spawn(async move {
-            let answer = async { Connection::connect(&address, client).await?.call(&request).await }.await;
-            answer.map_err(|error| unanswered(&address, error))
+            let response = async { Connection::connect(&address, client).await?.call(&request).await }.await;
+            response.map_err(|error| unanswered(&address, error))
         });
     }
     let none = "no Apache Kafka broker reports its settings; start the brokers of the cluster";
     let mut last = Setback::new(true, JoinError::Unsuitable(none.to_owned()));
-    while let Some(Ok(answer)) = asked.join_next().await {
-        let results = answer.map_err(|error| last = error).into_iter().flat_map(|answer| answer.results);
+    while let Some(Ok(response)) = asked.join_next().await {
+        let results =
+            response.map_err(|error| last = error).into_iter().flat_map(|response| response.results);
         let rows = results.flat_map(|result| result.configs);
         let settings: Settings =
             rows.filter_map(|row| Some((row.name.to_string(), row.value?.to_string()))).collect();
@@ -153,8 +152,8 @@ async fn has_authorizer(broker: &Connection) -> Result<bool, ClientError> {
         .with_pattern_type_filter(ANY)
         .with_operation(ANY)
         .with_permission_type(ANY);
-    let answer = broker.call(&request).await?;
-    Ok(answer.error_code != ErrorCode::SecurityDisabled.number())
+    let response = broker.call(&request).await?;
+    Ok(response.error_code != ErrorCode::SecurityDisabled.number())
 }
 
 /// Returns the controllers' ids with the addresses of this listener, the active one first. There is at least one.
@@ -170,10 +169,10 @@ pub(super) async fn voters(
     let topic = TopicData::default()
         .with_topic_name(TopicName(text("__cluster_metadata")))
         .with_partitions(vec![PartitionData::default()]);
-    let answer =
+    let response =
         broker.call(&DescribeQuorumRequest::default().with_topics(vec![topic])).await.map_err(failed)?;
-    let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-    let code = partition.map_or(answer.error_code, |partition| partition.error_code);
+    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
+    let code = partition.map_or(response.error_code, |partition| partition.error_code);
     if code != 0 {
         let problem = format!("broker {address} has no active controller: {}", describe(code));
         return Err(Setback::new(true, JoinError::Unsuitable(problem)));
@@ -186,7 +185,7 @@ pub(super) async fn voters(
             .collect();
         Some((node.node_id.0, quorum::address(&listeners, listener)?))
     };
-    let mut nodes = answer.nodes;
+    let mut nodes = response.nodes;
     nodes.sort_by_key(|node| Some(node.node_id) != leader);
     let voters: Vec<_> = nodes.iter().filter_map(voter).collect();
     if voters.is_empty() { Err(JoinError::ControllersUnknown.into()) } else { Ok(voters) }

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::EnvelopeRequest;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::EnvelopeRequest;
 
 use super::fields::{Fields, Malformed, Read};
 use super::{Member, MemberError, PATIENCE};
@@ -63,7 +63,7 @@ impl Member {
         if request.len() > REQUEST_BYTES_MAX {
             return Err(refused(ErrorCode::MessageTooLarge.number()));
         }
-        // Brokers refuse tokens to anonymous clients. The controller leaves this to them, but gives the same answer to a client that has
+        // Brokers refuse tokens to anonymous clients. The controller leaves this to them, but gives the same response to a client that has
         // logged in with a token.
         let is_for_tokens = Fields::new(&request).i16().is_ok_and(|api| TOKEN_APIS.contains(&api));
         let principal = client.encode(is_for_tokens && client.principal == ANONYMOUS);
@@ -76,8 +76,8 @@ impl Member {
             .with_request_data(request)
             .with_request_principal(Some(principal))
             .with_client_host_address(address);
-        let answer = self.pulse.controllers.forward(&envelope, PATIENCE).await?;
-        match (answer.error_code, answer.response_data) {
+        let response = self.heartbeats.controllers.forward(&envelope, PATIENCE).await?;
+        match (response.error_code, response.response_data) {
             (0, Some(data)) => Ok(data),
             (code, _) => Err(refused(code)),
         }

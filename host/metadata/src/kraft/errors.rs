@@ -1,7 +1,7 @@
 //! The errors of a membership.
 
-use verbatim_wire::client::ClientError;
-use verbatim_wire::error::describe;
+use verbatim_net::client::ClientError;
+use verbatim_protocol::error::describe;
 
 /// The reason why a host cannot join a cluster.
 #[derive(Debug, thiserror::Error)]

@@ -8,19 +8,18 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use tokio::sync::watch;
 use uuid::Uuid;
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::error::{ErrorCode, describe};
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use verbatim_wire::messages::fetch_response::PartitionData;
-use verbatim_wire::messages::fetch_snapshot_request::{PartitionSnapshot, SnapshotId, TopicSnapshot};
-use verbatim_wire::messages::{BrokerId, FetchRequest, FetchResponse, FetchSnapshotRequest, TopicName};
-use verbatim_wire::protocol::StrBytes;
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use verbatim_protocol::messages::fetch_response::PartitionData;
+use verbatim_protocol::messages::fetch_snapshot_request::{PartitionSnapshot, SnapshotId, TopicSnapshot};
+use verbatim_protocol::messages::{BrokerId, FetchRequest, FetchResponse, FetchSnapshotRequest, TopicName};
 
-use super::controllers::{Controllers, is_passing};
+use super::controllers::Controllers;
 use super::errors::Setback;
 use super::replica::{Position, ReplayError, Replica};
-use super::{JoinError, quorum};
+use super::{JoinError, is_passing, quorum, text};
 use crate::Image;
 use crate::image::Quorum;
 
@@ -28,8 +27,8 @@ use crate::image::Quorum;
 const METADATA_TOPIC: Uuid = Uuid::from_u128(1);
 /// The name of the same topic.
 const METADATA_NAME: &str = "__cluster_metadata";
-/// The maximum size of an answer in bytes.
-const ANSWER_BYTES: i32 = 8 << 20;
+/// The maximum size of a response in bytes.
+const RESPONSE_BYTES: i32 = 8 << 20;
 /// The maximum size of a snapshot in bytes. It is read into memory.
 const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
 /// The time for which the controller waits for new records.
@@ -61,8 +60,8 @@ pub(super) enum Interruption {
     /// The controller names another one as the active one.
     #[error("it is a standby of {0}")]
     Standby(String),
-    /// The answer lacks an expected part.
-    #[error("the controller's answer lacks {0}")]
+    /// The response lacks an expected part.
+    #[error("the controller's response lacks {0}")]
     Incomplete(&'static str),
     /// The log cannot be applied.
     #[error(transparent)]
@@ -263,15 +262,15 @@ impl Follower {
         Interruption::Refused(ErrorCode::NotController.number())
     }
 
-    /// Fetches once. Returns the controller's high watermark if the answer contains it.
+    /// Fetches once. Returns the controller's high watermark if the response contains it.
     async fn step(&mut self, connection: &Connection) -> Result<Option<i64>, Interruption> {
         let asked = Instant::now();
-        let answer = connection.call(&self.request(connection)?).await?;
-        if answer.error_code != 0 {
-            return Err(Interruption::Refused(answer.error_code));
+        let response = connection.call(&self.request(connection)?).await?;
+        if response.error_code != 0 {
+            return Err(Interruption::Refused(response.error_code));
         }
-        let endpoints = answer.node_endpoints.clone();
-        let partition = partition_of(answer).ok_or(Interruption::Incomplete("the metadata partition"))?;
+        let endpoints = response.node_endpoints.clone();
+        let partition = partition_of(response).ok_or(Interruption::Incomplete("the metadata partition"))?;
         if partition.snapshot_id.end_offset >= 0 {
             let (offset, epoch) = (partition.snapshot_id.end_offset, partition.snapshot_id.epoch);
             self.load_snapshot(connection, Position { offset, epoch }).await?;
@@ -319,7 +318,7 @@ impl Follower {
             .with_current_leader_epoch(self.leader_epoch.max(epoch))
             .with_fetch_offset(offset)
             .with_last_fetched_epoch(epoch)
-            .with_partition_max_bytes(ANSWER_BYTES);
+            .with_partition_max_bytes(RESPONSE_BYTES);
         if connection.version_of(ApiKey::Fetch)? >= WITH_DIRECTORY {
             partition = partition.with_replica_directory_id(self.identity.directory);
         }
@@ -329,7 +328,7 @@ impl Follower {
             .with_cluster_id(Some(text(&self.identity.cluster_id)))
             .with_replica_state(replica.with_replica_epoch(-1))
             .with_max_wait_ms(WAIT_MS)
-            .with_max_bytes(ANSWER_BYTES)
+            .with_max_bytes(RESPONSE_BYTES)
             .with_topics(vec![topic]))
     }
 
@@ -367,11 +366,11 @@ impl Follower {
         let request = FetchSnapshotRequest::default()
             .with_cluster_id(Some(text(&self.identity.cluster_id)))
             .with_replica_id(BrokerId(self.replica_id))
-            .with_max_bytes(ANSWER_BYTES)
+            .with_max_bytes(RESPONSE_BYTES)
             .with_topics(vec![topic]);
-        let answer = connection.call(&request).await?;
-        let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
-        let code = partition.as_ref().map_or(answer.error_code, |partition| partition.error_code);
+        let response = connection.call(&request).await?;
+        let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let code = partition.as_ref().map_or(response.error_code, |partition| partition.error_code);
         if code != 0 {
             return Err(Interruption::Refused(code));
         }
@@ -403,10 +402,6 @@ impl Follower {
     }
 }
 
-fn partition_of(answer: FetchResponse) -> Option<PartitionData> {
-    answer.responses.into_iter().flat_map(|topic| topic.partitions).next()
-}
-
-pub(super) fn text(text: &str) -> StrBytes {
-    StrBytes::from_string(text.to_owned())
+fn partition_of(response: FetchResponse) -> Option<PartitionData> {
+    response.responses.into_iter().flat_map(|topic| topic.partitions).next()
 }

@@ -11,7 +11,7 @@ use super::controllers::Controllers;
 use super::cordons::Cordons;
 use super::errors::Setback;
 use super::follow::{Active, Follower, Identity};
-use super::session::{Pulse, Wishes};
+use super::session::{HeartbeatTask, Wishes};
 use super::{
     Admit, Endpoint, JoinConfig, JoinError, Member, MemberError, Session, discover, features, listeners,
     lookout, rack,
@@ -89,7 +89,7 @@ pub(super) async fn join(config: JoinConfig, admit: Admit, waits: bool) -> Resul
     let image = Arc::clone(&follower.images.borrow());
     let rack = rack::best(&image, image.brokers.get(&identity.node).map(|own| &own.rack));
     let wishes = Wishes { fenced: true, shut_down: false, cordoned: true, failed: false };
-    let pulse = Arc::new(Pulse {
+    let heartbeats = Arc::new(HeartbeatTask {
         identity,
         endpoints,
         controllers,
@@ -109,18 +109,18 @@ pub(super) async fn join(config: JoinConfig, admit: Admit, waits: bool) -> Resul
         tracing::error!(%error, "the cluster's metadata cannot be followed any more");
         failed.send_replace(Some(MemberError::Metadata(error.to_string())));
     });
-    tasks.spawn(lookout::run(Arc::clone(&pulse), config.bootstrap));
-    register(&pulse, config.previous_epoch.unwrap_or(-1), waits).await?;
-    let beating = Arc::clone(&pulse);
-    let heartbeats = tasks.spawn(async move { beating.run().await });
-    Ok(Member { pulse, failure, heartbeats, tasks: Mutex::new(tasks) })
+    tasks.spawn(lookout::run(Arc::clone(&heartbeats), config.bootstrap));
+    register(&heartbeats, config.previous_epoch.unwrap_or(-1), waits).await?;
+    let beating = Arc::clone(&heartbeats);
+    let beating = tasks.spawn(async move { beating.run().await });
+    Ok(Member { heartbeats, failure, beating, tasks: Mutex::new(tasks) })
 }
 
 /// Registers the host as soon as the earlier session of its node id has expired.
-async fn register(pulse: &Pulse, previous: i64, waits: bool) -> Result<(), JoinError> {
+async fn register(heartbeats: &HeartbeatTask, previous: i64, waits: bool) -> Result<(), JoinError> {
     let (began, mut backoff, mut reported) = (Instant::now(), Backoff::default(), false);
     loop {
-        let Err(Setback { can_pass, error }) = pulse.register(previous).await else { return Ok(()) };
+        let Err(Setback { can_pass, error }) = heartbeats.register(previous).await else { return Ok(()) };
         match error {
             JoinError::NodeInUse { node } if began.elapsed() < EXPIRY_MAX => {
                 if !std::mem::replace(&mut reported, true) {
@@ -129,7 +129,7 @@ async fn register(pulse: &Pulse, previous: i64, waits: bool) -> Result<(), JoinE
                 tokio::time::sleep(EXPIRY_PAUSE).await;
             }
             // The cluster may have a longer timeout, and other hosts extend the session when they lift its cordon.
-            JoinError::NodeInUse { node } if waits && !is_running(pulse, node).await => {
+            JoinError::NodeInUse { node } if waits && !is_running(heartbeats, node).await => {
                 backoff.wait(format!("the earlier session of node {node} has not expired")).await;
             }
             error if waits && can_pass => backoff.wait(error).await,
@@ -139,9 +139,9 @@ async fn register(pulse: &Pulse, previous: i64, waits: bool) -> Result<(), JoinE
 }
 
 /// Returns true if the broker that is registered with this id answers.
-async fn is_running(pulse: &Pulse, node: i32) -> bool {
-    let addresses = pulse.image().brokers.get(&node).map(|broker| pulse.brokers.addresses(broker));
-    pulse.brokers.is_running(addresses.unwrap_or_default()).await
+async fn is_running(heartbeats: &HeartbeatTask, node: i32) -> bool {
+    let addresses = heartbeats.image().brokers.get(&node).map(|broker| heartbeats.brokers.addresses(broker));
+    heartbeats.brokers.is_running(addresses.unwrap_or_default()).await
 }
 
 /// Checks whether a host with these listeners can be a broker of the cluster.

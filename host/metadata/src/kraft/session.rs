@@ -1,35 +1,33 @@
 //! Registers the host as a broker and confirms to the controller that it is alive.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::{BufMut as _, Bytes, BytesMut};
 use tokio::sync::{Notify, watch};
-use uuid::Uuid;
-use verbatim_wire::client::ClientError;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::broker_registration_request::{Feature, Listener};
-use verbatim_wire::messages::{
+use tokio::time::sleep;
+use verbatim_net::client::ClientError;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::broker_registration_request::{Feature, Listener};
+use verbatim_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     BrokerRegistrationResponse,
 };
 
 use super::brokers::Brokers;
-use super::controllers::{Controllers, is_passing};
-use super::cordons::Cordons;
+use super::controllers::Controllers;
+use super::cordons::{CORDONED_DIRECTORIES, Cordons, PAUSE, directories, heartbeat_of};
 use super::errors::Setback;
-use super::features::{HOST, SUPPORTED};
-use super::follow::{Identity, Progress, text};
+use super::features::{HOST, SUPPORTED, has_cordons};
+use super::follow::{Identity, Progress};
 use super::rack::{self, Rack};
-use super::{Endpoint, JoinError};
+use super::{Broker, Endpoint, JoinError, is_passing, text};
 use crate::Image;
 
 /// The interval between heartbeats. Kafka's default session timeout is nine seconds.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The time for which a request is repeated with other controllers.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The tagged field of a heartbeat with the log directories that receive no new partitions.
-const CORDONED_DIRECTORIES: i32 = 1;
 
 /// The information that the host sends to the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +64,7 @@ impl Session {
 }
 
 /// Sends heartbeats, and registers again if the registration is lost.
-pub(super) struct Pulse {
+pub(super) struct HeartbeatTask {
     pub(super) identity: Identity,
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) controllers: Arc<Controllers>,
@@ -82,7 +80,7 @@ pub(super) struct Pulse {
     pub(super) session: watch::Sender<Session>,
 }
 
-impl Pulse {
+impl HeartbeatTask {
     pub(super) fn wishes(&self) -> MutexGuard<'_, Wishes> {
         self.wishes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -112,33 +110,33 @@ impl Pulse {
     pub(super) async fn register(&self, previous: i64) -> Result<(), Setback> {
         let rack = self.best_rack();
         let request = registration(&self.identity, &self.endpoints, &rack, previous);
-        let answered = self.controllers.call_named(&request, PATIENCE, |answer| answer.error_code).await;
+        let answered = self.controllers.call_named(&request, PATIENCE, |response| response.error_code).await;
         let epoch = self.registered(rack, answered)?;
         let wishes = *self.wishes();
         self.session.send_replace(Session { epoch, fenced: true, may_stop: false, wishes });
         Ok(())
     }
 
-    /// Evaluates the answer of the controller at `address` to a registration, and returns its epoch.
+    /// Evaluates the response of the controller at `address` to a registration, and returns its epoch.
     fn registered(
         &self,
         rack: Rack,
-        (address, answer): (String, Result<BrokerRegistrationResponse, ClientError>),
+        (address, response): (String, Result<BrokerRegistrationResponse, ClientError>),
     ) -> Result<i64, Setback> {
         let node = self.identity.node;
-        let answer = answer
+        let response = response
             .map_err(|error| Setback::new(is_passing(&error), JoinError::Controller { address, error }))?;
-        match ErrorCode::from_number(answer.error_code) {
+        match ErrorCode::from_number(response.error_code) {
             Some(ErrorCode::None) => {
                 *self.rack() = rack;
                 // A registration has no cordon before the next heartbeat.
                 self.hurry.notify_one();
-                Ok(answer.broker_epoch)
+                Ok(response.broker_epoch)
             }
             Some(ErrorCode::DuplicateBrokerRegistration) => Err(JoinError::NodeInUse { node }.into()),
             Some(ErrorCode::ClusterAuthorizationFailed) => Err(JoinError::NotPermitted.into()),
             code => {
-                let refusal = JoinError::Refused { node, code: answer.error_code };
+                let refusal = JoinError::Refused { node, code: response.error_code };
                 Err(Setback::new(code.is_some_and(ErrorCode::is_retriable), refusal))
             }
         }
@@ -152,7 +150,8 @@ impl Pulse {
         let Some(rack) = better.filter(|_| !session.is_leaving()) else { return Ok(()) };
         let request = registration(&self.identity, &self.endpoints, &rack, session.epoch);
         // The next heartbeat waits for this request.
-        let answered = self.controllers.call_quickly(&request, INTERVAL, |answer| answer.error_code).await;
+        let answered =
+            self.controllers.call_quickly(&request, INTERVAL, |response| response.error_code).await;
         let epoch = self.registered(rack.clone(), answered);
         let epoch = epoch.map_err(|setback| setback.error.to_string())?;
         tracing::info!(rack, "this host has changed to the rack with the most running brokers");
@@ -183,23 +182,25 @@ impl Pulse {
         let wishes = *self.wishes();
         let epoch = self.session.borrow().epoch;
         let request = self.heartbeat(epoch, wishes);
-        let (_, answer) = self.controllers.call_quickly(&request, INTERVAL, |answer| answer.error_code).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        match ErrorCode::from_number(answer.error_code) {
+        let (_, response) =
+            self.controllers.call_quickly(&request, INTERVAL, |response| response.error_code).await;
+        let response = response.map_err(|error| error.to_string())?;
+        match ErrorCode::from_number(response.error_code) {
             Some(ErrorCode::None) => {
-                self.publish(epoch, wishes, &answer);
+                self.publish(epoch, wishes, &response);
                 self.follow_racks().await
             }
             Some(ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered) => {
                 tracing::warn!("the cluster has removed this host's registration; registering again");
                 self.register(-1).await.map_err(|setback| setback.error.to_string())
             }
-            _ => Err(verbatim_wire::error::describe(answer.error_code)),
+            _ => Err(verbatim_protocol::error::describe(response.error_code)),
         }
     }
 
-    fn publish(&self, epoch: i64, wishes: Wishes, answer: &BrokerHeartbeatResponse) {
-        let session = Session { epoch, fenced: answer.is_fenced, may_stop: answer.should_shut_down, wishes };
+    fn publish(&self, epoch: i64, wishes: Wishes, response: &BrokerHeartbeatResponse) {
+        let session =
+            Session { epoch, fenced: response.is_fenced, may_stop: response.should_shut_down, wishes };
         self.session.send_if_modified(|current| {
             let changed = *current != session;
             *current = session;
@@ -222,29 +223,6 @@ impl Pulse {
         request.unknown_tagged_fields.insert(CORDONED_DIRECTORIES, directories(cordoned.as_slice()));
         request
     }
-}
-
-/// Creates a heartbeat for another host, which only sets its cordoned directories.
-///
-/// It leaves the host fenced or unfenced, even if this has just changed: it does not ask for fencing, and with its offset, the host has not
-/// caught up enough to be unfenced.
-pub(super) fn heartbeat_of(node: i32, epoch: i64, cordoned: &[Uuid]) -> BrokerHeartbeatRequest {
-    let mut request = BrokerHeartbeatRequest::default()
-        .with_broker_id(BrokerId(node))
-        .with_broker_epoch(epoch)
-        .with_current_metadata_offset(-1)
-        .with_want_fence(false);
-    request.unknown_tagged_fields.insert(CORDONED_DIRECTORIES, directories(cordoned));
-    request
-}
-
-/// Encodes the directories of a host, which has at most one.
-fn directories(ids: &[Uuid]) -> Bytes {
-    let mut encoded = BytesMut::new();
-    // The length of the array plus one.
-    encoded.put_u8(if ids.is_empty() { 1 } else { 2 });
-    ids.iter().take(1).for_each(|id| encoded.put_u128(id.as_u128()));
-    encoded.freeze()
 }
 
 /// Creates a request to register a broker. Every start is a new incarnation, which the controller removes from all in-sync
@@ -275,4 +253,82 @@ pub(super) fn registration(
         .with_rack(rack.as_deref().map(text))
         .with_log_dirs(vec![identity.directory])
         .with_previous_broker_epoch(previous)
+}
+
+impl HeartbeatTask {
+    /// Returns the registration of another host if the cluster has cordons.
+    pub(super) fn other_host(&self, node: i32) -> Option<Arc<Broker>> {
+        let image = self.image();
+        // A heartbeat could disturb a shutdown in progress. At its end, the broker is fenced.
+        let is_host = |broker: &&Arc<Broker>| broker.is_host && (broker.fenced || !broker.shutting_down);
+        let is_other = node != self.identity.node && has_cordons(&image);
+        image.brokers.get(&node).filter(|_| is_other).filter(is_host).cloned()
+    }
+
+    pub(super) async fn lift(&self, hosts: &BTreeSet<i32>) {
+        let own = async {
+            if hosts.contains(&self.identity.node) {
+                self.wish(|wishes| wishes.cordoned = false, |session| !session.wishes.cordoned).await;
+            }
+        };
+        let others = async {
+            for host in hosts {
+                self.lift_other(*host).await;
+            }
+        };
+        tokio::join!(own, others);
+    }
+
+    pub(super) async fn lift_other(&self, host: i32) {
+        // A host that is stopping may not be able to restore the cordon.
+        let is_stopping = self.wishes().shut_down;
+        let Some(broker) = self.other_host(host).filter(|_| !is_stopping) else { return };
+        self.cordons.lifted().insert(host, Broker::clone(&broker));
+        // After an error, the controller refuses the following request. A response can be newer than the metadata.
+        if self.set_cordon(host, &broker, false).await.is_ok_and(|response| response.is_fenced) {
+            self.cordons.lifted().entry(host).and_modify(|broker| broker.fenced = true);
+        }
+    }
+
+    /// Restores all cordons. Ends when the controller has confirmed them.
+    pub(super) async fn restore(&self) {
+        let own = async {
+            if !self.wishes().cordoned {
+                self.wish(|wishes| wishes.cordoned = true, |session| session.wishes.cordoned).await;
+            }
+        };
+        let others = async {
+            let lifted = self.cordons.lifted().clone();
+            for (host, broker) in lifted {
+                while !self.restore_other(host, &broker).await {
+                    sleep(PAUSE).await;
+                }
+                self.cordons.lifted().remove(&host);
+            }
+        };
+        tokio::join!(own, others);
+    }
+
+    /// Returns false if the attempt must be repeated.
+    async fn restore_other(&self, host: i32, broker: &Broker) -> bool {
+        // A running host restores its own cordon, and may have lifted it for a request of its own.
+        if !broker.fenced && self.image().brokers.get(&host).is_none_or(|now| now.is_active()) {
+            return true;
+        }
+        let response = self.set_cordon(host, broker, true).await;
+        response.is_ok_and(|response| {
+            !ErrorCode::from_number(response.error_code).is_some_and(ErrorCode::is_retriable)
+        })
+    }
+
+    /// Sets the cordon of another host or of a spare broker.
+    pub(super) async fn set_cordon(
+        &self,
+        node: i32,
+        broker: &Broker,
+        is_cordoned: bool,
+    ) -> Result<BrokerHeartbeatResponse, ClientError> {
+        let request = heartbeat_of(node, broker.epoch, if is_cordoned { &broker.directories } else { &[] });
+        self.controllers.call(&request, PATIENCE, |response| response.error_code).await
+    }
 }

@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Acl, ClusterError, Quota};
 
 use super::Copies;
 use super::records::{Claim, Record};
-use crate::cluster::{Acl, ClusterError, Quota};
 
 /// The number of entries in one record.
 const ENTRIES_MAX: usize = 500;

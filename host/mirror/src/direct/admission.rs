@@ -7,16 +7,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_wire::exact_producer::SourcePosition;
-
-use crate::cluster::Partition;
+use verbatim_client::cluster::Partition;
+use verbatim_client::exact_producer::SourcePosition;
 
 /// Decides what a mirror appends to a partition of another cluster.
 pub trait Admission: Debug + Send + Sync {
-    /// Checks the [properties](Remote::properties) of a topic before it is created or continued.
+    /// Checks the [configs](Remote::properties) of a topic before it is created or continued.
     ///
     /// # Errors
-    /// The property that is unknown or invalid, with the remedy.
+    /// The config that is unknown or invalid, with the remedy.
     fn check(&self, properties: &BTreeMap<String, String>) -> Result<(), String>;
 
     /// Learns of a copy that the mirror continues, also if it gets no batches. By default, does nothing.
@@ -35,7 +34,7 @@ pub struct Remote {
     pub partition: Partition,
     /// The id of the copy, which a new topic with the same name does not have.
     pub copy_id: Uuid,
-    /// The topic's properties that Kafka does not have, such as `produce.module` and the keys of that module.
+    /// The topic's configs that Kafka does not have, such as `produce.module` and the keys of that module.
     pub properties: Arc<BTreeMap<String, String>>,
     /// True if the source is compacted.
     pub is_compacted: bool,
@@ -46,7 +45,7 @@ pub struct Remote {
 }
 
 impl Remote {
-    /// Describes an empty partition of a topic without properties.
+    /// Describes an empty partition of a topic without configs.
     pub fn new(partition: Partition, copy_id: Uuid) -> Self {
         let source = SourcePosition { start: 0, end: 0, epoch: -1 };
         Self { partition, copy_id, properties: Arc::default(), is_compacted: false, end: 0, source }

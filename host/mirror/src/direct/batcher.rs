@@ -12,10 +12,9 @@ use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::error::describe;
-
-use crate::cluster::{Cluster, ClusterError, Partition};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::error::describe;
 
 /// The size from which on further partitions go into the next request, and the part of it that one marker takes.
 const REQUEST_BYTES: usize = 4 << 20;
@@ -58,7 +57,7 @@ pub(crate) enum Failure {
     NotSent(ClusterError),
     /// The leader has answered with an error. A write may be in its log nevertheless.
     Refused { code: i16, message: String },
-    /// There is no answer. A write may still be on its way.
+    /// There is no response. A write may still be on its way.
     Lost(String),
 }
 
@@ -74,7 +73,7 @@ impl std::fmt::Display for Failure {
     }
 }
 
-/// The right to write. It is checked just before a request is sent, and kept until the answer.
+/// The right to write. It is checked just before a request is sent, and kept until the response.
 pub(crate) trait Permit: std::fmt::Debug + Send + Sync {
     fn is_valid(&self) -> bool;
 }
@@ -84,7 +83,7 @@ struct Job {
     led: Led,
     request: Request,
     permit: Option<Arc<dyn Permit>>,
-    answer: oneshot::Sender<Result<i64, Failure>>,
+    response: oneshot::Sender<Result<i64, Failure>>,
 }
 
 /// The kinds of requests that have their own connections. A broker answers those of one connection in order.
@@ -147,8 +146,8 @@ impl Batcher {
             Request::Delete(_) => Kind::Delete,
             Request::Start | Request::End | Request::Stable => Kind::Offsets,
         };
-        let (queue, (answer, result)) = (self.queue(led.node, kind), oneshot::channel());
-        let job = Job { led: led.clone(), request, permit, answer };
+        let (queue, (response, result)) = (self.queue(led.node, kind), oneshot::channel());
+        let job = Job { led: led.clone(), request, permit, response };
         queue.jobs.lock().unwrap_or_else(PoisonError::into_inner).push_back(job);
         queue.added.notify_one();
         async { result.await.unwrap_or_else(|_| Err(Failure::Lost("the mirror has ended".to_owned()))) }
@@ -193,7 +192,7 @@ impl Worker {
                 },
             };
             let is_valid = |job: &Job| {
-                !job.answer.is_closed() && job.permit.as_ref().is_none_or(|permit| permit.is_valid())
+                !job.response.is_closed() && job.permit.as_ref().is_none_or(|permit| permit.is_valid())
             };
             let (jobs, withheld): (Vec<_>, Vec<_>) = jobs.into_iter().partition(is_valid);
             fail(withheld, &Failure::Withheld);
@@ -207,15 +206,15 @@ impl Worker {
     async fn exchange(&self, connection: &Connection, jobs: Vec<Job>) -> bool {
         let begun = Instant::now();
         match exchange::exchange(connection, self.kind, &jobs).await {
-            Ok(mut answers) => {
+            Ok(mut responses) => {
                 let micros = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
                 self.round_trip.fetch_min(micros, Ordering::Relaxed);
                 for job in jobs {
-                    let _ = job.answer.send(answers.take(&job.led.partition, &job.request));
+                    let _ = job.response.send(responses.take(&job.led.partition, &job.request));
                 }
                 // The broker would not read the next request earlier.
-                if !answers.throttle.is_zero() {
-                    sleep(answers.throttle).await;
+                if !responses.throttle.is_zero() {
+                    sleep(responses.throttle).await;
                 }
                 true
             }
@@ -235,7 +234,7 @@ impl Queue {
     /// Waits for jobs, and removes those that fit into one request.
     async fn take(&self) -> Vec<Job> {
         loop {
-            // Partitions that have just got their answers are about to add more.
+            // Partitions that have just got their responses are about to add more.
             tokio::task::yield_now().await;
             let (taken, has_more) = {
                 let (mut jobs, mut bytes) =
@@ -264,5 +263,5 @@ impl Queue {
 }
 
 fn fail(jobs: Vec<Job>, failure: &Failure) {
-    jobs.into_iter().for_each(|job| _ = job.answer.send(Err(failure.clone())));
+    jobs.into_iter().for_each(|job| _ = job.response.send(Err(failure.clone())));
 }

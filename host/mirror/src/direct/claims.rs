@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use verbatim_client::BoxFuture;
-use verbatim_wire::in_cluster::RecordedCopy;
-use verbatim_wire::messages::{CreatePartitionsResponse, IncrementalAlterConfigsResponse};
-use verbatim_wire::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
+use verbatim_client::cluster::{
+    Cluster, ClusterConfig, ClusterError, Setting, TopicSettings, Topics, id_text,
+};
+use verbatim_protocol::in_cluster::RecordedCopy;
+use verbatim_protocol::messages::{CreatePartitionsResponse, IncrementalAlterConfigsResponse};
+use verbatim_protocol::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
 use super::STATE_TOPIC;
 use super::held::is_held;
 use super::records::{Claim, Promotion, Settings};
 use super::store::Store;
-use crate::cluster::{Cluster, ClusterConfig, ClusterError, Setting, TopicSettings, Topics, id_text};
 use crate::requests::{self, Created, Denied, incomplete, judge};
 use crate::settings::Change;
 
@@ -56,7 +58,7 @@ impl Claims {
         Ok((current.collect(), claims.into_keys().collect()))
     }
 
-    /// Returns the settings of topics. A direct copy has those that it will have after its promotion, and the properties of
+    /// Returns the settings of topics. A direct copy has those that it will have after its promotion, and the configs of
     /// an exact copy.
     pub(crate) fn settings<'a>(
         &'a self,
@@ -126,13 +128,13 @@ impl Claims {
     /// Creates topics with one request, or only checks whether this is possible.
     pub(crate) fn create<'a>(
         &'a self,
-        topics: Vec<verbatim_wire::messages::create_topics_request::CreatableTopic>,
+        topics: Vec<verbatim_protocol::messages::create_topics_request::CreatableTopic>,
         only_check: bool,
     ) -> BoxFuture<'a, Vec<Created>> {
         Box::pin(async move {
             let request = requests::create_topics(topics, only_check);
             match self.cluster.call_controller("CreateTopics", 2, &request, |_| 0).await {
-                Ok(answer) => requests::created(&request, answer),
+                Ok(response) => requests::created(&request, response),
                 Err(error) => vec![Err(error.into()); request.topics.len()],
             }
         })
@@ -141,9 +143,9 @@ impl Claims {
     /// Increases a topic's number of partitions to `count`.
     pub(crate) async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), Denied> {
         let request = requests::create_partitions(topic, count);
-        let answer: CreatePartitionsResponse =
+        let response: CreatePartitionsResponse =
             self.cluster.call_controller("CreatePartitions", 0, &request, |_| 0).await?;
-        let result = answer.results.into_iter().next().ok_or_else(incomplete)?;
+        let result = response.results.into_iter().next().ok_or_else(incomplete)?;
         judge((result.error_code, result.error_message))
     }
 
@@ -159,9 +161,9 @@ impl Claims {
                 return Ok(());
             }
             let request = requests::alter(topic, changes).with_validate_only(only_check);
-            let answer: IncrementalAlterConfigsResponse =
+            let response: IncrementalAlterConfigsResponse =
                 self.cluster.call_controller("IncrementalAlterConfigs", 0, &request, |_| 0).await?;
-            let result = answer.responses.into_iter().next().ok_or_else(incomplete)?;
+            let result = response.responses.into_iter().next().ok_or_else(incomplete)?;
             judge((result.error_code, result.error_message))
         })
     }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{At, ClusterConfig, ClusterError, Partition, TopicInfo, Topics};
 
 use super::claims::Claims;
 use super::records::{Claim, Fillers, Origin, Promotion, Verified};
 use super::{Promoter, protection};
-use crate::cluster::{At, ClusterConfig, ClusterError, Partition, TopicInfo, Topics};
 use crate::requests::Denied;
 use crate::{concurrently, fence};
 

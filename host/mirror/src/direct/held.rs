@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use verbatim_batch::HEADER_LEN;
-use verbatim_wire::exact_producer::SourcePosition;
-use verbatim_wire::topic_properties::REPORT;
+use verbatim_client::cluster::{Partition, TopicSettings};
+use verbatim_client::exact_producer::SourcePosition;
+use verbatim_protocol::topic_properties::REPORT;
 
 use super::Remote;
 use super::records::{Claim, Fillers, Settings};
-use crate::cluster::{Partition, TopicSettings};
 use crate::settings::{Change, is_same};
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -76,7 +76,7 @@ impl Settings {
         self.value(name)?.trim().parse().ok()
     }
 
-    /// Returns the properties of modules.
+    /// Returns the configs of modules.
     pub(crate) fn properties(&self) -> Arc<BTreeMap<String, String>> {
         let own = self.overrides.iter().filter(|(name, _)| !is_held(name) && *name != REPORT);
         Arc::new(own.map(|(name, value)| (name.clone(), value.clone())).collect())
@@ -135,7 +135,7 @@ pub(crate) fn lacking(real: &TopicSettings) -> Vec<(&'static str, &'static str)>
 #[derive(Debug)]
 pub(crate) struct Held {
     pub(crate) claim: Claim,
-    /// The properties of modules.
+    /// The configs of modules.
     pub(crate) properties: Arc<BTreeMap<String, String>>,
     is_compacted: bool,
     /// True if the target compacts the topic, or deletes its old records, on its own.

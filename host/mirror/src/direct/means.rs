@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use verbatim_wire::error::ErrorCode;
+use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
+use verbatim_protocol::error::ErrorCode;
 
 use super::STATE_TOPIC;
 use super::batcher::{Batcher, Failure, Led, Request};
 use super::transactions::Coordinators;
-use crate::cluster::{At, Cluster, ClusterError, Partition};
 use crate::committed::{self, Scan};
 
 /// The errors that tell a user that it may not, or that the target cannot: INVALID_REQUEST, POLICY_VIOLATION, and those for
@@ -166,7 +166,9 @@ async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), String
             }
             Err(Failure::NotSent(error)) => return Err(error),
             // A broker may close the connection instead of refusing, but also because it restarts.
-            other => other.map_or_else(|failure| failure.to_string(), |_| "an unexpected answer".to_owned()),
+            other => {
+                other.map_or_else(|failure| failure.to_string(), |_| "an unexpected response".to_owned())
+            }
         };
         tokio::time::sleep(PAUSE).await;
     }

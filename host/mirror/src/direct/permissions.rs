@@ -3,11 +3,12 @@
 
 use bytes::Bytes;
 use verbatim_batch::{BatchBuilder, NewRecord};
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use verbatim_wire::messages::describe_producers_request::TopicRequest;
-use verbatim_wire::messages::{
+use verbatim_client::cluster::{ClusterError, Partition};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::describe_producers_request::TopicRequest;
+use verbatim_protocol::messages::{
     DeleteRecordsRequest, DescribeProducersRequest, GroupId, HeartbeatRequest, TopicName,
 };
 
@@ -15,7 +16,6 @@ use super::STATE_TOPIC;
 use super::claims::Claims;
 use super::held::CLEANUP_POLICY;
 use super::means::FORBIDDEN;
-use crate::cluster::{ClusterError, Partition};
 use crate::fence;
 use crate::requests::{self, Denied, text};
 
@@ -133,6 +133,6 @@ async fn codes(connection: &Connection, nowhere: &Partition) -> [(Operation, i16
 /// Returns true if this user may not join the group of the mirrors.
 pub(crate) async fn is_group_denied(claims: &Claims) -> Result<bool, ClusterError> {
     let request = HeartbeatRequest::default().with_group_id(GroupId(text(STATE_TOPIC)));
-    let answer = claims.cluster.call_any("Heartbeat", 0, &request, |_| 0).await?;
-    Ok(answer.error_code == ErrorCode::GroupAuthorizationFailed.number())
+    let response = claims.cluster.call_any("Heartbeat", 0, &request, |_| 0).await?;
+    Ok(response.error_code == ErrorCode::GroupAuthorizationFailed.number())
 }

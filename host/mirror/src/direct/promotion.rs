@@ -15,14 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use verbatim_client::BoxFuture;
-use verbatim_wire::topic_properties::REPORT;
+use verbatim_client::cluster::{ClusterConfig, ClusterError, Topics};
+use verbatim_protocol::topic_properties::REPORT;
 
 use super::claims::Claims;
 use super::records::{Checkpoint, Claim, Promotion, Settings};
 use super::{STATE_TOPIC, WRITE_LEASE, protection};
-use crate::cluster::{ClusterConfig, ClusterError, Topics};
 use crate::{concurrently, settings};
-
 pub use types::{DirectCopy, NotPromoted, Promoted, PromotionOptions, Role};
 
 /// The time that the last write of a mirror may need to reach its broker.

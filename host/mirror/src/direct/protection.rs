@@ -4,7 +4,6 @@
 //! denies it to each user whom an ACL allows to write, except its own. A topic without ACLs gets none, because the first one
 //! would close it for readers too where `allow.everyone.if.no.acl.found` is set.
 
-pub(crate) mod probe;
 #[cfg(test)]
 mod tests;
 
@@ -13,20 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_wire::error::ErrorCode;
+use verbatim_client::cluster::{Acl, ClusterError};
 
 use super::claims::Claims;
 use super::records::{Claim, Promotion, Record};
-use crate::cluster::{Acl, Cluster, ClusterError};
+use crate::denials::{ALL, ANY, CHANGES_MAX, EVERYONE, change, denial, lacks_authorizer, probe};
 use crate::{concurrently, fence};
-
-pub(crate) const EVERYONE: &str = "User:*";
-/// The name of all resources, and the address of all clients.
-const ANY: &str = "*";
-/// The operation that includes all others.
-const ALL: i8 = 2;
-/// The maximum numbers of ACLs in one request, and of records that are written together.
-const CHANGES_MAX: usize = 500;
 
 /// An addition to the protection of a topic. Each has a random number in its key, so that mirrors do not overwrite each other.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -262,33 +253,4 @@ fn new_number() -> i32 {
 
 fn is_promoted(claims: &Claims, copy: &Claim) -> bool {
     !matches!(claims.store.get::<Promotion>(copy, None), Ok(None))
-}
-
-pub(crate) fn denial(topic: &str, principal: &str) -> Acl {
-    Acl {
-        resource: Acl::TOPIC,
-        name: topic.to_owned(),
-        is_prefix: false,
-        principal: principal.to_owned(),
-        host: ANY.to_owned(),
-        operation: Acl::WRITE,
-        allows: false,
-    }
-}
-
-/// Creates or deletes ACLs.
-pub(crate) async fn change(cluster: &Cluster, creates: bool, acls: &[Acl]) -> Result<(), ClusterError> {
-    for part in acls.chunks(CHANGES_MAX) {
-        let outcomes =
-            if creates { cluster.create_acls(part).await } else { cluster.delete_acls(part).await };
-        if let Some((acl, last)) = part.iter().zip(outcomes?).find_map(|(acl, one)| Some((acl, one.err()?))) {
-            return Err(ClusterError::Unavailable { what: acl.to_string(), attempts: 1, last });
-        }
-    }
-    Ok(())
-}
-
-fn lacks_authorizer(error: &ClusterError) -> bool {
-    matches!(error, ClusterError::Refused { code, .. } if *code == ErrorCode::SecurityDisabled.number())
-        || matches!(error, ClusterError::Unsupported(_))
 }

@@ -37,7 +37,7 @@ impl Claim {
     }
 }
 
-/// The properties of a copy that its topic does not have. Written by mirrors.
+/// The configs of a copy that its topic does not have. Written by mirrors.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Settings {
     /// The overrides of [held](super::held) settings after the promotion, and the properties that Kafka does not know.

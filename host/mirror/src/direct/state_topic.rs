@@ -1,9 +1,10 @@
 //! Creates the state topic.
 
+use verbatim_client::cluster::{ClusterError, Topics};
+
 use super::STATE_TOPIC;
 use super::claims::Claims;
 use super::held::{CLEANUP_POLICY, SEGMENT_BYTES};
-use crate::cluster::{ClusterError, Topics};
 use crate::requests::{self, Denied, incomplete};
 use crate::settings::is_compacted;
 

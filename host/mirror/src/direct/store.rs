@@ -15,11 +15,11 @@ use tokio::time::Instant;
 use uuid::Uuid;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::BoxFuture;
-use verbatim_wire::messages::ProduceResponse;
+use verbatim_client::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition, PartitionInfo};
+use verbatim_protocol::messages::ProduceResponse;
 
 use super::STATE_TOPIC;
 use super::records::{Claim, Record};
-use crate::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition, PartitionInfo};
 use crate::committed::{self, Scan};
 use crate::inventory::now_ms;
 use crate::requests::{self, NOT_ANSWERED};
@@ -269,8 +269,8 @@ impl Store {
             })
         });
         let (batch, partition) = (Bytes::from(batch.build().map_err(damaged)?), partition());
-        let read = |answer: ProduceResponse| {
-            let mut results = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let read = |response: ProduceResponse| {
+            let mut results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
             match results.next().map_or(NOT_ANSWERED, |result| result.error_code) {
                 0 => Ok(()),
                 code => Err(code),

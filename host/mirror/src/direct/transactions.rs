@@ -6,17 +6,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
-use verbatim_wire::messages::{
+use verbatim_client::cluster::{Cluster, ClusterError, Partition};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use verbatim_protocol::messages::{
     AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ProducerId,
     TopicName, TransactionalId,
 };
 
 use super::STATE_TOPIC;
-use crate::cluster::{Cluster, ClusterError, Partition};
 use crate::requests::{NOT_ANSWERED, text};
 
 /// Number of connections to each coordinator. It answers those of one connection in order, each after its replication.
@@ -75,7 +75,7 @@ impl Coordinators {
                     FIND_VERSIONS.0,
                     FIND_VERSIONS.1,
                 )?;
-                connection.send(version, find).await.map(|answer| (answer.error_code, answer.node_id.0))
+                connection.send(version, find).await.map(|response| (response.error_code, response.node_id.0))
             }
         });
         let (id, node) = (TransactionalId(id), found.await?);
@@ -86,7 +86,7 @@ impl Coordinators {
             connection
                 .call(request)
                 .await
-                .map(|answer| (answer.error_code, (answer.producer_id, answer.producer_epoch)))
+                .map(|response| (response.error_code, (response.producer_id, response.producer_epoch)))
         });
         let (producer, epoch) = init.await?;
         Ok(Transactor { id, node, producer, epoch })
@@ -104,9 +104,9 @@ impl Coordinators {
             .with_v3_and_below_producer_epoch(by.epoch)
             .with_v3_and_below_topics(vec![topic]);
         self.until_free("AddPartitionsToTxn", by.node, |connection| async move {
-            let answer = connection.add_partitions_to_txn(add).await?;
+            let response = connection.add_partitions_to_txn(add).await?;
             let mut results =
-                answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+                response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
             Ok((results.next().map_or(NOT_ANSWERED, |result| result.partition_error_code), ()))
         })
         .await?;
@@ -125,7 +125,7 @@ impl Coordinators {
         Ok(())
     }
 
-    /// Repeats a request while its answer is that the coordinator is busy. A request without an answer is not repeated.
+    /// Repeats a request while its response is that the coordinator is busy. A request without a response is not repeated.
     async fn until_free<T, A: Future<Output = Result<(i16, T), ClientError>>>(
         &self,
         what: &str,

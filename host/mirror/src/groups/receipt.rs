@@ -4,9 +4,8 @@
 //! commits each offset for a second group as well, whose id has [a prefix](RECEIPT_PREFIX). This works at any
 //! coordinator, and a receipt is removed together with its topic.
 
-use verbatim_wire::names::RECEIPT_PREFIX;
-
-use crate::cluster::{GroupOffset, Partition};
+use verbatim_client::cluster::{GroupOffset, Partition};
+use verbatim_protocol::names::RECEIPT_PREFIX;
 
 /// The record of a mirror's last commit for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

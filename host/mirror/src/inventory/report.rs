@@ -1,5 +1,5 @@
-//! The part of an inventory that a mirror leaves with a copy, in the property
-//! [`REPORT`](verbatim_wire::topic_properties::REPORT). A promotion does not see the source, and a verification does not
+//! The part of an inventory that a mirror leaves with a copy, in the config
+//! [`REPORT`](verbatim_protocol::topic_properties::REPORT). A promotion does not see the source, and a verification does not
 //! see the mirror's options.
 
 use super::{Inventory, Item};

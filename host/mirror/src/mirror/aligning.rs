@@ -1,20 +1,20 @@
 //! Determines where to continue a copy: compares both sides, and handles differences.
 
 use tokio::time::Instant;
-use verbatim_wire::exact_producer::{
-    Aligned as Common, Apart, CopyState, EpochEnd, ExactError, ExactPartition, Found, Histories,
-    SourcePosition, Target, Truncate, align as agree,
+use verbatim_client::cluster::At;
+use verbatim_client::exact_producer::{
+    AlignError, Aligned as Common, CopyState, EpochEnd, ExactError, ExactPartition, Histories,
+    SourcePosition, Target, TargetState, Truncate, align as agree,
 };
-use verbatim_wire::tag::EpochEntry;
+use verbatim_protocol::tag::EpochEntry;
 
 use super::comparing::{Copied, compare};
 use super::config::OnDivergence;
+use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::{batch_at, offset, question};
 use super::task::Task;
 use super::tombstones::Tombstones;
-use super::trouble::{Halt, Side, Trouble};
 use super::{left_out, lineage};
-use crate::cluster::At;
 
 /// The position at which a copy continues.
 #[derive(Debug)]
@@ -55,9 +55,9 @@ pub(super) async fn align(
     task: &Task,
     again: bool,
     tombstones: &mut Tombstones,
-) -> Result<Option<Aligned>, Trouble> {
+) -> Result<Option<Aligned>, PartitionError> {
     // The semaphore is closed only when the whole mirror is dropped.
-    let _turn = task.links.aligning.acquire().await;
+    let _turn = task.context.aligning.acquire().await;
     let compared = Instant::now();
     let target = Target {
         topic: task.copy.topic.clone(),
@@ -71,9 +71,9 @@ pub(super) async fn align(
         // The known leader may be older than the first batch.
         source = source_state(task, true).await?;
     }
-    task.cell.end(found.end);
+    task.handle.end(found.end);
     if source.epoch < 0 {
-        return if source.end == 0 { Ok(None) } else { Err(Trouble::Halt(Halt::no_epochs())) };
+        return if source.end == 0 { Ok(None) } else { Err(PartitionError::Fatal(FatalError::no_epochs())) };
     }
     let (copy, log_start) = (copy_state(task, found).await?, source.start);
     tombstones.compared(lineage::check(task).await?);
@@ -84,13 +84,15 @@ pub(super) async fn align(
     match agree(&mut both, logs.copy).await? {
         Common::Continue { .. } => resume(task, writer, logs, compared).await.map(Some),
         Common::Truncate { to } => Err(truncated(task, writer, logs, to).await),
-        Common::Stop { why } => Err(Trouble::Halt(Halt::apart(why, found.end, found.last_epoch))),
+        Common::Stop { why } => {
+            Err(PartitionError::Fatal(FatalError::apart(why, found.end, found.last_epoch)))
+        }
     }
 }
 
 /// Checks that the source has no records below a copy without batches and epochs, as after an unclean election that has lowered its
 /// log start. Nothing shows whether they are the records that it had deleted. Without a topic id, epochs do not show it either.
-fn check_start(Logs { copy, source, .. }: Logs, has_no_id: bool) -> Result<(), Trouble> {
+fn check_start(Logs { copy, source, .. }: Logs, has_no_id: bool) -> Result<(), PartitionError> {
     if (copy.last_epoch >= 0 && !has_no_id) || copy.start < copy.end || source.start >= copy.start {
         return Ok(());
     }
@@ -99,19 +101,22 @@ fn check_start(Logs { copy, source, .. }: Logs, has_no_id: bool) -> Result<(), T
         source.start, copy.start
     );
     if has_no_id && copy.last_epoch >= 0 {
-        return Err(Trouble::Halt(Halt::replaced(&reason)));
+        return Err(PartitionError::Fatal(FatalError::replaced(&reason)));
     }
-    Err(Trouble::Halt(Halt { reason, ..Halt::apart(Apart::NothingInCommon, copy.end, copy.last_epoch) }))
+    Err(PartitionError::Fatal(FatalError {
+        reason,
+        ..FatalError::apart(AlignError::NothingInCommon, copy.end, copy.last_epoch)
+    }))
 }
 
 /// Requires a new alignment if the source has records below an empty copy without a topic id.
-pub(super) async fn check_empty(task: &Task, copy: CopyState) -> Result<(), Trouble> {
+pub(super) async fn check_empty(task: &Task, copy: CopyState) -> Result<(), PartitionError> {
     if !task.topic.lacks_id() || copy.start < copy.end {
         return Ok(());
     }
     let source = source_state(task, false).await?;
     match source.start < copy.start && left_out::start(task, copy, source).await? < copy.start {
-        true => Err(Trouble::Realign("the log start of the source has fallen".to_owned())),
+        true => Err(PartitionError::Realign("the log start of the source has fallen".to_owned())),
         false => Ok(()),
     }
 }
@@ -121,7 +126,7 @@ async fn resume(
     mut writer: ExactPartition,
     logs: Logs,
     compared: Instant,
-) -> Result<Aligned, Trouble> {
+) -> Result<Aligned, PartitionError> {
     let Logs { copy, source, log_start } = logs;
     let never_written = copy.end == 0 && copy.last_epoch < 0;
     if log_start > copy.end && !never_written {
@@ -151,7 +156,7 @@ pub(super) async fn same(
     task: &Task,
     copy: CopyState,
     source_start: i64,
-) -> Result<Option<EpochEntry>, Trouble> {
+) -> Result<Option<EpochEntry>, PartitionError> {
     let last = entry_before(task, copy).await?;
     compare(task, Copied { start: copy.start.max(source_start), end: copy.end, last }).await?;
     Ok(last)
@@ -159,8 +164,8 @@ pub(super) async fn same(
 
 /// Returns true if the copy's last leader epoch, which has no data, begins at a larger offset at the source.
 /// The data before that offset could not be written.
-async fn begins_later(task: &Task, Logs { copy, source, .. }: Logs) -> Result<bool, Trouble> {
-    let (cluster, epoch) = (&task.links.source, copy.last_epoch);
+async fn begins_later(task: &Task, Logs { copy, source, .. }: Logs) -> Result<bool, PartitionError> {
+    let (cluster, epoch) = (&task.context.source, copy.last_epoch);
     let below = question(Side::Source, cluster.epoch_end(&task.partition, epoch.saturating_sub(1))).await?;
     if below.end <= copy.end.max(source.start) {
         return Ok(false);
@@ -168,32 +173,32 @@ async fn begins_later(task: &Task, Logs { copy, source, .. }: Logs) -> Result<bo
     let leader = question(Side::Source, cluster.partition(&task.partition, true)).await?;
     // A copy reports an epoch before it has its data.
     if leader.leader_epoch <= epoch && !task.topic.is_copy() {
-        return Err(Trouble::Halt(Halt::epochs_restarted(epoch, copy.end, below.end)));
+        return Err(PartitionError::Fatal(FatalError::epochs_restarted(epoch, copy.end, below.end)));
     }
     Ok(leader.leader_epoch > epoch)
 }
 
 /// Handles a source that was truncated below the copy's end, or that lost a leader epoch without data. If no
 /// batch of the copy is affected, no decision is needed.
-async fn truncated(task: &Task, writer: ExactPartition, logs: Logs, to: i64) -> Trouble {
+async fn truncated(task: &Task, writer: ExactPartition, logs: Logs, to: i64) -> PartitionError {
     let done = async {
-        let batch = batch_at(Side::Target, &task.links.target, &task.copy, to).await?;
-        match (batch, task.links.config.on_divergence) {
+        let batch = batch_at(Side::Target, &task.context.target, &task.copy, to).await?;
+        match (batch, task.context.config.on_divergence) {
             (None, _) => cut_without_data(task, writer, logs, to).await,
             (Some(_), OnDivergence::Stop) => says_where(task, logs.copy, to).await,
             (Some(batch), OnDivergence::Follow) => {
-                task.links.keeper().allow_rewind(&task.topic).await?;
+                task.context.topic_sync().allow_rewind(&task.topic).await?;
                 cut(task, writer, logs, (to, batch.base_offset.min(to))).await
             }
         }
     };
-    done.await.unwrap_or_else(|trouble| trouble)
+    done.await.unwrap_or_else(|partition_error| partition_error)
 }
 
-async fn says_where(task: &Task, copy: CopyState, to: i64) -> Result<Trouble, Trouble> {
-    let epoch_end = task.links.source.epoch_end(&task.partition, copy.last_epoch);
+async fn says_where(task: &Task, copy: CopyState, to: i64) -> Result<PartitionError, PartitionError> {
+    let epoch_end = task.context.source.epoch_end(&task.partition, copy.last_epoch);
     let source = question(Side::Source, epoch_end).await?;
-    Ok(Trouble::Halt(Halt::truncated(to, copy.end, copy.last_epoch, source)))
+    Ok(PartitionError::Fatal(FatalError::truncated(to, copy.end, copy.last_epoch, source)))
 }
 
 /// Removes offsets and leader epochs without data. The topic allows truncation only during this change.
@@ -202,14 +207,14 @@ async fn cut_without_data(
     writer: ExactPartition,
     logs: Logs,
     to: i64,
-) -> Result<Trouble, Trouble> {
-    let (keeper, topic) = (task.links.keeper(), &task.topic);
+) -> Result<PartitionError, PartitionError> {
+    let (topic_sync, topic) = (task.context.topic_sync(), &task.topic);
     // Other partitions may still need the permission, so only one at a time changes it.
     let _turn = task.topic.changing.lock().await;
-    let restores = keeper.allow_rewind(topic).await?;
+    let restores = topic_sync.allow_rewind(topic).await?;
     let done = cut(task, writer, logs, (to, to)).await;
     if let Some(restores) = restores {
-        keeper.set_rewind(topic, restores).await?;
+        topic_sync.set_rewind(topic, restores).await?;
     }
     done
 }
@@ -220,13 +225,13 @@ async fn cut(
     mut writer: ExactPartition,
     logs: Logs,
     (to, boundary): (i64, i64),
-) -> Result<Trouble, Trouble> {
+) -> Result<PartitionError, PartitionError> {
     let Logs { copy, source, .. } = logs;
     // The truncated data must be older than the leader epoch of the truncation, so request the current epoch.
-    let leader = question(Side::Source, task.links.source.partition(&task.partition, true)).await?;
-    // OffsetForLeaderEpoch names the topic, so its answer may have come from a new one.
+    let leader = question(Side::Source, task.context.source.partition(&task.partition, true)).await?;
+    // OffsetForLeaderEpoch names the topic, so its response may have come from a new one.
     if task.topic.is_other(leader.topic_id) {
-        return Err(Trouble::Halt(Halt::recreated(task.topic.id, leader.topic_id)));
+        return Err(PartitionError::Fatal(FatalError::recreated(task.topic.id, leader.topic_id)));
     }
     lineage::check(task).await?;
     let source = SourcePosition { epoch: leader.leader_epoch.max(source.epoch), ..source };
@@ -236,36 +241,38 @@ async fn cut(
     let truncate = Truncate { from: copy.end, to: boundary, epoch_before: left, source };
     writer.truncate(truncate).await?.await.map_err(|error| match error {
         // Another mirror has revoked the permission that it had granted.
-        ExactError::PolicyViolation { message } => Trouble::Pass(format!("destination: {message}").into()),
+        ExactError::PolicyViolation { message } => {
+            PartitionError::Retriable(format!("target: {message}").into())
+        }
         error => error.into(),
     })?;
-    task.cell.end(boundary);
+    task.handle.end(boundary);
     let text = format!(
         "partition {}: truncated from {} to {boundary}, because the source was truncated to {to}",
         task.partition.index, copy.end
     );
-    task.links.board.done(&task.topic.name, text);
-    Ok(Trouble::Realign("the copy was truncated".to_owned()))
+    task.context.registry.done(&task.topic.name, text);
+    Ok(PartitionError::Realign("the copy was truncated".to_owned()))
 }
 
-pub(super) async fn copy_state(task: &Task, found: Found) -> Result<CopyState, Trouble> {
-    let start = offset(Side::Target, &task.links.target, &task.copy, At::Earliest).await?;
+pub(super) async fn copy_state(task: &Task, found: TargetState) -> Result<CopyState, PartitionError> {
+    let start = offset(Side::Target, &task.context.target, &task.copy, At::Earliest).await?;
     Ok(CopyState { start, end: found.end, last_epoch: found.last_epoch })
 }
 
-async fn source_state(task: &Task, again: bool) -> Result<SourcePosition, Trouble> {
-    let source = &task.links.source;
+async fn source_state(task: &Task, again: bool) -> Result<SourcePosition, PartitionError> {
+    let source = &task.context.source;
     let info = task.source_leader(again).await?;
     let start = offset(Side::Source, source, &task.partition, At::Earliest).await?;
     let end = offset(Side::Source, source, &task.partition, At::Latest).await?;
     let source = SourcePosition { start, end: end.max(start), epoch: info.leader_epoch };
-    task.cell.source(source);
+    task.handle.source(source);
     Ok(source)
 }
 
 /// Returns the copy's leader epoch just below its end, with its start. The source has the same one, because
 /// both sides agree up to there.
-async fn entry_before(task: &Task, copy: CopyState) -> Result<Option<EpochEntry>, Trouble> {
+async fn entry_before(task: &Task, copy: CopyState) -> Result<Option<EpochEntry>, PartitionError> {
     if copy.start == copy.end || copy.last_epoch < 0 {
         return Ok(None);
     }
@@ -275,7 +282,7 @@ async fn entry_before(task: &Task, copy: CopyState) -> Result<Option<EpochEntry>
         return Ok(last(copy.start));
     }
     // The last epoch begins where the one below it ends.
-    let below = question(Side::Target, task.links.target.epoch_end(&task.copy, asked)).await?;
+    let below = question(Side::Target, task.context.target.epoch_end(&task.copy, asked)).await?;
     if below.end < copy.end { Ok(last(below.end)) } else { history_before(task, copy.end).await }
 }
 
@@ -284,8 +291,8 @@ fn epoch_of(entry: Option<EpochEntry>) -> i32 {
 }
 
 /// Returns the entry of the copy's epoch history just below an offset.
-async fn history_before(task: &Task, offset: i64) -> Result<Option<EpochEntry>, Trouble> {
-    let target = &task.links.target;
+async fn history_before(task: &Task, offset: i64) -> Result<Option<EpochEntry>, PartitionError> {
+    let target = &task.context.target;
     // The copy reports no leader epoch until the mirror writes one, and the cached metadata is not updated by
     // that, so refresh it.
     question(Side::Target, target.partition(&task.copy, true)).await?;
@@ -297,13 +304,13 @@ async fn history_before(task: &Task, offset: i64) -> Result<Option<EpochEntry>, 
 struct Both<'a>(&'a Task);
 
 impl Histories for Both<'_> {
-    type Error = Trouble;
+    type Error = PartitionError;
 
-    async fn source_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, Trouble> {
-        question(Side::Source, self.0.links.source.epoch_end(&self.0.partition, epoch)).await
+    async fn source_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, PartitionError> {
+        question(Side::Source, self.0.context.source.epoch_end(&self.0.partition, epoch)).await
     }
 
-    async fn copy_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, Trouble> {
-        question(Side::Target, self.0.links.target.epoch_end(&self.0.copy, epoch)).await
+    async fn copy_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, PartitionError> {
+        question(Side::Target, self.0.context.target.epoch_end(&self.0.copy, epoch)).await
     }
 }

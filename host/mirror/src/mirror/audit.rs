@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use verbatim_batch::assemble;
+use verbatim_client::cluster::{At, Cluster, Partition};
 
+use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::offset;
-use super::trouble::{Halt, Side, Trouble};
-use crate::cluster::{At, Cluster, Partition};
 use crate::committed::{self, Batch, Cursor, Scan, Visible};
 use crate::direct::{Admission, Refusal, Remote};
 
@@ -63,7 +63,7 @@ enum Entry {
 
 impl Audit<'_> {
     /// Compares a range of offsets that the copy has.
-    pub(super) async fn compare(&self, range: Range<i64>) -> Result<Audited, Trouble> {
+    pub(super) async fn compare(&self, range: Range<i64>) -> Result<Audited, PartitionError> {
         let common = range.start.max(self.stable.start)..range.end.min(self.stable.end);
         let mut ours = Entries::new(Side::Target, self.copy, range, common.start);
         let mut theirs = Entries::new(Side::Source, self.source, common.clone(), common.start);
@@ -111,7 +111,7 @@ impl Audit<'_> {
         &self,
         range: Range<i64>,
         each: &mut (dyn FnMut(Visible) -> Result<(), String> + Send),
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), PartitionError> {
         let common = range.start.max(self.stable.start)..range.end.min(self.stable.end);
         let mut theirs = Entries::new(Side::Source, self.source, common.clone(), common.start);
         let mut ours = Entries::new(Side::Target, self.copy, range.clone(), range.start);
@@ -125,7 +125,7 @@ impl Audit<'_> {
                     && next.has_contents_of(&record)
             };
             if !next.as_ref().is_some_and(is_same) {
-                each(record).map_err(|reason| Trouble::Halt(Halt::failed(reason)))?;
+                each(record).map_err(|reason| PartitionError::Fatal(FatalError::failed(reason)))?;
             }
         }
         Ok(())
@@ -178,7 +178,7 @@ impl Audit<'_> {
     }
 
     /// Returns true if the module drops the record at this offset, which is in the current batch of `theirs`.
-    async fn is_dropped(&self, theirs: &mut Entries<'_>, offset: i64) -> Result<bool, Trouble> {
+    async fn is_dropped(&self, theirs: &mut Entries<'_>, offset: i64) -> Result<bool, PartitionError> {
         let (Some((admission, remote)), Some((batch, _))) = (&self.rewriting, &theirs.open) else {
             return Ok(false);
         };
@@ -216,15 +216,18 @@ impl<'a> Entries<'a> {
         }
     }
 
-    async fn next(&mut self) -> Result<Option<Entry>, Trouble> {
+    async fn next(&mut self) -> Result<Option<Entry>, PartitionError> {
         while let Some(record) = self.open.as_mut().and_then(|(_, records)| records.next()) {
             let record = record.map_err(unreadable)?;
             if (self.from..self.range.end).contains(&record.offset) {
                 return Ok(Some(Entry::Record(record)));
             }
         }
-        let next =
-            self.scan.next().await.map_err(|stop| Trouble::of_stop(self.side, self.partition, stop))?;
+        let next = self
+            .scan
+            .next()
+            .await
+            .map_err(|stop| PartitionError::of_stop(self.side, self.partition, stop))?;
         let Some(batch) = next else { return Ok(None) };
         self.kept = None;
         self.open = (batch.end() > self.from)
@@ -235,7 +238,7 @@ impl<'a> Entries<'a> {
         Ok(Some(Entry::Batch(batch)))
     }
 
-    async fn record(&mut self) -> Result<Option<Visible>, Trouble> {
+    async fn record(&mut self) -> Result<Option<Visible>, PartitionError> {
         loop {
             match self.next().await? {
                 Some(Entry::Record(record)) => return Ok(Some(record)),
@@ -251,26 +254,27 @@ pub(super) async fn stable(
     side: Side,
     cluster: &Cluster,
     partition: &Partition,
-) -> Result<Range<i64>, Trouble> {
+) -> Result<Range<i64>, PartitionError> {
     let start = offset(side, cluster, partition, At::Earliest).await?;
     let end = cluster
         .list_offset(partition, At::Latest, true)
         .await
-        .map_err(|error| Trouble::of_cluster(side, &error))?;
-    let end = end.ok_or_else(|| Trouble::Pass(format!("{partition}: no last stable offset").into()))?;
+        .map_err(|error| PartitionError::of_cluster(side, &error))?;
+    let end =
+        end.ok_or_else(|| PartitionError::Retriable(format!("{partition}: no last stable offset").into()))?;
     Ok(start..end.offset.max(start))
 }
 
 /// Describes records that cannot be decoded.
-pub(super) fn unreadable(reason: String) -> Trouble {
-    Trouble::Halt(Halt::failed(format!("records cannot be read: {reason}")))
+pub(super) fn unreadable(reason: String) -> PartitionError {
+    PartitionError::Fatal(FatalError::failed(format!("records cannot be read: {reason}")))
 }
 
-impl From<Refusal> for Trouble {
+impl From<Refusal> for PartitionError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
-            Refusal::Final(reason) => Self::Halt(Halt::failed(reason)),
-            Refusal::Temporary(reason) => Self::Pass(reason.into()),
+            Refusal::Final(reason) => Self::Fatal(FatalError::failed(reason)),
+            Refusal::Temporary(reason) => Self::Retriable(reason.into()),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Leader epochs do not show this if a source was restored from a backup with its metadata: it then assigns
 //! the same epochs again, to other records. Therefore batches are compared before the first write after an
-//! alignment, and whenever an answer may come from another process than the previous one (`fetch/holder.rs` in
+//! alignment, and whenever a response may come from another process than the previous one (`fetch/incarnation.rs` in
 //! `host/client`).
 //!
 //! Two such histories of a topic are the same up to the backup, and differ after it. However, single batches
@@ -20,13 +20,13 @@
 
 use bytes::Bytes;
 use verbatim_batch::frames;
-use verbatim_wire::tag::EpochEntry;
+use verbatim_protocol::tag::EpochEntry;
 
+use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::batches_from;
-use super::target::Keeper;
+use super::target::TopicSync;
 use super::task::Task;
 use super::topic::Topic;
-use super::trouble::{Halt, Side, Trouble};
 use crate::verify::{Difference, certain_difference};
 
 /// Number of offsets below the end that are compared at once. They may be several small batches, or one with
@@ -51,7 +51,7 @@ pub(super) struct Copied {
 /// # Errors
 /// A halt if there is a difference that neither compaction nor, if the copy's topic allows rewriting, a
 /// module can explain.
-pub(super) async fn compare(task: &Task, copied: Copied) -> Result<(), Trouble> {
+pub(super) async fn compare(task: &Task, copied: Copied) -> Result<(), PartitionError> {
     let mut compared = copied.start;
     for place in places(task, copied).await? {
         if (compared..copied.end).contains(&place) {
@@ -62,13 +62,13 @@ pub(super) async fn compare(task: &Task, copied: Copied) -> Result<(), Trouble> 
 }
 
 /// Returns the starts of the ranges to compare in ascending order.
-async fn places(task: &Task, Copied { start, end, last }: Copied) -> Result<[i64; 3], Trouble> {
+async fn places(task: &Task, Copied { start, end, last }: Copied) -> Result<[i64; 3], PartitionError> {
     let tail = end.saturating_sub(TAIL).max(start);
     let mut begun = last.map_or(tail, |last| last.start.clamp(start, tail));
     if begun < tail {
         // Do not fetch data from remote storage for this comparison.
-        let local = task.links.source.local_start(&task.partition).await;
-        let local = local.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+        let local = task.context.source.local_start(&task.partition).await;
+        let local = local.map_err(|error| PartitionError::of_cluster(Side::Source, &error))?;
         begun = begun.max(local).min(tail);
     }
     Ok([begun, tail, end.saturating_sub(1)])
@@ -76,25 +76,25 @@ async fn places(task: &Task, Copied { start, end, last }: Copied) -> Result<[i64
 
 /// Compares the batches of both sides from an offset on. Returns the offset up to which they were compared,
 /// which is the end of the shorter side.
-pub(super) async fn compare_from(task: &Task, place: i64) -> Result<i64, Trouble> {
-    let links = &task.links;
-    let ours = batches_from(Side::Target, &links.target, &task.copy, place, WINDOW_BYTES).await?;
-    let theirs = batches_from(Side::Source, &links.source, &task.partition, place, WINDOW_BYTES).await?;
-    match difference(&links.keeper(), &task.topic, &theirs, &ours).await? {
-        Some(difference) => Err(Trouble::Halt(Halt::differs(&difference))),
+pub(super) async fn compare_from(task: &Task, place: i64) -> Result<i64, PartitionError> {
+    let context = &task.context;
+    let ours = batches_from(Side::Target, &context.target, &task.copy, place, WINDOW_BYTES).await?;
+    let theirs = batches_from(Side::Source, &context.source, &task.partition, place, WINDOW_BYTES).await?;
+    match difference(&context.topic_sync(), &task.topic, &theirs, &ours).await? {
+        Some(difference) => Err(PartitionError::Fatal(FatalError::differs(&difference))),
         None => Ok(end_of(&ours).min(end_of(&theirs))),
     }
 }
 
 /// Returns a difference between batches of source and copy that neither compaction nor a permitted module can explain.
 pub(super) async fn difference(
-    keeper: &Keeper<'_>,
+    topic_sync: &TopicSync<'_>,
     topic: &Topic,
     theirs: &Bytes,
     ours: &Bytes,
-) -> Result<Option<Difference>, Trouble> {
+) -> Result<Option<Difference>, PartitionError> {
     match certain_difference(theirs, ours, false) {
-        Some(_) if keeper.may_rewrite(topic).await? => Ok(certain_difference(theirs, ours, true)),
+        Some(_) if topic_sync.may_rewrite(topic).await? => Ok(certain_difference(theirs, ours, true)),
         difference => Ok(difference),
     }
 }

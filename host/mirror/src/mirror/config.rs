@@ -5,25 +5,25 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use regex::Regex;
-use verbatim_wire::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
+use verbatim_client::cluster::{Cluster, ClusterConfig, TopicSettings};
+use verbatim_protocol::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
-use super::trouble::{Halt, Trouble};
-use crate::cluster::{Cluster, ClusterConfig, TopicSettings};
+use super::partition_error::{FatalError, PartitionError};
 use crate::direct::DirectConfig;
 use crate::rename::Renames;
 use crate::selection::{Patterns, Selection};
-use crate::settings::{Destination, MIN_INSYNC};
+use crate::settings::{AtTarget, MIN_INSYNC};
 
-/// The time limits for connecting to one of several hosts and for its answers. The next one is asked afterwards.
+/// The time limits for connecting to one of several hosts and for its responses. The next one is asked afterwards.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+const RESPONSE_MAX: Duration = Duration::from_secs(15);
 
 /// The clusters and topics to mirror, and the policies.
 #[derive(Debug, Clone)]
 pub struct MirrorConfig {
     /// The source.
     pub source: ClusterConfig,
-    /// The destination: a Verbatim host, or any Kafka cluster for [direct copies](TargetConfig::set_direct).
+    /// The target: a Verbatim host, or any Kafka cluster for [direct copies](TargetConfig::set_direct).
     pub target: ClusterConfig,
     /// Mirrors the topics that these patterns [select](Selection).
     pub topics: Vec<Regex>,
@@ -43,9 +43,9 @@ pub struct MirrorConfig {
     pub on_data_lost: OnDataLost,
     /// The reaction if the source was truncated below the end of the copy.
     pub on_divergence: OnDivergence,
-    /// Properties of new topics at the destination, in addition to those that make them copies.
+    /// Configs of new topics at the target, in addition to those that make them copies.
     pub target_config: TargetConfig,
-    /// Number of replicas of new topics on stock brokers, if the destination has joined a Kafka cluster. `None` selects that
+    /// Number of replicas of new topics on stock brokers, if the target has joined a Kafka cluster. `None` selects that
     /// of the source, or the cluster's default if it is higher.
     pub replication_factor: Option<i16>,
     /// Copies the committed offsets of groups whose whole id matches one of these patterns. Copies none if
@@ -53,21 +53,21 @@ pub struct MirrorConfig {
     pub groups: Vec<Regex>,
     /// True to copy the ACLs that cover the mirrored topics and groups, and those of their users for transactional ids.
     pub acls: bool,
-    /// True to report the source's SCRAM users that the destination lacks.
+    /// True to report the source's SCRAM users that the target lacks.
     pub users: bool,
     /// True to copy all quotas.
     pub quotas: bool,
     /// The interval at which the source is checked for new topics, partitions and settings.
     pub refresh: Duration,
     /// Maximum number of bytes that were received from the source but not yet acknowledged by the
-    /// destination.
+    /// target.
     pub buffered_bytes_max: usize,
-    /// Number of connections to the destination. Partitions are distributed among them.
+    /// Number of connections to the target. Partitions are distributed among them.
     pub connections: usize,
 }
 
 impl MirrorConfig {
-    /// Returns clients for source and destination.
+    /// Returns clients for source and target.
     pub(super) fn clusters(&self) -> (Cluster, Cluster) {
         match self.target_config.direct {
             Some(_) => (Cluster::converting(self.source.clone()), Cluster::converting(self.target.clone())),
@@ -75,30 +75,28 @@ impl MirrorConfig {
         }
     }
 
-    /// Returns the configuration for requests to the destination.
+    /// Returns the configuration for requests to the target.
     pub(super) fn hosts(&self) -> ClusterConfig {
-        // Only Verbatim hosts know the properties of copies, and the other brokers of their cluster do not.
+        // Only Verbatim hosts know the configs of copies, and the other brokers of their cluster do not.
         let mut hosts = ClusterConfig { only_bootstrap: true, ..self.target.clone() };
         if hosts.bootstrap.len() > 1 {
             hosts.client.connect_max = hosts.client.connect_max.min(CONNECT_MAX);
-            hosts.client.answer_max = hosts.client.answer_max.min(ANSWER_MAX);
+            hosts.client.answer_max = hosts.client.answer_max.min(RESPONSE_MAX);
         }
         hosts
     }
 
-    /// Returns the circumstances of the copies, given the defaults of the destination's cluster.
-    pub(super) fn destination<'a>(&'a self, cluster: Option<&'a TopicSettings>) -> Destination<'a> {
-        Destination {
-            cluster,
-            chosen: &self.target_config.properties,
-            chosen_replicas: self.replication_factor,
-        }
+    /// Returns the circumstances of the copies, given the defaults of the target's cluster.
+    pub(super) fn target<'a>(&'a self, cluster: Option<&'a TopicSettings>) -> AtTarget<'a> {
+        AtTarget { cluster, chosen: &self.target_config.properties, chosen_replicas: self.replication_factor }
     }
 
-    /// Refuses properties with which the destination could not store anything. `cluster` is that of its [`Destination`].
-    pub(super) fn check_destination(&self, cluster: Option<&TopicSettings>) -> Result<(), Trouble> {
+    /// Refuses configs with which the target could not store anything. `cluster` is that of its [`AtTarget`].
+    pub(super) fn check_target(&self, cluster: Option<&TopicSettings>) -> Result<(), PartitionError> {
         match self.target_config.properties.get(MIN_INSYNC).and_then(|wanted| wanted.trim().parse().ok()) {
-            Some(wanted @ 2..) if cluster.is_none() => Err(Trouble::Halt(Halt::too_few_replicas(wanted))),
+            Some(wanted @ 2..) if cluster.is_none() => {
+                Err(PartitionError::Fatal(FatalError::too_few_replicas(wanted)))
+            }
             _ => Ok(()),
         }
     }
@@ -136,12 +134,12 @@ impl MirrorConfig {
     }
 }
 
-/// Properties of the topics that the mirror creates, such as `produce.module` and the settings of that
+/// Configs of the topics that the mirror creates, such as `produce.module` and the settings of that
 /// module.
 ///
 /// The mirror does not change existing topics, except for `produce.at.offset.compaction`. It does not write to a topic that differs in a property that
-/// determines the stored records. These are all properties except Kafka's own and `produce.at.offset.rewind`.
-/// A property in this list takes precedence over the source's setting of the same name.
+/// determines the stored records. These are all configs except Kafka's own and `produce.at.offset.rewind`.
+/// A config in this list takes precedence over the source's setting of the same name.
 ///
 /// ```
 /// use verbatim_mirror::mirror::TargetConfig;
@@ -159,22 +157,22 @@ pub struct TargetConfig {
     direct: Option<DirectConfig>,
 }
 
-/// The reason why a property cannot be set.
+/// The reason why a config cannot be set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TargetConfigError {
     /// The name is empty or contains white space.
     #[error("a property name without white space")]
     Name,
-    /// The mirror sets this property itself.
+    /// The mirror sets this config itself.
     #[error("a property other than {0}, which the mirror sets itself")]
     Owned(&'static str),
-    /// The property is already set.
+    /// The config is already set.
     #[error("given only once per property")]
     Twice,
 }
 
 impl TargetConfig {
-    /// Adds a property. The destination validates it when a topic is created.
+    /// Adds a config. The target validates it when a topic is created.
     ///
     /// # Errors
     /// The expected format.
@@ -212,7 +210,7 @@ impl TargetConfig {
         self.direct.as_ref()
     }
 
-    /// Returns the properties in the order of their names.
+    /// Returns the configs in the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.properties.iter().map(|(key, value)| (key.as_str(), value.as_str()))
     }

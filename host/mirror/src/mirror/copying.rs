@@ -9,24 +9,26 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use verbatim_batch::frames;
-use verbatim_wire::client::ClientError;
-use verbatim_wire::exact_producer::{ExactError, ExactPartition, Found, Receipt, SourcePosition, Write};
+use verbatim_client::cluster::{At, ClusterError};
+use verbatim_client::exact_producer::{
+    ExactError, ExactPartition, Receipt, SourcePosition, TargetState, Write,
+};
+use verbatim_client::fetch::{FetchPosition, FetchedBatches, PartitionStream, Stop};
+use verbatim_net::client::ClientError;
 
 use super::aligning::{self, Aligned};
+use super::partition_error::{FatalError, PartitionError, Side};
 use super::state::State;
 use super::task::Task;
 use super::tries::Tries;
-use super::trouble::{Halt, Side, Trouble};
 use super::{left_out, lineage};
-use crate::cluster::{At, ClusterError};
-use crate::fetch::{Followed, Piece, Place, Stop};
 use flight::{Flight, Flights};
 use history::History;
 use run::{Run, Selected, Start};
 
 /// The maximum interval at which the state of the source is sent to the copy.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
-/// After this time without an answer to a fetch, the end of the source is requested separately.
+/// After this time without a response to a fetch, the end of the source is requested separately.
 const SILENT_MAX: Duration = Duration::from_secs(5);
 /// Heartbeats are sent at multiples of this interval, so that those of many partitions share requests.
 const BEAT: Duration = Duration::from_millis(250);
@@ -39,7 +41,7 @@ pub(super) struct Copying<'a> {
     task: &'a Task,
     tries: &'a mut Tries,
     writer: ExactPartition,
-    followed: Followed,
+    followed: PartitionStream,
     /// The offset of the next write, after all queued writes.
     end: i64,
     /// The next offset to read. It is larger than `end` if the source has no data in between.
@@ -69,20 +71,20 @@ impl<'a> Copying<'a> {
         task: &'a Task,
         tries: &'a mut Tries,
         aligned: Aligned,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, PartitionError> {
         let floor = if aligned.leaves_out { aligned.source.start } else { 0 };
         let mut history = History::new(aligned.last_epoch, aligned.epoch_before);
         learn(task, &mut history, aligned.end).await?;
         let last_epoch = if aligned.read_from > aligned.end { -1 } else { history.before() };
-        let place = Place { offset: aligned.read_from, last_epoch };
-        let followed = task.links.from.follow_since(
+        let place = FetchPosition { offset: aligned.read_from, last_epoch };
+        let followed = task.context.from.follow_since(
             task.partition.clone(),
             task.topic.id,
             place,
             history.leader_epoch(),
             aligned.compared,
         );
-        task.cell.enter(State::Mirroring, None);
+        task.handle.enter(State::Mirroring, None);
         tries.tombstones.begin(aligned.empty, aligned.compared.elapsed());
         Ok(Self {
             followed,
@@ -107,7 +109,7 @@ impl<'a> Copying<'a> {
     }
 
     /// Copies until the mirror stops, the tombstones must be checked or, with `once`, the partition has caught up.
-    pub(super) async fn run(mut self) -> Result<(), Trouble> {
+    pub(super) async fn run(mut self) -> Result<(), PartitionError> {
         let task = self.task;
         let begun = tokio::select! {
             biased;
@@ -118,7 +120,7 @@ impl<'a> Copying<'a> {
         self.drain().await.and(begun)
     }
 
-    async fn copy(&mut self) -> Result<(), Trouble> {
+    async fn copy(&mut self) -> Result<(), PartitionError> {
         loop {
             let has_caught_up = self.has_caught_up();
             if self.acknowledged >= self.goal {
@@ -126,7 +128,7 @@ impl<'a> Copying<'a> {
             }
             if self.tries.tombstones.is_due() {
                 return Ok(());
-            } else if has_caught_up && self.task.links.config.once {
+            } else if has_caught_up && self.task.context.config.once {
                 break;
             }
             tokio::select! {
@@ -135,10 +137,10 @@ impl<'a> Copying<'a> {
                     Ok(piece) => self.take(piece).await?,
                     Err(stop) => self.stopped(stop).await?,
                 },
-                () = sleep_until(heartbeat_due(self.task.links.begun, self.reported_at)) => self.send_heartbeat().await?,
+                () = sleep_until(heartbeat_due(self.task.context.begun, self.reported_at)) => self.send_heartbeat().await?,
             }
         }
-        self.task.cell.complete();
+        self.task.handle.complete();
         Ok(())
     }
 
@@ -148,7 +150,7 @@ impl<'a> Copying<'a> {
     }
 
     /// Queues the new data of a fetched piece.
-    async fn take(&mut self, piece: Piece) -> Result<(), Trouble> {
+    async fn take(&mut self, piece: FetchedBatches) -> Result<(), PartitionError> {
         let leader = piece.leader;
         if leader.epoch != self.history.leader_epoch() {
             return self.new_epoch().await;
@@ -186,9 +188,13 @@ impl<'a> Copying<'a> {
     }
 
     /// Handles a piece without new data.
-    async fn without_data(&mut self, piece: &Piece, source: SourcePosition) -> Result<(), Trouble> {
+    async fn without_data(
+        &mut self,
+        piece: &FetchedBatches,
+        source: SourcePosition,
+    ) -> Result<(), PartitionError> {
         if source.end > self.end && (piece.proves_end || source.end <= self.read_from) {
-            return if self.may_skip() { self.hole(source).await } else { Ok(()) };
+            return if self.may_skip() { self.gap(source).await } else { Ok(()) };
         }
         if self.history.begins_at(self.end) {
             let (from, entries) = (self.end, self.history.take(self.end));
@@ -198,7 +204,12 @@ impl<'a> Copying<'a> {
         if self.reported == self.source { Ok(()) } else { self.send_heartbeat().await }
     }
 
-    async fn append(&mut self, piece: Piece, run: Run, source: SourcePosition) -> Result<(), Trouble> {
+    async fn append(
+        &mut self,
+        piece: FetchedBatches,
+        run: Run,
+        source: SourcePosition,
+    ) -> Result<(), PartitionError> {
         let batches = piece.batches.slice(run.bytes.clone());
         let mut prefixes = frames(&batches).map(|frame| frame.prefix());
         let is_unknown = prefixes.any(|prefix| self.history.lacks(prefix.leader_epoch, prefix.base_offset));
@@ -218,7 +229,7 @@ impl<'a> Copying<'a> {
     }
 
     /// Moves the end of the copy to the end of the source, because there is no data in between.
-    async fn hole(&mut self, source: SourcePosition) -> Result<(), Trouble> {
+    async fn gap(&mut self, source: SourcePosition) -> Result<(), PartitionError> {
         // The epochs of a source that is a copy itself may also change under the same leader epoch.
         if self.task.topic.is_copy() && !self.refresh_history().await? {
             return Ok(());
@@ -239,24 +250,26 @@ impl<'a> Copying<'a> {
         let source = SourcePosition { end: source.end.max(known), ..source };
         self.source = Some(source);
         self.heard_at = Instant::now();
-        self.task.cell.source(source);
+        self.task.handle.source(source);
     }
 
     /// Requests the source's end if no data has arrived for some time.
     async fn refresh_source(&mut self) {
         let Some(source) = self.source.filter(|_| self.heard_at.elapsed() >= SILENT_MAX) else { return };
-        let end = self.task.links.source.list_offset(&self.task.partition, At::Latest, false);
+        let end = self.task.context.source.list_offset(&self.task.partition, At::Latest, false);
         match timeout(HEARTBEAT_INTERVAL, end).await {
             Ok(Ok(Some(listed))) => self.heard(SourcePosition { end: listed.offset, ..source }),
             _ => self.heard_at = Instant::now(),
         }
     }
 
-    async fn send_heartbeat(&mut self) -> Result<(), Trouble> {
+    async fn send_heartbeat(&mut self) -> Result<(), PartitionError> {
         self.refresh_source().await;
         self.reported_at = Instant::now();
-        // The destination counts a copy without heartbeats as outdated.
-        let Some(source) = self.source.filter(|_| !self.task.cell.is_source_silent()) else { return Ok(()) };
+        // The target counts a copy without heartbeats as outdated.
+        let Some(source) = self.source.filter(|_| !self.task.handle.is_source_silent()) else {
+            return Ok(());
+        };
         if !self.flights.is_empty() && self.reported == Some(source) {
             // The writes in flight contain the state.
             return Ok(());
@@ -266,7 +279,7 @@ impl<'a> Copying<'a> {
         Ok(())
     }
 
-    async fn queue(&mut self, write: Write, flight: Flight) -> Result<(), Trouble> {
+    async fn queue(&mut self, write: Write, flight: Flight) -> Result<(), PartitionError> {
         let source = self.source.filter(|known| known.epoch == write.source.epoch).unwrap_or(write.source);
         let receipt = self.writer.write(Write { source, ..write }).await?;
         self.sent(receipt, flight, source);
@@ -284,19 +297,19 @@ impl<'a> Copying<'a> {
         self.history.move_to(end);
     }
 
-    fn settle(&mut self, flight: &Flight, settled: Result<(), ExactError>) -> Result<(), Trouble> {
+    fn settle(&mut self, flight: &Flight, settled: Result<(), ExactError>) -> Result<(), PartitionError> {
         settled?;
         self.tries.progress |= flight.end > self.acknowledged;
         self.acknowledged = flight.end;
         if flight.amount.batches > 0 {
             self.task.topic.witnesses.add(self.task.partition.index);
         }
-        self.task.cell.acknowledged(flight.end, flight.amount);
+        self.task.handle.acknowledged(flight.end, flight.amount);
         Ok(())
     }
 
     /// Waits for all writes in flight, and returns the first failure.
-    async fn drain(&mut self) -> Result<(), Trouble> {
+    async fn drain(&mut self) -> Result<(), PartitionError> {
         let mut first = Ok(());
         while !self.flights.is_empty() {
             let (flight, settled) = self.flights.settled().await;
@@ -306,7 +319,7 @@ impl<'a> Copying<'a> {
         first
     }
 
-    async fn stopped(&mut self, stop: Stop) -> Result<(), Trouble> {
+    async fn stopped(&mut self, stop: Stop) -> Result<(), PartitionError> {
         let task = self.task;
         Err(match stop {
             Stop::NewEpoch { .. } => return self.new_epoch().await,
@@ -323,7 +336,7 @@ impl<'a> Copying<'a> {
 
     /// Requests the leader epochs again. Returns false if there is a new leader epoch; reading then restarts
     /// under that one.
-    async fn refresh_history(&mut self) -> Result<bool, Trouble> {
+    async fn refresh_history(&mut self) -> Result<bool, PartitionError> {
         let before = self.history.leader_epoch();
         learn(self.task, &mut self.history, self.end).await?;
         if self.history.leader_epoch() != before {
@@ -334,15 +347,15 @@ impl<'a> Copying<'a> {
         Ok(true)
     }
 
-    fn check_history(&self) -> Result<(), Trouble> {
+    fn check_history(&self) -> Result<(), PartitionError> {
         if self.history.begins_below(self.end) {
             let text = "the source's leader epochs begin below the copy's end".to_owned();
-            return Err(Trouble::Realign(text));
+            return Err(PartitionError::Realign(text));
         }
         Ok(())
     }
 
-    async fn new_epoch(&mut self) -> Result<(), Trouble> {
+    async fn new_epoch(&mut self) -> Result<(), PartitionError> {
         learn(self.task, &mut self.history, self.end).await?;
         self.resume();
         Ok(())
@@ -350,21 +363,24 @@ impl<'a> Copying<'a> {
 
     /// Verifies that the source still contains the copied data, and continues reading if it does. Otherwise,
     /// a new alignment determines the reason.
-    async fn compare(&mut self) -> Result<(), Trouble> {
+    async fn compare(&mut self) -> Result<(), PartitionError> {
         let task = self.task;
         self.drain().await?;
         // The semaphore is closed only when the whole mirror is dropped.
-        let _turn = task.links.aligning.acquire().await;
+        let _turn = task.context.aligning.acquire().await;
         let compared = Instant::now();
         self.tries.tombstones.compared(lineage::check(task).await?);
         learn(task, &mut self.history, self.end).await?;
         let (end, epoch) = (self.end, self.history.known());
-        let copy = aligning::copy_state(task, Found { end, shown_epoch: epoch, last_epoch: epoch }).await?;
+        let copy =
+            aligning::copy_state(task, TargetState { end, shown_epoch: epoch, last_epoch: epoch }).await?;
         aligning::check_empty(task, copy).await?;
-        aligning::same(task, copy, self.source_start).await.map_err(|trouble| match trouble {
-            Trouble::Halt(halt) => Trouble::Realign(halt.reason),
-            trouble => trouble,
-        })?;
+        aligning::same(task, copy, self.source_start).await.map_err(
+            |partition_error| match partition_error {
+                PartitionError::Fatal(fatal) => PartitionError::Realign(fatal.reason),
+                partition_error => partition_error,
+            },
+        )?;
         let place = self.place();
         self.followed.resume_since(place, self.history.leader_epoch(), compared);
         Ok(())
@@ -377,26 +393,28 @@ impl<'a> Copying<'a> {
     }
 
     /// Returns the position at which reading continues.
-    fn place(&self) -> Place {
+    fn place(&self) -> FetchPosition {
         let offset = self.end.max(self.read_from);
         let last_epoch = if offset > self.end { -1 } else { self.history.before() };
-        Place { offset, last_epoch }
+        FetchPosition { offset, last_epoch }
     }
 }
 
 /// Requests the source's leader epochs above those of the copy.
-async fn learn(task: &Task, history: &mut History, end: i64) -> Result<(), Trouble> {
+async fn learn(task: &Task, history: &mut History, end: i64) -> Result<(), PartitionError> {
     let source_end = match task.topic.is_copy() {
         true => Some(source_end(task).await?),
         false => None,
     };
-    let learnt = task.links.source.epochs(&task.partition, history.known()).await;
+    let learnt = task.context.source.epochs(&task.partition, history.known()).await;
     let (leader_epoch, entries) = learnt.map_err(|error| match error {
-        ClusterError::Unsupported(ClientError::NoVersion { .. }) => Trouble::Halt(Halt::no_epoch_ends()),
-        error => Trouble::of_cluster(Side::Source, &error),
+        ClusterError::Unsupported(ClientError::NoVersion { .. }) => {
+            PartitionError::Fatal(FatalError::no_epoch_ends())
+        }
+        error => PartitionError::of_cluster(Side::Source, &error),
     })?;
     if leader_epoch < 0 {
-        return Err(Trouble::Halt(Halt::no_epochs()));
+        return Err(PartitionError::Fatal(FatalError::no_epochs()));
     }
     tracing::debug!(partition = %task.partition, leader_epoch, ?entries, end, "received leader epochs");
     history.learn(leader_epoch, entries);
@@ -417,19 +435,20 @@ fn heartbeat_due(begun: Instant, reported: Instant) -> Instant {
 }
 
 /// Returns the end of the source's current leader epoch, according to the source.
-async fn source_end(task: &Task) -> Result<i64, Trouble> {
-    let of_source = |error| Trouble::of_cluster(Side::Source, &error);
+async fn source_end(task: &Task) -> Result<i64, PartitionError> {
+    let of_source = |error| PartitionError::of_cluster(Side::Source, &error);
     let leader_epoch =
-        task.links.source.partition(&task.partition, false).await.map_err(of_source)?.leader_epoch;
-    let ended = task.links.source.epoch_end(&task.partition, leader_epoch.max(0)).await.map_err(of_source)?;
+        task.context.source.partition(&task.partition, false).await.map_err(of_source)?.leader_epoch;
+    let ended =
+        task.context.source.epoch_end(&task.partition, leader_epoch.max(0)).await.map_err(of_source)?;
     Ok(ended.end)
 }
 
-impl From<run::Bad> for Trouble {
+impl From<run::Bad> for PartitionError {
     fn from(bad: run::Bad) -> Self {
-        Self::Halt(match bad {
-            run::Bad::Overlap { header, end } => Halt::overlaps(&header, end),
-            run::Bad::Format(text) => Halt::failed(text),
+        Self::Fatal(match bad {
+            run::Bad::Overlap { header, end } => FatalError::overlaps(&header, end),
+            run::Bad::Format(text) => FatalError::failed(text),
         })
     }
 }

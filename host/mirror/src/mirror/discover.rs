@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use verbatim_client::cluster::{Cluster, TopicInfo, Topics};
+
 use super::config::MirrorConfig;
 use super::error::MirrorError;
 use super::target::Target;
-use crate::cluster::{Cluster, TopicInfo, Topics};
 use crate::direct::{Copies, STATE_TOPIC};
 use crate::identity;
 use crate::inventory::{Item, Kind, State};
@@ -83,7 +84,7 @@ async fn hidden(
         .map_err(MirrorError::Source)
 }
 
-/// Returns an error unless source and destination are two clusters whose addresses lead to their own brokers.
+/// Returns an error unless source and target are two clusters whose addresses lead to their own brokers.
 pub(super) async fn check_clusters(source: &Cluster, target: &Cluster) -> Result<(), MirrorError> {
     match identity::compare(source, target).await {
         Ok(same) => same.map_or(Ok(()), |same| Err(MirrorError::same(same))),

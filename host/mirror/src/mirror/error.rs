@@ -1,8 +1,8 @@
 //! The errors that end a mirror.
 
-use verbatim_wire::client::ClientError;
+use verbatim_client::cluster::ClusterError;
+use verbatim_net::client::ClientError;
 
-use crate::cluster::ClusterError;
 use crate::identity::Same;
 
 /// An error that prevents all mirroring.
@@ -11,8 +11,8 @@ pub enum MirrorError {
     /// The source did not answer the first request.
     #[error("source: {}", .0.explained())]
     Source(ClusterError),
-    /// The destination did not answer the first request.
-    #[error("destination: {}", .0.explained())]
+    /// The target did not answer the first request.
+    #[error("target: {}", .0.explained())]
     Target(ClusterError),
     /// No topic matches, and the mirror is not configured to wait for one.
     #[error(
@@ -22,9 +22,9 @@ pub enum MirrorError {
         /// The patterns of the requested topics.
         patterns: String,
     },
-    /// Source and destination are the same cluster, so copies would be copied repeatedly.
+    /// Source and target are the same cluster, so copies would be copied repeatedly.
     #[error(
-        "source and destination are the same cluster: topic {topic} has the same id at both; mirror into \
+        "source and target are the same cluster: topic {topic} has the same id at both; mirror into \
          another cluster"
     )]
     SameCluster {
@@ -45,18 +45,18 @@ pub enum MirrorError {
 }
 
 impl MirrorError {
-    /// Describes a destination that is the source.
+    /// Describes a target that is the source.
     pub(super) fn same(same: Same) -> Self {
         match same {
             Same::Topic(topic) => Self::SameCluster { topic },
             Same::Cluster(fact) => Self::refused(
-                format!("source and destination are the same cluster: {fact}"),
+                format!("source and target are the same cluster: {fact}"),
                 "mirror into another cluster, and let each broker advertise an address of its own",
             ),
         }
     }
 
-    /// Describes a destination whose cluster id has changed.
+    /// Describes a target whose cluster id has changed.
     pub(super) fn replaced(before: &str, now: &str) -> Self {
         Self::refused(
             format!("it was replaced by another host: its cluster id was {before}, and is now {now}"),

@@ -1,6 +1,6 @@
 //! Copies the committed offsets of groups without translation: the offset, leader epoch and metadata remain the same.
 //!
-//! A round reads the source, reads the destination, [decides](decide) about each group, and [writes](write).
+//! A round reads the source, reads the target, [decides](decide) about each group, and [writes](write).
 
 mod confirm;
 mod copies;
@@ -15,19 +15,18 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
+use verbatim_client::cluster::Cluster;
 
 use super::config::MirrorConfig;
-use super::links::Links;
+use super::context::MirrorContext;
 use super::state::GroupStatus;
 use crate::backoff::{Backoff, Patience};
-use crate::cluster::Cluster;
 use crate::groups::{AtSource, AtTarget, Listing, client};
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Patterns, unmatched};
+pub(super) use copies::{Copies, Reach};
 use decide::{Decision, Memory};
 use retention::Retention;
-
-pub(super) use copies::{Copies, Reach};
 
 /// The interval between two rounds, and the time before the first one of a mirror without `once`.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -39,9 +38,9 @@ const NO_GROUP: &str = "no consumer group of the source matches";
 
 /// The task that copies committed offsets.
 pub(super) struct Carrier {
-    links: Arc<Links>,
+    context: Arc<MirrorContext>,
     groups: Groups,
-    /// The last answers of the source.
+    /// The last responses of the source.
     source: AtSource,
 }
 
@@ -59,17 +58,17 @@ struct Groups {
 }
 
 impl Carrier {
-    pub(super) fn new(links: Arc<Links>) -> Self {
-        Self { groups: Groups::new(&links.config), links, source: AtSource::default() }
+    pub(super) fn new(context: Arc<MirrorContext>) -> Self {
+        Self { groups: Groups::new(&context.config), context, source: AtSource::default() }
     }
 
     /// Copies offsets periodically until `stop` is cancelled.
     pub(super) async fn run(mut self, stop: CancellationToken) -> Self {
         let rounds = async {
             let mut backoff = Backoff::default();
-            let mut pause = if self.links.config.once { INTERVAL } else { FIRST_PAUSE };
+            let mut pause = if self.context.config.once { INTERVAL } else { FIRST_PAUSE };
             while !self.groups.patterns.is_empty() {
-                let _ = timeout(pause, self.links.commits.requested()).await;
+                let _ = timeout(pause, self.context.commits.requested()).await;
                 let begun = Instant::now();
                 self.read().await;
                 pause = if self.write().await {
@@ -78,7 +77,7 @@ impl Carrier {
                 } else {
                     backoff.fail().clamp(FIRST_PAUSE, INTERVAL)
                 };
-                self.links.commits.complete(begun);
+                self.context.commits.complete(begun);
             }
         };
         stop.run_until_cancelled(rounds).await;
@@ -101,35 +100,35 @@ impl Carrier {
         }
     }
 
-    /// Updates the destination and the status. Returns false after a temporary error.
+    /// Updates the target and the status. Returns false after a temporary error.
     pub(super) async fn write(&mut self) -> bool {
         if self.groups.patterns.is_empty() {
             return true;
         }
-        let Links { board, config, .. } = &*self.links;
-        let (mut decisions, gap) = self.groups.decide(&self.source, || Copies::of_board(board)).await;
-        confirm::confirm(&self.groups.source, &mut decisions, || Copies::of_board(board)).await;
+        let MirrorContext { registry, config, .. } = &*self.context;
+        let (mut decisions, gap) = self.groups.decide(&self.source, || Copies::of_board(registry)).await;
+        confirm::confirm(&self.groups.source, &mut decisions, || Copies::of_board(registry)).await;
         write::write(&self.groups.target, &mut decisions, &mut self.groups.memories).await;
         let (items, statuses) = self.groups.results(&self.source, gap, decisions, config.once);
         let unknown = items.iter().find(|item| item.state == State::Unknown);
         match unknown {
-            Some(item) => board.fails(CARRYING, item),
-            None => board.works(CARRYING),
+            Some(item) => registry.fails(CARRYING, item),
+            None => registry.works(CARRYING),
         }
         let is_known = unknown.is_none();
-        self.source.warnings.iter().for_each(|warning| board.note("", format!("--groups: {warning}")));
-        board.set_groups(statuses);
-        board.set_items(Kind::Group, items);
+        self.source.warnings.iter().for_each(|warning| registry.note("", format!("--groups: {warning}")));
+        registry.set_groups(statuses);
+        registry.set_items(Kind::Group, items);
         is_known
     }
 
-    /// Does the same as [`Self::write`], and repeats the round after temporary errors of the destination.
+    /// Does the same as [`Self::write`], and repeats the round after temporary errors of the target.
     pub(super) async fn write_patiently(&mut self) {
         let mut patience = Patience::new();
         while !self.write().await && !is_incomplete(&self.source) && patience.waits().await {
             self.read().await;
         }
-        self.links.board.forget_notes("", CARRYING);
+        self.context.registry.forget_notes("", CARRYING);
     }
 }
 
@@ -184,7 +183,7 @@ impl Groups {
         source
     }
 
-    /// Reads the destination, and decides about each group. Also returns an item if its list of groups is incomplete.
+    /// Reads the target, and decides about each group. Also returns an item if its list of groups is incomplete.
     async fn decide(
         &mut self,
         source: &AtSource,
@@ -212,7 +211,7 @@ impl Groups {
             };
             decisions.extend(facts.decide(memory, self.retention.renewal()));
         }
-        (decisions, listing.gap("destination", &self.patterns))
+        (decisions, listing.gap("target", &self.patterns))
     }
 
     /// Returns the items and the offsets after a round. With `once`, a pattern must have matched in any round.

@@ -2,17 +2,21 @@
 
 use std::ops::Range;
 
-use verbatim_wire::exact_producer::{CopyState, SourcePosition};
+use verbatim_client::exact_producer::{CopyState, SourcePosition};
 
 use super::lineage;
+use super::partition_error::{FatalError, PartitionError, Side};
 use super::state::Skipped;
 use super::task::Task;
-use super::trouble::{Halt, Side, Trouble};
 use crate::old_formats;
 
 /// Returns the offset from which on the source can be copied, and records the offsets that are left out.
-pub(super) async fn start(task: &Task, copy: CopyState, source: SourcePosition) -> Result<i64, Trouble> {
-    let may_skip = copy.start == copy.end && task.links.config.target_config.skips_old_formats();
+pub(super) async fn start(
+    task: &Task,
+    copy: CopyState,
+    source: SourcePosition,
+) -> Result<i64, PartitionError> {
+    let may_skip = copy.start == copy.end && task.context.config.target_config.skips_old_formats();
     // Without the option, only a copy that has already skipped them continues after them.
     let last = if may_skip { source.end } else { copy.start.min(source.end) };
     let start = end(task, source.start..last).await?;
@@ -21,23 +25,23 @@ pub(super) async fn start(task: &Task, copy: CopyState, source: SourcePosition) 
         && let Some(reason) = reason
     {
         let beginning = format!("partition {}: the source has messages", task.partition.index);
-        task.links.board.forget_notes(&task.topic.name, &beginning);
-        task.links.board.note(&task.topic.name, format!("partition {}: {reason}", task.partition.index));
-        task.cell.skipped(Skipped { from: source.start, to: start, reason });
+        task.context.registry.forget_notes(&task.topic.name, &beginning);
+        task.context.registry.note(&task.topic.name, format!("partition {}: {reason}", task.partition.index));
+        task.handle.skipped(Skipped { from: source.start, to: start, reason });
     }
     Ok(start)
 }
 
 /// Decides about old messages at the beginning of a range that is to be copied.
-pub(super) async fn met(task: &Task, range: Range<i64>, is_copy_empty: bool) -> Trouble {
-    if let Err(trouble) = lineage::check(task).await {
-        return trouble;
-    } else if is_copy_empty && task.links.config.target_config.skips_old_formats() {
-        return Trouble::Realign("the source has further messages in an old format".to_owned());
+pub(super) async fn met(task: &Task, range: Range<i64>, is_copy_empty: bool) -> PartitionError {
+    if let Err(partition_error) = lineage::check(task).await {
+        return partition_error;
+    } else if is_copy_empty && task.context.config.target_config.skips_old_formats() {
+        return PartitionError::Realign("the source has further messages in an old format".to_owned());
     }
     match end(task, range.clone()).await {
-        Ok(end) => Trouble::Halt(Halt::old_format(range.start..end, is_copy_empty)),
-        Err(trouble) => trouble,
+        Ok(end) => PartitionError::Fatal(FatalError::old_format(range.start..end, is_copy_empty)),
+        Err(partition_error) => partition_error,
     }
 }
 
@@ -49,12 +53,12 @@ pub(super) fn describe(range: Range<i64>) -> String {
     )
 }
 
-async fn end(task: &Task, range: Range<i64>) -> Result<i64, Trouble> {
-    let end = old_formats::end(&task.links.source, &task.partition, range).await;
-    end.map_err(|stop| Trouble::of_stop(Side::Source, &task.partition, stop))
+async fn end(task: &Task, range: Range<i64>) -> Result<i64, PartitionError> {
+    let end = old_formats::end(&task.context.source, &task.partition, range).await;
+    end.map_err(|stop| PartitionError::of_stop(Side::Source, &task.partition, stop))
 }
 
-impl Halt {
+impl FatalError {
     /// Describes old messages that stop a partition.
     pub(super) fn old_format(range: Range<i64>, is_at_start: bool) -> Self {
         let remedy = match is_at_start {

@@ -8,23 +8,23 @@ use std::ops::Range;
 use std::slice::from_ref;
 
 use verbatim_batch::{Header, frames};
-use verbatim_wire::topic_properties::REPORT;
+use verbatim_client::cluster::{At, Cluster, Partition, TopicSettings, Topics};
+use verbatim_protocol::topic_properties::REPORT;
 
 use super::audit::{Audit, stable};
 use super::comparing::difference;
+use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::{batch_at, batches_from, offset, question, read};
-use super::target::{Direct, Keeper, count, of_target};
+use super::target::{Direct, TopicSync, count, of_target};
 use super::task::Task;
 use super::topic::Topic;
-use super::trouble::{Halt, Side, Trouble};
-use crate::cluster::{At, Cluster, Partition, TopicSettings, Topics};
 use crate::direct::Remote;
 use crate::direct::claims::Claims;
 use crate::direct::records::{Checkpoint, Settings};
 use crate::inventory::{Inventory, Kind};
 
 /// The source, and the access to the copies.
-pub(super) type Sides<'a> = (&'a Cluster, &'a Keeper<'a>);
+pub(super) type Sides<'a> = (&'a Cluster, &'a TopicSync<'a>);
 
 /// The relation between the batches of a copy and its source, unless they contradict each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,8 +44,8 @@ enum Evidence {
 ///
 /// # Errors
 /// A halt, which also ends the other partitions of the topic.
-pub(super) async fn check(task: &Task) -> Result<bool, Trouble> {
-    let (sides, topic) = ((&task.links.source, &task.links.keeper()), &*task.topic);
+pub(super) async fn check(task: &Task) -> Result<bool, PartitionError> {
+    let (sides, topic) = ((&task.context.source, &task.context.topic_sync()), &*task.topic);
     if !topic.lacks_id() {
         return Ok(false);
     }
@@ -67,7 +67,7 @@ pub(super) async fn check(task: &Task) -> Result<bool, Trouble> {
                 let reason = format!(
                     "the source's topic may be a new one, because partition {index} has none of its copied batches"
                 );
-                Err(Trouble::Pass(reason.into()))
+                Err(PartitionError::Retriable(reason.into()))
             }
             _ => Ok(own == Evidence::Unmatched),
         },
@@ -84,12 +84,12 @@ pub(super) async fn check_report(
     sides: Sides<'_>,
     topic: &Topic,
     copy: &TopicSettings,
-) -> Result<(), Trouble> {
+) -> Result<(), PartitionError> {
     let report = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
     let mut reasons =
         report.items.iter().filter(|item| item.kind == Kind::Partition).flat_map(|item| &item.reason);
     if topic.lacks_id()
-        && reasons.any(|reason| Halt::is_of_deletion(reason))
+        && reasons.any(|reason| FatalError::is_of_deletion(reason))
         && !is_recognized(sides, topic).await?
     {
         return Err(replaced(
@@ -104,16 +104,16 @@ pub(super) async fn check_report(
 ///
 /// # Errors
 /// As [`check`]. For a topic that was missing, the lack of such a batch is a halt.
-pub(super) async fn is_recognized(sides: Sides<'_>, topic: &Topic) -> Result<bool, Trouble> {
-    let (source, keeper) = sides;
-    let copied = keeper.find(topic).await?.as_ref().map_or(0, count);
+pub(super) async fn is_recognized(sides: Sides<'_>, topic: &Topic) -> Result<bool, PartitionError> {
+    let (source, topic_sync) = sides;
+    let copied = topic_sync.find(topic).await?.as_ref().map_or(0, count);
     let listed = question(Side::Source, source.topics(Topics::Named(from_ref(&topic.name)))).await?;
     let Some(present) = listed.first().map(count) else {
-        return Err(Trouble::Pass("the source does not list the topic".to_owned().into()));
+        return Err(PartitionError::Retriable("the source does not list the topic".to_owned().into()));
     };
     let mut is_empty = true;
     for index in 0..copied {
-        is_empty &= if let Some(direct) = keeper.admin.direct() {
+        is_empty &= if let Some(direct) = topic_sync.admin.direct() {
             match direct_evidence(source, direct, topic, (index, index < present)).await? {
                 Evidence::Same => return Ok(true),
                 other => other == Evidence::Empty,
@@ -124,7 +124,7 @@ pub(super) async fn is_recognized(sides: Sides<'_>, topic: &Topic) -> Result<boo
                 other => other == Evidence::Empty,
             }
         } else {
-            bounds(Side::Target, keeper.target, &Partition { topic: topic.copy.clone(), index })
+            bounds(Side::Target, topic_sync.target, &Partition { topic: topic.copy.clone(), index })
                 .await?
                 .is_empty()
         };
@@ -136,17 +136,18 @@ pub(super) async fn is_recognized(sides: Sides<'_>, topic: &Topic) -> Result<boo
 }
 
 /// Returns another partition of the topic whose copy has batches, if there is one, and forgets empty ones.
-async fn witness(task: &Task) -> Result<Option<i32>, Trouble> {
+async fn witness(task: &Task) -> Result<Option<i32>, PartitionError> {
     let witnesses = &task.topic.witnesses;
     let mut has_earlier = witnesses.has_earlier.lock().await;
     if !*has_earlier {
-        let copy = task.links.keeper().find(&task.topic).await?;
+        let copy = task.context.topic_sync().find(&task.topic).await?;
         copy.iter().flat_map(|copy| &copy.partitions).for_each(|info| witnesses.add(info.index));
         *has_earlier = true;
     }
     // It is removed before the request, so that a write in the meantime adds it again.
     while let Some(index) = witnesses.take_other(task.partition.index) {
-        let found = bounds(Side::Target, &task.links.target, &Partition { index, ..task.copy.clone() }).await;
+        let found =
+            bounds(Side::Target, &task.context.target, &Partition { index, ..task.copy.clone() }).await;
         if !found.as_ref().is_ok_and(Range::is_empty) {
             witnesses.add(index);
             return found.map(|_| Some(index));
@@ -156,7 +157,7 @@ async fn witness(task: &Task) -> Result<Option<i32>, Trouble> {
     Ok(None)
 }
 
-async fn evidence(sides: Sides<'_>, topic: &Topic, index: i32) -> Result<Evidence, Trouble> {
+async fn evidence(sides: Sides<'_>, topic: &Topic, index: i32) -> Result<Evidence, PartitionError> {
     let (source, target) = (sides.0, sides.1.target);
     let [partition, copy] = partitions(topic, index);
     let ours = bounds(Side::Target, target, &copy).await?;
@@ -193,7 +194,7 @@ async fn direct_evidence(
     direct: &Direct,
     topic: &Topic,
     (index, is_present): (i32, bool),
-) -> Result<Evidence, Trouble> {
+) -> Result<Evidence, PartitionError> {
     let (Claims { cluster: target, store }, [partition, copy]) = (&direct.claims, partitions(topic, index));
     let Some(claim) = store.claim(&topic.copy).map_err(of_target)? else { return Ok(Evidence::Empty) };
     let checkpoint = store.get::<Checkpoint>(&claim, Some(index)).map_err(of_target)?;
@@ -229,11 +230,11 @@ async fn direct_evidence(
 
 /// Returns true if the copy has the source's first batch in this range.
 async fn has_same_batch(
-    (source, keeper): Sides<'_>,
+    (source, topic_sync): Sides<'_>,
     topic: &Topic,
     index: i32,
     range: Range<i64>,
-) -> Result<bool, Trouble> {
+) -> Result<bool, PartitionError> {
     let [partition, copy] = partitions(topic, index);
     let first = |batches: &[u8]| frames(batches).next().and_then(|frame| frame.header());
     let theirs =
@@ -241,15 +242,15 @@ async fn has_same_batch(
             true => {
                 replaced(topic, &format!("partition {index} has an old message format at a copied offset"))
             }
-            false => Trouble::of_stop(Side::Source, &partition, stop),
+            false => PartitionError::of_stop(Side::Source, &partition, stop),
         })?;
     let Some(their) = first(&theirs).filter(|batch| batch.base_offset < range.end) else { return Ok(false) };
     let place = range.start.max(their.base_offset);
-    let ours = batches_from(Side::Target, keeper.target, &copy, place, 1).await?;
+    let ours = batches_from(Side::Target, topic_sync.target, &copy, place, 1).await?;
     let Some(our) = first(&ours).filter(|batch| Some(batch.base_offset) <= their.last_offset()) else {
         return Ok(false);
     };
-    match difference(keeper, topic, &theirs, &ours).await? {
+    match difference(topic_sync, topic, &theirs, &ours).await? {
         Some(difference) if our.leader_epoch == their.leader_epoch => {
             Err(replaced(topic, &format!("in partition {index}, {}", difference.what)))
         }
@@ -262,14 +263,14 @@ fn partitions(topic: &Topic, index: i32) -> [Partition; 2] {
     [&topic.name, &topic.copy].map(|name| Partition { topic: name.clone(), index })
 }
 
-async fn bounds(side: Side, cluster: &Cluster, partition: &Partition) -> Result<Range<i64>, Trouble> {
+async fn bounds(side: Side, cluster: &Cluster, partition: &Partition) -> Result<Range<i64>, PartitionError> {
     Ok(offset(side, cluster, partition, At::Earliest).await?
         ..offset(side, cluster, partition, At::Latest).await?)
 }
 
 /// Ends all partitions of a topic that is not the copied one.
-fn replaced(topic: &Topic, finding: &str) -> Trouble {
-    let halt = Halt::replaced(finding);
-    topic.replace(halt.clone());
-    Trouble::Halt(halt)
+fn replaced(topic: &Topic, finding: &str) -> PartitionError {
+    let fatal = FatalError::replaced(finding);
+    topic.replace(fatal.clone());
+    PartitionError::Fatal(fatal)
 }

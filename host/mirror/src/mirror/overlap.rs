@@ -4,10 +4,11 @@
 
 use std::ops::Range;
 
+use verbatim_client::cluster::{At, Cluster, Partition};
+
 use super::audit::{Audit, Audited, stable};
+use super::partition_error::{PartitionError, Side};
 use super::peek::{batch_at, offset};
-use super::trouble::{Side, Trouble};
-use crate::cluster::{At, Cluster, Partition};
 use crate::rename::Renames;
 use crate::verify::{Verdict, compare_partition};
 
@@ -40,12 +41,12 @@ pub(super) struct Overlap {
 }
 
 impl Candidate<'_> {
-    pub(super) async fn compare(&self) -> Result<Overlap, Trouble> {
+    pub(super) async fn compare(&self) -> Result<Overlap, PartitionError> {
         let ((source, target), copy) = (self.clusters, self.rename.target(&self.partition));
         let ours = stable(Side::Target, target, &copy).await?;
         let theirs = stable(Side::Source, source, &self.partition).await?;
         if offset(Side::Target, target, &copy, At::Latest).await? != ours.end {
-            return Err(Trouble::Pass(
+            return Err(PartitionError::Retriable(
                 format!("{copy} has an open transaction, or is still written to").into(),
             ));
         }
@@ -89,7 +90,7 @@ impl Candidate<'_> {
         copy: &Partition,
         theirs: &Range<i64>,
         (range, promoted_at): (Range<i64>, Option<i64>),
-    ) -> Result<Audited, Trouble> {
+    ) -> Result<Audited, PartitionError> {
         let (source, copy) = ((self.clusters.0, &self.partition), (self.clusters.1, copy));
         let mut audit = Audit {
             source,
@@ -123,7 +124,7 @@ impl Candidate<'_> {
         &self,
         copy: &Partition,
         (ours, theirs): (&Range<i64>, &Range<i64>),
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, PartitionError> {
         let ((source, target), last) = (self.clusters, ours.end.saturating_sub(1));
         if !ours.contains(&last) || !theirs.contains(&last) {
             return Ok(false);
@@ -143,8 +144,9 @@ impl Candidate<'_> {
     }
 
     /// Returns the first record that only one side has, although no later one replaces it.
-    async fn other_keys(&self, start: i64) -> Result<Option<(i64, String)>, Trouble> {
-        let undecided = |why: String| Trouble::Pass(format!("the keys cannot be compared: {why}").into());
+    async fn other_keys(&self, start: i64) -> Result<Option<(i64, String)>, PartitionError> {
+        let undecided =
+            |why: String| PartitionError::Retriable(format!("the keys cannot be compared: {why}").into());
         let compared = compare_partition(self.clusters, (self.rename, true), &self.partition, None).await;
         let report = compared.map_err(|error| undecided(error.cause()))?;
         match report.verdict {

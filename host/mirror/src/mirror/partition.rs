@@ -8,7 +8,7 @@
 //!      +- Waiting <---- temporary problem, or another difference without progress
 //!                             |
 //!                             v
-//!                a permanent state: see `trouble.rs`
+//!                a permanent state: see `partition_error.rs`
 //! ```
 
 use std::time::Duration;
@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::aligning::{self, Aligned};
 use super::comparing::compare_from;
 use super::copying::Copying;
+use super::partition_error::{FatalError, PartitionError};
 use super::placing::{self, Memory};
 use super::promoted;
 use super::state::State;
@@ -26,7 +27,6 @@ use super::task::Task;
 use super::tombstones::Tombstones;
 use super::topic::End;
 use super::tries::Tries;
-use super::trouble::{Halt, Trouble};
 use crate::backoff::Backoff;
 use crate::settings::is_copy;
 
@@ -42,16 +42,16 @@ impl Task {
         match self.copy(Tries { progress: false, damaged: 0, again: false, tombstones }).await {
             Ok(()) => {}
             Err(End::Promoted) => _ = self.stop.run_until_cancelled(promoted::watch(&self)).await,
-            Err(End::Halt(halt)) => {
-                tracing::debug!(partition = %self.partition, state = ?halt.state, reason = halt.reason, "a partition stops");
-                let Halt { state, may_heal, .. } = halt;
-                self.cell.halt(halt);
+            Err(End::Halt(fatal)) => {
+                tracing::debug!(partition = %self.partition, state = ?fatal.state, reason = fatal.reason, "a partition stops");
+                let FatalError { state, may_heal, .. } = fatal;
+                self.handle.fatal(fatal);
                 if may_heal {
                     self.topic.doubt(true);
                     self.topic.halted(self.partition.index);
                 }
                 if state == State::TargetNotExact {
-                    self.links.looks.request();
+                    self.context.looks.request();
                 }
             }
         }
@@ -61,32 +61,32 @@ impl Task {
         let (mut backoff, mut has_missed_copy, mut memory) = (Backoff::default(), false, Memory::default());
         loop {
             let begun = Instant::now();
-            let trouble = tokio::select! {
+            let partition_error = tokio::select! {
                 biased;
                 end = self.topic.ended() => return Err(end),
                 ended = self.attempt_checked((&mut tries, &mut memory), &mut has_missed_copy) => match ended {
                     Ok(()) => return Ok(()),
-                    Err(Trouble::Halt(halt)) if halt.may_heal && halt.state == State::TargetNotExact => {
+                    Err(PartitionError::Fatal(fatal)) if fatal.may_heal && fatal.state == State::TargetNotExact => {
                         has_missed_copy = true;
-                        self.without_copy(halt, tries.progress || backoff.failures() == 0).await
+                        self.without_copy(fatal, tries.progress || backoff.failures() == 0).await
                     }
-                    Err(Trouble::Halt(halt)) => self.confirmed(halt).await,
-                    Err(trouble) => trouble,
+                    Err(PartitionError::Fatal(fatal)) => self.confirmed(fatal).await,
+                    Err(partition_error) => partition_error,
                 },
             };
-            if !matches!(trouble, Trouble::Realign(_)) && self.is_promoted().await {
+            if !matches!(partition_error, PartitionError::Realign(_)) && self.is_promoted().await {
                 return Err(End::Promoted);
             }
-            let is_stall = matches!(&trouble, Trouble::Pass(pass) if pass.is_stall);
+            let is_stall = matches!(&partition_error, PartitionError::Retriable(pass) if pass.is_stall);
             if std::mem::take(&mut tries.progress) || (begun.elapsed() > STEADY && !is_stall) {
                 backoff.succeed();
             }
             tries.again = true;
-            let pause = self.pause(trouble, &mut backoff).map_err(End::Halt)?;
+            let pause = self.pause(partition_error, &mut backoff).map_err(End::Halt)?;
             tokio::select! {
                 () = self.stop.cancelled() => return Ok(()),
                 end = self.topic.ended() => return Err(end),
-                () = self.links.answers_again.notified() => {}
+                () = self.context.responses_again.notified() => {}
                 () = sleep(pause) => {}
             }
         }
@@ -94,41 +94,42 @@ impl Task {
 
     /// Returns true if the copy was promoted, and tells the other partitions.
     async fn is_promoted(&self) -> bool {
-        let keeper = self.links.keeper();
-        let asked = self.stop.run_until_cancelled(timeout(PROMOTION_MAX, keeper.configs(&self.topic))).await;
+        let topic_sync = self.context.topic_sync();
+        let asked =
+            self.stop.run_until_cancelled(timeout(PROMOTION_MAX, topic_sync.configs(&self.topic))).await;
         if matches!(asked, Some(Ok(Ok(copy))) if is_promoted(&self.topic, &copy)) {
             self.topic.end(End::Promoted);
-            self.links.looks.request();
+            self.context.looks.request();
         }
         self.topic.is_promoted()
     }
 
-    /// Checks a copy that was missing before it is written to again. It may be a new one with other properties.
+    /// Checks a copy that was missing before it is written to again. It may be a new one with other configs.
     async fn attempt_checked(
         &self,
         (tries, memory): (&mut Tries, &mut Memory),
         has_missed_copy: &mut bool,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), PartitionError> {
         if *has_missed_copy {
-            let keeper = self.links.keeper();
-            let Some(copy) = self.stop.run_until_cancelled(keeper.configs(&self.topic)).await else {
+            let topic_sync = self.context.topic_sync();
+            let Some(copy) = self.stop.run_until_cancelled(topic_sync.configs(&self.topic)).await else {
                 return Ok(());
             };
-            keeper.check(&self.topic, &copy?).map_err(|trouble| match trouble {
-                Trouble::Halt(halt) => Trouble::Halt(Halt { may_heal: true, ..halt }),
-                trouble => trouble,
+            topic_sync.check(&self.topic, &copy?).map_err(|partition_error| match partition_error {
+                PartitionError::Fatal(fatal) => PartitionError::Fatal(FatalError { may_heal: true, ..fatal }),
+                partition_error => partition_error,
             })?;
             *has_missed_copy = false;
         }
-        match self.links.admin.direct() {
+        match self.context.admin.direct() {
             Some(direct) => Box::pin(placing::attempt(self, direct, tries, memory)).await,
             None => self.attempt(tries).await,
         }
     }
 
-    async fn attempt(&self, tries: &mut Tries) -> Result<(), Trouble> {
+    async fn attempt(&self, tries: &mut Tries) -> Result<(), PartitionError> {
         loop {
-            self.cell.enter(State::Aligning, None);
+            self.handle.enter(State::Aligning, None);
             let Some(aligned) =
                 self.stop.run_until_cancelled(self.aligned(tries)).await.transpose()?.flatten()
             else {
@@ -147,18 +148,18 @@ impl Task {
 
     /// Determines where the copy continues. Waits while the source has no data and no leader epoch; with
     /// `once`, returns `None` in this case, because the empty copy has caught up.
-    async fn aligned(&self, tries: &mut Tries) -> Result<Option<Aligned>, Trouble> {
+    async fn aligned(&self, tries: &mut Tries) -> Result<Option<Aligned>, PartitionError> {
         let mut pauses = Backoff::default();
         loop {
             let aligned = aligning::align(self, tries.again, &mut tries.tombstones).await?;
             if aligned.is_some() {
                 return Ok(aligned);
             }
-            if self.links.config.once {
-                self.cell.complete();
+            if self.context.config.once {
+                self.handle.complete();
                 return Ok(None);
             }
-            self.cell.enter(State::CaughtUp, None);
+            self.handle.enter(State::CaughtUp, None);
             tries.again = true;
             sleep(pauses.fail()).await;
         }
@@ -166,57 +167,57 @@ impl Task {
 
     /// Decides about a broker that does not have the copy. In a cluster, only an ordinary topic of that name stops the
     /// partition: the broker may be behind, and the supervisor replaces a copy that has vanished.
-    async fn without_copy(&self, halt: Halt, is_new: bool) -> Trouble {
+    async fn without_copy(&self, fatal: FatalError, is_new: bool) -> PartitionError {
         let is_in_cluster = self.topic.is_in_cluster();
-        let found = self.stop.run_until_cancelled(self.links.keeper().find_configs(&self.topic)).await;
+        let found = self.stop.run_until_cancelled(self.context.topic_sync().find_configs(&self.topic)).await;
         match found {
             // The host contradicts itself, so no further write is safe.
             Some(Ok(Some(copy))) if is_copy(&copy) && !is_in_cluster => {
-                return Trouble::Halt(Halt { may_heal: false, ..halt });
+                return PartitionError::Fatal(FatalError { may_heal: false, ..fatal });
             }
-            Some(Ok(Some(copy))) if !is_copy(&copy) => return Trouble::Halt(halt),
-            Some(Ok(None)) if !is_in_cluster => return Trouble::Halt(halt),
+            Some(Ok(Some(copy))) if !is_copy(&copy) => return PartitionError::Fatal(fatal),
+            Some(Ok(None)) if !is_in_cluster => return PartitionError::Fatal(fatal),
             _ => {}
         }
         if !self.topic.doubt(true) && is_new {
-            self.links.looks.request();
+            self.context.looks.request();
         }
-        Trouble::Pass(halt.reason.into())
+        PartitionError::Retriable(fatal.reason.into())
     }
 
-    /// Verifies a halt because the destination has other bytes than those that were sent. If they are the
+    /// Verifies a halt because the target has other bytes than those that were sent. If they are the
     /// result of a compaction at the source, another mirror has copied them, and the copy is correct.
-    async fn confirmed(&self, halt: Halt) -> Trouble {
-        let Some(offset) = halt.differs_at else { return Trouble::Halt(halt) };
+    async fn confirmed(&self, fatal: FatalError) -> PartitionError {
+        let Some(offset) = fatal.differs_at else { return PartitionError::Fatal(fatal) };
         let compared = tokio::select! {
-            () = self.stop.cancelled() => return Trouble::Pass(halt.reason.into()),
+            () = self.stop.cancelled() => return PartitionError::Retriable(fatal.reason.into()),
             compared = compare_from(self, offset) => compared,
         };
         match compared {
-            Ok(_) => Trouble::Realign(format!("destination: {}", halt.reason)),
-            Err(trouble) => trouble,
+            Ok(_) => PartitionError::Realign(format!("target: {}", fatal.reason)),
+            Err(partition_error) => partition_error,
         }
     }
 
     /// Returns the pause after a problem, or the halt. After the first difference between source and copy,
     /// the alignment starts without a pause.
-    fn pause(&self, trouble: Trouble, backoff: &mut Backoff) -> Result<Duration, Halt> {
+    fn pause(&self, partition_error: PartitionError, backoff: &mut Backoff) -> Result<Duration, FatalError> {
         let before = backoff.failures();
         let pause = backoff.fail();
-        let pass = match trouble {
-            Trouble::Halt(halt) => return Err(halt),
-            Trouble::Realign(reason) if before == 0 => {
+        let pass = match partition_error {
+            PartitionError::Fatal(fatal) => return Err(fatal),
+            PartitionError::Realign(reason) if before == 0 => {
                 tracing::debug!(partition = %self.partition, reason, "aligning source and copy again");
                 return Ok(Duration::ZERO);
             }
-            Trouble::Pass(pass) => pass,
-            Trouble::Realign(reason) => reason.into(),
+            PartitionError::Retriable(pass) => pass,
+            PartitionError::Realign(reason) => reason.into(),
         };
-        if let Some(halt) = pass.final_after(before).filter(|_| self.links.config.once) {
-            return Err(halt);
+        if let Some(fatal) = pass.final_after(before).filter(|_| self.context.config.once) {
+            return Err(fatal);
         }
         tracing::debug!(partition = %self.partition, pass.reason, ?pause, "a partition waits");
-        self.cell.wait(pass);
+        self.handle.wait(pass);
         Ok(pause)
     }
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use verbatim_batch::{Header, frames};
+use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
+use verbatim_client::fetch::{FetchOnce, FetchPosition, Stop};
 
-use super::trouble::{Side, Trouble};
-use crate::cluster::{At, Cluster, ClusterError, Partition};
-use crate::fetch::{FetchOnce, Place, Stop};
+use super::partition_error::{PartitionError, Side};
 
 /// The first batch is always returned whole (KIP-74), and is sufficient.
 const BYTES: usize = 1;
@@ -19,7 +19,7 @@ pub(super) async fn batch_at(
     cluster: &Cluster,
     partition: &Partition,
     offset: i64,
-) -> Result<Option<Header>, Trouble> {
+) -> Result<Option<Header>, PartitionError> {
     let batches = batches_from(side, cluster, partition, offset, BYTES).await?;
     Ok(frames(&batches).next().and_then(|frame| frame.header()))
 }
@@ -32,9 +32,9 @@ pub(super) async fn batches_from(
     partition: &Partition,
     offset: i64,
     bytes_max: usize,
-) -> Result<Bytes, Trouble> {
+) -> Result<Bytes, PartitionError> {
     let read = read(cluster, partition, offset, bytes_max).await;
-    read.map_err(|stop| Trouble::of_stop(side, partition, stop))
+    read.map_err(|stop| PartitionError::of_stop(side, partition, stop))
 }
 
 /// Does the same as [`batches_from`], without classifying a failure.
@@ -46,7 +46,10 @@ pub(super) async fn read(
 ) -> Result<Bytes, Stop> {
     let how = FetchOnce { wait: Duration::ZERO, bytes_max, read_committed: false };
     let epoch = cluster.partition(partition, false).await.map_err(Stop::Failed)?.leader_epoch;
-    Ok(cluster.fetch_patiently(partition, Place { offset, last_epoch: -1 }, epoch, how).await?.batches)
+    Ok(cluster
+        .fetch_patiently(partition, FetchPosition { offset, last_epoch: -1 }, epoch, how)
+        .await?
+        .batches)
 }
 
 /// Returns an offset that every log has.
@@ -55,17 +58,17 @@ pub(super) async fn offset(
     cluster: &Cluster,
     partition: &Partition,
     at: At,
-) -> Result<i64, Trouble> {
+) -> Result<i64, PartitionError> {
     let listed = question(side, cluster.list_offset(partition, at, false)).await?;
     listed
         .map(|listed| listed.offset)
-        .ok_or_else(|| Trouble::Pass(format!("{partition}: no offset {at:?}").into()))
+        .ok_or_else(|| PartitionError::Retriable(format!("{partition}: no offset {at:?}").into()))
 }
 
-/// Waits for the answer of a side, and classifies its failure.
+/// Waits for the response of a side, and classifies its failure.
 pub(super) async fn question<T>(
     side: Side,
     asked: impl Future<Output = Result<T, ClusterError>>,
-) -> Result<T, Trouble> {
-    asked.await.map_err(|error| Trouble::of_cluster(side, &error))
+) -> Result<T, PartitionError> {
+    asked.await.map_err(|error| PartitionError::of_cluster(side, &error))
 }

@@ -18,11 +18,11 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use verbatim_client::membership::Interest;
 
+use super::partition_error::{FatalError, PartitionError};
 use super::state::State;
 use super::target::Direct;
 use super::task::Task;
 use super::tries::Tries;
-use super::trouble::{Halt, Trouble};
 use crate::direct::records::Checkpoint;
 use session::Session;
 
@@ -52,12 +52,12 @@ enum Break {
     Done,
     /// Something has changed that needs a new alignment, and that is no failure.
     Again,
-    Trouble(Trouble),
+    Error(PartitionError),
 }
 
-impl From<Trouble> for Break {
-    fn from(trouble: Trouble) -> Self {
-        Self::Trouble(trouble)
+impl From<PartitionError> for Break {
+    fn from(partition_error: PartitionError) -> Self {
+        Self::Error(partition_error)
     }
 }
 
@@ -67,9 +67,9 @@ pub(super) async fn attempt(
     direct: &Direct,
     tries: &mut Tries,
     memory: &mut Memory,
-) -> Result<(), Trouble> {
+) -> Result<(), PartitionError> {
     loop {
-        task.cell.enter(State::Aligning, None);
+        task.handle.enter(State::Aligning, None);
         let aligned = async {
             let interest = memory.interest.get_or_insert_with(|| direct.membership.want(task.copy.clone()));
             let Some(lease) = standby::until_owned(task, direct, interest).await? else { return Ok(None) };
@@ -77,7 +77,7 @@ pub(super) async fn attempt(
             if tries.tombstones.is_due() {
                 tries.tombstones.check(task).await?;
             }
-            Ok::<_, Trouble>(Some((lease, aligned)))
+            Ok::<_, PartitionError>(Some((lease, aligned)))
         };
         let Some((lease, aligned)) =
             task.stop.run_until_cancelled(Box::pin(aligned)).await.transpose()?.flatten()
@@ -87,7 +87,7 @@ pub(super) async fn attempt(
         match Box::pin(Session::run((task, direct), lease, aligned, (tries, memory))).await {
             Break::Done => return Ok(()),
             Break::Again => sleep(AGAIN_PAUSE).await,
-            Break::Trouble(trouble) => return Err(trouble),
+            Break::Error(partition_error) => return Err(partition_error),
         }
         tries.again = true;
     }
@@ -101,20 +101,20 @@ fn open_transaction(end: i64, high_watermark: i64) -> Option<String> {
 }
 
 /// Shows a difference that does not stop the copy, or that there is none.
-fn show_difference(Task { topic, partition, links, cell, .. }: &Task, difference: Option<String>) {
+fn show_difference(Task { topic, partition, context, handle, .. }: &Task, difference: Option<String>) {
     if topic.leave_out(partition, difference.clone()) {
-        links.board.forget_notes(&topic.name, &format!("partition {}: the ", partition.index));
-        difference
-            .iter()
-            .for_each(|text| links.board.note(&topic.name, format!("partition {}: {text}", partition.index)));
+        context.registry.forget_notes(&topic.name, &format!("partition {}: the ", partition.index));
+        difference.iter().for_each(|text| {
+            context.registry.note(&topic.name, format!("partition {}: {text}", partition.index))
+        });
     }
-    cell.differs(difference);
+    handle.differs(difference);
 }
 
 /// Describes a copy in which a record cannot get its offset.
-fn spoiled(reason: &str, end: i64) -> Trouble {
-    let remedy = "A client cannot truncate a log. Stop other producers at the destination, delete the copy, and start the mirror again.";
+fn spoiled(reason: &str, end: i64) -> PartitionError {
+    let remedy = "A client cannot truncate a log. Stop other producers at the target, delete the copy, and start the mirror again.";
     let reason =
         format!("{reason}; the copy is right below offset {end}, and must not be used from there on");
-    Trouble::Halt(Halt { state: State::Diverged, remedy, ..Halt::failed(reason) })
+    PartitionError::Fatal(FatalError { state: State::Diverged, remedy, ..FatalError::failed(reason) })
 }

@@ -8,26 +8,25 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
 
-pub use types::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
+use verbatim_protocol::topic_properties::REPORT;
 
 use super::config::{MirrorConfig, OnDataLost};
 use super::discover::{Discovered, check_clusters, discover};
 use super::error::MirrorError;
 use super::groups::{self, Reach};
+use super::partition_error::{FatalError, PartitionError, RetriableError, Side};
 use super::promoted::{end_at_promotion, is_stranded};
-use super::security;
-use super::status::Board;
-use super::target::{Copies, Keeper, Missing, Target, count, is_promoted};
+use super::status::StatusRegistry;
+use super::target::{Copies, Missing, Target, TopicSync, count, is_promoted};
 use super::topic::Topic;
-use super::trouble::{Halt, Pass, Side, Trouble};
-use super::{left_out, lineage};
-use crate::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
+use super::{left_out, lineage, security};
 use crate::direct::DirectConfig;
 use crate::direct::permissions::Operation;
 use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
 use crate::settings;
 use direct::Allowed;
-use verbatim_wire::topic_properties::REPORT;
+pub use types::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step};
 
 /// A boxed future is not compiled again by each caller.
 type Planning<'a, T> = Pin<Box<dyn Future<Output = Result<T, MirrorError>> + Send + 'a>>;
@@ -81,7 +80,7 @@ async fn compare(
     let (is_exact, source) =
         (exact.is_some() || config.target_config.direct().is_none(), exact.unwrap_or(source));
     check_clusters(&source, &target).await?;
-    let (admin, board) = (Target::new(config, (&source, &target)), Board::new().0);
+    let (admin, registry) = (Target::new(config, (&source, &target)), StatusRegistry::new().0);
     let Discovered { wanted, paused, mut items, warnings, .. } = discover(
         config,
         &selection,
@@ -116,7 +115,7 @@ async fn compare(
         target: &target,
         config,
         admin,
-        board,
+        registry,
         copies: Copies::default(),
         cluster,
         items: Vec::new(),
@@ -148,20 +147,20 @@ fn described<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
     Note::all(items).iter().map(ToString::to_string).collect()
 }
 
-/// Both clusters, the resources that a `Keeper` needs, and the results so far.
+/// Both clusters, the resources that a `TopicSync` needs, and the results so far.
 struct Planner<'a> {
     source: &'a Cluster,
     target: &'a Cluster,
     config: &'a MirrorConfig,
     admin: Target,
-    /// The abilities of a destination of direct copies.
-    allowed: Option<Result<Allowed, Trouble>>,
+    /// The abilities of a target of direct copies.
+    allowed: Option<Result<Allowed, PartitionError>>,
     is_exact: bool,
     /// The estimated time for all gaps.
     filling: Duration,
-    board: Board,
+    registry: StatusRegistry,
     copies: Copies,
-    /// The defaults of the destination, if it has joined a cluster.
+    /// The defaults of the target, if it has joined a cluster.
     cluster: Option<TopicSettings>,
     items: Vec<Item>,
     /// The ends that the copies would reach.
@@ -191,14 +190,14 @@ impl Planner<'_> {
             partitions: Vec::new(),
         };
         let done = match refused {
-            Some(reason) => Err(Trouble::Halt(Halt::not_renamed(reason))),
+            Some(reason) => Err(PartitionError::Fatal(FatalError::not_renamed(reason))),
             None => self.look(info, &topic, settings, &mut planned).await,
         };
         let item = match done {
             Ok(()) => return planned,
-            Err(Trouble::Halt(halt)) => halt.item(&info.name),
-            Err(Trouble::Pass(pass)) => pass.item(&info.name),
-            Err(Trouble::Realign(reason)) => Pass::from(reason).item(&info.name),
+            Err(PartitionError::Fatal(fatal)) => fatal.item(&info.name),
+            Err(PartitionError::Retriable(pass)) => pass.item(&info.name),
+            Err(PartitionError::Realign(reason)) => RetriableError::from(reason).item(&info.name),
         };
         if item.state.needs_operator() {
             planned.step = Step::Stop;
@@ -214,7 +213,7 @@ impl Planner<'_> {
         topic: &Topic,
         source: Option<Result<TopicSettings, ClusterError>>,
         planned: &mut PlannedTopic,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), PartitionError> {
         let denied = match self.admin.direct().zip(self.allowed.as_ref()).filter(|_| source.is_some()) {
             Some((direct, allowed)) => {
                 allowed.as_ref().map_err(Clone::clone)?.check_topic(direct, planned).await?
@@ -222,9 +221,9 @@ impl Planner<'_> {
             None => Vec::new(),
         };
         let found = self.target.topics(Topics::Named(std::slice::from_ref(&topic.copy))).await;
-        let found = found.map_err(|error| Trouble::of_cluster(Side::Target, &error))?.pop();
+        let found = found.map_err(|error| PartitionError::of_cluster(Side::Target, &error))?.pop();
         let copy = match &found {
-            Some(_) => Some(self.keeper().configs(topic).await?),
+            Some(_) => Some(self.topic_sync().configs(topic).await?),
             None => None,
         };
         planned.copy = found.as_ref().zip(copy.as_ref()).map(|(found, copy)| PlannedCopy {
@@ -249,8 +248,8 @@ impl Planner<'_> {
             }
         }
         planned.step = if copy.is_some() { Step::GoOn } else { Step::Create };
-        let source = source.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
-        self.config.check_destination(self.cluster.as_ref())?;
+        let source = source.map_err(|error| PartitionError::of_cluster(Side::Source, &error))?;
+        self.config.check_target(self.cluster.as_ref())?;
         partitions::check_readable(self.source, planned).await?;
         topic.learn(&source);
         let is_claimed =
@@ -285,7 +284,7 @@ impl Planner<'_> {
         (info, found): (&TopicInfo, Option<&TopicInfo>),
         planned: &mut PlannedTopic,
         denied: &[Operation],
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, PartitionError> {
         let Some(direct) = self.admin.direct().filter(|_| !self.is_exact) else {
             return partitions::check_epochs(self.source, planned, settings::is_copy(source))
                 .await
@@ -308,49 +307,49 @@ impl Planner<'_> {
     }
 
     /// Returns the settings and the number of replicas that a new copy would have.
-    async fn new_copy(&self, missing: Missing<'_>) -> Result<(TopicSettings, Option<i16>), Trouble> {
-        self.keeper().note_other_copy(missing.topic).await;
-        let created = self.keeper().try_creation(missing).await?;
+    async fn new_copy(&self, missing: Missing<'_>) -> Result<(TopicSettings, Option<i16>), PartitionError> {
+        self.topic_sync().note_other_copy(missing.topic).await;
+        let created = self.topic_sync().try_creation(missing).await?;
         Ok(created.map(|(copy, replicas)| (copy, Some(replicas))).unwrap_or_default())
     }
 
     /// Checks that a copy belongs to the source's topic: by its id or, without one, by its batches.
-    async fn check_origin(&self, topic: &Topic, copy: &TopicSettings) -> Result<(), Trouble> {
-        let keeper = self.keeper();
-        keeper.check(topic, copy)?;
+    async fn check_origin(&self, topic: &Topic, copy: &TopicSettings) -> Result<(), PartitionError> {
+        let topic_sync = self.topic_sync();
+        topic_sync.check(topic, copy)?;
         topic.learn_copy(copy);
         if topic.lacks_id() {
-            lineage::check_report((self.source, &keeper), topic, copy).await?;
-            lineage::is_recognized((self.source, &keeper), topic).await?;
+            lineage::check_report((self.source, &topic_sync), topic, copy).await?;
+            lineage::is_recognized((self.source, &topic_sync), topic).await?;
         }
         Ok(())
     }
 
-    fn keeper(&self) -> Keeper<'_> {
-        let Self { admin, target, board, copies, config, .. } = self;
-        Keeper {
+    fn topic_sync(&self) -> TopicSync<'_> {
+        let Self { admin, target, registry, copies, config, .. } = self;
+        TopicSync {
             admin,
             target,
-            board,
+            registry,
             wanted: &config.target_config,
             replicas: config.replication_factor,
             copies,
         }
     }
 
-    async fn promoted(&mut self, planned: &mut PlannedTopic) -> Result<(), Trouble> {
+    async fn promoted(&mut self, planned: &mut PlannedTopic) -> Result<(), PartitionError> {
         (planned.step, planned.reason) = (Step::Pause, Some("the copy was promoted".to_owned()));
         for one in &planned.partitions {
             let (partition, copy) = (place(&planned.topic, one), place(&planned.target_topic, one));
             let end =
                 end_at_promotion((self.source, &partition), (&self.admin, self.target, &copy), (0, -1)).await;
-            let end = end.map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+            let end = end.map_err(|error| PartitionError::of_cluster(Side::Source, &error))?;
             self.reach.add(&partition, &copy.topic, Reach::Promoted(end));
             let mut item =
                 Item::new(Kind::Partition, partition.to_string(), State::Promoted).of(&planned.topic);
             if is_stranded(end, one.source_start..one.source_end) {
-                let halt = Halt::stranded(end);
-                item = item.because(halt.reason).remedy(halt.remedy);
+                let fatal = FatalError::stranded(end);
+                item = item.because(fatal.reason).remedy(fatal.remedy);
                 item.state = State::Stranded;
                 planned.notes.push(item.to_string());
             }
@@ -368,10 +367,10 @@ impl Planner<'_> {
         denied: &[Operation],
     ) {
         let cluster = self.admin.defaults_of(copy.settings, self.cluster.as_ref());
-        let compared = settings::compare(source, copy, self.config.destination(cluster));
+        let compared = settings::compare(source, copy, self.config.target(cluster));
         let mut items = compared.differences;
         for change @ (name, value) in &compared.changes {
-            // The target lists every property that it has. Others would have to be keys of a module.
+            // The target lists every config that it has. Others would have to be keys of a module.
             let is_unknown = !copy.settings.all.is_empty() && !copy.settings.all.contains_key(name);
             let refusal = match self.admin.direct() {
                 Some(direct) if self.allowed.is_some() => {
@@ -412,7 +411,7 @@ impl Planner<'_> {
 
     /// Adds the items of a topic that can be copied, and those of its partitions, whose old messages end at `starts`.
     fn records(&mut self, planned: &mut PlannedTopic, copy: &TopicSettings, starts: Vec<i64>) {
-        let reported = self.board.snapshot().notes.into_iter().filter(|note| note.topic == planned.topic);
+        let reported = self.registry.snapshot().notes.into_iter().filter(|note| note.topic == planned.topic);
         planned.notes.extend(reported.map(|note| note.text));
         let earlier = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
         let earlier = earlier.missing().filter(|item| item.kind == Kind::Partition);
@@ -439,12 +438,12 @@ impl Planner<'_> {
             } else if start > one.source_start {
                 let old = one.source_start..start;
                 if one.end < start && !self.config.target_config.skips_old_formats() {
-                    let halt = Halt::old_format(old, true);
-                    let reason = format!("{}; the partition would stop", halt.reason);
+                    let fatal = FatalError::old_format(old, true);
+                    let reason = format!("{}; the partition would stop", fatal.reason);
                     planned
                         .notes
-                        .push(format!("partition {}: {reason}; remedy: {}", one.partition, halt.remedy));
-                    item(State::Failed).because(reason).remedy(halt.remedy)
+                        .push(format!("partition {}: {reason}; remedy: {}", one.partition, fatal.remedy));
+                    item(State::Failed).because(reason).remedy(fatal.remedy)
                 } else {
                     let reason = left_out::describe(old);
                     planned.notes.push(format!("partition {}: {reason}", one.partition));

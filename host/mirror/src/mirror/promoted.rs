@@ -4,45 +4,45 @@ use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use verbatim_wire::exact_producer::SourcePosition;
+use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
+use verbatim_client::exact_producer::SourcePosition;
 
+use super::partition_error::{FatalError, PartitionError, Side};
 use super::state::State;
 use super::target::Target;
 use super::task::Task;
-use super::trouble::{Halt, Side, Trouble};
 use crate::backoff::Patience;
-use crate::cluster::{At, Cluster, ClusterError, Partition};
 
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until this future is dropped or, with `once`, checks the source one time.
 pub(super) async fn watch(task: &Task) {
-    let known = task.cell.status();
+    let known = task.handle.status();
     let (mut promoted_at, mut patience) = (None, Patience::new());
-    if known.source_end >= 0 && !task.cell.is_promoted() {
-        task.cell.promoted(known.end, None);
+    if known.source_end >= 0 && !task.handle.is_promoted() {
+        task.handle.promoted(known.end, None);
     }
     loop {
         match check(task, (known.end, known.source_epoch), &mut promoted_at).await {
             Ok(()) => {}
-            Err(_) if task.cell.is_promoted() && task.cell.state() == State::Diverged => {}
+            Err(_) if task.handle.is_promoted() && task.handle.state() == State::Diverged => {}
             // The old topic is deleted sooner or later.
-            Err(ClusterError::Unknown(_)) => task.cell.promoted(promoted_at.unwrap_or(known.end), None),
-            Err(error) if task.links.config.once => {
+            Err(ClusterError::Unknown(_)) => task.handle.promoted(promoted_at.unwrap_or(known.end), None),
+            Err(error) if task.context.config.once => {
                 if error.is_temporary() && patience.waits().await {
                     continue;
                 }
-                task.cell.halt(Halt::failed(error.cause()));
+                task.handle.fatal(FatalError::failed(error.cause()));
             }
             // A source that is down gets no records.
-            Err(error) if task.cell.is_promoted() && !error.is_unauthorized() => {}
-            Err(error) => match Trouble::of_cluster(Side::Source, &error) {
-                Trouble::Pass(pass) => task.cell.wait(pass),
-                _ => task.cell.wait(error.cause().into()),
+            Err(error) if task.handle.is_promoted() && !error.is_unauthorized() => {}
+            Err(error) => match PartitionError::of_cluster(Side::Source, &error) {
+                PartitionError::Retriable(pass) => task.handle.wait(pass),
+                _ => task.handle.wait(error.cause().into()),
             },
         }
-        if task.links.config.once {
+        if task.context.config.once {
             return;
         }
         sleep(INTERVAL).await;
@@ -52,7 +52,7 @@ pub(super) async fn watch(task: &Task) {
 /// Compares the end of the source with that at the promotion. `known` contains the end of the copy and the leader epoch
 /// of the source as this mirror saw them last.
 async fn check(task: &Task, known: (i64, i32), promoted_at: &mut Option<i64>) -> Result<(), ClusterError> {
-    let (source, target) = (&task.links.source, &task.links.target);
+    let (source, target) = (&task.context.source, &task.context.target);
     let start = offset(source, &task.partition, At::Earliest).await?;
     let end = offset(source, &task.partition, At::Latest).await?;
     let info = source.partition(&task.partition, false).await?;
@@ -61,12 +61,12 @@ async fn check(task: &Task, known: (i64, i32), promoted_at: &mut Option<i64>) ->
         _ if info.topic_id != task.topic.id && !task.topic.id.is_nil() => 0,
         Some(at) => at,
         None => *promoted_at.insert(
-            end_at_promotion((source, &task.partition), (&task.links.admin, target, &task.copy), known)
+            end_at_promotion((source, &task.partition), (&task.context.admin, target, &task.copy), known)
                 .await?,
         ),
     };
-    task.cell.source(SourcePosition { start, end, epoch: info.leader_epoch });
-    task.cell.promoted(at, is_stranded(at, start..end).then(|| Halt::stranded(at)));
+    task.handle.source(SourcePosition { start, end, epoch: info.leader_epoch });
+    task.handle.promoted(at, is_stranded(at, start..end).then(|| FatalError::stranded(at)));
     Ok(())
 }
 

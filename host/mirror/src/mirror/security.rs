@@ -1,4 +1,4 @@
-//! Copies ACLs and quotas, and reports users that the destination lacks.
+//! Copies ACLs and quotas, and reports users that the target lacks.
 //!
 //! Each round compares both clusters. Kafka does not record the creator of an entry, so a mirror remembers its own
 //! entries while it runs. It changes and deletes only those, and reports other differences.
@@ -11,22 +11,21 @@ mod users;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::topic_properties::{EXACT, SOURCE_TOPIC_ID};
-
-pub use report::{SecurityAction, SecurityChange};
+use verbatim_client::cluster::{Acl, Cluster, ClusterError, Quota, TopicSettings, id_text};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::topic_properties::{EXACT, SOURCE_TOPIC_ID};
 
 use super::config::MirrorConfig;
+use super::context::MirrorContext;
 use super::error::MirrorError;
-use super::links::Links;
+use super::partition_error::Side;
 use super::topic::Topic;
-use super::trouble::Side;
-use crate::cluster::{Acl, Cluster, ClusterError, Quota, TopicSettings, id_text};
 use crate::direct::Additions;
 use crate::direct::claims::Claims;
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Patterns, Selection};
 use report::{Failure, Findings};
+pub use report::{SecurityAction, SecurityChange};
 
 /// The maximum number of changes in one request.
 const CHANGES_MAX: usize = 500;
@@ -138,9 +137,13 @@ impl Security {
     }
 
     /// Copies the settings once and reports the results. A failure of one kind does not affect the others.
-    pub(super) async fn copy(&mut self, links: &Links, topics: &[Arc<Topic>]) -> Result<(), MirrorError> {
-        let Links { config, source, target, board, .. } = links;
-        let claims = links.admin.direct().map(|direct| direct.claims.clone());
+    pub(super) async fn copy(
+        &mut self,
+        context: &MirrorContext,
+        topics: &[Arc<Topic>],
+    ) -> Result<(), MirrorError> {
+        let MirrorContext { config, source, target, registry, .. } = context;
+        let claims = context.admin.direct().map(|direct| direct.claims.clone());
         let round = Round { claims, ..Round::new(config, (source, target), false) };
         let mut results = Vec::new();
         for kind in requested(config) {
@@ -150,7 +153,7 @@ impl Security {
                 Kind::Quota => quotas::copy(&round, &mut self.quotas, &mut findings).await,
                 _ => users::compare(&round, &mut findings).await,
             };
-            results.push(report::publish(board, kind, &findings, result));
+            results.push(report::publish(registry, kind, &findings, result));
         }
         results.into_iter().collect()
     }
@@ -209,7 +212,7 @@ async fn still_copies(round: &Round<'_>, topics: &[Arc<Topic>]) -> Result<Names,
 fn failed(option: &'static str, side: Side, operation: &'static str) -> impl Fn(ClusterError) -> Failure {
     let (side, enable) = match side {
         Side::Source => ("source", ""),
-        Side::Target => ("destination", "start the host with --authorizer, or "),
+        Side::Target => ("target", "start the host with --authorizer, or "),
     };
     move |error| {
         let reason = match &error {

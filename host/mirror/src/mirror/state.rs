@@ -2,7 +2,7 @@
 
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
-use verbatim_wire::names::first_of;
+use verbatim_protocol::names::first_of;
 
 /// The name of the state of a [promoted](PartitionStatus::is_promoted) partition.
 pub const PROMOTED: &str = "promoted";
@@ -23,7 +23,7 @@ pub enum State {
     Waiting,
     /// The leader at the source does not answer, so the end of the source is unknown.
     SourceUnreachable,
-    /// The destination does not answer.
+    /// The target does not answer.
     TargetUnreachable,
     /// The source deleted data before it was copied.
     SourceDataLost,
@@ -34,7 +34,7 @@ pub enum State {
     /// Source and copy have different data at the same offset, or no common history. Or the source has records that
     /// the promoted copy lacks.
     Diverged,
-    /// The destination's topic is not exact, is the copy of another topic, or does not belong to a Verbatim
+    /// The target's topic is not exact, is the copy of another topic, or does not belong to a Verbatim
     /// host.
     TargetNotExact,
     /// Another permanent problem.
@@ -114,7 +114,7 @@ impl std::fmt::Display for State {
 pub struct PartitionStatus {
     /// The topic's name at the source.
     pub topic: String,
-    /// The copy's name at the destination.
+    /// The copy's name at the target.
     pub target_topic: String,
     /// The partition's index.
     pub partition: i32,
@@ -210,13 +210,13 @@ pub struct GroupStatus {
     pub group: String,
     /// The topic's name at the source.
     pub topic: String,
-    /// The copy's name at the destination, to which the group's offset refers there.
+    /// The copy's name at the target, to which the group's offset refers there.
     pub target_topic: String,
     /// The partition's index.
     pub partition: i32,
     /// The committed offset at the source; -1 if it was deleted there.
     pub source_offset: i64,
-    /// The committed offset at the destination; -1 if there is none.
+    /// The committed offset at the target; -1 if there is none.
     pub offset: i64,
     /// The reason why they differ, if they do.
     pub reason: Option<String>,
@@ -231,7 +231,7 @@ pub struct BrokerStatus {
     pub address: String,
     /// True if it answers.
     pub reachable: bool,
-    /// Milliseconds since its last answer.
+    /// Milliseconds since its last response.
     pub silent_ms: i64,
     /// The last error since then.
     pub error: Option<String>,
@@ -307,7 +307,7 @@ pub enum Event {
     Solved(Problem),
     /// A note on a topic.
     Note(TopicNote),
-    /// A topic was created at the destination, or its partitions or settings were changed. Without a
+    /// A topic was created at the target, or its partitions or settings were changed. Without a
     /// topic, it reports another change, such as a copied ACL.
     Topic(TopicNote),
 }

@@ -1,12 +1,12 @@
 //! Finds the records of a former source that its promoted copy lacks, for example after a disaster.
 
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError, Partition, TopicInfo};
 
 use super::audit::{Audit, stable};
 use super::overlap::Candidate;
+use super::partition_error::{PartitionError, Side};
 use super::peek::question;
-use super::trouble::{Side, Trouble};
-use crate::cluster::{Cluster, ClusterConfig, ClusterError, Partition, TopicInfo};
 use crate::committed::Visible;
 use crate::concurrently;
 use crate::rename::Renames;
@@ -92,7 +92,7 @@ impl Finder {
                 let clusters = (&self.current, &self.former);
                 let candidate = Candidate { clusters, rename, partition, is_compacted, promoted_at };
                 Box::pin(self.compare_one(candidate, place < current.partitions.len()))
-                    as BoxFuture<'_, Result<Compared, Trouble>>
+                    as BoxFuture<'_, Result<Compared, PartitionError>>
             });
             let mut all = Compared::default();
             for one in concurrently(COMPARING_MAX, compared.collect()).await {
@@ -109,7 +109,7 @@ impl Finder {
         })
     }
 
-    async fn compare_one(&self, candidate: Candidate<'_>, exists: bool) -> Result<Compared, Trouble> {
+    async fn compare_one(&self, candidate: Candidate<'_>, exists: bool) -> Result<Compared, PartitionError> {
         let Partition { topic, index } = candidate.partition.clone();
         let stranded = |from, to| Stranded { topic, partition: index, from, to, records: None };
         if !exists {
@@ -157,10 +157,10 @@ impl Finder {
     }
 }
 
-fn reason(trouble: Trouble) -> String {
-    match trouble {
-        Trouble::Halt(halt) => halt.reason,
-        Trouble::Pass(pass) => pass.reason,
-        Trouble::Realign(reason) => reason,
+fn reason(partition_error: PartitionError) -> String {
+    match partition_error {
+        PartitionError::Fatal(fatal) => fatal.reason,
+        PartitionError::Retriable(pass) => pass.reason,
+        PartitionError::Realign(reason) => reason,
     }
 }

@@ -11,9 +11,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::context::MirrorContext;
 use super::error::MirrorError;
 use super::groups::Carrier;
-use super::links::Links;
 use super::monitor;
 use crate::backoff::{Backoff, Patience};
 use crate::inventory::{ALL, Item, Kind, State};
@@ -23,7 +23,7 @@ use look::{Failure, Looker};
 const LOOKING: &str = "checking the source for new topics and settings";
 /// Number of consecutive failed checks after which a mirror with `once` gives up. Each one repeats its requests.
 const FAILED_LOOKS_MAX: u32 = 2;
-/// The time for which such a mirror continues nevertheless if its destination does not answer, for example during a restart.
+/// The time for which such a mirror continues nevertheless if its target does not answer, for example during a restart.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The interval at which the reports of copies are updated.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,20 +43,24 @@ const LAST_REPORTS_MAX: Duration = Duration::from_secs(2);
 
 /// The task that manages all topics.
 pub(super) struct Supervisor {
-    links: Arc<Links>,
+    context: Arc<MirrorContext>,
     stop: CancellationToken,
     finish: CancellationToken,
     looker: Looker,
     /// The task that copies committed offsets periodically, once it runs, and its token.
     groups: Option<JoinHandle<Carrier>>,
     stop_groups: CancellationToken,
-    /// The time since which all checks have failed because the destination does not answer.
+    /// The time since which all checks have failed because the target does not answer.
     outage: Option<Instant>,
 }
 
 impl Supervisor {
-    pub(super) fn new(links: Arc<Links>, stop: CancellationToken, finish: CancellationToken) -> Self {
-        let config = &links.config;
+    pub(super) fn new(
+        context: Arc<MirrorContext>,
+        stop: CancellationToken,
+        finish: CancellationToken,
+    ) -> Self {
+        let config = &context.config;
         let requested = [
             (Kind::Topic, true),
             (Kind::Group, !config.groups.is_empty()),
@@ -65,27 +69,27 @@ impl Supervisor {
             (Kind::User, config.users),
         ];
         for (kind, _) in requested.into_iter().filter(|(_, is_requested)| *is_requested) {
-            links.board.set_items(
+            context.registry.set_items(
                 kind,
                 vec![Item::new(kind, ALL, State::Unknown).because("they have not been checked yet")],
             );
         }
-        let (looker, stop_groups) = (Looker::new(Arc::clone(&links), stop.clone()), stop.child_token());
-        Self { links, stop, finish, looker, groups: None, stop_groups, outage: None }
+        let (looker, stop_groups) = (Looker::new(Arc::clone(&context), stop.clone()), stop.child_token());
+        Self { context, stop, finish, looker, groups: None, stop_groups, outage: None }
     }
 
     /// Runs until the mirror stops or, with `once`, until everything is copied or has failed.
     pub(super) async fn run(mut self) -> Result<(), MirrorError> {
-        let monitors = monitor::start(&self.links);
+        let monitors = monitor::start(&self.context);
         let ended = self.stop.clone().run_until_cancelled(self.work()).await;
-        if ended.is_none() && self.links.config.once {
+        if ended.is_none() && self.context.config.once {
             let cause = Item::new(Kind::Topic, ALL, State::Unknown)
                 .because("the mirror was stopped before its last look");
-            self.links.board.outdate(Kind::Topic, cause);
+            self.context.registry.outdate(Kind::Topic, cause);
         }
         self.stop.cancel();
         self.looker.topics.wait_for_tasks().await;
-        if let Some(direct) = self.links.admin.direct() {
+        if let Some(direct) = self.context.admin.direct() {
             direct.membership.leave().await;
         }
         // The final status contains the remaining problems.
@@ -93,7 +97,7 @@ impl Supervisor {
         self.carrier().await;
         // A mirror with `once` has already written them, unless it was stopped.
         let _ = timeout(LAST_REPORTS_MAX, self.looker.topics.report(false)).await;
-        self.links.board.close();
+        self.context.registry.close();
         ended.unwrap_or(Ok(()))
     }
 
@@ -102,14 +106,15 @@ impl Supervisor {
             Some(Ok(has_looked)) => self.last_looks(has_looked).await,
             Some(Err(error)) => Err(error),
             None => {
-                let is_outage = self.links.board.uncopied().values().any(|status| status.state.is_outage());
+                let is_outage =
+                    self.context.registry.uncopied().values().any(|status| status.state.is_outage());
                 if !is_outage
                     && self.looker.has_reached()
                     && timeout(FINISH_MAX, self.last_look()).await.is_err()
                 {
                     let cause = Item::new(Kind::Topic, ALL, State::Unknown)
                         .because("the last look did not end in time");
-                    self.links.board.outdate(Kind::Topic, cause);
+                    self.context.registry.outdate(Kind::Topic, cause);
                 }
                 Ok(())
             }
@@ -119,15 +124,15 @@ impl Supervisor {
     /// Checks the source periodically. With `once`, returns when all partitions have caught up or stopped, with true if
     /// the last check has succeeded.
     async fn look_until_done(&mut self) -> Result<bool, MirrorError> {
-        let once = self.links.config.once;
+        let once = self.context.config.once;
         let (mut backoff, mut failed) = (Backoff::default(), 0_u32);
         loop {
             let begun = Instant::now();
             failed = if self.look().await? { 0 } else { failed.saturating_add(1) };
-            self.links.looks.complete(begun);
+            self.context.looks.complete(begun);
             if self.groups.is_none() && self.looker.has_reached() && !self.stop_groups.is_cancelled() {
                 self.groups =
-                    Some(tokio::spawn(Carrier::new(Arc::clone(&self.links)).run(self.stop_groups.clone())));
+                    Some(tokio::spawn(Carrier::new(Arc::clone(&self.context)).run(self.stop_groups.clone())));
             }
             if once {
                 self.looker.give_up(backoff.failures());
@@ -138,7 +143,7 @@ impl Supervisor {
             if !is_due {
                 backoff.succeed();
             }
-            let refresh = self.links.config.refresh;
+            let refresh = self.context.config.refresh;
             let pause = if is_due { Some(backoff.fail().min(refresh)) } else { (!once).then_some(refresh) };
             if !self.wait(pause).await {
                 return Ok(failed == 0);
@@ -148,20 +153,20 @@ impl Supervisor {
 
     /// Checks the source once. Returns false after a failure that may pass.
     async fn look(&mut self) -> Result<bool, MirrorError> {
-        let (board, since) = (&self.links.board, self.outage.take().unwrap_or_else(Instant::now));
+        let (registry, since) = (&self.context.registry, self.outage.take().unwrap_or_else(Instant::now));
         match self.looker.look().await {
-            Ok(()) => board.works(LOOKING),
+            Ok(()) => registry.works(LOOKING),
             Err(Failure::Final(error)) => return Err(error),
             Err(Failure::Passing(error))
-                if !self.looker.has_reached() && !self.links.config.waits_for_clusters =>
+                if !self.looker.has_reached() && !self.context.config.waits_for_clusters =>
             {
                 return Err(error);
             }
             Err(Failure::Passing(error)) => {
                 self.outage =
                     matches!(&error, MirrorError::Target(error) if error.is_temporary()).then_some(since);
-                board.fails(LOOKING, &error);
-                board.outdate(
+                registry.fails(LOOKING, &error);
+                registry.outdate(
                     Kind::Topic,
                     Item::new(Kind::Topic, ALL, State::Unknown).because(error.to_string()),
                 );
@@ -179,13 +184,13 @@ impl Supervisor {
         while pause.is_some() || self.looker.topics.has_tasks() {
             tokio::select! {
                 () = self.looker.topics.next_ended() => {}
-                () = self.links.answers_again.notified(), if !self.looker.has_reached() => return true,
-                () = self.links.looks.requested() => return true,
+                () = self.context.responses_again.notified(), if !self.looker.has_reached() => return true,
+                () = self.context.looks.requested() => return true,
                 () = &mut next, if pause.is_some() => return true,
                 () = tokio::time::sleep_until(reported + REPORT_INTERVAL) => {
                     self.looker.topics.report(false).await;
                     let began = Instant::now();
-                    if !self.links.config.once && began >= changes_due {
+                    if !self.context.config.once && began >= changes_due {
                         if timeout(CHANGES_INTERVAL, self.looker.topics.have_changed()).await == Ok(true) {
                             return true;
                         }
@@ -242,7 +247,7 @@ impl Supervisor {
     }
 
     fn has_recent_records(&self) -> bool {
-        self.links.board.cells().iter().any(|(_, cell)| cell.has_copied_within(RECENT))
+        self.context.registry.cells().iter().any(|(_, handle)| handle.has_copied_within(RECENT))
     }
 
     /// Ends the periodic copying of committed offsets, and returns its state.
@@ -255,6 +260,6 @@ impl Supervisor {
                 .ok(),
             None => None,
         };
-        ended.unwrap_or_else(|| Carrier::new(Arc::clone(&self.links)))
+        ended.unwrap_or_else(|| Carrier::new(Arc::clone(&self.context)))
     }
 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use super::partition_error::FatalError;
 use super::target::Direct;
-use super::trouble::Halt;
 use crate::committed::Batch;
 use crate::direct::means::{Gaps, Means};
 
@@ -91,7 +91,7 @@ pub(super) fn prefers_fillers(gaps: Gaps, means: Option<Means>, direct: &Direct)
     gaps.largest > direct.config.markers_max || means.is_none_or(|means| time(means) > CLEANING)
 }
 
-impl Halt {
+impl FatalError {
     /// Returns the means for gaps, unless the target allows none or one gap is too large. `what` names the gaps.
     pub(super) fn check_gaps(
         what: &str,
@@ -102,7 +102,7 @@ impl Halt {
         let means = means.map_err(|reasons| Self {
             remedy: "Grant this user Write on the transactional ids with the prefix __verbatim_direct, or Alter on the cluster.",
             is_denied: true,
-            ..Self::failed(format!("the destination cannot fill {what}: {reasons}"))
+            ..Self::failed(format!("the target cannot fill {what}: {reasons}"))
         })?;
         let (cost, limit) = (means.cost(gaps, direct.batcher.round_trip()), direct.config.markers_max);
         if gaps.largest <= limit {

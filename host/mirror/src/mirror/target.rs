@@ -1,28 +1,27 @@
-//! Everything that changes the destination, except for records, groups and security settings.
+//! Everything that changes the target, except for records, groups and security settings.
 
 mod admin;
 mod creation;
 mod direct;
-mod keeper;
+mod topic_sync;
 mod writers;
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::topic_properties::SOURCE_TOPIC_ID;
+use verbatim_client::cluster::{Cluster, ClusterError, TopicSettings};
+use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
 use super::config::MirrorConfig;
-use crate::cluster::{Cluster, ClusterError, TopicSettings};
 use crate::direct::claims::ByTopic;
 use crate::requests::{Created, Denied};
 use crate::settings::{self, Change};
 use admin::{Admin, NewCopy};
-
 pub(super) use creation::{Missing, fitting};
 pub(super) use direct::{Direct, of_target};
-pub(super) use keeper::{Copies, Keeper, count, is_promoted};
+pub(super) use topic_sync::{Copies, TopicSync, count, is_promoted};
 pub(super) use writers::Writers;
 
-/// The topics of the destination. A direct copy appears with the properties of an exact one, so that the same rules apply to
+/// The topics of the target. A direct copy appears with the configs of an exact one, so that the same rules apply to
 /// both.
 #[derive(Debug)]
 pub(super) enum Target {

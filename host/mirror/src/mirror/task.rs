@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, PartitionInfo, Topics};
 
 use super::config::OnDataLost;
-use super::links::Links;
+use super::context::MirrorContext;
+use super::partition_error::{FatalError, PartitionError, RetriableError, Side};
 use super::state::Skipped;
-use super::status::Cell;
+use super::status::StatusHandle;
 use super::target::Writers;
 use super::topic::Topic;
-use super::trouble::{Halt, Pass, Side, Trouble};
-use crate::cluster::{Cluster, ClusterError, Partition, PartitionInfo, Topics};
 
-/// A topic is deleted if this number of answers lack it, with this pause between them. A broker that has just started
+/// A topic is deleted if this number of responses lack it, with this pause between them. A broker that has just started
 /// may not know all topics.
 const LOOKS: u32 = 5;
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
@@ -23,79 +23,83 @@ const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// The task of one partition.
 #[derive(Debug, Clone)]
 pub(super) struct Task {
-    pub(super) links: Arc<Links>,
+    pub(super) context: Arc<MirrorContext>,
     pub(super) topic: Arc<Topic>,
     /// The source's partition.
     pub(super) partition: Partition,
-    /// The destination's partition, whose topic may have another name.
+    /// The target's partition, whose topic may have another name.
     pub(super) copy: Partition,
-    pub(super) cell: Arc<Cell>,
+    pub(super) handle: Arc<StatusHandle>,
     pub(super) writers: Writers,
     pub(super) stop: CancellationToken,
 }
 
 impl Task {
     /// Returns the leader at the source, unless its topic is not the copied one.
-    pub(super) async fn source_leader(&self, refresh: bool) -> Result<PartitionInfo, Trouble> {
-        match self.links.source.partition(&self.partition, refresh).await {
+    pub(super) async fn source_leader(&self, refresh: bool) -> Result<PartitionInfo, PartitionError> {
+        match self.context.source.partition(&self.partition, refresh).await {
             Ok(info) if self.topic.is_other(info.topic_id) => {
-                Err(Trouble::Halt(Halt::recreated(self.topic.id, info.topic_id)))
+                Err(PartitionError::Fatal(FatalError::recreated(self.topic.id, info.topic_id)))
             }
             Ok(info) => Ok(info),
             Err(error @ ClusterError::Unknown(_)) => Err(self.gone(error.to_string().into(), false).await),
-            Err(error) => Err(Trouble::of_cluster(Side::Source, &error)),
+            Err(error) => Err(PartitionError::of_cluster(Side::Source, &error)),
         }
     }
 
     /// Applies the policy for a source that has deleted offsets before they were copied.
-    pub(super) fn data_lost(&self, end: i64, source_start: i64) -> Result<(), Trouble> {
-        let halt = Halt::data_lost(end, source_start);
-        if self.links.config.on_data_lost == OnDataLost::Stop {
-            return Err(Trouble::Halt(halt));
+    pub(super) fn data_lost(&self, end: i64, source_start: i64) -> Result<(), PartitionError> {
+        let fatal = FatalError::data_lost(end, source_start);
+        if self.context.config.on_data_lost == OnDataLost::Stop {
+            return Err(PartitionError::Fatal(fatal));
         }
         let text = format!("partition {}: offsets {end} to {source_start} are skipped", self.partition.index);
-        self.links.board.note(&self.topic.name, text);
-        self.cell.skipped(Skipped { from: end, to: source_start, reason: halt.reason });
+        self.context.registry.note(&self.topic.name, text);
+        self.handle.skipped(Skipped { from: end, to: source_start, reason: fatal.reason });
         Ok(())
     }
 
     /// Determines why the source does not know a partition: its topic was deleted or re-created, or the error
     /// is temporary. `is_confirmed` is true if the fetcher has already looked for the topic several times.
-    pub(super) async fn gone(&self, said: Pass, is_confirmed: bool) -> Trouble {
+    pub(super) async fn gone(&self, said: RetriableError, is_confirmed: bool) -> PartitionError {
         self.explain_gone(said, is_confirmed)
             .await
-            .unwrap_or_else(|error| Trouble::of_cluster(Side::Source, &error))
+            .unwrap_or_else(|error| PartitionError::of_cluster(Side::Source, &error))
     }
 
-    async fn explain_gone(&self, said: Pass, is_confirmed: bool) -> Result<Trouble, ClusterError> {
-        let (source, topic) = (&self.links.source, &self.topic);
+    async fn explain_gone(
+        &self,
+        said: RetriableError,
+        is_confirmed: bool,
+    ) -> Result<PartitionError, ClusterError> {
+        let (source, topic) = (&self.context.source, &self.topic);
         let named = vec![topic.name.clone()];
         if is_confirmed {
             topic.mark_gone();
         }
         match source.topics(Topics::Named(&named)).await?.first() {
             Some(found) if topic.is_other(found.id) => {
-                return Ok(Trouble::Halt(Halt::recreated(topic.id, found.id)));
+                return Ok(PartitionError::Fatal(FatalError::recreated(topic.id, found.id)));
             }
             // Without topic ids, the batches decide.
-            Some(_) if is_confirmed && topic.id.is_nil() => return Ok(Trouble::Realign(said.reason)),
-            Some(_) => return Ok(Trouble::Pass(said)),
+            Some(_) if is_confirmed && topic.id.is_nil() => return Ok(PartitionError::Realign(said.reason)),
+            Some(_) => return Ok(PartitionError::Retriable(said)),
             None => {}
         }
         let mut deleted_at = topic.deleted_at.lock().await;
         if !is_confirmed && deleted_at.is_none_or(|at| at.elapsed() > LOOK_PAUSE) {
             if deleted(source, named).await?.is_empty() {
-                return Ok(Trouble::Pass(said));
+                return Ok(PartitionError::Retriable(said));
             }
             *deleted_at = Some(Instant::now());
         }
         drop(deleted_at);
         topic.mark_gone();
-        Ok(Trouble::Halt(Halt::deleted(topic.id)))
+        Ok(PartitionError::Fatal(FatalError::deleted(topic.id)))
     }
 }
 
-/// Returns those of these topics that the source lacks in several answers over some seconds.
+/// Returns those of these topics that the source lacks in several responses over some seconds.
 pub(super) async fn deleted(source: &Cluster, mut names: Vec<String>) -> Result<Vec<String>, ClusterError> {
     for look in 0..LOOKS {
         if names.is_empty() {

@@ -7,11 +7,12 @@
 
 use std::time::{Duration, SystemTime};
 
+use verbatim_client::cluster::At;
+
 use super::config::OnDataLost;
+use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::batch_at;
 use super::task::Task;
-use super::trouble::{Halt, Side, Trouble};
-use crate::cluster::At;
 use crate::inventory::now_ms;
 use crate::verify::{Verdict, compare_partition};
 
@@ -88,37 +89,43 @@ impl Tombstones {
     }
 
     /// Checks that the source has each key that is alive in the copy.
-    pub(super) async fn check(&mut self, task: &Task) -> Result<(), Trouble> {
-        let links = &task.links;
+    pub(super) async fn check(&mut self, task: &Task) -> Result<(), PartitionError> {
+        let context = &task.context;
         // The semaphore is closed only when the whole mirror is dropped.
-        let _turn = links.comparing.acquire().await;
-        let clusters = (&links.source, &links.target);
+        let _turn = context.comparing.acquire().await;
+        let clusters = (&context.source, &context.target);
         let report = compare_partition(
             clusters,
-            (&links.config.rename, false),
+            (&context.config.rename, false),
             &task.partition,
-            links.config.bytes_per_second,
+            context.config.bytes_per_second,
         )
         .await;
         let report = report.map_err(|error| {
-            Trouble::Pass(format!("the keys cannot be compared: {}", error.cause()).into())
+            PartitionError::Retriable(format!("the keys cannot be compared: {}", error.cause()).into())
         })?;
         let is_missed = match report.verdict {
             Verdict::Undecided if self.undecided < UNDECIDED_MAX => {
                 self.undecided = self.undecided.saturating_add(1);
-                return Err(Trouble::Pass(format!("the keys cannot be compared: {}", report.reason).into()));
+                return Err(PartitionError::Retriable(
+                    format!("the keys cannot be compared: {}", report.reason).into(),
+                ));
             }
             Verdict::Undecided => !is_last_record_recent(task).await?,
             verdict => verdict == Verdict::Diverged,
         };
         self.undecided = 0;
-        self.stage = match (is_missed, links.config.on_data_lost) {
+        self.stage = match (is_missed, context.config.on_data_lost) {
             (false, _) if self.stage == Stage::FirstCheck => Stage::CatchingUp,
             (false, _) => Stage::Watching,
-            (true, OnDataLost::Stop) => return Err(Trouble::Halt(Halt::missed_tombstones(&report.reason))),
+            (true, OnDataLost::Stop) => {
+                return Err(PartitionError::Fatal(FatalError::missed_tombstones(&report.reason)));
+            }
             (true, OnDataLost::Skip) => {
-                let reason = Halt::missed_tombstones(&report.reason).reason;
-                links.board.note(&task.topic.name, format!("partition {}: {reason}", task.partition.index));
+                let reason = FatalError::missed_tombstones(&report.reason).reason;
+                context
+                    .registry
+                    .note(&task.topic.name, format!("partition {}: {reason}", task.partition.index));
                 Stage::Accepted
             }
         };
@@ -132,10 +139,11 @@ fn is_within(age: Duration, retention: Duration) -> bool {
 }
 
 /// Returns true if no tombstone after the copy's last record can have expired, according to the record's timestamp.
-async fn is_last_record_recent(task: &Task) -> Result<bool, Trouble> {
-    let target = &task.links.target;
+async fn is_last_record_recent(task: &Task) -> Result<bool, PartitionError> {
+    let target = &task.context.target;
     let end = target.list_offset(&task.copy, At::Latest, false).await;
-    let end = end.map_err(|error| Trouble::of_cluster(Side::Target, &error))?.map_or(0, |end| end.offset);
+    let end =
+        end.map_err(|error| PartitionError::of_cluster(Side::Target, &error))?.map_or(0, |end| end.offset);
     let last = batch_at(Side::Target, target, &task.copy, end.saturating_sub(1).max(0)).await?;
     let age_ms = last.and_then(|last| now_ms().checked_sub(u64::try_from(last.max_timestamp).ok()?));
     let retention = task.topic.tombstone_retention().unwrap_or(Duration::MAX);

@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
-use verbatim_wire::topic_properties::SOURCE_TOPIC_ID;
+use verbatim_client::cluster::{Partition, TopicSettings, id_text};
+use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
-use super::trouble::Halt;
-use crate::cluster::{Partition, TopicSettings, id_text};
+use super::partition_error::FatalError;
 use crate::direct::held::Held;
 use crate::inventory::{Item, Kind, State};
 use crate::settings;
@@ -19,7 +19,7 @@ use crate::settings;
 /// The reason why the partitions of a topic are no longer copied.
 #[derive(Debug, Clone)]
 pub(super) enum End {
-    Halt(Halt),
+    Halt(FatalError),
     Promoted,
 }
 
@@ -28,7 +28,7 @@ pub(super) enum End {
 pub(super) struct Topic {
     /// Its name at the source.
     pub(super) name: String,
-    /// The copy's name at the destination.
+    /// The copy's name at the target.
     pub(super) copy: String,
     /// Its id when the mirror first saw it; nil if the source does not support topic ids.
     pub(super) id: Uuid,
@@ -52,7 +52,7 @@ pub(super) struct Topic {
     /// True if a mirror has created the copy while the source's topic had no id.
     is_copied_without_id: AtomicBool,
     /// The halt for batches that have shown that the source's topic is not the copied one. It never heals.
-    replacement: OnceLock<Halt>,
+    replacement: OnceLock<FatalError>,
     pub(super) witnesses: Witnesses,
     /// The reasons why copies begin later than their source.
     left_out: std::sync::Mutex<BTreeMap<Partition, String>>,
@@ -142,11 +142,11 @@ impl Topic {
     }
 
     /// Ends all partitions for good, because the source's topic is not the copied one.
-    pub(super) fn replace(&self, halt: Halt) {
-        self.end(End::Halt(self.replacement.get_or_init(|| halt).clone()));
+    pub(super) fn replace(&self, fatal: FatalError) {
+        self.end(End::Halt(self.replacement.get_or_init(|| fatal).clone()));
     }
 
-    pub(super) fn replacement(&self) -> Option<&Halt> {
+    pub(super) fn replacement(&self) -> Option<&FatalError> {
         self.replacement.get()
     }
 

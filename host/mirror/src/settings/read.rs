@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::topic_properties::MODULE;
-
-use crate::cluster::{Cluster, ClusterError, Partition, TopicSettings, Topics};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicSettings, Topics};
+use verbatim_protocol::topic_properties::MODULE;
 
 /// The setting with which hosts protect a copy at stock brokers.
 const PROTECTION: (&str, &str) = ("max.message.bytes", "78");
@@ -51,13 +50,13 @@ pub(crate) async fn cluster_defaults(
     let brokers = target.brokers().await?;
     // Metadata omits the stock brokers while they are stopped.
     let has_records = async || {
-        let found = target.topics(Topics::Named(&[crate::HOSTS_TOPIC.to_owned()])).await;
+        let found = target.topics(Topics::Named(&[verbatim_protocol::names::HOSTS_TOPIC.to_owned()])).await;
         found.is_ok_and(|found| !found.is_empty())
     };
     if brokers.len() < 2 && !has_records().await {
         return Ok(None);
     }
-    let topics: Vec<&str> = copy.into_iter().chain([crate::HOSTS_TOPIC]).collect();
+    let topics: Vec<&str> = copy.into_iter().chain([verbatim_protocol::names::HOSTS_TOPIC]).collect();
     // A host passes on the question about a topic that is not its copy.
     let nodes = [None].into_iter().chain(brokers.iter().take(ASKED_MAX).map(|broker| Some(broker.id)));
     for node in nodes {

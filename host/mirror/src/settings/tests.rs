@@ -15,7 +15,7 @@ fn settings(rows: &[(&str, Option<&str>, Option<&str>)]) -> TopicSettings {
 fn compared(
     source: (&TopicSettings, i16),
     copy: (&TopicSettings, i16),
-    at: Destination<'_>,
+    at: AtTarget<'_>,
 ) -> (String, Vec<String>) {
     let [source, copy] =
         [source, copy].map(|(settings, replicas)| Topic { settings, replicas: Some(replicas) });
@@ -24,7 +24,7 @@ fn compared(
 }
 
 const NOTHING: &BTreeMap<String, String> = &BTreeMap::new();
-const STANDALONE: Destination<'_> = Destination { cluster: None, chosen: NOTHING, chosen_replicas: None };
+const STANDALONE: AtTarget<'_> = AtTarget { cluster: None, chosen: NOTHING, chosen_replicas: None };
 
 #[test]
 fn a_copy_follows_the_effective_values_whatever_their_origin() {
@@ -70,7 +70,7 @@ fn min_insync_replicas_follows_as_far_as_the_replicas_allow() {
     ] {
         let cluster = min(None, default);
         let found =
-            compared((&source, 3), (&copy, replicas), Destination { cluster: Some(&cluster), ..STANDALONE });
+            compared((&source, 3), (&copy, replicas), AtTarget { cluster: Some(&cluster), ..STANDALONE });
         assert_eq!(
             (found.0.as_str(), found.1.len()),
             (changes, differences),
@@ -91,6 +91,6 @@ fn a_chosen_property_is_kept_and_its_missing_effect_is_reported() {
     ]);
     let chosen = [("retention.ms", "1"), ("segment.ms", "1"), (COMPACTION, "true")];
     let chosen = chosen.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let found = compared((&source, 1), (&copy, 1), Destination { chosen: &chosen, ..STANDALONE });
+    let found = compared((&source, 1), (&copy, 1), AtTarget { chosen: &chosen, ..STANDALONE });
     assert_eq!(found, (format!("{COMPACTION}=true"), vec!["retention.ms".to_owned()]));
 }

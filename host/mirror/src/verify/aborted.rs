@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::report::{Both, Difference, Range, Side};
+use super::report::{Both, Difference, Range};
+use crate::identity::Side;
 
 /// Maximum number of stored differences. Further ones are not needed.
 const HELD_MAX: usize = 10_000;
 
-/// An aborted transaction from a fetch answer.
+/// An aborted transaction from a fetch response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(super) struct AbortedTransaction {
     /// Its first offset.

@@ -1,14 +1,16 @@
 //! Computes the digests of a single cluster's partitions.
 
-use super::compare::Head;
+use verbatim_client::cluster::Partition;
+
 use super::digest::Digest;
+use super::head::Head;
 use super::logs::{Feed as _, Logs as _, ReadError};
 use super::noted::Noted;
 use super::options::Options;
 use super::pair::Pair;
-use super::report::{Both, Bounds, Count, PartitionReport, Range, Side, Verdict};
+use super::report::{Both, Bounds, Count, PartitionReport, Range, Verdict};
 use super::shared::Shared;
-use crate::cluster::Partition;
+use crate::identity::Side;
 
 /// Computes the digest of the requested range of a partition.
 pub(super) async fn digest(shared: &Shared, partition: &Partition, bounds: Bounds) -> PartitionReport {

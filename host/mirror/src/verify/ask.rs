@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
+use verbatim_client::fetch::{FetchOnce, FetchPosition, Fetched, Leader, Stop};
+
 use super::aborted::AbortedTransaction;
 use super::logs::ReadError;
 use super::report::Range;
-use crate::cluster::{At, Cluster, ClusterError, Partition};
-use crate::fetch::{FetchOnce, Fetched, Leader, Place, Stop};
 
 /// The time for which a leader may wait for data at first. Below the end, there usually is some.
 const WAIT: Duration = Duration::from_millis(100);
-/// Number of empty answers after which a log that ends within the range cannot be read.
+/// Number of empty responses after which a log that ends within the range cannot be read.
 const EMPTY_MAX: u32 = 5;
 
 /// Fetches from the first offset of a range on. An empty result means that there is no data in the range.
@@ -24,7 +25,7 @@ pub(super) async fn fetch(
 ) -> Result<Fetched, ReadError> {
     let offset = range.from;
     let failed = |error: ClusterError| ReadError::Failed(error.cause());
-    let place = Place { offset, last_epoch: -1 };
+    let place = FetchPosition { offset, last_epoch: -1 };
     let how = FetchOnce { wait: WAIT, bytes_max, read_committed };
     let mut empty = 0_u32;
     let mut leader_epoch = cluster.partition(partition, false).await.map_err(failed)?.leader_epoch;
@@ -72,7 +73,7 @@ async fn out_of_range(cluster: &Cluster, partition: &Partition, offset: i64) -> 
     }
 }
 
-/// Returns the aborted transactions in an answer.
+/// Returns the aborted transactions in a response.
 pub(super) fn aborted(fetched: &Fetched) -> Vec<AbortedTransaction> {
     let listed = fetched.aborted.iter();
     listed

@@ -18,11 +18,12 @@ use std::collections::{BTreeSet, HashMap};
 use sha2::{Digest as _, Sha256};
 use verbatim_batch::{Codec, ControlKey, ControlType, Header, TimestampType, crc_matches};
 
-use super::compare::{Head, Stop};
+use super::head::{Head, Stop};
 use super::records::{Inflated, Pair, Placed, Unreadable, differing, pairs};
 use super::redaction::{MIXED, Rewriting};
-use super::report::{Both, Compacted, Difference, Side};
+use super::report::{Both, Compacted, Difference};
 use super::words;
+use crate::identity::Side;
 
 /// Limits, and the start of the comparison.
 #[derive(Debug, Clone, Copy)]

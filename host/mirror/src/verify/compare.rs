@@ -1,45 +1,23 @@
 //! Compares two logs batch by batch. Does not access clusters: the caller provides the next batch of each
 //! side.
 
+pub(crate) mod by_records;
+
+use by_records::Position;
 use bytes::Bytes;
 use verbatim_batch::{Header, crc_matches, frames};
 
-use super::by_records::Position;
 use super::compaction::{Compaction, Rules};
 use super::digest::Digest;
+use super::head::{Head, Stop};
 use super::records::{Batch, Inflated, Unreadable};
 use super::redaction::{MIXED, Redaction, Rewriting, redacted};
-use super::report::{Both, Count, Difference, Side};
+use super::report::{Both, Count, Difference};
 use super::words;
+use crate::identity::Side;
 
 /// Maximum number of timestamps to be stored for later requests.
 const TIMES_MAX: usize = 16;
-
-/// The next batch of a side with the state of its transaction.
-#[derive(Debug, Clone)]
-pub(super) struct Head {
-    pub(super) batch: Batch,
-    /// True if it belongs to an aborted transaction.
-    pub(super) aborted: bool,
-    /// True if it belongs to a transaction whose end is unknown.
-    pub(super) unstable: bool,
-}
-
-impl Head {
-    /// Returns true if its records supersede earlier ones with the same keys.
-    pub(super) fn supersedes(&self) -> bool {
-        !self.aborted && !self.unstable && !self.batch.header.attributes.is_control()
-    }
-
-    /// Returns the batch with the other side's knowledge of its transaction, which may have ended only there.
-    fn informed_by(&self, other: &Self) -> Self {
-        Self {
-            batch: self.batch.clone(),
-            aborted: self.aborted || other.aborted,
-            unstable: self.unstable && other.unstable,
-        }
-    }
-}
 
 /// The batches that were compared and can be skipped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,19 +25,6 @@ pub(super) enum Step {
     Both,
     Only(Side),
     End,
-}
-
-/// The reason why a comparison stopped early.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) enum Stop {
-    Differs(Difference),
-    Undecided(String),
-}
-
-impl From<Unreadable> for Stop {
-    fn from(why: Unreadable) -> Self {
-        Self::Undecided(why.to_string())
-    }
 }
 
 /// Returns the first difference between both sides' batches that neither compaction nor, if the target's

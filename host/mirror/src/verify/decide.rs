@@ -2,10 +2,11 @@
 
 use super::facts::Compared;
 use super::logs::ReadError;
-use super::plan::Cleanup;
-use super::report::{Compacted, Difference, PartitionReport, Side, Verdict, counted};
+use super::planned::Cleanup;
+use super::report::{Compacted, Difference, PartitionReport, Verdict, counted};
 use super::span::Span;
 use super::walk::Walked;
+use crate::identity::Side;
 
 const SAME_RECORDS_REASON: &str = "records were compared; batches, leader epochs and producer ids may differ";
 

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use verbatim_client::cluster::{Cluster, ClusterError, Partition};
+
+use super::logs::Recorded;
 use super::report::{Both, Difference, PartitionReport, Verdict};
 use super::shared::Shared;
-use crate::cluster::{Cluster, ClusterError, Partition};
 use crate::direct::STATE_TOPIC;
 use crate::direct::claims::Claims;
 use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
@@ -21,13 +23,6 @@ pub(super) struct ByRecords {
     pub(super) copies: BTreeMap<String, Claim>,
     /// The reason why direct copies may not be recognized.
     pub(super) note: Option<String>,
-}
-
-/// The facts that mirrors have recorded about a partition.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Recorded {
-    pub(super) spoiled: Option<Difference>,
-    pub(super) fillers: Option<Fillers>,
 }
 
 impl ByRecords {

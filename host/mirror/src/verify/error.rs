@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use super::report::Side;
-use crate::cluster::{Cluster, ClusterError};
+use verbatim_client::cluster::{Cluster, ClusterError};
+
+use crate::identity::Side;
 
 /// The reason why a verification is not possible, as opposed to its findings.
 #[derive(Debug, thiserror::Error)]

@@ -1,8 +1,8 @@
 //! Compares what brokers report about a partition in addition to its batches: leader epochs, last stable
 //! offset, producers and offsets by time.
 //!
-//! The answers are received one after another while both logs may change. Therefore only facts that cannot
-//! have changed meanwhile are compared, and a difference counts only after several answers have confirmed it.
+//! The responses are received one after another while both logs may change. Therefore only facts that cannot
+//! have changed meanwhile are compared, and a difference counts only after several responses have confirmed it.
 
 mod epochs;
 mod producers;
@@ -10,16 +10,18 @@ mod times;
 
 use std::time::Duration;
 
+use verbatim_client::cluster::ClusterError;
+
 use super::logs::{Logs, bounds};
 use super::redaction::Redaction;
-use super::report::{Both, Bounds, Difference, Range, Side};
-use crate::cluster::ClusterError;
+use super::report::{Both, Bounds, Difference, Range};
+use crate::identity::Side;
 
 /// Number of consecutive confirmations that a difference needs.
 const CONFIRMED: u32 = 3;
 /// Maximum number of rounds.
 const ROUNDS_MAX: u32 = 12;
-/// The time between two rounds. It is long compared with the time after which a leader's answers include its
+/// The time between two rounds. It is long compared with the time after which a leader's responses include its
 /// last writes.
 const PAUSE: Duration = Duration::from_millis(250);
 
@@ -155,13 +157,13 @@ impl Compared {
         !self.differences.is_empty() || !self.doubts.is_empty()
     }
 
-    /// Gives up if the answers differ each time. This does not prove a difference, so the result remains
+    /// Gives up if the responses differ each time. This does not prove a difference, so the result remains
     /// undecided.
     fn given_up(mut self) -> Self {
         let differences = std::mem::take(&mut self.differences).into_iter().map(|difference| difference.what);
         if let Some(what) = differences.chain(std::mem::take(&mut self.doubts)).next() {
             let why =
-                format!("the answers of the two sides differ each time, the last time as follows: {what}");
+                format!("the responses of the two sides differ each time, the last time as follows: {what}");
             self.undecided.get_or_insert(why);
         }
         self

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 use verbatim_batch::{Frame, Header, frames};
+use verbatim_client::cluster::{Cluster, Partition};
+use verbatim_client::fetch::RateLimiter;
 
 use super::aborted::AbortedTransaction;
 use super::ask::{aborted, fetch};
-use super::compare::Head;
+use super::head::Head;
 use super::logs::{Feed, ReadError};
 use super::records::Batch;
 use super::report::Range;
-use crate::cluster::{Cluster, Partition};
-use crate::fetch::Pace;
 
-/// Number of answers that are fetched ahead per side of a partition.
+/// Number of responses that are fetched ahead per side of a partition.
 const AHEAD: usize = 1;
 
 /// A log to read from.
@@ -28,10 +28,10 @@ pub(super) struct Log {
     /// aborted transactions.
     pub(super) stable: i64,
     pub(super) fetch_bytes_max: usize,
-    pub(super) pace: Arc<Pace>,
+    pub(super) pace: Arc<RateLimiter>,
 }
 
-/// The whole batches of one answer.
+/// The whole batches of one response.
 #[derive(Debug)]
 struct Piece {
     batches: VecDeque<Batch>,
@@ -90,7 +90,7 @@ impl Log {
     }
 }
 
-/// Returns the batches of an answer that begin below the end.
+/// Returns the batches of a response that begin below the end.
 fn framed(bytes: &Bytes, end: i64) -> VecDeque<Batch> {
     let batch = |frame: Frame<'_>| Some(Batch { bytes: bytes.slice(frame.range()), header: frame.header()? });
     frames(bytes).filter_map(batch).filter(|batch| batch.header.base_offset < end).collect()
@@ -127,7 +127,7 @@ impl Feed for LogFeed {
     }
 }
 
-/// The aborted transactions up to the current position. An answer lists all transactions that affect its
+/// The aborted transactions up to the current position. A response lists all transactions that affect its
 /// data, so a transaction may be listed repeatedly.
 #[derive(Debug, Default)]
 struct Transactions {

@@ -7,10 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use verbatim_client::cluster::{Cluster, GroupOffset, Partition};
+
 use super::report::{Both, Committed, GroupReport, Verdict};
 use crate::backoff::Patience;
-use crate::cluster::{Cluster, GroupOffset, Partition};
-use crate::groups::{AtSource, AtTarget, Found, Listing, Receipt, client, failed};
+use crate::groups::{AtSource, AtTarget, GroupState, Listing, Receipt, client, failed};
 use crate::inventory::{Item, Kind, State};
 use crate::selection::Patterns;
 
@@ -44,7 +45,7 @@ pub(super) struct Compared {
     pub(super) warnings: Vec<String>,
 }
 
-/// The answers of one round.
+/// The responses of one round.
 #[derive(Debug, Default)]
 struct Round {
     commits: Both<Commits>,
@@ -89,7 +90,7 @@ async fn settled<A: Future<Output = Round>>(ask: impl Fn() -> A) -> Compared {
     }
 }
 
-/// Creates the reports from the last answers. Offsets that changed in every round remain undecided.
+/// Creates the reports from the last responses. Offsets that changed in every round remain undecided.
 fn reports(asked: &[Round]) -> Compared {
     let Some(now) = asked.last() else { return Compared::default() };
     let mut compared =
@@ -155,7 +156,7 @@ async fn ask(clusters: &Both<Cluster>, wanted: &Wanted<'_>) -> Round {
     let mut round = Round { failures, warnings: first.warnings, without_epochs, ..Round::default() };
     for (group, at_source) in &source {
         let Some(at_target) = target.groups.get(group) else { continue };
-        let reads = |found: &Found, topics: &BTreeMap<_, _>| {
+        let reads = |found: &GroupState, topics: &BTreeMap<_, _>| {
             found.offsets.keys().any(|one| topics.contains_key(&one.topic))
         };
         match (at_source, at_target) {
@@ -179,7 +180,13 @@ async fn ask(clusters: &Both<Cluster>, wanted: &Wanted<'_>) -> Round {
 }
 
 impl Round {
-    fn add(&mut self, group: &str, found: Both<&Found>, receipts: Option<&Found>, wanted: &Wanted<'_>) {
+    fn add(
+        &mut self,
+        group: &str,
+        found: Both<&GroupState>,
+        receipts: Option<&GroupState>,
+        wanted: &Wanted<'_>,
+    ) {
         let place = |topics: &BTreeMap<String, String>, of: &Partition| {
             Some((group.to_owned(), topics.get(&of.topic)?.clone(), of.index))
         };
@@ -275,7 +282,7 @@ mod tests {
         assert!(reason.contains("metadata differs") && !reason.contains("secret"), "{reason}");
     }
 
-    /// Returns the verdict for these answers, one per round. The last one is repeated.
+    /// Returns the verdict for these responses, one per round. The last one is repeated.
     async fn verdict(rounds: &[(Committed, Committed)]) -> (Verdict, usize) {
         let round = Cell::new(0);
         let ask = || {

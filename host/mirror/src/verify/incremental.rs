@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{ClusterError, Partition};
 
 use super::direct::ByRecords;
 use super::error::VerifyError;
 use super::logs::Standing;
 use super::pair::Pair;
 use super::partition::{self, Job};
-use super::plan::Permits;
-use super::report::{Both, PartitionReport, Side, Verdict};
+use super::planned::Permits;
+use super::report::{Both, PartitionReport, Verdict};
 use super::{Options, Verifier};
-use crate::cluster::{ClusterError, Partition};
 use crate::concurrently;
+use crate::identity::Side;
 
 /// Number of topics whose settings are requested at the same time.
 const ASKED_MAX: usize = 32;

@@ -1,20 +1,21 @@
-//! An interface to the logs of a partition at both clusters: their batches, and the answers about them.
+//! An interface to the logs of a partition at both clusters: their batches, and the responses about them.
 //!
-//! Logs change while they are compared. Each request has one answer, which is valid at one moment, and two
+//! Logs change while they are compared. Each request has one response, which is valid at one moment, and two
 //! answers may be valid at different moments. Code that combines answers must send the requests in a suitable
 //! order, or repeat them, to find only actual differences between the logs.
 
 use std::future::Future;
 
 use uuid::Uuid;
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::tag::EpochEntry;
+use verbatim_client::cluster::{At, ClusterError, ListedOffset, PartitionInfo, Producer};
+use verbatim_client::exact_producer::EpochEnd;
+use verbatim_protocol::tag::EpochEntry;
 
 use super::aborted::AbortedTransaction;
-use super::compare::Head;
-use super::direct::Recorded;
-use super::report::{Both, Bounds, Range, Side};
-use crate::cluster::{At, ClusterError, ListedOffset, PartitionInfo, Producer};
+use super::head::Head;
+use super::report::{Both, Bounds, Difference, Range};
+use crate::direct::records::Fillers;
+use crate::identity::Side;
 
 /// The reason why reading a log stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,7 +91,7 @@ impl Standing {
 }
 
 /// Returns the current bounds of both sides. Queries the target first, so that an up-to-date copy is never
-/// ahead of the source's later answer.
+/// ahead of the source's later response.
 pub(super) async fn both_bounds<L: Logs>(logs: &L) -> Result<Both<Bounds>, (Side, ClusterError)> {
     let target = bounds(logs, Side::Target).await.map_err(|error| (Side::Target, error))?;
     let source = bounds(logs, Side::Source).await.map_err(|error| (Side::Source, error))?;
@@ -109,4 +110,11 @@ pub(super) async fn bounds<L: Logs>(logs: &L, side: Side) -> Result<Bounds, Clus
     };
     let end = offset(logs.offset(side, At::Latest, false).await?);
     Ok(Bounds { start, end, last_stable_offset: stable.unwrap_or(end).min(end) })
+}
+
+/// The facts that mirrors have recorded about a partition.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Recorded {
+    pub(super) spoiled: Option<Difference>,
+    pub(super) fillers: Option<Fillers>,
 }

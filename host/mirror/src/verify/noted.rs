@@ -3,12 +3,13 @@
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use verbatim_client::cluster::Partition;
+
 use super::aborted::Aborted;
 use super::compare::Comparison;
 use super::report::Range;
 use super::shared::Shared;
 use super::state::Saved;
-use crate::cluster::Partition;
 
 /// The interval at which progress is recorded.
 const NOTED_EVERY: Duration = Duration::from_millis(250);

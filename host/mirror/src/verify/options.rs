@@ -4,9 +4,9 @@ use std::num::NonZeroU64;
 use std::path::PathBuf;
 
 use regex::Regex;
+use verbatim_client::cluster::ClusterConfig;
 
 use super::error::VerifyError;
-use crate::cluster::ClusterConfig;
 use crate::rename::Renames;
 
 /// The clusters and topics to compare, and the limits.
@@ -35,7 +35,7 @@ pub struct Options {
     pub sample: Option<Sample>,
     /// Number of partitions that are compared at the same time.
     pub concurrency: usize,
-    /// Maximum size of a fetch answer in bytes. A single larger batch is returned whole. Up to six answers
+    /// Maximum size of a fetch response in bytes. A single larger batch is returned whole. Up to six responses
     /// are in memory for each of the partitions that are compared at the same time.
     pub fetch_bytes_max: usize,
     /// Maximum uncompressed size of a batch in bytes, if its records must be compared.
@@ -60,7 +60,7 @@ pub struct Sample {
 
 impl Options {
     /// Returns options for comparing these topics completely, with the defaults: 4 partitions at the same
-    /// time, 1 MiB per answer, 64 MiB per batch, and 4 million keys.
+    /// time, 1 MiB per response, 64 MiB per batch, and 4 million keys.
     pub fn new(source: ClusterConfig, target: ClusterConfig, topics: Vec<Regex>) -> Self {
         Self {
             source,

@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::tag::EpochEntry;
+use verbatim_client::cluster::{At, Cluster, ClusterError, ListedOffset, Partition, PartitionInfo, Producer};
+use verbatim_client::exact_producer::EpochEnd;
+use verbatim_protocol::tag::EpochEntry;
 
-use super::direct::{ByRecords, Recorded};
+use super::direct::ByRecords;
 use super::feed::{Log, LogFeed};
-use super::logs::Logs;
-use super::report::{Both, PartitionReport, Range, Side, Verdict};
+use super::logs::{Logs, Recorded};
+use super::report::{Both, PartitionReport, Range, Verdict};
 use super::shared::Shared;
-use crate::cluster::{At, Cluster, ClusterError, ListedOffset, Partition, PartitionInfo, Producer};
+use crate::identity::Side;
 use crate::old_formats;
 
 /// One partition at both clusters.

@@ -1,5 +1,7 @@
 //! Verifies one partition.
 
+use verbatim_client::cluster::{ClusterError, Partition, id_text};
+
 use super::aborted::Aborted;
 use super::compaction::Rules;
 use super::compare::Comparison;
@@ -8,15 +10,15 @@ use super::facts::{self, Compared, Scope};
 use super::logs::{Feed as _, Logs, ReadError, Standing};
 use super::noted::Noted;
 use super::options::{Options, Sample};
-use super::plan::{Cleanup, Permits};
+use super::planned::{Cleanup, Permits};
 use super::redaction::{REWRITE, Redaction, Rewriting};
-use super::report::{Both, Bounds, Difference, PartitionReport, Range, Redacted, Sampled, Side, Verdict};
+use super::report::{Both, Bounds, Difference, PartitionReport, Range, Redacted, Sampled, Verdict};
 use super::shared::Shared;
 use super::span::Span;
 use super::state::Saved;
 use super::walk::{Course, Walked, walk};
 use super::windows::windows;
-use crate::cluster::{ClusterError, Partition, id_text};
+use crate::identity::Side;
 
 /// Maximum number of timestamps for which offsets are requested.
 const TIMES_MAX: usize = 5;

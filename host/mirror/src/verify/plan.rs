@@ -6,60 +6,26 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
-use verbatim_wire::topic_properties::{DEFAULT_MODULE, EXACT, MODULE, RULES, SOURCE_TOPIC_ID, rules};
+use verbatim_client::cluster::{Cluster, Partition, TopicConfig, TopicInfo, Topics, id_text};
+use verbatim_protocol::topic_properties::{DEFAULT_MODULE, EXACT, MODULE, RULES, SOURCE_TOPIC_ID, rules};
 
 use super::direct::ByRecords;
 use super::error::VerifyError;
 use super::logs::{Standing, both_bounds};
 use super::options::Options;
 use super::pair::Pair;
+use super::planned::{Cleanup, Permits, Planned};
 use super::redaction::REWRITE;
-use super::report::{Both, Bounds, PartitionReport, Side, Verdict};
+use super::report::{Both, Bounds, PartitionReport, Verdict};
 use super::shared::Shared;
-use crate::cluster::{Cluster, Partition, TopicConfig, TopicInfo, Topics, id_text};
 use crate::direct::records::Origin;
+use crate::identity::Side;
 use crate::selection::{Selected, Selection};
 
 /// Number of partitions whose bounds are requested at the same time.
 const ASKED_MAX: usize = 32;
 /// The setting for compaction, and the value that enables it.
 const CLEANUP: (&str, &str) = ("cleanup.policy", "compact");
-
-/// A partition that both sides have.
-#[derive(Debug, Clone)]
-pub(super) struct Planned {
-    pub(super) partition: Partition,
-    pub(super) stood: Both<Standing>,
-    pub(super) permits: Permits,
-}
-
-/// Determines whether compaction can explain missing records.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Cleanup {
-    /// Neither side is compacted.
-    #[default]
-    Keeps,
-    /// A side is compacted.
-    Compacts,
-    /// Only the copy has this policy. It is not compacted before its promotion, so only the source can lack records.
-    OnlyCopySays,
-    /// This side does not report its policy, and the other one is not compacted.
-    Unreported(Side),
-}
-
-/// The differences that the topics' settings permit.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Permits {
-    pub(super) cleanup: Cleanup,
-    /// The module that may have rewritten records of the target; `None` if the topic does not permit it.
-    pub(super) rewriting_by: Option<String>,
-    /// The id of the topic from which the target was copied, as reported by the target.
-    pub(super) copy_of: Option<String>,
-    /// True if batches may differ, and only their records must be equal.
-    pub(super) by_records: bool,
-    /// The ends of the target's partitions before they became direct copies.
-    pub(super) continued_at: BTreeMap<i32, i64>,
-}
 
 /// The work to be done, and the results that are already known.
 #[derive(Debug, Default)]
@@ -213,7 +179,7 @@ impl Permits {
         // Every topic of a Verbatim host has a module.
         let module = value(target, MODULE);
         let is_held = module.is_some() || value(target, EXACT) == Some("true");
-        let is_cleaned = value(target, verbatim_wire::topic_properties::COMPACTION) == Some("true");
+        let is_cleaned = value(target, verbatim_protocol::topic_properties::COMPACTION) == Some("true");
         let nothing = id_text(Uuid::nil());
         Self {
             cleanup: match (compacts(source), compacts(target)) {

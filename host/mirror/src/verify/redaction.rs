@@ -9,10 +9,11 @@
 use serde::{Deserialize, Serialize};
 use verbatim_batch::{Codec, Header, TimestampType, crc_matches};
 
-use super::compare::Stop;
+use super::head::Stop;
 use super::records::{Batch, Inflated, Pair, Placed, Unreadable, differing, pairs};
-use super::report::{Difference, Side};
+use super::report::Difference;
 use super::words;
+use crate::identity::Side;
 
 /// The setting that allows a module to rewrite records, and the value that enables it.
 pub(crate) const REWRITE: (&str, &str) = ("produce.at.offset.rewrite", "allow");

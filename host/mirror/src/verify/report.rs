@@ -5,39 +5,11 @@ use serde::{Deserialize, Serialize, Serializer};
 use verbatim_batch::{Header, TimestampType};
 
 use super::digest::Digest;
+use crate::identity::Side;
 use crate::inventory::State;
 
 /// The [name of the verdict](PartitionReport::verdict_name) for partitions in which consumers read the same records.
 pub const SAME_RECORDS: &str = "same-records";
-
-/// One of the two clusters.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Side {
-    /// The cluster that was copied.
-    Source,
-    /// The cluster with the copies.
-    Target,
-}
-
-impl Side {
-    /// Returns the other side.
-    pub const fn other(self) -> Self {
-        match self {
-            Self::Source => Self::Target,
-            Self::Target => Self::Source,
-        }
-    }
-}
-
-impl std::fmt::Display for Side {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Source => "source",
-            Self::Target => "target",
-        })
-    }
-}
 
 /// A value for each side.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::topic_properties::{COMPACTION, REPORT, SOURCE_TOPIC_ID};
+use verbatim_client::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, id_text};
+use verbatim_protocol::topic_properties::{COMPACTION, REPORT, SOURCE_TOPIC_ID};
 
 use super::direct::ByRecords;
 use super::plan::TopicsByName;
 use super::report::Both;
-use crate::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, id_text};
 use crate::direct::claims::ByTopic;
 use crate::inventory::{ALL, Inventory, Item, Kind, State};
-use crate::settings::{self, Destination, Topic};
+use crate::settings::{self, AtTarget, Topic};
 
 /// Returns the items of all settings.
 pub(super) async fn compare(
@@ -91,8 +91,8 @@ fn is_mirrored(source: &TopicInfo, target: &TopicSettings) -> bool {
 /// Compares a copy. A setting that a mirror would change is pending, unless the last one has explained the difference.
 fn of_copy(source: Topic<'_>, copy: &TopicSettings, cluster: Option<&TopicSettings>) -> Vec<Item> {
     let report = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
-    let destination = Destination { cluster, chosen: &BTreeMap::new(), chosen_replicas: None };
-    let compared = settings::compare(source, Topic::copy(copy, cluster), destination);
+    let target = AtTarget { cluster, chosen: &BTreeMap::new(), chosen_replicas: None };
+    let compared = settings::compare(source, Topic::copy(copy, cluster), target);
     let pending = compared.changes.iter().map(|change| {
         let item = settings::pending(change, source.settings, copy, State::Pending);
         // Hosts of earlier releases store no reports, and none has all settings of Kafka.

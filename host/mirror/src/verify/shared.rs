@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use verbatim_client::cluster::Cluster;
+use verbatim_client::fetch::RateLimiter;
+
 use super::options::Options;
 use super::state::Store;
-use crate::cluster::Cluster;
-use crate::fetch::Pace;
 
 /// The shared state.
 #[derive(Debug)]
@@ -14,7 +15,7 @@ pub(super) struct Shared {
     pub(super) options: Options,
     pub(super) source: Cluster,
     pub(super) target: Option<Cluster>,
-    pub(super) pace: Arc<Pace>,
+    pub(super) pace: Arc<RateLimiter>,
     pub(super) store: Store,
     pub(super) progress: Counters,
 }

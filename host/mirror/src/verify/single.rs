@@ -3,17 +3,19 @@
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
+use verbatim_client::cluster::{Cluster, ClusterError, Partition};
+use verbatim_client::fetch::RateLimiter;
+
 use super::direct::ByRecords;
 use super::logs::Standing;
 use super::options::Options;
 use super::pair::Pair;
 use super::partition::{self, Job};
-use super::plan::Permits;
-use super::report::{Both, PartitionReport, Side};
+use super::planned::Permits;
+use super::report::{Both, PartitionReport};
 use super::shared::{Counters, Shared};
 use super::state::Store;
-use crate::cluster::{Cluster, ClusterError, Partition};
-use crate::fetch::Pace;
+use crate::identity::Side;
 use crate::rename::Renames;
 
 /// Compares a partition of the source with its copy, and accepts redacted records. Fillers are no difference.
@@ -31,7 +33,7 @@ pub(crate) async fn compare_partition(
         options,
         source: source.clone(),
         target: Some(target.clone()),
-        pace: Arc::new(Pace::new(bytes_per_second)),
+        pace: Arc::new(RateLimiter::new(bytes_per_second)),
         progress: Counters::default(),
     };
     let copy = rename.target_name(&partition.topic);

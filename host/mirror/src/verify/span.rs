@@ -1,6 +1,7 @@
 //! Determines the comparable part of two logs, and the differences that their bounds reveal.
 
-use super::report::{Both, Bounds, Difference, Range, Side};
+use super::report::{Both, Bounds, Difference, Range};
+use crate::identity::Side;
 
 /// The first requested offset, and that after the last one.
 type Asked = (Option<i64>, Option<i64>);

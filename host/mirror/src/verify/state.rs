@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
+use verbatim_client::cluster::{Partition, id_text};
 
 use super::aborted::Aborted;
 use super::compare::Comparison;
 use super::digest::Digest;
 use super::options::Options;
-use super::plan::Planned;
+use super::planned::Planned;
 use super::redaction::Redaction;
 use super::report::{Both, Bounds, Count, PartitionReport, Range, Verdict};
-use crate::cluster::{Partition, id_text};
 
 /// The version of the file format.
 const VERSION: u32 = 3;

@@ -15,20 +15,22 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use proptest::prelude::*;
 use verbatim_batch::Header;
-
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::tag::EpochEntry;
+use verbatim_client::cluster::{At, ClusterError, ListedOffset, PartitionInfo, Producer};
+use verbatim_client::exact_producer::EpochEnd;
+use verbatim_protocol::tag::EpochEntry;
+use verbatim_sim::Random;
 
 use super::aborted::{Aborted, AbortedTransaction};
 use super::compaction::Rules;
-use super::compare::{Comparison, Head};
+use super::compare::Comparison;
+use super::head::Head;
 use super::logs::{Feed, Logs, ReadError};
 use super::records::Batch;
 use super::redaction::Rewriting;
-use super::report::{Both, Range, Side};
+use super::report::{Both, Range};
 use super::walk::{Course, Walked, walk};
-use crate::cluster::{At, ClusterError, ListedOffset, PartitionInfo, Producer};
-use model::{Log, Random};
+use crate::identity::Side;
+use model::Log;
 
 /// A log in memory: its batches, and its aborted transactions as a broker reports them.
 struct Memory {
@@ -154,14 +156,14 @@ fn judge_both(full: &Log, compacted: &Log) -> Walked {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::cases(400))]
+    #![proptest_config(verbatim_sim::cases(400))]
 
     #[test]
     fn a_compacted_log_is_equal(seed in any::<u64>()) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let full = Log::random(&mut random);
         let mut compacted = full.clone();
-        for _ in 0..=random.below(2) {
+        for _ in 0..=random.index(2) {
             compacted = compacted.cleaned(&mut random);
         }
         let (walked, side) = judge(&full, &compacted, RULES);
@@ -173,7 +175,7 @@ proptest! {
 
     #[test]
     fn a_log_equals_itself_and_no_record_may_be_missing_without_compaction(seed in any::<u64>()) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let full = Log::random(&mut random);
         prop_assert_eq!(judge(&full, &full, RULES), (Walked::Equal, None));
         let compacted = full.cleaned(&mut random);
@@ -188,9 +190,9 @@ proptest! {
 
     #[test]
     fn each_planted_difference_is_found_where_it_is(seed in any::<u64>(), kind in 0..planted::KINDS) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let full = Log::random(&mut random);
-        let compacted = if random.below(4) == 0 { full.clone() } else { full.cleaned(&mut random) };
+        let compacted = if random.index(4) == 0 { full.clone() } else { full.cleaned(&mut random) };
         let Some((spoiled, at)) = planted::plant(kind, &full, &compacted, &mut random) else {
             return Ok(());
         };
@@ -203,7 +205,7 @@ proptest! {
 
 #[test]
 fn an_emptied_batch_has_the_largest_timestamp_after_any_earlier_run() {
-    let mut random = Random(7);
+    let mut random = Random::new(7);
     let mut full = Log::default();
     for _ in 0..2 {
         full.data(&[(1, Some(1)), (2, Some(2)), (3, Some(3))], None, &mut random);
@@ -227,7 +229,7 @@ fn every_kind_is_planted_often_enough() {
     let mut seen = [0; planted::KINDS];
     for seed in 0..500 {
         for (kind, count) in seen.iter_mut().enumerate() {
-            let mut random = Random(seed);
+            let mut random = Random::new(seed);
             let full = Log::random(&mut random);
             let compacted = full.cleaned(&mut random);
             *count += u32::from(planted::plant(kind, &full, &compacted, &mut random).is_some());
@@ -238,7 +240,7 @@ fn every_kind_is_planted_often_enough() {
 
 #[test]
 fn too_many_missing_keys_are_undecided_by_name() {
-    let mut random = Random(7);
+    let mut random = Random::new(7);
     let (full, compacted) = loop {
         let full = Log::random(&mut random);
         let compacted = full.cleaned(&mut random);
@@ -254,7 +256,7 @@ fn too_many_missing_keys_are_undecided_by_name() {
 
 #[test]
 fn a_tombstone_that_is_gone_must_not_bring_its_key_back() {
-    let mut random = Random(1);
+    let mut random = Random::new(1);
     let mut full = Log::default();
     full.data(&[(1, Some(1))], None, &mut random);
     full.data(&[(1, None)], None, &mut random);
@@ -268,7 +270,7 @@ fn a_tombstone_that_is_gone_must_not_bring_its_key_back() {
 
 #[test]
 fn a_record_superseded_behind_the_range_is_not_missed() {
-    let mut random = Random(1);
+    let mut random = Random::new(1);
     let mut compacted = Log::default();
     compacted.data(&[(1, Some(1))], None, &mut random);
     compacted.data(&[(2, Some(2))], None, &mut random);
@@ -284,7 +286,7 @@ fn a_record_superseded_behind_the_range_is_not_missed() {
 /// deleted.
 #[test]
 fn a_record_whose_tombstone_was_never_copied_is_a_difference() {
-    let mut random = Random(1);
+    let mut random = Random::new(1);
     let mut source = Log::default();
     source.data(&[(1, Some(1))], None, &mut random);
     source.data(&[(1, None)], None, &mut random);

@@ -2,9 +2,11 @@
 
 use super::aborted::Aborted;
 use super::compaction::hash;
-use super::compare::{Comparison, Step, Stop};
+use super::compare::{Comparison, Step};
+use super::head::Stop;
 use super::logs::{Feed, Logs, ReadError, bounds};
-use super::report::{Both, Difference, Range, Side};
+use super::report::{Both, Difference, Range};
+use crate::identity::Side;
 
 /// The result of comparing the batches.
 #[derive(Debug, Clone, PartialEq)]

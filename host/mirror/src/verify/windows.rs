@@ -1,10 +1,10 @@
 //! Selects the offsets of a sample.
 
 use sha2::{Digest as _, Sha256};
+use verbatim_client::cluster::Partition;
 
 use super::options::Sample;
 use super::report::Range;
-use crate::cluster::Partition;
 
 /// Maximum number of equal parts into which a range is divided. Each part is compared completely or not at
 /// all.
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(crate::testing::cases(256))]
+        #![proptest_config(verbatim_sim::cases(256))]
 
         #[test]
         fn windows_rise_lie_in_the_range_and_follow_from_the_seed(

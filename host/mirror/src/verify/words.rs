@@ -3,7 +3,8 @@
 use verbatim_batch::Header;
 
 use super::records::{Batch, Pair, Placed, differing, pairs};
-use super::report::{BatchHeader, Both, Difference, Side};
+use super::report::{BatchHeader, Both, Difference};
+use crate::identity::Side;
 
 /// Returns the header fields in which two batches differ, with both values: `field source / target`.
 pub(super) fn header_fields(source: &Header, target: &Header) -> Vec<String> {

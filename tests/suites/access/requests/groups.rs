@@ -1,17 +1,17 @@
 //! Requests about consumer groups.
 
 use super::{BOTH, EXISTING, GROUP, Seen, by_name, name, one, text};
-use verbatim_tests::client::Client;
-use verbatim_wire::messages::join_group_request::JoinGroupRequestProtocol;
-use verbatim_wire::messages::leave_group_request::MemberIdentity;
-use verbatim_wire::messages::offset_commit_request::{
+use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use verbatim_protocol::messages::leave_group_request::MemberIdentity;
+use verbatim_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use verbatim_wire::messages::offset_delete_request::{
+use verbatim_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use verbatim_wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use verbatim_wire::messages::*;
+use verbatim_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use verbatim_protocol::messages::*;
+use verbatim_tests::client::Client;
 
 /// The id of a member that does not exist.
 const MEMBER: &str = "member";
@@ -30,8 +30,8 @@ pub(crate) fn commit(client: &Client, id: &str, topics: &[&str]) -> anyhow::Resu
         .with_group_id(group(id))
         .with_generation_id_or_member_epoch(-1)
         .with_topics(topics.iter().map(topic).collect());
-    let answer = client.call(&request)?;
-    let mut answered = answer.topics;
+    let response = client.call(&request)?;
+    let mut answered = response.topics;
     answered.sort_by_key(|topic| topics.iter().position(|asked| *asked == topic.name.as_str()));
     Ok(answered.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect())
 }
@@ -46,8 +46,8 @@ pub(super) fn offset_fetch(client: &Client) -> Seen {
     let mut seen = Vec::new();
     for topics in [None, Some(BOTH.map(topic).to_vec())] {
         let asked = OffsetFetchRequestGroup::default().with_group_id(group(GROUP)).with_topics(topics);
-        let answer = client.call(&OffsetFetchRequest::default().with_groups(vec![asked]))?;
-        for group in answer.groups {
+        let response = client.call(&OffsetFetchRequest::default().with_groups(vec![asked]))?;
+        for group in response.groups {
             seen.push((String::new(), group.error_code.into()));
             // Other topics depend on the requests before.
             for topic in group.topics.iter().filter(|topic| topic.name.as_str() == super::MISSING) {
@@ -63,8 +63,8 @@ pub(super) fn offset_fetch(client: &Client) -> Seen {
 
 pub(crate) fn find_coordinator(client: &Client) -> Seen {
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(GROUP)]);
-    let answer = client.call(&request)?;
-    by_name(answer.coordinators.iter().map(|one| (one.key.as_str(), one.error_code.into())))
+    let response = client.call(&request)?;
+    by_name(response.coordinators.iter().map(|one| (one.key.as_str(), one.error_code.into())))
 }
 
 pub(super) fn join_group(client: &Client) -> Seen {
@@ -86,9 +86,9 @@ pub(super) fn heartbeat(client: &Client) -> Seen {
 pub(super) fn leave_group(client: &Client) -> Seen {
     let member = MemberIdentity::default().with_member_id(text(MEMBER));
     let request = LeaveGroupRequest::default().with_group_id(group(GROUP)).with_members(vec![member]);
-    let answer = client.call(&request)?;
-    let members = answer.members.iter().map(|member| (MEMBER, member.error_code.into()));
-    by_name(members.chain([("code", answer.error_code.into())]))
+    let response = client.call(&request)?;
+    let members = response.members.iter().map(|member| (MEMBER, member.error_code.into()));
+    by_name(members.chain([("code", response.error_code.into())]))
 }
 
 pub(super) fn sync_group(client: &Client) -> Seen {
@@ -104,8 +104,8 @@ pub(super) fn describe_groups(client: &Client) -> Seen {
     let request = DescribeGroupsRequest::default()
         .with_groups(vec![group(GROUP)])
         .with_include_authorized_operations(true);
-    let answer = client.call(&request)?;
-    let seen = answer
+    let response = client.call(&request)?;
+    let seen = response
         .groups
         .iter()
         .flat_map(|group| [("code", group.error_code.into()), ("operations", group.authorized_operations)]);
@@ -113,14 +113,14 @@ pub(super) fn describe_groups(client: &Client) -> Seen {
 }
 
 pub(super) fn list_groups(client: &Client) -> Seen {
-    let answer = client.call(&ListGroupsRequest::default())?;
-    let is_listed = answer.groups.iter().any(|group| group.group_id.as_str() == GROUP);
-    by_name([("code", answer.error_code.into()), (GROUP, i32::from(is_listed))])
+    let response = client.call(&ListGroupsRequest::default())?;
+    let is_listed = response.groups.iter().any(|group| group.group_id.as_str() == GROUP);
+    by_name([("code", response.error_code.into()), (GROUP, i32::from(is_listed))])
 }
 
 pub(super) fn delete_groups(client: &Client) -> Seen {
-    let answer = client.call(&DeleteGroupsRequest::default().with_groups_names(vec![group("unknown")]))?;
-    by_name(answer.results.iter().map(|group| (group.group_id.as_str(), group.error_code.into())))
+    let response = client.call(&DeleteGroupsRequest::default().with_groups_names(vec![group("unknown")]))?;
+    by_name(response.results.iter().map(|group| (group.group_id.as_str(), group.error_code.into())))
 }
 
 pub(super) fn offset_delete(client: &Client) -> Seen {
@@ -130,9 +130,9 @@ pub(super) fn offset_delete(client: &Client) -> Seen {
     };
     let request =
         OffsetDeleteRequest::default().with_group_id(group(GROUP)).with_topics(vec![topic(EXISTING)]);
-    let answer = client.call(&request)?;
-    let topics = answer.topics.iter().flat_map(|topic| {
+    let response = client.call(&request)?;
+    let topics = response.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (topic.name.as_str(), partition.error_code.into()))
     });
-    by_name(topics.chain([("code", answer.error_code.into())]))
+    by_name(topics.chain([("code", response.error_code.into())]))
 }

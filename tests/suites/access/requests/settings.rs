@@ -2,17 +2,17 @@
 
 use super::{BOTH, Seen, by_name, name, one, text};
 use bytes::Bytes;
-use verbatim_tests::client::Client;
-use verbatim_wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use verbatim_wire::messages::alter_user_scram_credentials_request::{
+use verbatim_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use verbatim_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
-use verbatim_wire::messages::create_acls_request::AclCreation;
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::delete_acls_request::DeleteAclsFilter;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::describe_user_scram_credentials_request::UserName;
-use verbatim_wire::messages::*;
+use verbatim_protocol::messages::create_acls_request::AclCreation;
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_protocol::messages::delete_acls_request::DeleteAclsFilter;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::describe_user_scram_credentials_request::UserName;
+use verbatim_protocol::messages::*;
+use verbatim_tests::client::Client;
 
 /// The resource types of settings.
 const TOPIC: i8 = 2;
@@ -38,8 +38,8 @@ pub(super) fn create_acls(client: &Client) -> Seen {
         .with_host(text("*"))
         .with_operation(3)
         .with_permission_type(3);
-    let answer = client.call(&CreateAclsRequest::default().with_creations(vec![acl]))?;
-    by_name(answer.results.iter().map(|result| ("", result.error_code.into())))
+    let response = client.call(&CreateAclsRequest::default().with_creations(vec![acl]))?;
+    by_name(response.results.iter().map(|result| ("", result.error_code.into())))
 }
 
 pub(super) fn delete_acls(client: &Client) -> Seen {
@@ -49,8 +49,8 @@ pub(super) fn delete_acls(client: &Client) -> Seen {
         .with_principal_filter(Some(text("User:other")))
         .with_operation(1)
         .with_permission_type(1);
-    let answer = client.call(&DeleteAclsRequest::default().with_filters(vec![filter]))?;
-    by_name(answer.filter_results.iter().map(|result| ("", result.error_code.into())))
+    let response = client.call(&DeleteAclsRequest::default().with_filters(vec![filter]))?;
+    by_name(response.filter_results.iter().map(|result| ("", result.error_code.into())))
 }
 
 pub(super) fn describe_configs(client: &Client) -> Seen {
@@ -62,8 +62,8 @@ pub(super) fn describe_configs(client: &Client) -> Seen {
     };
     let [existing, missing] = BOTH.map(|topic| (TOPIC, topic));
     let resources = [existing, missing, (BROKER, "1")].map(resource);
-    let answer = client.call(&DescribeConfigsRequest::default().with_resources(resources.to_vec()))?;
-    by_name(answer.results.iter().map(|result| (result.resource_name.as_str(), result.error_code.into())))
+    let response = client.call(&DescribeConfigsRequest::default().with_resources(resources.to_vec()))?;
+    by_name(response.results.iter().map(|result| (result.resource_name.as_str(), result.error_code.into())))
 }
 
 pub(super) fn alter_configs(client: &Client) -> Seen {
@@ -77,8 +77,8 @@ pub(super) fn alter_configs(client: &Client) -> Seen {
             .with_configs(vec![config])
     };
     let request = AlterConfigsRequest::default().with_validate_only(true);
-    let answer = client.call(&request.with_resources(BOTH.map(resource).to_vec()))?;
-    by_name(answer.responses.iter().map(|result| (result.resource_name.as_str(), result.error_code.into())))
+    let response = client.call(&request.with_resources(BOTH.map(resource).to_vec()))?;
+    by_name(response.responses.iter().map(|result| (result.resource_name.as_str(), result.error_code.into())))
 }
 
 pub(super) fn incremental_alter_configs(client: &Client) -> Seen {
@@ -92,16 +92,16 @@ pub(super) fn incremental_alter_configs(client: &Client) -> Seen {
             .with_configs(vec![config])
     };
     let request = IncrementalAlterConfigsRequest::default().with_validate_only(true);
-    let answer = client.call(&request.with_resources(BOTH.map(resource).to_vec()))?;
-    by_name(answer.responses.iter().map(|result| (result.resource_name.as_str(), result.error_code.into())))
+    let response = client.call(&request.with_resources(BOTH.map(resource).to_vec()))?;
+    by_name(response.responses.iter().map(|result| (result.resource_name.as_str(), result.error_code.into())))
 }
 
 pub(super) fn create_partitions(client: &Client) -> Seen {
     let topic =
         |topic| CreatePartitionsTopic::default().with_name(name(topic)).with_count(5).with_assignments(None);
     let request = CreatePartitionsRequest::default().with_timeout_ms(30_000).with_validate_only(true);
-    let answer = client.call(&request.with_topics(BOTH.map(topic).to_vec()))?;
-    by_name(answer.results.iter().map(|topic| (topic.name.as_str(), topic.error_code.into())))
+    let response = client.call(&request.with_topics(BOTH.map(topic).to_vec()))?;
+    by_name(response.results.iter().map(|topic| (topic.name.as_str(), topic.error_code.into())))
 }
 
 pub(super) fn describe_client_quotas(client: &Client) -> Seen {
@@ -120,9 +120,9 @@ pub(super) fn alter_client_quotas(client: &Client) -> Seen {
 pub(super) fn describe_user_scram_credentials(client: &Client) -> Seen {
     let user = UserName::default().with_name(text("missing"));
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(vec![user]));
-    let answer = client.call(&request)?;
-    let results = answer.results.iter().map(|user| (user.user.as_str(), user.error_code.into()));
-    by_name(results.chain([("", answer.error_code.into())]))
+    let response = client.call(&request)?;
+    let results = response.results.iter().map(|user| (user.user.as_str(), user.error_code.into()));
+    by_name(results.chain([("", response.error_code.into())]))
 }
 
 pub(super) fn alter_user_scram_credentials(client: &Client) -> Seen {
@@ -143,6 +143,6 @@ pub(super) fn alter_user_scram_credentials(client: &Client) -> Seen {
             password("twice", 2, 4_096),
             password("twice", 2, 4_096),
         ]);
-    let answer = client.call(&request)?;
-    by_name(answer.results.iter().map(|user| (user.user.as_str(), user.error_code.into())))
+    let response = client.call(&request)?;
+    by_name(response.results.iter().map(|user| (user.user.as_str(), user.error_code.into())))
 }

@@ -9,12 +9,12 @@ use std::time::Duration;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 use verbatim_metadata::{Endpoint, Image, JoinConfig, Member};
+use verbatim_net::client::ClientConfig;
+use verbatim_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
+use verbatim_protocol::messages::{BrokerId, CreateTopicsRequest, TopicName};
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::wait_for;
-use verbatim_wire::client::ClientConfig;
-use verbatim_wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
-use verbatim_wire::messages::{BrokerId, CreateTopicsRequest, TopicName};
 
 /// The node ids of a stopped host, of a member within the test, and of its spare broker.
 const STOPPED: i32 = 101;
@@ -88,10 +88,10 @@ fn cordons_are_restored(runtime: &Runtime, member: &Member, broker: &Client) -> 
         let request = request.with_topics(vec![assigned("trial", node)]);
         // A running host may cordon itself first.
         wait_for(&format!("assignment to {node}"), PATIENCE, || {
-            let answer =
+            let response =
                 runtime.block_on(member.accept_partitions_with(&[node], member.call(&request, |_| 0)))?;
             ensure!(are_cordoned()?, "no cordon after an assignment to {node}");
-            Ok(answer.topics.iter().all(|topic| topic.error_code == 0).then_some(()))
+            Ok(response.topics.iter().all(|topic| topic.error_code == 0).then_some(()))
         })?;
     }
     let (begin, begun) = tokio::sync::oneshot::channel();

@@ -1,18 +1,18 @@
 //! Hosts follow a dynamic quorum whose controllers are replaced.
 
 use super::PATIENCE;
-use super::answers::finalized;
+use super::responses::finalized;
 use anyhow::{Context, ensure};
 use rustix::process::Signal;
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use verbatim_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use verbatim_protocol::messages::{DescribeQuorumRequest, TopicName};
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::{BesideLog as _, not_run, soak, tools, wait_for};
-use verbatim_wire::messages::describe_quorum_request::{PartitionData, TopicData};
-use verbatim_wire::messages::{DescribeQuorumRequest, TopicName};
 
 /// A broker or a controller, which is killed when it is dropped.
 struct Node(Child);
@@ -77,8 +77,8 @@ fn voters(broker: &Client) -> anyhow::Result<usize> {
     let topic = TopicData::default()
         .with_topic_name(TopicName(super::text("__cluster_metadata")))
         .with_partitions(vec![PartitionData::default()]);
-    let answer = broker.call(&DescribeQuorumRequest::default().with_topics(vec![topic]))?;
-    Ok(answer.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.current_voters.len()).sum())
+    let response = broker.call(&DescribeQuorumRequest::default().with_topics(vec![topic]))?;
+    Ok(response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.current_voters.len()).sum())
 }
 
 /// Starts a node with an id, a role and an address. Further controllers add themselves to the quorum of the first one.

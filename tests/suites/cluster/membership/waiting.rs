@@ -5,11 +5,11 @@ use super::super::verbatim;
 use super::{PATIENCE, Trial};
 use anyhow::{Context, ensure};
 use std::fs;
+use verbatim_protocol::messages::{BrokerId, UnregisterBrokerRequest};
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::wait_for;
-use verbatim_wire::messages::{BrokerId, UnregisterBrokerRequest};
 
 pub(super) fn wrong_logins_are_final(kafka: &Kafka) -> anyhow::Result<()> {
     let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
@@ -31,8 +31,8 @@ pub(super) fn wrong_logins_are_final(kafka: &Kafka) -> anyhow::Result<()> {
 pub(super) fn a_host_waits_for_enough_brokers(kafka: &mut Kafka) -> anyhow::Result<()> {
     let broker = Client::connect(kafka.listener(1, "PLAINTEXT")?)?;
     let unregister = |node| {
-        let answer = broker.call(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(node)))?;
-        ensure!(answer.error_code == 0, "{answer:?}");
+        let response = broker.call(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(node)))?;
+        ensure!(response.error_code == 0, "{response:?}");
         Ok(())
     };
     kafka.kill(2)?;

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::tag::RequestTag;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{EXACT, batch, order, transactional};
 use verbatim_tests::host::Home;
 use verbatim_tests::{announce, segments, wait_for};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::tag::RequestTag;
 
-/// Lines of the host's log at which it is killed: before each request, and after its answer. The flag selects those of short runs.
+/// Lines of the host's log at which it is killed: before each request, and after its response. The flag selects those of short runs.
 const MOMENTS: [(&str, bool); 14] = [
     ("recording a promotion", false),
     ("a promotion has begun", true),
@@ -128,19 +128,19 @@ impl Trial {
             "belongs to a registered Kafka broker",
         )?;
         self.kafka.freeze(3, false)?;
-        let answers = writer.stop()?;
-        let since_sealed = answers.iter().skip_while(|(code, _)| *code != NOT_LEADER);
+        let responses = writer.stop()?;
+        let since_sealed = responses.iter().skip_while(|(code, _)| *code != NOT_LEADER);
         let is_permanent =
             |code: i16| code != 0 && !ErrorCode::from_number(code).is_some_and(ErrorCode::is_retriable);
         ensure!(
             !since_sealed.clone().any(|(code, _)| is_permanent(*code)) && since_sealed.count() > 0,
-            "{answers:?}"
+            "{responses:?}"
         );
-        self.continues("paused", &copied, &answers)
+        self.continues("paused", &copied, &responses)
     }
 
     /// Checks that three stock brokers have the copied batches, an empty one, a marker, and all acknowledged writes.
-    fn continues(&self, topic: &str, copied: &[u8], answers: &[(i16, i64)]) -> anyhow::Result<()> {
+    fn continues(&self, topic: &str, copied: &[u8], responses: &[(i16, i64)]) -> anyhow::Result<()> {
         let log = wait_for("three equal replicas", PATIENCE, || {
             let is_moved = self
                 .partitions(topic)?
@@ -162,7 +162,7 @@ impl Trial {
         );
         ensure!(written.iter().all(|one| !one.attributes.is_control()), "{written:?}");
         let acknowledged: Vec<i64> =
-            answers.iter().filter(|(code, _)| *code == 0).map(|(_, offset)| *offset).collect();
+            responses.iter().filter(|(code, _)| *code == 0).map(|(_, offset)| *offset).collect();
         let is_kept = |offset: &i64| written.iter().any(|one| one.base_offset == *offset);
         ensure!(
             acknowledged.is_sorted_by(|one, next| one < next) && acknowledged.iter().all(is_kept),
@@ -189,14 +189,14 @@ impl Writer {
             (1..).zip(trial.kafka.addresses()).chain([(NODE, trial.host.address())]).collect();
         let (flag, topic) = (Arc::downgrade(&is_accepted), topic.to_owned());
         let thread = thread::spawn(move || {
-            let mut answers = Vec::new();
+            let mut responses = Vec::new();
             while let Some(flag) = flag.upgrade() {
-                let answer = write(&brokers, &topic).ok();
-                flag.fetch_or(answer.is_some_and(|(code, _)| code == 0), Ordering::Relaxed);
-                answers.extend(answer);
+                let response = write(&brokers, &topic).ok();
+                flag.fetch_or(response.is_some_and(|(code, _)| code == 0), Ordering::Relaxed);
+                responses.extend(response);
                 thread::sleep(Duration::from_millis(20));
             }
-            answers
+            responses
         });
         Self { is_accepted, thread }
     }
@@ -207,7 +207,7 @@ impl Writer {
         wait_for("accepted write", PATIENCE, || Ok(self.is_accepted.load(Ordering::Relaxed).then_some(())))
     }
 
-    /// Returns the error codes and offsets of all answers.
+    /// Returns the error codes and offsets of all responses.
     fn stop(self) -> anyhow::Result<Vec<(i16, i64)>> {
         self.is_accepted()?;
         drop(self.is_accepted);
@@ -218,6 +218,6 @@ impl Writer {
 fn write(brokers: &[(i32, SocketAddr)], topic: &str) -> anyhow::Result<(i16, i64)> {
     let connect = |id| Client::connect(brokers.iter().find(|(node, _)| *node == id).context("no leader")?.1);
     let leader = partitions(&connect(1)?, topic)?.first().context("no partition")?.leader_id.0;
-    let answer = connect(leader)?.produce((topic, 0), None, &batch(0, -1, &["an ordinary value"])?)?;
-    Ok((answer.error_code, answer.base_offset))
+    let response = connect(leader)?.produce((topic, 0), None, &batch(0, -1, &["an ordinary value"])?)?;
+    Ok((response.error_code, response.base_offset))
 }

@@ -6,15 +6,15 @@ use anyhow::{Context, ensure};
 use rustix::process::Signal;
 use std::process::Command;
 use std::thread;
-use verbatim_tests::client::Client;
-use verbatim_tests::{programs, run, wait_for};
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::{
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_protocol::messages::{
     AlterConfigsRequest, CreatePartitionsRequest, IncrementalAlterConfigsRequest, TopicName,
     alter_configs_request, incremental_alter_configs_request as incremental,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
+use verbatim_tests::client::Client;
+use verbatim_tests::{programs, run, wait_for};
 
 /// The resource type of topics.
 const TOPIC: i8 = 2;

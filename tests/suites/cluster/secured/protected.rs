@@ -4,11 +4,11 @@ use super::super::{PATIENCE, Trial};
 use super::USER;
 use crate::access::requests::text;
 use anyhow::{Context, ensure};
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use verbatim_protocol::messages::{DescribeAclsRequest, FetchRequest, MetadataRequest, TopicName};
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::{batch, order};
 use verbatim_tests::{tools, wait_for};
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use verbatim_wire::messages::{DescribeAclsRequest, FetchRequest, MetadataRequest, TopicName};
 
 /// The error code of TOPIC_AUTHORIZATION_FAILED.
 const DENIED: i16 = 29;
@@ -51,8 +51,8 @@ impl Trial {
             .with_operation(1)
             .with_permission_type(2);
         wait_for("cluster without the ACLs of hosts", PATIENCE, || {
-            let answer = self.stock_broker()?.call(&denials)?;
-            Ok((answer.error_code == 0 && answer.resources.is_empty()).then_some(()))
+            let response = self.stock_broker()?.call(&denials)?;
+            Ok((response.error_code == 0 && response.resources.is_empty()).then_some(()))
         })
     }
 
@@ -75,6 +75,13 @@ fn fetch_as_follower(host: &Client) -> anyhow::Result<i16> {
         topics.iter().find(|topic| topic.name == Some(TopicName(text(COPY.0)))).context("no copy")?.topic_id;
     let topic = FetchTopic::default().with_topic_id(id).with_partitions(vec![FetchPartition::default()]);
     let follower = ReplicaState::default().with_replica_id(1.into());
-    let answer = host.call(&FetchRequest::default().with_replica_state(follower).with_topics(vec![topic]))?;
-    Ok(answer.responses.iter().flat_map(|topic| &topic.partitions).next().context("no partition")?.error_code)
+    let response =
+        host.call(&FetchRequest::default().with_replica_state(follower).with_topics(vec![topic]))?;
+    Ok(response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .next()
+        .context("no partition")?
+        .error_code)
 }

@@ -8,13 +8,13 @@ use rustix::process::Signal;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
+use verbatim_protocol::messages::MetadataRequest;
+use verbatim_sim::Random;
 use verbatim_tests::exact::batch;
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::target::{OWN, Target, at_leader};
 use verbatim_tests::proxy::Faults;
-use verbatim_tests::random::Random;
 use verbatim_tests::{bench, soak, wait_for};
-use verbatim_wire::messages::MetadataRequest;
 
 /// The topics whose leaders coordinate groups and transactions, and the one with the state of the copies.
 const COORDINATORS: [&str; 3] = ["__consumer_offsets", "__transaction_state", OWN];
@@ -26,8 +26,8 @@ pub(super) enum Fault {
     KillMirror,
     SecondMirror,
     FreezeMirror,
-    LoseAnswers,
-    /// Also loses answers, because only a repeated write depends on the state of its producer.
+    LoseResponses,
+    /// Also loses responses, because only a repeated write depends on the state of its producer.
     ExpireProducers,
     MoveLeaders,
     MoveCoordinators,
@@ -43,7 +43,7 @@ impl Fault {
         Self::KillMirror,
         Self::SecondMirror,
         Self::FreezeMirror,
-        Self::LoseAnswers,
+        Self::LoseResponses,
         Self::ExpireProducers,
         Self::MoveLeaders,
         Self::MoveCoordinators,
@@ -106,8 +106,8 @@ impl Fault {
             Self::KillMirror | Self::SecondMirror | Self::FreezeMirror => {
                 self.hit_mirrors(scene, jobs, delay, pause)
             }
-            Self::LoseAnswers | Self::ExpireProducers => {
-                growing(&mut jobs.logs, delay, || lose_answers(&scene.target))
+            Self::LoseResponses | Self::ExpireProducers => {
+                growing(&mut jobs.logs, delay, || lose_responses(&scene.target))
             }
             Self::MoveLeaders => growing(&mut jobs.logs, delay, || lead(victim)),
             // One of the two brokers may be the coordinator already.
@@ -188,8 +188,8 @@ fn growing(
     })
 }
 
-/// Lets the proxies lose answers, delay frames and close connections.
-fn lose_answers(target: &Target) -> anyhow::Result<()> {
+/// Lets the proxies lose responses, delay frames and close connections.
+fn lose_responses(target: &Target) -> anyhow::Result<()> {
     let done = || target.proxies.iter().flat_map(|proxy| proxy.done().into_values()).sum::<u32>();
     let before = done();
     target.proxies.iter().for_each(|proxy| proxy.set_faults(Faults { count: 12, one_in: 8 }));
@@ -208,8 +208,8 @@ fn write_foreign_records(scene: &Scene, jobs: &mut Jobs, random: &mut Random) ->
         let (copied, copy) = copies.pop().context("no partition")?;
         let write = || {
             at_leader(&target, copy.name(), |leader| {
-                let answer = leader.produce(copy.name(), None, &batch(0, 0, &["foreign"])?)?;
-                ensure!(answer.error_code == 0, "{answer:?}");
+                let response = leader.produce(copy.name(), None, &batch(0, 0, &["foreign"])?)?;
+                ensure!(response.error_code == 0, "{response:?}");
                 Ok(())
             })
         };

@@ -1,4 +1,4 @@
-//! Fetches from one leader. The answer for each partition is applied by a task of its own, while the others continue.
+//! Fetches from one leader. The response for each partition is applied by a task of its own, while the others continue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 use verbatim_log::View;
-use verbatim_wire::client::Connection;
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use verbatim_wire::messages::fetch_response::PartitionData;
-use verbatim_wire::messages::{BrokerId, FetchRequest, FetchResponse};
+use verbatim_net::client::Connection;
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use verbatim_protocol::messages::fetch_response::PartitionData;
+use verbatim_protocol::messages::{BrokerId, FetchRequest, FetchResponse};
 
 use super::schedule::{PAUSE, Progress, Schedule};
 use super::{Followed, Follower, refused};
@@ -19,15 +19,15 @@ use crate::cluster::peers::failed;
 use crate::errors::ApiError;
 use crate::partition::Skipped;
 
-/// The maximum size of an answer in bytes.
-const ANSWER_BYTES: i32 = 16 << 20;
-/// The maximum size of a partition's records in an answer.
+/// The maximum size of a response in bytes.
+const RESPONSE_BYTES: i32 = 16 << 20;
+/// The maximum size of a partition's records in a response.
 const PARTITION_BYTES: i32 = 1 << 20;
 /// The size of unapplied records from which on nothing more is fetched.
 const BUSY_BYTES_MAX: usize = 32 << 20;
 /// The time for which a leader waits for new records.
 const WAIT: Duration = Duration::from_millis(500);
-/// The time for which the next request waits until an answer has been applied. Without all partitions, it waits no longer at the leader.
+/// The time for which the next request waits until a response has been applied. Without all partitions, it waits no longer at the leader.
 const APPLYING_MAX: Duration = Duration::from_millis(50);
 /// The pause between two requests while the disk is full.
 const FULL_PAUSE: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ impl Asked {
         Skipped::next(&self.view, self.progress.skipped)
     }
 
-    /// Returns true if this answer would not change the log.
+    /// Returns true if this response would not change the log.
     fn is_unchanged(&self, data: &PartitionData) -> bool {
         self.progress.is_settled
             && (data.error_code, data.diverging_epoch.end_offset) == (0, -1)
@@ -88,9 +88,9 @@ impl Fetcher {
                 continue;
             }
             match self.fetch(&asked).await {
-                Ok(answer) => {
+                Ok(response) => {
                     is_reported = false;
-                    self.apply(asked, answer).await;
+                    self.apply(asked, response).await;
                 }
                 Err(error) => {
                     self.connection = None;
@@ -125,8 +125,8 @@ impl Fetcher {
             Some(open) => open,
             closed => closed.insert(self.follower.cluster.peers.connect(self.leader).await?),
         };
-        let answer = connection.call(&request).await.map_err(|error| failed(&error))?;
-        if answer.error_code == 0 { Ok(answer) } else { Err(refused(answer.error_code)) }
+        let response = connection.call(&request).await.map_err(|error| failed(&error))?;
+        if response.error_code == 0 { Ok(response) } else { Err(refused(response.error_code)) }
     }
 
     fn request(&self, asked: &[Asked]) -> FetchRequest {
@@ -156,16 +156,16 @@ impl Fetcher {
             .with_max_wait_ms(i32::try_from(wait.as_millis()).unwrap_or(i32::MAX))
             .with_min_bytes(1)
             // On a full disk, the records are discarded.
-            .with_max_bytes(if self.follower.partitions.is_disk_full() { 1 } else { ANSWER_BYTES })
+            .with_max_bytes(if self.follower.partitions.is_disk_full() { 1 } else { RESPONSE_BYTES })
             .with_topics(topics)
     }
 
-    /// Begins to apply an answer, and waits a moment so that the next request can contain the new positions.
-    async fn apply(&mut self, asked: Vec<Asked>, answer: FetchResponse) {
+    /// Begins to apply a response, and waits a moment so that the next request can contain the new positions.
+    async fn apply(&mut self, asked: Vec<Asked>, response: FetchResponse) {
         let mut asked: BTreeMap<PartitionId, Asked> =
             asked.into_iter().map(|asked| (asked.one.id, asked)).collect();
         let slow = self.applying.len();
-        for topic in answer.responses {
+        for topic in response.responses {
             for data in topic.partitions {
                 let index = u32::try_from(data.partition_index).unwrap_or(u32::MAX);
                 let found = asked.remove(&PartitionId { topic: topic.topic_id, index });

@@ -20,9 +20,9 @@ pub(super) type Key = (PartitionId, i32);
 pub(super) struct Progress {
     /// The position behind the end of this host's log from which it fetches.
     pub(super) skipped: Option<Skipped>,
-    /// Whether the last answer has been applied without an error.
+    /// Whether the last response has been applied without an error.
     pub(super) is_settled: bool,
-    /// The size of the answer that is being applied.
+    /// The size of the response that is being applied.
     busy: Option<usize>,
     failures: u32,
     paused_until: Option<Instant>,
@@ -39,7 +39,7 @@ pub(super) struct Schedule {
 
 impl Schedule {
     /// Returns those of these partitions that can be fetched, and forgets all others. Those that last got records come last, because the
-    /// size of an answer is limited.
+    /// size of a response is limited.
     pub(super) fn due(&mut self, followed: impl Iterator<Item = Key>, now: Instant) -> Vec<(Key, Progress)> {
         let mut known = std::mem::take(&mut self.partitions);
         let mut due = Vec::new();
@@ -55,7 +55,7 @@ impl Schedule {
         due
     }
 
-    /// Records that an answer with this number of bytes is being applied.
+    /// Records that a response with this number of bytes is being applied.
     pub(super) fn begin(&mut self, key: Key, bytes: usize) {
         let progress = self.partitions.entry(key).or_default();
         progress.busy = Some(bytes);
@@ -65,7 +65,7 @@ impl Schedule {
         }
     }
 
-    /// Records that an answer has been applied.
+    /// Records that a response has been applied.
     pub(super) fn succeed(&mut self, key: Key, skipped: Option<Skipped>) {
         let progress = self.partitions.entry(key).or_default();
         *progress = Progress { skipped, is_settled: true, turn: progress.turn, ..Progress::default() };
@@ -74,7 +74,7 @@ impl Schedule {
     /// Pauses a partition after an error. Returns true if it should be logged.
     pub(super) fn fail(&mut self, key: Key, now: Instant) -> bool {
         let progress = self.partitions.entry(key).or_default();
-        let pause = PAUSE.saturating_mul(2_u32.saturating_pow(progress.failures)).min(PAUSE_MAX);
+        let pause = verbatim_net::backoff::pause(progress.failures.saturating_add(1), PAUSE, PAUSE_MAX);
         let failures = progress.failures.saturating_add(1);
         *progress = Progress {
             is_settled: false,
@@ -86,7 +86,7 @@ impl Schedule {
         failures == FAILURES_LOGGED
     }
 
-    /// Returns the total size of the answers that are being applied.
+    /// Returns the total size of the responses that are being applied.
     pub(super) fn busy_bytes(&self) -> usize {
         self.partitions.values().filter_map(|progress| progress.busy).sum()
     }

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use uuid::Uuid;
 use verbatim_metadata::Image;
-use verbatim_wire::messages::DescribeConfigsRequest;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::messages::DescribeConfigsRequest;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::protocol::StrBytes;
 
 use crate::catalogue::Catalogue;
 use crate::cluster::Cluster;
@@ -65,8 +65,8 @@ async fn started_with(cluster: &Cluster, node: i32) -> Option<usize> {
         .with_configuration_keys(Some(vec![StrBytes::from_static_str(OF_BROKERS)]));
     let request =
         DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true);
-    let answer = cluster.peers.ask(node, &request).await.ok()?;
-    let synonyms = &answer.results.first()?.configs.first()?.synonyms;
+    let response = cluster.peers.ask(node, &request).await.ok()?;
+    let synonyms = &response.results.first()?.configs.first()?.synonyms;
     synonyms
         .iter()
         .find(|synonym| STARTED_WITH.contains(&synonym.source))?

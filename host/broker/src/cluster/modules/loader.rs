@@ -130,7 +130,7 @@ impl Loader {
         Ok(!waiting.is_empty())
     }
 
-    /// Returns true if the copies on this host that select a module, or did until now, have their recorded properties.
+    /// Returns true if the copies on this host that select a module, or did until now, have their recorded configs.
     fn is_aligned(&self, name: &str) -> bool {
         let is_behind = |topic: &Arc<Topic>| {
             self.cluster.copy(topic.id).is_some_and(|copy| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 use verbatim_batch::{Batch, BatchBuilder, NewRecord, frames};
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use super::modules::ModuleRecords;
 use crate::clock::now_ms;
@@ -13,7 +13,7 @@ use crate::cluster::copy::{CopyRecord, VERSION};
 use crate::errors::ApiError;
 
 /// The name of the topic.
-pub(crate) const TOPIC: &str = "__verbatim";
+pub(crate) const TOPIC: &str = verbatim_protocol::names::HOSTS_TOPIC;
 /// The size in bytes after which a new batch begins.
 const BATCH_BYTES: usize = 256 << 10;
 
@@ -118,7 +118,7 @@ pub(super) fn unreadable(offset: i64, problem: &str) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalogue::settings::Values;
+    use crate::catalogue::values::Values;
 
     #[test]
     fn records_whose_key_is_not_a_topic_id_are_skipped() {

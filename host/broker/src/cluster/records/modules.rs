@@ -33,7 +33,7 @@ pub enum Distribution {
     Deploy(Vec<u8>),
     /// Returns to this earlier file.
     RollBack(Vec<u8>),
-    /// Keeps the module. Hosts confirm this when they have applied the properties of the topics that select it.
+    /// Keeps the module. Hosts confirm this when they have applied the configs of the topics that select it.
     Confirm,
     /// Undoes all deployments of the name.
     Withdraw,

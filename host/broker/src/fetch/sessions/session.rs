@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::errors::ApiError;
 use crate::fetch::poll::{Parts, TopicRef};
 use crate::fetch::rest::Rest;
-use crate::fetch::{Ask, Part};
+use crate::fetch::{Part, PartitionFetch};
 
 /// Marks a position that has not been sent yet or must be sent again.
 const UNTOLD: i64 = -1;
@@ -26,7 +26,7 @@ pub(crate) struct Key {
 pub(crate) struct Seen {
     pub(crate) key: Key,
     /// The last request for this partition. Version and isolation level are taken from each request instead.
-    pub(crate) ask: Ask,
+    pub(crate) ask: PartitionFetch,
     /// The name of the topic, if it is identified by id and that id is known.
     pub(crate) name: Option<Arc<str>>,
     high_watermark: i64,
@@ -112,7 +112,7 @@ impl Session {
     pub(crate) fn add(
         &mut self,
         key: Key,
-        ask: Ask,
+        ask: PartitionFetch,
         name: Option<Arc<str>>,
         result: &Result<Part, ApiError>,
     ) {
@@ -123,7 +123,7 @@ impl Session {
     }
 
     /// Updates known partitions and appends new ones. Then removes the partitions in `forgotten`.
-    pub(super) fn change(&mut self, asked: Vec<(Key, Ask)>, forgotten: Vec<Key>) {
+    pub(super) fn change(&mut self, asked: Vec<(Key, PartitionFetch)>, forgotten: Vec<Key>) {
         for (key, ask) in asked {
             let place = self.places.get(&key);
             match place.and_then(|place| self.seen.get_mut(place)) {
@@ -201,11 +201,11 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
     use verbatim_contract::{EpochAnswer, EpochHistory};
     use verbatim_log::View;
-    use verbatim_wire::error::ErrorCode;
+    use verbatim_protocol::error::ErrorCode;
 
     use super::*;
 
-    const ASK: Ask = Ask {
+    const ASK: PartitionFetch = PartitionFetch {
         version: 12,
         current_epoch: -1,
         offset: 0,
@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn requests_add_update_and_remove_partitions() {
         let mut session = session(3);
-        let elsewhere = Ask { offset: 9, ..ASK };
+        let elsewhere = PartitionFetch { offset: 9, ..ASK };
         session.change(vec![(key(1), elsewhere), (key(7), ASK)], vec![key(0), key(99)]);
         assert_eq!(order(&mut session), [1, 2, 7]);
         assert_eq!(session.seen_mut().map(|seen| seen.ask.offset).collect::<Vec<_>>(), [9, 0, 0]);
@@ -306,9 +306,9 @@ mod tests {
     #[test]
     fn repeated_partitions_are_added_once() {
         let mut session = session(1);
-        session.add(key(0), Ask { offset: 9, ..ASK }, None, &part(0, 5, b""));
+        session.add(key(0), PartitionFetch { offset: 9, ..ASK }, None, &part(0, 5, b""));
         assert_eq!(session.size(), 1);
-        session.change(vec![(key(0), ASK), (key(0), Ask { offset: 8, ..ASK })], Vec::new());
+        session.change(vec![(key(0), ASK), (key(0), PartitionFetch { offset: 8, ..ASK })], Vec::new());
         assert_eq!(session.seen_mut().map(|seen| seen.ask.offset).collect::<Vec<_>>(), [8]);
     }
 

@@ -12,8 +12,8 @@ fn key(index: i32) -> Key {
     Key { topic: TopicRef::Id(Uuid::from_u128(1)), index }
 }
 
-fn ask() -> Ask {
-    Ask {
+fn ask() -> PartitionFetch {
+    PartitionFetch {
         version: 13,
         current_epoch: -1,
         offset: 0,

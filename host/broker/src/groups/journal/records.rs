@@ -31,7 +31,7 @@ enum Part<'a> {
 
 /// The result of reading a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct FileContent {
     pub(super) is_damaged: bool,
     /// The position of an incomplete record at the end, or the length of the file.
     pub(super) end: usize,
@@ -45,8 +45,8 @@ pub(super) fn read(
     file: &Path,
     (bytes, from): (&[u8], usize),
     mut take: impl FnMut(&[u8]) -> serde_json::Result<()>,
-) -> Result<Found, LogError> {
-    let mut found = Found { is_damaged: false, end: bytes.len() };
+) -> Result<FileContent, LogError> {
+    let mut found = FileContent { is_damaged: false, end: bytes.len() };
     for part in parts(bytes, from) {
         match part {
             Part::Whole(position, content) | Part::Recovered(position, content) => {

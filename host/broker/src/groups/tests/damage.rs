@@ -4,7 +4,8 @@
 use std::path::Path;
 
 use verbatim_log::folder::atomic_replace;
-use verbatim_test_disk::{Loss, Random, SimDisk};
+use verbatim_sim::Random;
+use verbatim_test_disk::{Loss, SimDisk};
 
 use super::super::offsets::{Change, Offsets};
 use super::disk::{DATA, MEMBER, commit, generation, open};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 use verbatim_log::Io;
-use verbatim_test_disk::{Fault, Kind, Loss, Random, SimDisk};
+use verbatim_sim::Random;
+use verbatim_test_disk::{Fault, Kind, Loss, SimDisk};
 
 use super::super::journal::Journal;
 use super::super::offsets::{Change, Committed, Offsets, Stored};
@@ -57,9 +58,7 @@ fn change(random: &mut Random, offset: i64) -> Change {
 /// After a power loss, all acknowledged changes are there, and at most one that was not acknowledged.
 #[test]
 fn acknowledged_changes_survive_power_losses() {
-    let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse().unwrap());
-    let seed = given.unwrap_or_else(|| u64::from(Uuid::new_v4().as_fields().0));
-    println!("VERBATIM_SEED={seed}");
+    let seed = verbatim_sim::seed();
     let disk = SimDisk::new(seed);
     disk.set_short_writes(7);
     let mut random = Random::new(seed);

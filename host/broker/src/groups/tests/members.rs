@@ -311,9 +311,9 @@ fn the_size_of_a_generation_is_limited() {
         let sync =
             Sync { assignments: vec![("0-id".to_owned(), Bytes::from(vec![0; bytes]))], ..Sync::default() };
         group.sync(7_000, leader, sync, 77, &mut due);
-        let response = due.first().map(|(_, answer)| match answer {
-            Answer::Sync(synced) => synced.error,
-            Answer::Join(joined) => joined.error,
+        let response = due.first().map(|(_, response)| match response {
+            Response::Sync(synced) => synced.error,
+            Response::Join(joined) => joined.error,
         });
         assert_eq!(response, expected);
     }

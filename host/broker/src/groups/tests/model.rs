@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_test_disk::Random;
+use verbatim_sim::Random;
 
 use super::super::member::weight;
 use super::*;
@@ -43,9 +43,7 @@ struct Model {
 
 #[test]
 fn random_members_converge_to_one_generation() {
-    let given = std::env::var("VERBATIM_SEED").ok().map(|seed| seed.parse().unwrap());
-    let seed: u64 = given.unwrap_or_else(|| u64::from(uuid::Uuid::new_v4().as_fields().0));
-    println!("VERBATIM_SEED={seed}");
+    let seed = verbatim_sim::seed();
     for round in 0..200 {
         Model::new(seed.wrapping_add(round)).run();
     }
@@ -233,15 +231,15 @@ impl Model {
     /// Delivers responses to the waiting clients until there are none left.
     fn deliver(&mut self) {
         while !self.world.due.is_empty() {
-            let (token, answer) = self.world.due.remove(0);
+            let (token, response) = self.world.due.remove(0);
             let waits = |client: &Client| match client.waits {
                 Waits::Join(other) | Waits::Sync(other) => other == token,
                 Waits::Nothing => false,
             };
             let found = self.clients.iter().position(waits);
-            match answer {
-                Answer::Join(joined) => self.joined(found, joined),
-                Answer::Sync(synced) => self.synced(found, &synced),
+            match response {
+                Response::Join(joined) => self.joined(found, joined),
+                Response::Sync(synced) => self.synced(found, &synced),
             }
         }
     }

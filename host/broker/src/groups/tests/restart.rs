@@ -91,7 +91,10 @@ fn each_group_has_its_own_lock() {
         let mut due = Due::new();
         coordinator.join(world.now, "other", &member("b"), 99, &mut due);
         coordinator.tick(world.now + RULES.initial_delay_ms, &mut due);
-        assert!(matches!(due.as_slice(), [(99, Answer::Join(joined))] if joined.generation == 1), "{due:?}");
+        assert!(
+            matches!(due.as_slice(), [(99, Response::Join(joined))] if joined.generation == 1),
+            "{due:?}"
+        );
     });
 }
 

@@ -9,12 +9,12 @@ use std::task::{Context, Poll, Waker};
 use std::thread::JoinHandle;
 
 use uuid::Uuid;
+use verbatim_protocol::error::ErrorCode;
 use verbatim_test_disk::SimDisk;
-use verbatim_wire::error::ErrorCode;
 
 use super::super::Groups;
-use super::super::keeper::{self, TOGETHER_MAX};
 use super::super::messages::Who;
+use super::super::offset_store::{self, TOGETHER_MAX};
 use super::super::offsets::{Committed, Stored};
 use super::member;
 use crate::catalogue::PartitionId;
@@ -38,7 +38,7 @@ fn offsets(offset: i64) -> Vec<Stored> {
 async fn join_while_full<T>(groups: &Groups, act: impl Future<Output = T>) -> T {
     let mut reservations = Vec::new();
     for _ in 0..TOGETHER_MAX {
-        reservations.push(groups.keeper().reserve().await);
+        reservations.push(groups.offset_store().reserve().await);
     }
     let mut act = pin!(act);
     let polled = act.as_mut().poll(&mut Context::from_waker(Waker::noop()));
@@ -53,20 +53,20 @@ async fn offsets_do_not_change_after_a_member_has_joined() {
     let disk = SimDisk::new(1);
     let (groups, thread) = start(&disk);
     let kept = groups.commit("g", OUTSIDER, offsets(4)).await.unwrap().unwrap();
-    keeper::kept(kept).await.unwrap();
+    offset_store::kept(kept).await.unwrap();
     let refused = join_while_full(&groups, groups.commit("g", OUTSIDER, offsets(9))).await;
     assert_eq!(refused.err(), Some(ErrorCode::UnknownMemberId));
-    let there = groups.keeper().offsets().group("g").cloned().unwrap();
+    let there = groups.offset_store().offsets().group("g").cloned().unwrap();
     assert_eq!(there.values().map(|one| one.offset).collect::<Vec<_>>(), [4]);
 
     assert_eq!(groups.leave("g", &[("late-id", None)]), [Ok(())]);
     let refused = join_while_full(&groups, groups.delete("g")).await;
     assert_eq!(refused.err(), Some(ErrorCode::NonEmptyGroup));
-    assert_eq!(groups.keeper().offsets().group("g"), Some(&there));
+    assert_eq!(groups.offset_store().offsets().group("g"), Some(&there));
 
     assert_eq!(groups.leave("g", &[("late-id", None)]), [Ok(())]);
-    keeper::kept(groups.delete("g").await.unwrap().unwrap()).await.unwrap();
-    assert_eq!(groups.keeper().offsets().group("g"), None);
-    groups.keeper().stop();
+    offset_store::kept(groups.delete("g").await.unwrap().unwrap()).await.unwrap();
+    assert_eq!(groups.offset_store().offsets().group("g"), None);
+    groups.offset_store().stop();
     thread.join().unwrap();
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use serde::Serialize;
-use verbatim_wire::names::RECEIPT_PREFIX;
+use verbatim_monitor::{Listed, Section};
+use verbatim_protocol::names::RECEIPT_PREFIX;
 
-use super::{Listed, Section};
 use crate::catalogue::PartitionId;
 use crate::groups::offsets::OfGroup;
 use crate::host::Host;
@@ -33,7 +33,7 @@ pub(super) fn section(host: &Host, partitions: &[PartitionView]) -> serde_json::
     let alive =
         groups.inspect_all(|id, group| (Arc::clone(id), (group.state().name(), group.members().count())));
     let mut all: BTreeMap<Arc<str>, (&'static str, usize)> =
-        groups.keeper().offsets().groups().map(|(id, _)| (Arc::clone(id), ("Empty", 0))).collect();
+        groups.offset_store().offsets().groups().map(|(id, _)| (Arc::clone(id), ("Empty", 0))).collect();
     all.extend(alive);
     all.retain(|id, _| !id.starts_with(RECEIPT_PREFIX));
     // Groups with members come first.
@@ -46,7 +46,7 @@ pub(super) fn section(host: &Host, partitions: &[PartitionView]) -> serde_json::
     let ends: HashMap<PartitionId, i64> = if all.is_empty() { HashMap::new() } else { ends.collect() };
     let row = |(id, (state, members)): &(Arc<str>, (&'static str, usize))| {
         // The lock is taken for each group, so that commits do not wait for the whole list.
-        let offsets = groups.keeper().offsets();
+        let offsets = groups.offset_store().offsets();
         let offsets = offsets.group(id);
         Group {
             group: id.to_string(),

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use serde::Serialize;
+use verbatim_monitor::{Listed, Problem, Section};
 
 use super::super::{health, process};
-use super::{Listed, Problem, Section};
 use crate::counters::cells::Cell as _;
 use crate::counters::wide;
 use crate::host;

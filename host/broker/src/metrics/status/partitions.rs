@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::Serialize;
-use verbatim_wire::names::first_of;
+use verbatim_monitor::{Listed, Problem, Section, quoted};
+use verbatim_protocol::names::first_of;
 
-use super::{Listed, Problem, Section, quoted};
 use crate::catalogue::{State, Topic};
 use crate::host::Host;
 use crate::partition::PartitionView;

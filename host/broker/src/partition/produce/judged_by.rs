@@ -1,17 +1,11 @@
 //! Describes the module that refused a request or failed on it, for the client and the log.
 
-use std::collections::HashSet;
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 
-use verbatim_contract::Reason;
 use verbatim_engine::{Judge, Stamp};
 
-use crate::partition::{Judges, OwnPartition};
+use crate::partition::{Judges, LocalPartition};
 
-/// The maximum number of refusals that are logged as warnings. Clients could otherwise cause any number of
-/// them.
-const WARNINGS_MAX: usize = 1_000;
 /// The number of digits to which digests are shortened.
 const DIGEST_LEN: usize = 12;
 
@@ -27,7 +21,7 @@ pub(super) struct JudgedBy {
 
 impl JudgedBy {
     pub(super) fn new(
-        judge: &dyn Judge<OwnPartition>,
+        judge: &dyn Judge<LocalPartition>,
         stamp: Option<Stamp>,
         judges: &dyn Judges,
         name: &str,
@@ -52,21 +46,5 @@ impl fmt::Display for JudgedBy {
         write!(out, "module {}", self.module)?;
         let mut rollback = self.rollback.iter();
         rollback.try_for_each(|command| write!(out, "; `{command}` restores the previous module"))
-    }
-}
-
-/// The refusals that have been logged, by topic, module and reason.
-#[derive(Debug, Default)]
-pub(crate) struct Warned(Mutex<HashSet<Refused>>);
-
-type Refused = ((u64, u64), Option<Stamp>, Reason);
-
-impl Warned {
-    /// Returns true for the first refusal of its kind. Refusals that occur in normal operation are ignored.
-    pub(super) fn is_first(&self, partition: &OwnPartition, by: &JudgedBy, reason: Reason) -> bool {
-        let mut warned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_routine = matches!(reason, Reason::PositionMismatch | Reason::OutOfOrderSequence);
-        let has_room = warned.len() < WARNINGS_MAX;
-        !is_routine && has_room && warned.insert((partition.policy().topic_id, by.stamp, reason))
     }
 }

@@ -7,7 +7,7 @@ use super::judged_by::JudgedBy;
 use super::keys;
 use crate::catalogue::Topic;
 use crate::errors::ApiError;
-use crate::partition::{OwnPartition, Worker};
+use crate::partition::{LocalPartition, Worker};
 
 /// The reason why a request has no plan.
 pub(super) enum Denial {
@@ -20,7 +20,7 @@ pub(super) enum Denial {
     Outdated(ApiError),
 }
 
-type Asked = (Call, OwnPartition, Result<Plan, Denial>);
+type Asked = (Call, LocalPartition, Result<Plan, Denial>);
 
 impl Worker {
     /// Creates the judges of these modules that this thread lacks. Returns true if there were any.
@@ -42,7 +42,7 @@ impl Worker {
     }
 
     /// Returns the plan that remains after all rules, or the first denial.
-    pub(super) fn ask_all(&mut self, topic: &Topic, call: Call, partition: OwnPartition) -> Asked {
+    pub(super) fn ask_all(&mut self, topic: &Topic, call: Call, partition: LocalPartition) -> Asked {
         let first = self.ask(&topic.settings.module, call, partition, None);
         topic.settings.rules.iter().fold(first, |asked, rule| match asked {
             (call, partition, Ok(plan)) => self.ask(rule, call, partition, Some(plan)),
@@ -51,7 +51,7 @@ impl Worker {
     }
 
     /// Asks the topic's module, or with its plan one of the rules.
-    fn ask(&mut self, name: &str, call: Call, partition: OwnPartition, plan: Option<Plan>) -> Asked {
+    fn ask(&mut self, name: &str, call: Call, partition: LocalPartition, plan: Option<Plan>) -> Asked {
         let (judges, is_rule) = (&*self.setup.judges, plan.is_some());
         let Some(judge) = self.judges.get_mut(name) else {
             let failure =

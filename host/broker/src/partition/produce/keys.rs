@@ -9,14 +9,14 @@ use verbatim_engine::{Judge, Stamp};
 
 use crate::catalogue::{Topic, module_keys};
 use crate::errors::ApiError;
-use crate::partition::{Judges, OwnPartition};
+use crate::partition::{Judges, LocalPartition};
 
 /// Returns an error if the judge does not support the topic's module keys. The result is cached until the
 /// topic or the module changes.
 pub(super) fn unread(
-    partition: &mut OwnPartition,
+    partition: &mut LocalPartition,
     judges: &dyn Judges,
-    judge: &dyn Judge<OwnPartition>,
+    judge: &dyn Judge<LocalPartition>,
     stamp: Option<Stamp>,
 ) -> Option<ApiError> {
     if partition.are_keys_read_by(stamp) {
@@ -37,7 +37,7 @@ pub(super) fn unread(
 }
 
 /// Returns the reason why the module does not support the topic's keys.
-fn objection(topic: &Topic, judges: &dyn Judges, judge: &dyn Judge<OwnPartition>) -> Option<String> {
+fn objection(topic: &Topic, judges: &dyn Judges, judge: &dyn Judge<LocalPartition>) -> Option<String> {
     let (names, described) = (judges.names(), &judge.describe().name);
     if let Some(key) = topic.unsupported_keys(&names, described).next() {
         return Some(format!("the module does not support the topic's key {key}"));

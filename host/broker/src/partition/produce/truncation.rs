@@ -1,15 +1,15 @@
 //! Delays or refuses a truncation that the other replicas of a copy could not follow at once.
 
 use verbatim_metadata::rules;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
 use crate::errors::ApiError;
 use crate::partition::leadership::Leadership;
-use crate::partition::own::OwnPartition;
+use crate::partition::local::LocalPartition;
 use crate::partition::role::Role;
 
 /// Checks whether the log can be truncated to `to` now. If only a new leader epoch is missing, requests it.
-pub(super) fn check(partition: &mut OwnPartition, to: i64) -> Result<(), ApiError> {
+pub(super) fn check(partition: &mut LocalPartition, to: i64) -> Result<(), ApiError> {
     let Role::Leader(leadership) = partition.role() else { return Ok(()) };
     if to >= partition.log().end() {
         return Ok(());

@@ -128,7 +128,7 @@ impl Reconciler {
                 .filter(is_due)
                 .for_each(|node| asked.entry(node).or_default().push(place.clone()));
         }
-        let answers = asked.iter().map(|(node, places)| async move {
+        let responses = asked.iter().map(|(node, places)| async move {
             for ((topic, index), end) in self.cluster.ends(image, *node, places).await? {
                 if let Some((topic, index)) = image.topic(&topic).zip(usize::try_from(index).ok()) {
                     self.ends().insert(image, id_of(topic.id, index), *node, end);
@@ -136,7 +136,7 @@ impl Reconciler {
             }
             Ok(())
         });
-        join_all(answers).await.into_iter().collect()
+        join_all(responses).await.into_iter().collect()
     }
 
     pub(super) async fn delete_unfinished(&self, facts: &Facts, actions: &[Action]) -> Failures {

@@ -18,8 +18,8 @@ impl Reconciler {
             let assign = move |worker: &mut Worker| worker.assign(id, assignment, &proposes);
             assigned.push((id.topic, self.partitions.appender(id).begin(assign).await?));
         }
-        for (topic, answer) in assigned {
-            if let Ok(Err(error)) = answer.await {
+        for (topic, response) in assigned {
+            if let Ok(Err(error)) = response.await {
                 failures.insert(topic, error);
             }
         }

@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 use verbatim_metadata::Image;
-use verbatim_test_disk::Random;
+use verbatim_sim::Random;
 
 use super::controller::Controller;
-use crate::catalogue::settings::{Settings, Values};
+use crate::catalogue::settings::Settings;
+use crate::catalogue::values::Values;
 use crate::catalogue::{PartitionId, State, Topic};
 use crate::cluster::replicas::is_running;
 use crate::cluster::{CopyRecord, Epochs, Records, settings};
 use crate::errors::Failures;
 use crate::partition::Assignment;
-use crate::reconciler::action::{Action, Lane, Step};
+use crate::reconciler::action::{Action, Resource, Step};
 use crate::reconciler::facts::{Ends, Facts, Led, Replica, Standing, Stored};
 use crate::reconciler::plan::plan;
 use crate::reconciler::schedule::{Batch, Schedule, still_due};
@@ -190,7 +191,7 @@ impl Host {
                 }
                 let facts = self.facts(shared);
                 let actions = still_due(&batch, plan(&facts));
-                if ![Lane::Roles, Lane::Lock].contains(&batch.kind.lane) {
+                if ![Resource::Roles, Resource::Lock].contains(&batch.kind.resource) {
                     return Some((batch, Some((facts, actions))));
                 }
                 (facts, actions)

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 use verbatim_metadata::image::Partition;
-use verbatim_test_disk::Random;
+use verbatim_sim::Random;
 
 use super::controller::{Controller, Elect};
 use super::host::{Creation, Folder, Host, Shared};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use verbatim_metadata::Image;
-use verbatim_wire::error::ErrorCode;
-use verbatim_wire::promotion::{BEHIND, Obstacle, UNRESPONSIVE_BROKERS};
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::promotion::{BEHIND, Obstacle, UNRESPONSIVE_BROKERS};
 
 use super::checks::{accepts, refusal};
 use super::steps::TOPICS_MAX;
@@ -24,7 +24,7 @@ pub(crate) struct Requested<'a> {
     pub(crate) accepted: &'a str,
 }
 
-/// A copy whose promotion has not begun. Its properties contain what the operator accepts.
+/// A copy whose promotion has not begun. Its configs contain what the operator accepts.
 type Unsealed = (Topic, CopyRecord);
 
 impl Topics {

@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use verbatim_wire::promotion::{ABORT, BEHIND, MISSING_RECORDS, Obstacle, SourceActivity};
+use verbatim_protocol::promotion::{ABORT, BEHIND, MISSING_RECORDS, Obstacle, SourceActivity};
 
 use crate::catalogue::properties::{self, PROMOTION, SOURCE_TOPIC_ID};
-use crate::catalogue::{PartitionId, Topic, settings};
+use crate::catalogue::values::text;
+use crate::catalogue::{PartitionId, Topic};
 use crate::errors::ApiError;
 use crate::partition::Obstacles;
 use crate::topics::Topics;
@@ -82,7 +83,7 @@ impl Topics {
 /// Returns true if the promotion accepts this word.
 pub(super) fn accepts(topic: &Topic, word: &str) -> bool {
     let is_it = |one| one == word || (one == BEHIND && word != ABORT);
-    properties::items(settings::text(&topic.values, PROMOTION)).any(is_it)
+    properties::items(text(&topic.values, PROMOTION)).any(is_it)
 }
 
 /// Creates the refusal of a promotion.
@@ -94,7 +95,7 @@ pub(super) fn refusal(obstacle: Obstacle, text: String) -> ApiError {
 // source", "transactions are open" and the remedies. These words must remain.
 fn check(topic: &Topic, index: u32, obstacles: &Obstacles) -> Result<(), ApiError> {
     let place = format!("topic=`{}`, partition=`{index}`", topic.name);
-    // A mirror sets the property even if its source has no topic ids.
+    // A mirror sets the config even if its source has no topic ids.
     let is_unknown = obstacles.behind.is_none() && topic.values.contains_key(SOURCE_TOPIC_ID);
     if is_unknown && !accepts(topic, MISSING_RECORDS) {
         let text = format!(
@@ -171,7 +172,7 @@ mod tests {
     use super::*;
     use crate::catalogue::State;
     use crate::catalogue::settings::Settings;
-    use crate::catalogue::settings::Values;
+    use crate::catalogue::values::Values;
 
     #[test]
     fn an_open_transaction_names_its_producer() {

@@ -55,7 +55,7 @@ impl Topics {
             tracing::info!(topic = topic.name, partition = index, epoch, aborted, "partition promoted");
         }
         let mut live = Topic { state: State::Live, ..topic };
-        // These properties only apply to a copy.
+        // These configs only apply to a copy.
         live.values.remove(PROMOTION);
         live.values.remove(REPORT);
         tracing::info!(topic = live.name, "topic promoted; it accepts normal writes");
@@ -67,7 +67,7 @@ impl Topics {
     /// later records. Clients can commit any epoch, so extreme values are ignored. Otherwise none would remain
     /// for later starts.
     fn epoch_floor(&self, id: PartitionId) -> i32 {
-        let highest = self.groups.keeper().offsets().highest_epoch(id);
+        let highest = self.groups.offset_store().offsets().highest_epoch(id);
         if highest < EPOCHS_KEPT { highest } else { -1 }
     }
 }

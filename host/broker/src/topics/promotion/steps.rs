@@ -153,15 +153,15 @@ async fn unconfirmed(
     let (mut reasons, (times, pause)) = (BTreeMap::new(), CONFIRMATIONS);
     for _ in 0..times {
         let asked = &copies;
-        let answers =
+        let responses =
             cluster.peers.nodes().into_iter().filter(|_| !asked.is_empty()).map(|node| async move {
                 let topics = [cluster.unrestored_at(node, asked).await?, cluster.protected_at(node).await?];
                 let reason = ApiError::storage(format!("waiting until broker {node} applies the settings"));
                 Ok::<_, ApiError>(topics.into_iter().flatten().map(move |topic| (topic, reason.clone())))
             });
         reasons.clear();
-        for answer in join_all(answers).await {
-            reasons.extend(answer?);
+        for response in join_all(responses).await {
+            reasons.extend(response?);
         }
         copies.retain(|copy| reasons.contains_key(&copy.name));
         if copies.is_empty() {

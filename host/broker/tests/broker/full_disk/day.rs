@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use verbatim_batch::{BatchBuilder, Header, NewRecord, place};
-use verbatim_wire::messages::InitProducerIdRequest;
-use verbatim_wire::tag::RequestTag;
+use verbatim_protocol::messages::InitProducerIdRequest;
+use verbatim_protocol::tag::RequestTag;
 
 use crate::power_loss::peer::Peer;
 use crate::support::{EXACT, Host, SET, batch, order};
@@ -240,13 +240,13 @@ async fn find(host: &Host, name: &str) -> Option<Option<Held>> {
 }
 
 async fn write(host: &Host, batches: &[Vec<u8>], tag: &RequestTag) -> (i16, String) {
-    let answer = host.produce("copy", &batches.concat(), Some(tag)).await;
-    (answer.error_code, answer.error_message.unwrap_or_default().to_string())
+    let response = host.produce("copy", &batches.concat(), Some(tag)).await;
+    (response.error_code, response.error_message.unwrap_or_default().to_string())
 }
 
 async fn write_plain(host: &Host, name: &str, number: i32) -> (i16, String) {
-    let answer = host.produce(name, &idempotent(0, number), None).await;
-    (answer.error_code, answer.error_message.unwrap_or_default().to_string())
+    let response = host.produce(name, &idempotent(0, number), None).await;
+    (response.error_code, response.error_message.unwrap_or_default().to_string())
 }
 
 /// Creates a source batch with two records.

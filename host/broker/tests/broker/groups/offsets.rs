@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use verbatim_test_disk::{Fault, Kind, Loss, SimDisk};
-use verbatim_wire::messages::offset_commit_request::{
+use verbatim_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use verbatim_wire::messages::offset_delete_request::{
+use verbatim_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
-use verbatim_wire::messages::offset_fetch_request::{
+use verbatim_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
+use verbatim_test_disk::{Fault, Kind, Loss, SimDisk};
 
 use super::*;
 use crate::support::{DELETE, EXACT, batch, order, topic};
@@ -42,17 +42,18 @@ pub(super) fn commit_request(
 }
 
 async fn commit(host: &Host, id: &str, name: &str, partition: i32, what: (i64, i32, &str)) -> i16 {
-    let answer = host.client.call(&commit_request(id, name, partition, what)).await.unwrap();
-    answer.topics[0].partitions[0].error_code
+    let response = host.client.call(&commit_request(id, name, partition, what)).await.unwrap();
+    response.topics[0].partitions[0].error_code
 }
 
 async fn committed(host: &Host, id: &str, name: &str, partition: i32) -> Kept {
     let asked =
         OffsetFetchRequestTopics::default().with_name(topic(name)).with_partition_indexes(vec![partition]);
     let of_group = OffsetFetchRequestGroup::default().with_group_id(group(id)).with_topics(Some(vec![asked]));
-    let answer = host.client.call(&OffsetFetchRequest::default().with_groups(vec![of_group])).await.unwrap();
-    let found = &answer.groups[0].topics[0].partitions[0];
-    assert_eq!((answer.groups[0].error_code, found.error_code), (0, 0));
+    let response =
+        host.client.call(&OffsetFetchRequest::default().with_groups(vec![of_group])).await.unwrap();
+    let found = &response.groups[0].topics[0].partitions[0];
+    assert_eq!((response.groups[0].error_code, found.error_code), (0, 0));
     (found.committed_offset, found.committed_leader_epoch, found.metadata.clone().unwrap().to_string())
 }
 
@@ -67,8 +68,8 @@ async fn offsets_are_kept_with_epoch_and_metadata_in_every_version() {
         request.topics.push(commit_request("", "none", 0, (1, -1, "")).topics.remove(0));
         request.topics.push(commit_request("", "plain", 2, (1, -1, "")).topics.remove(0));
         request.topics.push(commit_request("", "plain", 0, (1, -1, &"x".repeat(4_097))).topics.remove(0));
-        let answer = host.client.send(version, &request).await.unwrap();
-        let codes: Vec<i16> = answer.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
+        let response = host.client.send(version, &request).await.unwrap();
+        let codes: Vec<i16> = response.topics.iter().map(|topic| topic.partitions[0].error_code).collect();
         assert_eq!(codes, [0, 3, 3, 12], "OffsetCommit v{version}");
         assert_eq!(
             committed(&host, &id, "plain", 1).await,
@@ -101,9 +102,9 @@ async fn fetch_in(host: &Host, version: i16, all: bool) {
         request.group_id = group("group-9");
         request.topics = (!all).then(|| vec![asked]);
     }
-    let answer = host.client.send(version, &request).await.unwrap();
-    let old = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let new = answer.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
+    let response = host.client.send(version, &request).await.unwrap();
+    let old = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let new = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
     let found: Vec<_> = old
         .map(|one| (one.partition_index, one.committed_offset, one.committed_leader_epoch))
         .chain(new.map(|one| (one.partition_index, one.committed_offset, one.committed_leader_epoch)))
@@ -128,8 +129,8 @@ async fn only_members_change_the_offsets_of_their_group() {
             .with_member_id(joined.member_id.clone())
     };
     for (generation, code) in [(joined.generation_id + 1, 22), (joined.generation_id, 0)] {
-        let answer = host.client.call(&by(generation)).await.unwrap();
-        assert_eq!(answer.topics[0].partitions[0].error_code, code);
+        let response = host.client.call(&by(generation)).await.unwrap();
+        assert_eq!(response.topics[0].partitions[0].error_code, code);
     }
     assert_eq!(committed(&host, "g", "plain", 0).await, (7, 2, "mine".to_owned()));
     let forget = |name| {
@@ -140,8 +141,8 @@ async fn only_members_change_the_offsets_of_their_group() {
     };
     host.create("other", 1, &[]).await;
     for (name, code) in [("plain", 86), ("other", 0), ("none", 3)] {
-        let answer = host.client.call(&forget(name)).await.unwrap();
-        assert_eq!((answer.error_code, answer.topics[0].partitions[0].error_code), (0, code), "{name}");
+        let response = host.client.call(&forget(name)).await.unwrap();
+        assert_eq!((response.error_code, response.topics[0].partitions[0].error_code), (0, code), "{name}");
     }
     leave(&host.client, 5, "g", &joined.member_id).await;
     assert_eq!(host.client.call(&forget("plain")).await.unwrap().topics[0].partitions[0].error_code, 0);

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex};
 
-use verbatim_broker::{Broker, Config, Judges, NativeJudges, OwnPartition};
+use verbatim_broker::{Broker, Config, Judges, LocalPartition, NativeJudges};
 use verbatim_contract::{Description, Position, Replica};
 use verbatim_engine::{Call, Digest, Failure, Judge, Judged, NotJoined};
 use verbatim_log::DiskIo;
 use verbatim_policy::ExactMirroring;
 use verbatim_test_disk::{Fault, Kind, SimDisk};
 
-use super::{Answer, PATIENCE, get, listening, scrape, until};
+use super::{PATIENCE, Response, get, listening, scrape, until};
 use crate::support::{Host, batch};
 
 /// A gate that blocks threads until it is opened.
@@ -37,7 +37,7 @@ impl Gate {
 /// Judges that wait at the gate for every batch that contains the word `wait`, and panic on `panic`.
 struct Waiting(NativeJudges<ExactMirroring>, Arc<Gate>);
 
-struct WaitingJudge(Box<dyn Judge<OwnPartition>>, Arc<Gate>);
+struct WaitingJudge(Box<dyn Judge<LocalPartition>>, Arc<Gate>);
 
 impl Judges for Waiting {
     fn knows(&self, module: &str) -> bool {
@@ -52,17 +52,17 @@ impl Judges for Waiting {
         self.0.digest(module)
     }
 
-    fn judge(&self, module: &str) -> Result<Box<dyn Judge<OwnPartition>>, Failure> {
+    fn judge(&self, module: &str) -> Result<Box<dyn Judge<LocalPartition>>, Failure> {
         Ok(Box::new(WaitingJudge(self.0.judge(module)?, Arc::clone(&self.1))))
     }
 }
 
-impl Judge<OwnPartition> for WaitingJudge {
+impl Judge<LocalPartition> for WaitingJudge {
     fn describe(&self) -> &Description {
         self.0.describe()
     }
 
-    fn judge(&mut self, call: Call, partition: OwnPartition) -> Judged<OwnPartition> {
+    fn judge(&mut self, call: Call, partition: LocalPartition) -> Judged<LocalPartition> {
         let says = |word: &[u8]| {
             call.batches.iter().any(|batch| batch.bytes.windows(word.len()).any(|found| found == word))
         };
@@ -93,17 +93,17 @@ async fn a_stuck_append_thread_is_reported_with_its_job() {
     let gate = Arc::<Gate>::default();
     let host = waiting_host(&gate).await;
     host.create("plain", 4, &[]).await;
-    until(&host, "/healthz", |answer| answer.status == 200 && answer.body == "ok\n").await;
+    until(&host, "/healthz", |response| response.status == 200 && response.body == "ok\n").await;
     let waiting = batch(0, 0, &["wait"]);
     let produced = host.produce("plain", &waiting, None);
     let watched = async {
-        let stuck = until(&host, "/healthz", |answer| answer.status == 503).await;
+        let stuck = until(&host, "/healthz", |response| response.status == 503).await;
         let start =
             "append thread 0 has been judging and writing a request, topic=`plain`, partition=`0`, for ";
         assert!(stuck.body.starts_with(start), "{}", stuck.body);
         assert_eq!(get(&host, "/readyz").await.status, 200, "the partitions are available");
         gate.set(true);
-        until(&host, "/healthz", |answer| answer.status == 200).await;
+        until(&host, "/healthz", |response| response.status == 200).await;
     };
     let (produced, ()) = tokio::join!(produced, watched);
     assert_eq!(produced.error_code, 0);
@@ -118,7 +118,7 @@ async fn a_host_that_shuts_down_is_alive_and_not_ready() {
     let other = host.connect().await;
     let request = crate::support::produce_request("plain", batch(0, 0, &["wait"]));
     let produced = tokio::spawn(async move { other.send(9, &request).await });
-    until(&host, "/healthz", |answer| answer.status == 503).await;
+    until(&host, "/healthz", |response| response.status == 503).await;
     let stopped = tokio::spawn(host.stop());
     let ready = until_at(address, "/readyz", "503").await;
     assert!(ready.ends_with("\r\n\r\nshutting down\n"), "{ready}");
@@ -136,7 +136,9 @@ async fn a_panicked_append_thread_is_reported() {
     host.create("plain", 1, &[]).await;
     assert_eq!(host.produce("plain", &batch(0, 0, &["panic"]), None).await.error_code, 56);
     // Until the thread has ended, it may be reported as stuck.
-    let gone = |answer: &Answer| answer.status == 503 && answer.body.starts_with("append thread 0 has ended");
+    let gone = |response: &Response| {
+        response.status == 503 && response.body.starts_with("append thread 0 has ended")
+    };
     until(&host, "/healthz", gone).await;
 }
 
@@ -152,7 +154,7 @@ async fn an_offline_partition_is_listed_with_its_reason() {
         (bad && operation.kind == Kind::Sync).then_some(Fault::Fail)
     });
     assert_eq!(host.produce("bad", &batch(0, 0, &["a"]), None).await.error_code, 56);
-    let ready = until(&host, "/readyz", |answer| answer.status == 503).await;
+    let ready = until(&host, "/readyz", |response| response.status == 503).await;
     assert!(ready.body.starts_with("offline, topic=`bad`, partition=`0`: "), "{}", ready.body);
     assert_eq!(ready.body.lines().count(), 1);
     assert_eq!(get(&host, "/healthz").await.status, 200, "the other partitions are still served");
@@ -204,11 +206,11 @@ async fn until_at(address: SocketAddr, path: &'static str, status: &'static str)
     let asked = tokio::task::spawn_blocking(move || {
         let since = std::time::Instant::now();
         loop {
-            let answer = ask(address, path).unwrap_or_default();
-            if answer.starts_with(&format!("HTTP/1.1 {status} ")) {
-                return answer;
+            let response = ask(address, path).unwrap_or_default();
+            if response.starts_with(&format!("HTTP/1.1 {status} ")) {
+                return response;
             }
-            assert!(since.elapsed() < PATIENCE, "{path} stays {answer:?}");
+            assert!(since.elapsed() < PATIENCE, "{path} stays {response:?}");
             std::thread::sleep(std::time::Duration::from_millis(5));
         }
     });
@@ -219,9 +221,9 @@ fn ask(address: SocketAddr, path: &str) -> std::io::Result<String> {
     use std::io::{Read as _, Write as _};
     let mut stream = std::net::TcpStream::connect(address)?;
     stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    Ok(response)
 }
 
 fn free_address() -> SocketAddr {

@@ -3,7 +3,7 @@
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-use super::{exchange, get, listening, read_answer};
+use super::{exchange, get, listening, read_response};
 use crate::support::{Host, batch};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -15,9 +15,9 @@ async fn other_paths_and_methods_are_refused_by_name() {
     assert_eq!(get(&host, "/healthz?verbose").await.status, 200, "a query is ignored");
     for method in ["POST", "PUT", "DELETE", "OPTIONS", "BREW"] {
         let request = format!("{method} /metrics HTTP/1.1\r\nhost: x\r\ncontent-length: 3\r\n\r\nabc");
-        let answer = exchange(&host, request.as_bytes()).await.unwrap();
-        assert_eq!(answer.status, 405, "{method}");
-        assert!(answer.headers.contains("allow: get, head"), "{}", answer.headers);
+        let response = exchange(&host, request.as_bytes()).await.unwrap();
+        assert_eq!(response.status, 405, "{method}");
+        assert!(response.headers.contains("allow: get, head"), "{}", response.headers);
     }
     let head = exchange(&host, b"HEAD /metrics HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     assert_eq!((head.status, head.body.as_str()), (200, ""));
@@ -56,8 +56,8 @@ async fn invalid_and_oversized_headers_are_refused() {
         format!("GET /metrics HTTP/1.1\r\n{many}\r\n"),
     ] {
         // The connection may be closed without a response if the client is still sending.
-        if let Some(answer) = exchange(&host, request.as_bytes()).await {
-            assert!((400..=431).contains(&answer.status), "{answer:?}");
+        if let Some(response) = exchange(&host, request.as_bytes()).await {
+            assert!((400..=431).contains(&response.status), "{response:?}");
         }
     }
     assert_eq!(get(&host, "/healthz").await.status, 200);
@@ -80,7 +80,7 @@ async fn idle_connections_do_not_block_other_clients() {
     assert_eq!(get(&host, "/healthz").await.status, 200);
     assert_eq!(get(&host, "/metrics").await.status, 200);
     assert_eq!(host.produce("plain", &batch(0, 0, &["a"]), None).await.error_code, 0);
-    assert_eq!(read_answer(held.remove(0)).await, None, "the oldest connection was closed");
+    assert_eq!(read_response(held.remove(0)).await, None, "the oldest connection was closed");
 }
 
 #[tokio::test(flavor = "multi_thread")]

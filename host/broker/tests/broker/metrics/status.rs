@@ -11,9 +11,9 @@ use super::{get, listening, scrape};
 use crate::support::{Fetch, Host, batch};
 
 pub(super) async fn status(host: &Host) -> Value {
-    let answer = get(host, "/status.json").await;
-    assert!(answer.status == 200 && answer.headers.contains("content-type: application/json"));
-    serde_json::from_str(&answer.body).unwrap()
+    let response = get(host, "/status.json").await;
+    assert!(response.status == 200 && response.headers.contains("content-type: application/json"));
+    serde_json::from_str(&response.body).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

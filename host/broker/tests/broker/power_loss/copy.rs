@@ -2,8 +2,8 @@
 //! records. Sometimes the source is truncated and continues with other records.
 
 use tokio::task::JoinHandle;
-use verbatim_test_disk::Random;
-use verbatim_wire::tag::RequestTag;
+use verbatim_protocol::tag::RequestTag;
+use verbatim_sim::Random;
 
 use super::Life;
 use super::peer::{Peer, Stored};
@@ -183,7 +183,7 @@ async fn write(life: Life, name: &'static str, mut source: Source, mut random: R
             (next, count, records, tag)
         });
         match peer.produce(name, &records, Some(&tag)).await {
-            Ok(answer) if answer.error_code == 0 => {
+            Ok(response) if response.error_code == 0 => {
                 (next.acked, next.start) = (count, next.declared);
                 source = next;
             }

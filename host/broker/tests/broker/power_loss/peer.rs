@@ -5,28 +5,28 @@ use std::path::Path;
 
 use verbatim_batch::{Batch, frames};
 use verbatim_log::Io as _;
-use verbatim_test_disk::SimDisk;
-use verbatim_wire::client::{ClientConfig, ClientError, Connection};
-use verbatim_wire::messages::create_partitions_request::CreatePartitionsTopic;
-use verbatim_wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use verbatim_wire::messages::delete_topics_request::DeleteTopicState;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::metadata_response::MetadataResponseTopic;
-use verbatim_wire::messages::offset_commit_request::{
+use verbatim_net::client::{ClientConfig, ClientError, Connection};
+use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::metadata_response::MetadataResponseTopic;
+use verbatim_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use verbatim_wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
-use verbatim_wire::messages::offset_for_leader_epoch_request::{
+use verbatim_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
+use verbatim_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use verbatim_wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use verbatim_wire::messages::produce_response::PartitionProduceResponse;
-use verbatim_wire::messages::*;
-use verbatim_wire::tag::{self, RequestTag};
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::produce_response::PartitionProduceResponse;
+use verbatim_protocol::messages::*;
+use verbatim_protocol::tag::{self, RequestTag};
+use verbatim_test_disk::SimDisk;
 
 use crate::support::{Fetch, fetch_on, text, topic};
 
@@ -144,14 +144,14 @@ impl Peer {
         let group = OffsetFetchRequestGroup::default()
             .with_group_id(GroupId(text(group)))
             .with_topics(Some(vec![asked]));
-        let answer = self.0.call(&OffsetFetchRequest::default().with_groups(vec![group])).await.unwrap();
-        answer.groups[0].topics[0].partitions[0].committed_offset
+        let response = self.0.call(&OffsetFetchRequest::default().with_groups(vec![group])).await.unwrap();
+        response.groups[0].topics[0].partitions[0].committed_offset
     }
 
     pub(crate) async fn producer_id(&self) -> Result<i64, i16> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let answer = self.0.call(&request).await.unwrap();
-        if answer.error_code == 0 { Ok(answer.producer_id.0) } else { Err(answer.error_code) }
+        let response = self.0.call(&request).await.unwrap();
+        if response.error_code == 0 { Ok(response.producer_id.0) } else { Err(response.error_code) }
     }
 
     /// Deletes records below an offset. Returns the resulting log start offset.
@@ -181,8 +181,8 @@ impl Peer {
         let deleted = DeleteTopicState::default().with_name(Some(topic(name)));
         let request =
             DeleteTopicsRequest::default().with_topics(vec![deleted]).with_topic_names(vec![topic(name)]);
-        let answer = self.0.call(&request).await?.responses.remove(0);
-        Ok((answer.error_code, answer.error_message.unwrap_or_default().to_string()))
+        let response = self.0.call(&request).await?.responses.remove(0);
+        Ok((response.error_code, response.error_message.unwrap_or_default().to_string()))
     }
 
     /// Increases the number of partitions. Returns error code and message.
@@ -190,8 +190,8 @@ impl Peer {
         let grown =
             CreatePartitionsTopic::default().with_name(topic(name)).with_count(count).with_assignments(None);
         let request = CreatePartitionsRequest::default().with_topics(vec![grown]);
-        let answer = self.0.call(&request).await?.results.remove(0);
-        Ok((answer.error_code, answer.error_message.unwrap_or_default().to_string()))
+        let response = self.0.call(&request).await?.results.remove(0);
+        Ok((response.error_code, response.error_message.unwrap_or_default().to_string()))
     }
 
     pub(crate) async fn alter(&self, name: &str, values: &[(&str, &str)]) -> Told<i16> {

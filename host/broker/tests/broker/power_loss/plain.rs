@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
-use verbatim_test_disk::Random;
+use verbatim_sim::Random;
 
 use super::Life;
 use super::peer::{Peer, Stored};
@@ -92,7 +92,7 @@ impl Plain {
         let stored = peer.fetch_all(name, start, end).await;
         let mut at = start.max(stored.first().map_or(end, |first| first.base));
         for batch in &stored {
-            assert!(batch.base == at || batch.base <= start, "{name}: a hole at {at}");
+            assert!(batch.base == at || batch.base <= start, "{name}: a gap at {at}");
             at = batch.next;
         }
         assert_eq!(at, end, "{name}: the log end must follow the last batch");
@@ -152,12 +152,12 @@ impl Plain {
             let batch = stored.iter().find(|batch| batch.body() == body).unwrap();
             let mut again = batch.bytes.clone();
             verbatim_batch::place(&mut again, 0, 0).unwrap();
-            let answer = peer.produce(self.name, &again, None).await.unwrap();
+            let response = peer.produce(self.name, &again, None).await.unwrap();
             assert_eq!(
-                (answer.error_code, answer.base_offset),
+                (response.error_code, response.base_offset),
                 (0, batch.base),
                 "{:?}",
-                answer.error_message
+                response.error_message
             );
         }
     }
@@ -206,8 +206,8 @@ async fn write(
         let batch = batch.build().unwrap();
         written.batches.push((batch[21..].to_vec(), None));
         match peer.produce(name, &batch, None).await {
-            Ok(answer) if answer.error_code == 0 => {
-                written.batches.last_mut().unwrap().1 = Some(answer.base_offset);
+            Ok(response) if response.error_code == 0 => {
+                written.batches.last_mut().unwrap().1 = Some(response.base_offset);
             }
             refused => {
                 life.refused(name, &refused);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use verbatim_test_disk::Random;
+use verbatim_sim::Random;
 
 use super::Life;
 use super::peer::Peer;
@@ -105,11 +105,11 @@ async fn change(
         return (after, peer.create(name, partitions, configs).await.ok());
     };
     match random.below(6) {
-        0 => (announced(None), peer.delete(name).await.ok().map(|answer| answer.0)),
+        0 => (announced(None), peer.delete(name).await.ok().map(|response| response.0)),
         1 if !before.exact && before.partitions < 4 => {
             let after = Topic { partitions: before.partitions + 1, ..before.clone() };
             let count = after.partitions;
-            (announced(Some(after)), peer.grow(name, count).await.ok().map(|answer| answer.0))
+            (announced(Some(after)), peer.grow(name, count).await.ok().map(|response| response.0))
         }
         2 if before.exact => {
             let shown = if before.written == 0 { 0 } else { SOURCE_EPOCH + 1 };
@@ -128,22 +128,22 @@ async fn change(
             let epoch = if end == 0 { -1 } else { SOURCE_EPOCH };
             let tag = before.exact.then(|| order((end, epoch), (end + 1, SOURCE_EPOCH)));
             let base = if before.exact { end } else { 0 };
-            let answer = peer.produce(name, &batch(base, SOURCE_EPOCH, &["x"]), tag.as_ref()).await;
-            (after, answer.ok().map(|answer| answer.error_code))
+            let response = peer.produce(name, &batch(base, SOURCE_EPOCH, &["x"]), tag.as_ref()).await;
+            (after, response.ok().map(|response| response.error_code))
         }
     }
 }
 
 async fn find(peer: &Peer, name: &str) -> Option<Topic> {
-    let answer = peer.metadata(name).await;
-    if answer.error_code == 3 {
+    let response = peer.metadata(name).await;
+    if response.error_code == 3 {
         return None;
     }
-    assert_eq!(answer.error_code, 0, "{name}");
-    assert!(answer.partitions.iter().all(|partition| partition.error_code == 0), "{name}: {answer:?}");
+    assert_eq!(response.error_code, 0, "{name}");
+    assert!(response.partitions.iter().all(|partition| partition.error_code == 0), "{name}: {response:?}");
     let (written, shown) = peer.list(name, -1).await.unwrap();
     Some(Topic {
-        partitions: i32::try_from(answer.partitions.len()).unwrap(),
+        partitions: i32::try_from(response.partitions.len()).unwrap(),
         property: peer.property(name, PROPERTY).await.parse().unwrap(),
         exact: peer.property(name, EXACT).await == "true",
         written,

@@ -25,7 +25,7 @@ fn wrapper(offset: i64, (magic, attributes): (u8, u8), inner: &[i64]) -> Vec<u8>
 }
 
 fn read(log: &[Vec<u8>], offset: i64) -> Result<Whole, Unusable> {
-    converted(&log.concat().into(), Place { offset, last_epoch: 4 })
+    converted(&log.concat().into(), FetchPosition { offset, last_epoch: 4 })
 }
 
 fn rows(batches: &Bytes) -> Vec<Row> {
@@ -67,7 +67,7 @@ fn alternating_formats_keep_their_offsets_and_timestamps() {
     let values = [(5, -1), (9, -1), (20, 9), (25, 100), (30, 101), (31, 7), (32, 7)];
     let values = values.map(|(offset, timestamp)| (offset, timestamp, Some(b"v".to_vec())));
     assert_eq!(rows(&whole.batches), [&[(3, -1, None)][..], &values, &[(40, 8, Some(Vec::new()))]].concat());
-    assert_eq!(whole.next, Place { offset: 41, last_epoch: -1 });
+    assert_eq!(whole.next, FetchPosition { offset: 41, last_epoch: -1 });
     assert!(whole.batches.ends_with(&read(&log[4..], 27).unwrap().batches), "the position changes no batch");
     assert_eq!(read(&log, 41), Err(Unusable::CutOff(Some(41))));
 }
@@ -97,8 +97,8 @@ fn a_damaged_message_ends_the_data_before_it() {
 }
 
 #[test]
-fn an_answer_is_not_inflated_without_limit() {
-    let inner = message(0, (1, 0), 1, Some(&vec![0; INFLATED_BYTES_MAX / 2]));
+fn a_response_is_not_inflated_without_limit() {
+    let inner = message(0, (1, 0), 1, Some(&vec![0; DECOMPRESSED_BYTES_MAX / 2]));
     let payload = deflate(Codec::Lz4, &inner).unwrap();
     let log: Vec<_> = (0..4).map(|offset| message(offset, (1, 3), 1, Some(&payload))).collect();
     assert_eq!(read(&log, 0).unwrap().next.offset, 2);

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::model::{Model, Stored};
 use crate::reader::reset::{Bounds, Fault, Nearest, Remedy, nearest, out_of_range};
-use crate::reader::trail::{Found, Search, Trail, Truncation};
+use crate::reader::trail::{Search, SearchResult, Trail, Truncation};
 use crate::reader::{Position, Reset};
 
 #[derive(Debug, Clone)]
@@ -53,10 +53,10 @@ impl Modelled {
         Self { trail, read: BTreeMap::new(), remembers_from: 0, whole_from: 0 }
     }
 
-    fn search(&self, model: &Model) -> Found {
-        let Some(mut search) = Search::new(&self.trail) else { return Found::Agreed };
+    fn search(&self, model: &Model) -> SearchResult {
+        let Some(mut search) = Search::new(&self.trail) else { return SearchResult::Agreed };
         for _ in 0..100 {
-            if let Some(found) = search.answer(model.epoch_end(search.question())) {
+            if let Some(found) = search.response(model.epoch_end(search.question())) {
                 return found;
             }
         }
@@ -75,14 +75,14 @@ impl Modelled {
         let found = self.search(model);
         self.check(model, found)?;
         match found {
-            Found::Agreed => {}
-            Found::AgreedAs(at) => {
+            SearchResult::Agreed => {}
+            SearchResult::AgreedAs(at) => {
                 prop_assert_eq!(at.end, self.trail.position().offset);
                 self.trail.cut(at);
             }
-            Found::Truncated(truncation) => self.remedy(model, Fault::Truncated(truncation)),
+            SearchResult::Truncated(truncation) => self.remedy(model, Fault::Truncated(truncation)),
         }
-        prop_assert_eq!(self.search(model), Found::Agreed, "after a reset: {:?}", &self.trail);
+        prop_assert_eq!(self.search(model), SearchResult::Agreed, "after a reset: {:?}", &self.trail);
         let leader = model.leader();
         let log = Bounds { start: leader.start, end: leader.end };
         if let Some(fault) = out_of_range(self.trail.position().offset, log) {
@@ -102,9 +102,9 @@ impl Modelled {
     }
 
     /// Compares the result of a search with the truth.
-    fn check(&self, model: &Model, found: Found) -> Result<(), TestCaseError> {
+    fn check(&self, model: &Model, found: SearchResult) -> Result<(), TestCaseError> {
         let (lost, position) = (self.lost(model), self.trail.position());
-        let Found::Truncated(truncation) = found else {
+        let SearchResult::Truncated(truncation) = found else {
             prop_assert!(lost.is_empty(), "lost {lost:?}, {:?}", &self.trail);
             return Ok(());
         };
@@ -157,16 +157,18 @@ impl Modelled {
     }
 }
 
-/// Returns the decision of a restarted reader, which is based on a single answer about the stored position.
-fn stored_position(model: &Model, position: Position) -> Option<Found> {
+/// Returns the decision of a restarted reader, which is based on a single response about the stored position.
+fn stored_position(model: &Model, position: Position) -> Option<SearchResult> {
     let (epoch, offset) = (position.leader_epoch?, position.offset);
-    let answer = model.epoch_end(epoch);
-    let known = answer.epoch == epoch;
-    Some(match (known, answer.end >= offset) {
-        (true, true) => Found::Agreed,
-        (true, false) => Found::Truncated(Truncation { first: Some(answer), next_larger: None }),
-        (false, true) => Found::Truncated(Truncation { first: None, next_larger: Some(answer) }),
-        (false, false) => Found::Truncated(Truncation { first: Some(answer), next_larger: Some(answer) }),
+    let response = model.epoch_end(epoch);
+    let known = response.epoch == epoch;
+    Some(match (known, response.end >= offset) {
+        (true, true) => SearchResult::Agreed,
+        (true, false) => SearchResult::Truncated(Truncation { first: Some(response), next_larger: None }),
+        (false, true) => SearchResult::Truncated(Truncation { first: None, next_larger: Some(response) }),
+        (false, false) => {
+            SearchResult::Truncated(Truncation { first: Some(response), next_larger: Some(response) })
+        }
     })
 }
 
@@ -191,7 +193,7 @@ fn check_nearest(model: &Model, reader: &Modelled) -> Result<(), TestCaseError> 
 }
 
 proptest! {
-    #![proptest_config(crate::testing::cases(4_000))]
+    #![proptest_config(verbatim_sim::cases(4_000))]
 
     #[test]
     fn the_reader_detects_exactly_the_truncated_records(ops in ops()) {
@@ -209,14 +211,14 @@ proptest! {
                     let position = reader.trail.position();
                     let found = reader.search(&model);
                     if reader.remembers_from == position.offset && !reader.read.is_empty() {
-                        prop_assert_eq!(Some(found), stored_position(&model, position).or(Some(Found::Agreed)));
+                        prop_assert_eq!(Some(found), stored_position(&model, position).or(Some(SearchResult::Agreed)));
                     }
                 }
                 Op::Nearest => check_nearest(&model, &reader)?,
             }
         }
         // Finally, the reader has read exactly the contents of the log.
-        while reader.trail.position().offset != model.leader().end || reader.search(&model) != Found::Agreed {
+        while reader.trail.position().offset != model.leader().end || reader.search(&model) != SearchResult::Agreed {
             reader.read(&model, 9)?;
         }
         let leader = model.leader();

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::exact_producer::EpochEnd;
+use crate::exact_producer::EpochEnd;
 
 /// A record: its epoch and a unique number.
 pub(super) type Stored = (i32, u64);
@@ -35,7 +35,7 @@ impl Replica {
         self.entries.iter().find(|(larger, _)| *larger > epoch).map_or(self.end, |(_, start)| *start)
     }
 
-    /// Returns the leader epoch in the answer to ListOffsets with `earliest` (R45).
+    /// Returns the leader epoch in the response to ListOffsets with `earliest` (R45).
     pub(super) fn epoch_at_start(&self) -> Option<i32> {
         self.entries.iter().rfind(|(_, start)| *start <= self.start).map(|(epoch, _)| *epoch)
     }

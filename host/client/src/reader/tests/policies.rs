@@ -1,7 +1,6 @@
 //! Tests the reset policies and the nearest position case by case.
 
-use verbatim_wire::exact_producer::EpochEnd;
-
+use crate::exact_producer::EpochEnd;
 use crate::reader::reset::{Bounds, Fault, Nearest, Remedy, nearest, out_of_range};
 use crate::reader::trail::Truncation;
 use crate::reader::{Position, Reset};
@@ -11,7 +10,7 @@ const LARGER: EpochEnd = EpochEnd { epoch: 3, end: 120 };
 const LOG: Bounds = Bounds { start: 10, end: 90 };
 
 #[test]
-fn each_policy_has_its_answer_to_each_fault() {
+fn each_policy_has_its_response_to_each_fault() {
     let known = Fault::Truncated(Truncation { first: Some(AT), next_larger: None });
     let epoch_unknown = Fault::Truncated(Truncation { first: None, next_larger: Some(LARGER) });
     let nothing_known = Fault::Truncated(Truncation { first: None, next_larger: None });
@@ -39,16 +38,16 @@ fn an_offset_is_below_within_or_above() {
 #[test]
 fn the_nearest_position_is_the_same_the_next_epochs_or_the_end() {
     let at = |offset| Position::new(offset, Some(3));
-    let answer = |epoch, end| Some(EpochEnd { epoch, end });
-    assert_eq!(nearest(at(50), 10, answer(3, 60)), Nearest::Same);
-    assert_eq!(nearest(at(60), 10, answer(3, 60)), Nearest::Same);
-    assert_eq!(nearest(at(61), 10, answer(3, 60)), Nearest::GoOn(EpochEnd { epoch: 3, end: 60 }));
-    assert_eq!(nearest(at(50), 10, answer(2, 60)), Nearest::GoOn(EpochEnd { epoch: 2, end: 60 }));
-    assert_eq!(nearest(at(50), 10, answer(2, 40)), Nearest::GoOn(EpochEnd { epoch: 2, end: 40 }));
-    assert_eq!(nearest(at(50), 10, answer(-1, -1)), Nearest::End);
-    assert_eq!(nearest(at(50), 10, answer(4, 40)), Nearest::End, "no leader may answer that");
-    assert_eq!(nearest(at(5), 10, answer(3, 10)), Nearest::Start);
-    assert_eq!(nearest(at(50), 10, answer(2, 8)), Nearest::Start);
+    let response = |epoch, end| Some(EpochEnd { epoch, end });
+    assert_eq!(nearest(at(50), 10, response(3, 60)), Nearest::Same);
+    assert_eq!(nearest(at(60), 10, response(3, 60)), Nearest::Same);
+    assert_eq!(nearest(at(61), 10, response(3, 60)), Nearest::GoOn(EpochEnd { epoch: 3, end: 60 }));
+    assert_eq!(nearest(at(50), 10, response(2, 60)), Nearest::GoOn(EpochEnd { epoch: 2, end: 60 }));
+    assert_eq!(nearest(at(50), 10, response(2, 40)), Nearest::GoOn(EpochEnd { epoch: 2, end: 40 }));
+    assert_eq!(nearest(at(50), 10, response(-1, -1)), Nearest::End);
+    assert_eq!(nearest(at(50), 10, response(4, 40)), Nearest::End, "no leader may answer that");
+    assert_eq!(nearest(at(5), 10, response(3, 10)), Nearest::Start);
+    assert_eq!(nearest(at(50), 10, response(2, 8)), Nearest::Start);
     assert_eq!(nearest(Position::new(50, None), 10, None), Nearest::Same);
     assert_eq!(nearest(Position::new(5, None), 10, None), Nearest::Start);
 }

@@ -109,7 +109,7 @@ fn only_read_committed_skips_aborted_records() {
     let (records, position) = all(walk(0, Some(&[(1, 9), (1, 0)]), &run));
     assert_eq!(offsets(&records), [2, 3, 4, 6, 7, 13, 14]);
     assert_eq!(position.offset, 15);
-    // An answer also lists transactions that began before its first batch.
+    // A response also lists transactions that began before its first batch.
     let (records, _) = all(walk(10, Some(&[(1, 9)]), &run[6..]));
     assert_eq!(offsets(&records), [13, 14]);
     let (records, position) = all(walk(0, Some(&[(1, 0)]), &run[..1]));
@@ -170,7 +170,7 @@ fn unreadable_data_is_reported_and_ends_the_iteration() {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::cases(256))]
+    #![proptest_config(verbatim_sim::cases(256))]
 
     #[test]
     fn no_payload_causes_a_panic_or_an_endless_loop(

@@ -169,11 +169,11 @@ fn read(index: u32, batch: &Incoming, partition: &mut dyn Partition) -> Result<B
             Ok(piece) if piece.is_empty() => return Ok(plain.into()),
             Ok(piece) => plain.extend(piece),
             Err(Unreadable::TooLarge) => {
-                let text = format!("batch {index}: its records inflate to more than the host's limit");
+                let text = format!("batch {index}: its records decompress to more than the host's limit");
                 return Err(Denied::Refused(Refusal::new(Reason::BatchTooLarge, text).of_batch(index)));
             }
             Err(Unreadable::Corrupt | Unreadable::UnknownCodec) => {
-                return Err(malformed(index, &"they cannot be inflated"));
+                return Err(malformed(index, &"they cannot be decompressed"));
             }
         }
     }

@@ -4,7 +4,8 @@ use std::fmt;
 
 use verbatim_contract::{Reason, Refusal};
 
-use crate::{Call, Denied, FAILURE_LABELS, Failure, Plan, TopicId, failure_place, reason_label};
+use crate::swap::topic_id;
+use crate::{Call, Denied, FAILURE_LABELS, Failure, Plan, failure_place, reason_label};
 
 /// A call on which the verdicts of a candidate and of the module in service differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,16 +19,16 @@ pub struct Difference {
     /// The number of batches.
     pub batches: usize,
     /// The verdict of the module in service.
-    pub live: Said,
+    pub live: VerdictSummary,
     /// The verdict of the candidate.
-    pub candidate: Said,
+    pub candidate: VerdictSummary,
     /// The parts in which the verdicts differ.
     pub parts: Vec<&'static str>,
 }
 
 /// A summary of a verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum VerdictSummary {
     /// The request is accepted.
     Accepted {
         /// The number of appended batches.
@@ -67,8 +68,8 @@ impl Difference {
             partition: call.policy.partition,
             base_offset: call.batches.first().map(|batch| batch.facts.header.base_offset),
             batches: call.batches.len(),
-            live: Said::from(live),
-            candidate: Said::from(candidate),
+            live: VerdictSummary::from(live),
+            candidate: VerdictSummary::from(candidate),
             parts,
         })
     }
@@ -102,7 +103,7 @@ fn parts(live: &Result<Plan, Denied>, candidate: &Result<Plan, Denied>) -> Vec<&
     }
 }
 
-impl From<&Result<Plan, Denied>> for Said {
+impl From<&Result<Plan, Denied>> for VerdictSummary {
     fn from(verdict: &Result<Plan, Denied>) -> Self {
         match verdict {
             Ok(plan) => Self::Accepted {
@@ -120,7 +121,7 @@ impl From<&Result<Plan, Denied>> for Said {
 
 impl fmt::Display for Difference {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "topic id {}, partition `{}`", TopicId(self.topic_id), self.partition)?;
+        write!(formatter, "topic id {}, partition `{}`", topic_id::text(self.topic_id), self.partition)?;
         if let Some(base) = self.base_offset {
             write!(formatter, ", {} batches from base offset `{base}`", self.batches)?;
         }
@@ -129,7 +130,7 @@ impl fmt::Display for Difference {
     }
 }
 
-impl fmt::Display for Said {
+impl fmt::Display for VerdictSummary {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Accepted { placed, duplicates, end } => {

@@ -5,15 +5,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::time::Duration;
 
-use crate::{Call, Denied, Plan, Tape};
+use crate::{Call, CallRecording, Denied, Plan};
 
-/// The maximum total size of queued batches and tapes, in bytes.
+/// The maximum total size of queued batches and recordings, in bytes.
 pub const MAX_QUEUED_BYTES: usize = 64 << 20;
 
 /// A live call with everything needed to judge it again.
 pub(super) struct Case {
     pub(super) call: Call,
-    pub(super) tape: Tape,
+    pub(super) recording: CallRecording,
     pub(super) live: Result<Plan, Denied>,
     len: usize,
 }
@@ -72,14 +72,14 @@ impl Tap {
     }
 
     /// Adds a recorded call without waiting.
-    pub(in crate::swap) fn offer(&self, call: &Call, tape: Tape, live: &Result<Plan, Denied>) {
-        let len = len(call).saturating_add(tape.len_bytes());
+    pub(in crate::swap) fn offer(&self, call: &Call, recording: CallRecording, live: &Result<Plan, Denied>) {
+        let len = len(call).saturating_add(recording.len_bytes());
         if !self.meter.fits(len) {
             return self.meter.drop_one();
         }
         self.meter.waiting.fetch_add(1, Relaxed);
         self.meter.waiting_bytes.fetch_add(len, Relaxed);
-        let case = Case { call: call.clone(), tape, live: live.clone(), len };
+        let case = Case { call: call.clone(), recording, live: live.clone(), len };
         if self.queue.try_send(case).is_err() {
             self.meter.gone(len);
             self.meter.drop_one();

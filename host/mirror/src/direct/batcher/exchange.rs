@@ -1,21 +1,21 @@
-//! Sends the jobs of one kind to a broker, and reads its answers.
+//! Sends the jobs of one kind to a broker, and reads its responses.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use verbatim_wire::ApiKey;
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
-use verbatim_wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use verbatim_wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
-use verbatim_wire::messages::{
+use verbatim_client::cluster::Partition;
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use verbatim_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use verbatim_protocol::messages::{
     DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, ProducerId, TopicName,
     WriteTxnMarkersRequest,
 };
-use verbatim_wire::protocol::StrBytes;
+use verbatim_protocol::protocol::StrBytes;
 
 use super::{Failure, Job, Kind, Request};
-use crate::cluster::Partition;
 use crate::requests::{self, NOT_ANSWERED, REPLICATION_MS, by_topic, text};
 
 /// The first version of ListOffsets with an isolation level.
@@ -30,17 +30,17 @@ type Question = (i64, i8);
 
 /// The results by question, topic and index.
 #[derive(Default)]
-pub(super) struct Answers {
+pub(super) struct Responses {
     results: HashMap<(Question, StrBytes, i32), Result<i64, Failure>>,
     pub(super) throttle: Duration,
 }
 
-impl Answers {
+impl Responses {
     pub(super) fn take(&mut self, partition: &Partition, request: &Request) -> Result<i64, Failure> {
         let result = self.results.remove(&(question(request), text(&partition.topic), partition.index));
         result.unwrap_or(Err(Failure::Refused {
             code: NOT_ANSWERED,
-            message: "the answer omits the partition".to_owned(),
+            message: "the response omits the partition".to_owned(),
         }))
     }
 
@@ -58,8 +58,8 @@ impl Answers {
         self.results.entry((question, topic.0.clone(), index)).or_insert(result);
     }
 
-    fn listed(&mut self, question: Question, answer: &ListOffsetsResponse) {
-        for topic in &answer.topics {
+    fn listed(&mut self, question: Question, response: &ListOffsetsResponse) {
+        for topic in &response.topics {
             for one in &topic.partitions {
                 self.add(question, (&topic.name, one.partition_index), unless(one.error_code, one.offset));
             }
@@ -75,31 +75,32 @@ pub(super) async fn exchange(
     connection: &Connection,
     kind: Kind,
     jobs: &[Job],
-) -> Result<Answers, ClientError> {
-    let mut answers = Answers::default();
+) -> Result<Responses, ClientError> {
+    let mut responses = Responses::default();
     match kind {
-        Kind::Append => append(connection, jobs, &mut answers).await?,
-        Kind::Markers => markers(connection, jobs, &mut answers).await?,
-        Kind::Delete => delete(connection, jobs, &mut answers).await?,
+        Kind::Append => append(connection, jobs, &mut responses).await?,
+        Kind::Markers => markers(connection, jobs, &mut responses).await?,
+        Kind::Delete => delete(connection, jobs, &mut responses).await?,
         Kind::Offsets => {
             for asked in [START, END, STABLE] {
                 if jobs.iter().any(|job| question(&job.request) == asked) {
-                    answers.listed(asked, &list(connection, jobs, asked).await?.await?);
+                    responses.listed(asked, &list(connection, jobs, asked).await?.await?);
                 }
             }
         }
     }
-    Ok(answers)
+    Ok(responses)
 }
 
-async fn append(connection: &Connection, jobs: &[Job], answers: &mut Answers) -> Result<(), ClientError> {
+async fn append(connection: &Connection, jobs: &[Job], responses: &mut Responses) -> Result<(), ClientError> {
     let batches = jobs.iter().filter_map(|job| match &job.request {
         Request::Append(batch) => Some((&*job.led.partition, batch.clone())),
         _ => None,
     });
-    let answer = connection.send(requests::produce_version(connection)?, &requests::produce(batches)).await?;
-    answers.throttled(answer.throttle_time_ms);
-    for topic in answer.responses {
+    let response =
+        connection.send(requests::produce_version(connection)?, &requests::produce(batches)).await?;
+    responses.throttled(response.throttle_time_ms);
+    for topic in response.responses {
         for one in topic.partition_responses {
             let message = one.record_errors.into_iter().find_map(|error| error.batch_index_error_message);
             let result = match one.error_code {
@@ -107,14 +108,18 @@ async fn append(connection: &Connection, jobs: &[Job], answers: &mut Answers) ->
                 0 => Ok(one.base_offset),
                 code => Err((code, message.or(one.error_message))),
             };
-            answers.add(END, (&topic.name, one.index), result);
+            responses.add(END, (&topic.name, one.index), result);
         }
     }
     Ok(())
 }
 
 /// Writes markers, and asks for the ends without waiting in between. Kafka reports only one result for many markers.
-async fn markers(connection: &Connection, jobs: &[Job], answers: &mut Answers) -> Result<(), ClientError> {
+async fn markers(
+    connection: &Connection,
+    jobs: &[Job],
+    responses: &mut Responses,
+) -> Result<(), ClientError> {
     let markers = jobs.iter().flat_map(|job| {
         let Request::Markers { producer, generation, count } = job.request else { return Vec::new() };
         let Partition { topic, index } = &*job.led.partition;
@@ -132,14 +137,14 @@ async fn markers(connection: &Connection, jobs: &[Job], answers: &mut Answers) -
         .map_err(|error| ClientError::Closed { reason: error.to_string() })?;
     for topic in written.await?.markers.into_iter().flat_map(|marker| marker.topics) {
         for one in topic.partitions.iter().filter(|one| one.error_code != 0) {
-            answers.add(END, (&topic.name, one.partition_index), Err((one.error_code, None)));
+            responses.add(END, (&topic.name, one.partition_index), Err((one.error_code, None)));
         }
     }
-    answers.listed(END, &listed.await?);
+    responses.listed(END, &listed.await?);
     Ok(())
 }
 
-async fn delete(connection: &Connection, jobs: &[Job], answers: &mut Answers) -> Result<(), ClientError> {
+async fn delete(connection: &Connection, jobs: &[Job], responses: &mut Responses) -> Result<(), ClientError> {
     let parts = jobs.iter().filter_map(|job| {
         let Request::Delete(offset) = job.request else { return None };
         let partition = &*job.led.partition;
@@ -154,7 +159,7 @@ async fn delete(connection: &Connection, jobs: &[Job], answers: &mut Answers) ->
         DeleteRecordsRequest::default().with_timeout_ms(REPLICATION_MS).with_topics(topics.collect());
     for topic in connection.call(&request).await?.topics {
         for one in topic.partitions {
-            answers.add(END, (&topic.name, one.partition_index), unless(one.error_code, one.low_watermark));
+            responses.add(END, (&topic.name, one.partition_index), unless(one.error_code, one.low_watermark));
         }
     }
     Ok(())

@@ -7,15 +7,15 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use verbatim_batch::Header;
 use verbatim_client::BoxFuture;
-use verbatim_wire::promotion::Obstacle;
+use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
+use verbatim_client::fetch::Stop;
+use verbatim_protocol::promotion::Obstacle;
 
 use super::{ASKED_MAX, NotPromoted, Open, PromotionOptions, Run, WRITTEN_MAX, report};
-use crate::cluster::{At, Cluster, ClusterError, Partition};
 use crate::committed::Scan;
 use crate::concurrently;
 use crate::direct::claims::Claims;
 use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
-use crate::fetch::Stop;
 use crate::inventory::{Inventory, Note};
 
 const ALLOW_MISSING: &str = "--allow-missing-records or --force";
@@ -35,7 +35,7 @@ enum Reason {
 }
 
 /// The reasons of a partition or a topic, each with the first fact that shows it.
-type Found = BTreeMap<Reason, String>;
+type Reasons = BTreeMap<Reason, String>;
 
 impl Reason {
     fn token(self) -> &'static str {
@@ -144,11 +144,11 @@ impl Run<'_> {
     fn judge(
         &self,
         Open { claim, .. }: &Open,
-        partitions: Vec<Result<(i64, Found), ClusterError>>,
+        partitions: Vec<Result<(i64, Reasons), ClusterError>>,
         is_final: bool,
     ) -> Result<Vec<i64>, NotPromoted> {
         let failed = |error: ClusterError| NotPromoted::failed(&claim.topic, &error.explained());
-        let (mut ends, mut all) = (Vec::new(), Found::new());
+        let (mut ends, mut all) = (Vec::new(), Reasons::new());
         for partition in partitions {
             let (end, found) = partition.map_err(failed)?;
             ends.push(end);
@@ -237,8 +237,8 @@ async fn reasons(
     claims: &Claims,
     (claim, partition): (&Claim, &Partition),
     Range { start, end }: Range<i64>,
-) -> Result<Found, ClusterError> {
-    let (index, mut found) = (partition.index, Found::new());
+) -> Result<Reasons, ClusterError> {
+    let (index, mut found) = (partition.index, Reasons::new());
     let checkpoint = claims.store.get::<Checkpoint>(claim, Some(index))?;
     if checkpoint.as_ref().is_none_or(|known| known.source_seen_ms == 0) {
         found.insert(

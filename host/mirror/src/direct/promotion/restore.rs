@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{ClusterError, TopicSettings};
 
 use super::{ASKED_MAX, NotPromoted, Open, Run};
-use crate::cluster::{ClusterError, TopicSettings};
 use crate::concurrently;
 use crate::direct::claims::Claims;
 use crate::direct::protection;

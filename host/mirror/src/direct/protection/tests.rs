@@ -1,6 +1,7 @@
 //! The choice of denials.
 
 use super::*;
+use crate::denials::probe;
 
 fn permission(principal: &str) -> Acl {
     Acl { allows: true, ..denial("t", principal) }

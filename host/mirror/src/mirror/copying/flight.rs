@@ -5,9 +5,9 @@ use std::future::{pending, poll_fn};
 use std::pin::Pin;
 use std::task::ready;
 
-use verbatim_wire::exact_producer::{ExactError, Receipt};
+use verbatim_client::exact_producer::{ExactError, Receipt};
+use verbatim_client::fetch::FetchedBatches;
 
-use crate::fetch::Piece;
 use crate::mirror::status::Amount;
 
 /// An unacknowledged write.
@@ -17,7 +17,7 @@ pub(super) struct Flight {
     pub(super) end: i64,
     pub(super) amount: Amount,
     /// Keeps the memory of the fetched data reserved until then.
-    pub(super) _room: Option<Piece>,
+    pub(super) _room: Option<FetchedBatches>,
 }
 
 impl Flight {

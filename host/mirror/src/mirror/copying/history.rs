@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use verbatim_wire::tag::EpochEntry;
+use verbatim_protocol::tag::EpochEntry;
 
 /// The leader epochs near the copy's end.
 #[derive(Debug)]

@@ -1,16 +1,16 @@
 //! Asks the source again before an offset is moved back or deleted.
 //!
-//! The first answer may be older than a commit of another mirror. A coordinator also omits the offsets of topics that
+//! The first response may be older than a commit of another mirror. A coordinator also omits the offsets of topics that
 //! were deleted or that this user may no longer describe, and their copies must keep them.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::sleep;
+use verbatim_client::cluster::{Cluster, Partition, Topics};
 
 use super::copies::Copies;
 use super::decide::{Action, Decision};
-use crate::cluster::{Cluster, Partition, Topics};
 use crate::groups::AtSource;
 use crate::inventory::State;
 

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use uuid::Uuid;
+use verbatim_client::cluster::Partition;
 
-use crate::cluster::Partition;
 use crate::mirror::state::State;
-use crate::mirror::status::Board;
+use crate::mirror::status::StatusRegistry;
 
 /// The offsets that may be committed for the copy of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,12 +33,12 @@ pub(in crate::mirror) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn of_board(board: &Board) -> Self {
-        let mut copies = Self { ids: board.topic_ids(), ..Self::default() };
-        for (partition, cell) in board.cells() {
-            let status = cell.status();
-            let reach = match cell.verified_end() {
-                Some(end) if cell.is_promoted() => Reach::Promoted(end),
+    pub(super) fn of_board(registry: &StatusRegistry) -> Self {
+        let mut copies = Self { ids: registry.topic_ids(), ..Self::default() };
+        for (partition, handle) in registry.cells() {
+            let status = handle.status();
+            let reach = match handle.verified_end() {
+                Some(end) if handle.is_promoted() => Reach::Promoted(end),
                 Some(end) => Reach::To(end),
                 None if status.state == State::Paused => Reach::Paused,
                 None => Reach::Unknown,

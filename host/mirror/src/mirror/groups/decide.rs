@@ -1,8 +1,8 @@
 //! Decides about the offsets of one group, without any request.
 //!
 //! - An offset is committed only once the copy has reached it. Until then, the newest commit that it has reached stands in.
-//! - The offsets of a group that has members at the destination are not changed.
-//! - An offset is moved back or deleted only if the group has not been used at the destination: it has never had members
+//! - The offsets of a group that has members at the target are not changed.
+//! - An offset is moved back or deleted only if the group has not been used at the target: it has never had members
 //!   there, and [receipts](Receipt) cover all its offsets.
 
 #[cfg(test)]
@@ -12,40 +12,39 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use verbatim_wire::names::RECEIPT_PREFIX;
+use verbatim_client::cluster::{ClusterError, GroupOffset, Partition};
+use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use super::copies::{Copies, Reach};
 use super::history::History;
-use crate::cluster::{ClusterError, GroupOffset, Partition};
-use crate::groups::{Found, Receipt, failed};
+use crate::groups::{GroupState, Receipt, failed};
 use crate::inventory::{ALL, Item, Kind, State};
 use crate::mirror::state::GroupStatus;
 
-pub(super) const HAS_MEMBERS: &str = "the group has members at the destination";
+pub(super) const HAS_MEMBERS: &str = "the group has members at the target";
 const WAIT: &str = "Let the mirror run until the copy has reached the offset. If the offset is beyond the end of the source, reset it there.";
-const STOP_MEMBERS: &str =
-    "Stop the members at the destination. If the group has moved, remove it from --groups.";
+const STOP_MEMBERS: &str = "Stop the members at the target. If the group has moved, remove it from --groups.";
 const DECIDE: &str =
-    "If the group has moved, remove it from --groups. Otherwise, delete the group at the destination.";
+    "If the group has moved, remove it from --groups. Otherwise, delete the group at the target.";
 
 /// The memory of a running mirror for one group.
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     pub(super) history: History,
-    /// The receipts that the destination has not stored, by partition of the copy.
+    /// The receipts that the target has not stored, by partition of the copy.
     pub(super) unstored: BTreeMap<Partition, Receipt>,
     /// The time at which all offsets were last committed.
     pub(super) renewed: Option<Instant>,
 }
 
-/// The answers about one group.
+/// The responses about one group.
 pub(super) struct Facts<'a> {
     pub(super) group: &'a str,
-    /// False if only the destination lists the group.
+    /// False if only the target lists the group.
     pub(super) is_requested: bool,
-    pub(super) source: &'a Result<Found, ClusterError>,
-    pub(super) target: &'a Result<Found, ClusterError>,
-    pub(super) receipts: &'a Result<Found, ClusterError>,
+    pub(super) source: &'a Result<GroupState, ClusterError>,
+    pub(super) target: &'a Result<GroupState, ClusterError>,
+    pub(super) receipts: &'a Result<GroupState, ClusterError>,
     pub(super) copies: &'a Copies,
 }
 
@@ -59,11 +58,11 @@ pub(super) struct Decision {
     /// The protocol of the group's members at the source.
     pub(super) protocol: String,
     pub(super) is_share_group: bool,
-    /// The coordinator of the group at the destination, and the number of its offsets there.
+    /// The coordinator of the group at the target, and the number of its offsets there.
     pub(super) target: (i32, usize),
     /// The same for its receipts, unless they are not available.
     pub(super) receipts: Option<(i32, usize)>,
-    /// The permanent error for which the destination has no receipts.
+    /// The permanent error for which the target has no receipts.
     pub(super) receipts_refused: Option<ClusterError>,
     pub(super) renews: bool,
 }
@@ -78,7 +77,7 @@ pub(super) struct Row {
     pub(super) action: Option<Action>,
 }
 
-/// A change at the destination. Partitions are those of the copy.
+/// A change at the target. Partitions are those of the copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Action {
     /// Commits an offset, which may be the present one.
@@ -130,9 +129,9 @@ impl Facts<'_> {
         let mut decision = Decision {
             group: self.group.to_owned(),
             failure: self.source.as_ref().err().map(|error| failed(self.group, "source", error)),
-            protocol: source.map_or("", Found::protocol).to_owned(),
-            is_share_group: source.is_some_and(Found::is_share_group)
-                || self.target.as_ref().is_ok_and(Found::is_share_group),
+            protocol: source.map_or("", GroupState::protocol).to_owned(),
+            is_share_group: source.is_some_and(GroupState::is_share_group)
+                || self.target.as_ref().is_ok_and(GroupState::is_share_group),
             receipts: self.receipts.as_ref().ok().map(|found| (found.node, found.offsets.len())),
             receipts_refused: self.receipts.as_ref().err().filter(|error| !error.is_temporary()).cloned(),
             renews: memory.renewed.is_none_or(|at| at.elapsed() >= renewal),
@@ -144,7 +143,7 @@ impl Facts<'_> {
                 let is_affected =
                     memory.history.partitions().any(|partition| self.copies.of(partition).is_some());
                 let failure = (is_affected || !receipts.is_empty() || error.is_temporary())
-                    .then(|| failed(self.group, "destination", error));
+                    .then(|| failed(self.group, "target", error));
                 decision.failure = decision.failure.or(failure);
             }
         }
@@ -155,7 +154,7 @@ impl Facts<'_> {
     fn decide_rows(
         &self,
         decision: &mut Decision,
-        target: &Found,
+        target: &GroupState,
         history: &mut History,
         receipts: &BTreeMap<Partition, Receipt>,
     ) {
@@ -219,14 +218,14 @@ impl Facts<'_> {
 }
 
 impl Place<'_> {
-    /// Returns true if someone else has committed the destination's offset.
+    /// Returns true if someone else has committed the target's offset.
     fn is_changed(&self) -> bool {
         let is_foreign =
             self.found.zip(self.receipt).is_some_and(|(found, receipt)| !receipt.covers(found.offset));
         is_foreign && self.found != self.current.as_ref()
     }
 
-    /// Returns true if a mirror has committed the destination's offset.
+    /// Returns true if a mirror has committed the target's offset.
     fn is_mirrors(&self) -> bool {
         self.found.zip(self.receipt).is_some_and(|(found, receipt)| receipt.covers(found.offset))
     }
@@ -245,7 +244,7 @@ impl Place<'_> {
             }
             _ if found > current.offset && standing.is_used && standing.is_current && self.is_mirrors() => {
                 let reason = format!(
-                    "the source was reset, but the group has been used at the destination and keeps {found}"
+                    "the source was reset, but the group has been used at the target and keeps {found}"
                 );
                 return held(State::Failed, &reason, Some(DECIDE));
             }
@@ -255,7 +254,7 @@ impl Place<'_> {
             {
                 return held(
                     State::Moved,
-                    &format!("the group has moved, and the destination's offset is {found}"),
+                    &format!("the group has moved, and the target's offset is {found}"),
                     None,
                 );
             }
@@ -266,14 +265,14 @@ impl Place<'_> {
             Reach::To(end) | Reach::Promoted(end) => end,
         };
         if found > current.offset && !standing.is_current {
-            return held(State::Unknown, &format!("the destination's offset is larger: {found}"), None);
+            return held(State::Unknown, &format!("the target's offset is larger: {found}"), None);
         } else if found > current.offset && self.receipt.is_none() {
             let reason = format!(
-                "the destination's offset is larger: {found}; no receipt shows whether a mirror or a consumer has committed it"
+                "the target's offset is larger: {found}; no receipt shows whether a mirror or a consumer has committed it"
             );
             return held(State::Failed, &reason, Some(DECIDE));
         } else if self.is_changed() && self.receipt.is_some_and(|receipt| receipt.offset == current.offset) {
-            return held(State::Moved, &format!("the group was reset to {found} at the destination"), None);
+            return held(State::Moved, &format!("the group was reset to {found} at the target"), None);
         }
         let commit = self
             .reached
@@ -287,20 +286,20 @@ impl Place<'_> {
         Some((State::Pending, Some(format!("the copy ends before it, at {end}")), remedy, commit))
     }
 
-    /// Judges an offset that only the destination has.
+    /// Judges an offset that only the target has.
     fn judge_deleted(&self, standing: Standing) -> Option<Verdict> {
         let held = |state, reason: &str, remedy| Some((state, Some(reason.to_owned()), remedy, None));
         match self.reach {
             Reach::Paused => None,
             _ if self.receipt.is_none() && (standing.has_receipts || standing.is_used) => None,
-            _ if standing.is_used => held(State::Moved, "only the destination has an offset", None),
+            _ if standing.is_used => held(State::Moved, "only the target has an offset", None),
             Reach::Promoted(_) => {
                 held(State::Different, "a promoted topic keeps an offset that the source has deleted", None)
             }
-            _ if !standing.is_current => held(State::Unknown, "only the destination has an offset", None),
+            _ if !standing.is_current => held(State::Unknown, "only the target has an offset", None),
             _ if self.receipt.is_none() => held(
                 State::Failed,
-                "only the destination has an offset, and no receipt shows who has committed it",
+                "only the target has an offset, and no receipt shows who has committed it",
                 Some(DECIDE),
             ),
             Reach::To(_) => Some((State::Copied, None, None, Some(Action::Delete(self.copy.clone())))),
@@ -362,7 +361,7 @@ impl Decision {
         let item = |state| Item::new(Kind::Group, &self.group, state);
         match (worst, &self.failure) {
             (worst, Some(failure)) if worst.is_none_or(|row| row.state <= failure.state) => failure.clone(),
-            (Some(row), _) if row.state == State::Moved => item(row.state).because("it has been used at the destination"),
+            (Some(row), _) if row.state == State::Moved => item(row.state).because("it has been used at the target"),
             (Some(Row { status, state, remedy, .. }), _) => {
                 let mut item = item(*state);
                 item.reason = status.reason.as_ref().map(|reason| format!("{}-{}: {reason}", status.topic, status.partition));
@@ -374,20 +373,20 @@ impl Decision {
                 item(State::Excluded).because("it has committed no offsets")
             }
             _ => item(State::Excluded).because(format!(
-                "its protocol is {}, which commits no offsets; its members build their state again at the destination",
+                "its protocol is {}, which commits no offsets; its members build their state again at the target",
                 self.protocol.chars().take(100).collect::<String>()
             )),
         }
     }
 }
 
-/// Returns an item if the destination refuses receipts.
+/// Returns an item if the target refuses receipts.
 pub(super) fn without_receipts(decisions: &[Decision]) -> Option<Item> {
     let affected =
         decisions.iter().filter(|decision| decision.rows.iter().any(|row| row.state != State::Excluded));
     let error = affected.filter_map(|decision| decision.receipts_refused.as_ref()).next()?;
     let reason = format!(
-        "a reset or deletion is only followed while this mirror runs, because the destination refuses its receipts: {}",
+        "a reset or deletion is only followed while this mirror runs, because the target refuses its receipts: {}",
         error.cause()
     );
     let remedy =

@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::cluster::{GroupOffset, Partition};
+use verbatim_client::cluster::{GroupOffset, Partition};
+
 use crate::groups::Offsets;
 
 /// The maximum number of commits for each partition.

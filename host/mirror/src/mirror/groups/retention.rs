@@ -1,11 +1,11 @@
-//! Keeps copied offsets from expiring at the destination. There, an offset of a group that has never had members expires
+//! Keeps copied offsets from expiring at the target. There, an offset of a group that has never had members expires
 //! some time after its commit, while at the source it lives as long as its group is active.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
+use verbatim_client::cluster::Cluster;
 
-use crate::cluster::Cluster;
 use crate::groups::ByGroup;
 use crate::inventory::{ALL, Item, Kind, State};
 
@@ -13,7 +13,7 @@ const SETTING: &str = "offsets.retention.minutes";
 /// The longest interval at which unchanged offsets are committed again, and at which the setting is read.
 const RENEWAL_MAX: Duration = Duration::from_secs(600);
 
-/// The retention of offsets at the source and at the destination in minutes, as far as it is known.
+/// The retention of offsets at the source and at the target in minutes, as far as it is known.
 #[derive(Debug, Default)]
 pub(super) struct Retention {
     minutes: (Option<u64>, Option<u64>),
@@ -36,19 +36,15 @@ impl Retention {
         self.minutes.1.map_or(RENEWAL_MAX, tenth).min(RENEWAL_MAX)
     }
 
-    /// Returns an item if the destination keeps offsets for a shorter time.
+    /// Returns an item if the target keeps offsets for a shorter time.
     pub(super) fn item(&self) -> Option<Item> {
         let (source, target) =
             self.minutes.0.zip(self.minutes.1).filter(|(source, target)| target < source)?;
         let reason = format!(
-            "{SETTING} is {source} at the source and {target} at the destination, so offsets can expire earlier there once \
+            "{SETTING} is {source} at the source and {target} at the target, so offsets can expire earlier there once \
              the mirror has ended"
         );
-        Some(
-            Item::new(Kind::Group, ALL, State::Different)
-                .because(reason)
-                .remedy("Raise it at the destination."),
-        )
+        Some(Item::new(Kind::Group, ALL, State::Different).because(reason).remedy("Raise it at the target."))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Applies the decisions about groups to the destination.
+//! Applies the decisions about groups to the target.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -6,10 +6,10 @@ use std::sync::OnceLock;
 use futures_util::future::join_all;
 use tokio::time::Instant;
 use verbatim_client::BoxFuture;
-use verbatim_wire::error::{ErrorCode, describe};
+use verbatim_client::cluster::{Cluster, ClusterError, GroupOffset, Partition};
+use verbatim_protocol::error::{ErrorCode, describe};
 
 use super::decide::{Action, Decision, HAS_MEMBERS, Memory, Row};
-use crate::cluster::{Cluster, ClusterError, GroupOffset, Partition};
 use crate::concurrently;
 use crate::groups::{Receipt, failed, receipt_group};
 use crate::inventory::State;
@@ -21,7 +21,7 @@ const CONNECTIONS_MAX: usize = 32;
 /// The maximum number of groups that are written at the same time, for each coordinator.
 const WRITING_MAX: usize = 512;
 
-/// The receipts that the destination has not stored.
+/// The receipts that the target has not stored.
 type Unstored = BTreeMap<Partition, Receipt>;
 
 /// Performs all actions, and updates the decisions with the results.
@@ -70,7 +70,7 @@ async fn group(
         Ok(()) if decision.renews && decision.failure.is_none() => memory.renewed = Some(Instant::now()),
         Ok(()) => {}
         Err(error) => {
-            let item = failed(&decision.group, "destination", &error);
+            let item = failed(&decision.group, "target", &error);
             for row in decision
                 .rows
                 .iter_mut()
@@ -118,7 +118,7 @@ async fn actions(
     delete(target, decision, unstored).await
 }
 
-/// Stores receipts at the destination. If this fails, only this mirror knows them until the next attempt.
+/// Stores receipts at the target. If this fails, only this mirror knows them until the next attempt.
 async fn store(target: &Cluster, decision: &mut Decision, receipts: Unstored, unstored: &mut Unstored) {
     unstored.extend(receipts);
     let Some((node, _)) = decision.receipts.filter(|_| !unstored.is_empty()) else { return };
@@ -131,7 +131,7 @@ async fn store(target: &Cluster, decision: &mut Decision, receipts: Unstored, un
     {
         Ok(()) => unstored.clear(),
         Err(error) if error.is_temporary() => {
-            decision.failure.get_or_insert_with(|| failed(&decision.group, "destination", &error));
+            decision.failure.get_or_insert_with(|| failed(&decision.group, "target", &error));
         }
         Err(error) => decision.receipts_refused = Some(error),
     }
@@ -154,8 +154,8 @@ async fn commit(target: &Cluster, decision: &mut Decision) -> Result<(), Cluster
             0 => row.status.offset = offset.offset,
             _ if code == ErrorCode::UnknownMemberId.number() => row.hold(State::Pending, HAS_MEMBERS),
             _ => {
-                let item = failed(group, "destination", &refused(code));
-                row.hold(item.state, format!("the destination refused it: {}", describe(code)));
+                let item = failed(group, "target", &refused(code));
+                row.hold(item.state, format!("the target refused it: {}", describe(code)));
                 *failure = Some(item);
             }
         }
@@ -185,7 +185,7 @@ async fn delete(
     };
     if decision.is_share_group && !(is_all && decision.target.1 <= copies.len()) {
         let reason =
-            "the source has deleted this position; delete it at the destination with kafka-share-groups.sh";
+            "the source has deleted this position; delete it at the target with kafka-share-groups.sh";
         decision
             .rows
             .iter_mut()

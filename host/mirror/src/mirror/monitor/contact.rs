@@ -1,4 +1,4 @@
-//! Monitors the brokers of source and destination, and updates the states of partitions whose leader does not
+//! Monitors the brokers of source and target, and updates the states of partitions whose leader does not
 //! answer.
 //!
 //! Without this, an unreachable source would look like an idle one, because reads that wait for data get no
@@ -9,13 +9,13 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use tokio::time::{Instant, sleep, timeout};
-use verbatim_wire::client::ClientError;
+use verbatim_client::cluster::{Cluster, Partition, Topics};
+use verbatim_net::client::ClientError;
 
-use crate::cluster::{Cluster, Partition, Topics};
-use crate::mirror::links::Links;
+use crate::mirror::context::MirrorContext;
+use crate::mirror::partition_error::remedy_of;
 use crate::mirror::state::{BrokerStatus, State};
 use crate::mirror::status::Silence;
-use crate::mirror::trouble::remedy_of;
 use crate::outages::{Brokers, Heard, LISTEN_INTERVAL, SILENCE_MAX, last_to_fail, time};
 
 /// The brokers of one cluster.
@@ -31,23 +31,23 @@ struct SideBrokers<'a> {
 }
 
 /// Monitors both clusters until this future is dropped.
-pub(super) async fn watch(links: Arc<Links>) {
-    let mut source = SideBrokers::new(&links.source, "source", State::SourceUnreachable);
-    let mut target = SideBrokers::new(&links.target, "destination", State::TargetUnreachable);
+pub(super) async fn watch(context: Arc<MirrorContext>) {
+    let mut source = SideBrokers::new(&context.source, "source", State::SourceUnreachable);
+    let mut target = SideBrokers::new(&context.target, "target", State::TargetUnreachable);
     loop {
         sleep(LISTEN_INTERVAL).await;
         let (more_of_source, more_of_target) = tokio::join!(source.listen(), target.listen());
         if more_of_source || more_of_target {
             // Tasks that wait for their next attempt can continue immediately.
-            links.answers_again.notify_waiters();
+            context.responses_again.notify_waiters();
         }
         let now = (Instant::now(), SystemTime::now());
         let silence = |partition: &Partition| {
-            let copy = links.config.rename.target(partition);
+            let copy = context.config.rename.target(partition);
             source.silence(partition, now).or_else(|| target.silence(&copy, now))
         };
-        links.board.set_silence(silence);
-        links.board.set_brokers(source.statuses().chain(target.statuses()).collect());
+        context.registry.set_silence(silence);
+        context.registry.set_brokers(source.statuses().chain(target.statuses()).collect());
     }
 }
 
@@ -74,7 +74,7 @@ impl<'a> SideBrokers<'a> {
             return;
         }
         let topics: Vec<String> = topics.into_iter().cloned().collect();
-        // Without an answer, the next call asks again.
+        // Without a response, the next call asks again.
         let _ = timeout(LISTEN_INTERVAL, self.cluster.topics(Topics::Named(&topics))).await;
     }
 
@@ -121,7 +121,8 @@ impl<'a> SideBrokers<'a> {
 
     fn statuses(&self) -> impl Iterator<Item = BrokerStatus> {
         self.brokers.iter().map(|heard| BrokerStatus {
-            cluster: self.name,
+            // Metrics and JSON have this word for the target.
+            cluster: if self.name == "target" { "destination" } else { self.name },
             address: heard.address.clone(),
             reachable: heard.is_reachable(),
             silent_ms: i64::try_from(heard.last.elapsed().as_millis()).unwrap_or(i64::MAX),
@@ -133,10 +134,11 @@ impl<'a> SideBrokers<'a> {
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {
+    use verbatim_client::cluster::ClusterConfig;
+    use verbatim_sim::log::Log;
+    use verbatim_sim::{TOPIC, brokers};
+
     use super::*;
-    use crate::cluster::ClusterConfig;
-    use crate::log::Log;
-    use crate::{TOPIC, brokers};
 
     #[tokio::test]
     async fn a_missing_leader_is_the_reason_only_while_a_broker_answers() {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 
-use crate::cluster::{Cluster, ClusterError, Partition};
-use crate::mirror::links::Links;
-use crate::mirror::status::{Cell, Sizes};
+use crate::mirror::context::MirrorContext;
+use crate::mirror::status::{Sizes, StatusHandle};
 
 /// The interval at which sizes that are still unknown are requested.
 const LOOK_INTERVAL: Duration = Duration::from_millis(250);
@@ -16,20 +16,21 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(250);
 const ASK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Requests sizes from both clusters while partitions are behind, until this future is dropped.
-pub(super) async fn watch(links: Arc<Links>) {
+pub(super) async fn watch(context: Arc<MirrorContext>) {
     let (mut target, mut source) = (Asked::default(), Asked::default());
     loop {
         sleep(LOOK_INTERVAL).await;
-        let cells = links.board.cells();
-        let lacks_size = |cell: &&(Partition, Arc<Cell>)| cell.1.is_active() && cell.1.sizes().lacks_copy();
+        let cells = context.registry.cells();
+        let lacks_size =
+            |handle: &&(Partition, Arc<StatusHandle>)| handle.1.is_active() && handle.1.sizes().lacks_copy();
         let copies: Vec<_> = cells
             .iter()
             .filter(lacks_size)
-            .map(|(partition, cell)| (links.config.rename.target(partition), Arc::clone(cell)))
+            .map(|(partition, handle)| (context.config.rename.target(partition), Arc::clone(handle)))
             .collect();
-        target.ask(&links.target, copies, Sizes::lacks_copy, Cell::copy_is).await;
-        let behind = cells.into_iter().filter(|(_, cell)| cell.is_active() && cell.is_behind());
-        source.ask(&links.source, behind.collect(), Sizes::lacks_source, Cell::source_is).await;
+        target.ask(&context.target, copies, Sizes::lacks_copy, StatusHandle::copy_is).await;
+        let behind = cells.into_iter().filter(|(_, handle)| handle.is_active() && handle.is_behind());
+        source.ask(&context.source, behind.collect(), Sizes::lacks_source, StatusHandle::source_is).await;
     }
 }
 
@@ -49,23 +50,23 @@ impl Asked {
     async fn ask(
         &mut self,
         cluster: &Cluster,
-        cells: Vec<(Partition, Arc<Cell>)>,
+        cells: Vec<(Partition, Arc<StatusHandle>)>,
         lacks: impl Fn(&Sizes) -> bool,
-        tell: impl Fn(&Cell, u64),
+        tell: impl Fn(&StatusHandle, u64),
     ) {
-        let lacking = cells.iter().filter(|(_, cell)| lacks(&cell.sizes())).count();
+        let lacking = cells.iter().filter(|(_, handle)| lacks(&handle.sizes())).count();
         let is_due = self.at.is_none_or(|at| at.elapsed() >= ASK_INTERVAL) || lacking > self.lacking;
         self.lacking = self.lacking.min(lacking);
         if self.refused || !is_due || cells.is_empty() {
             return;
         }
         (self.at, self.lacking) = (Some(Instant::now()), lacking);
-        let cells: BTreeMap<Partition, Arc<Cell>> = cells.into_iter().collect();
+        let cells: BTreeMap<Partition, Arc<StatusHandle>> = cells.into_iter().collect();
         let partitions: Vec<Partition> = cells.keys().cloned().collect();
         match cluster.log_sizes(&partitions).await {
             Ok(sizes) => {
                 for (partition, bytes) in sizes {
-                    cells.get(&partition).into_iter().for_each(|cell| tell(cell, bytes));
+                    cells.get(&partition).into_iter().for_each(|handle| tell(handle, bytes));
                 }
             }
             Err(error) => {

@@ -1,29 +1,28 @@
 //! Finds out what a direct copy has, and checks that the source has the same.
 //!
-//! A write without an answer may still arrive, and one that is not replicated may disappear. The end of the copy counts only
+//! A write without a response may still arrive, and one that is not replicated may disappear. The end of the copy counts only
 //! when neither is possible. Everything between the last checkpoint and that end is then compared with the source.
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
+use verbatim_client::cluster::{At, ClusterError};
+use verbatim_client::exact_producer::{AlignError, SourcePosition};
 use verbatim_client::membership::Lease;
-use verbatim_wire::exact_producer::{Apart, SourcePosition};
 
-use super::writer::{check_not_promoted, failed, transactional_id};
+use super::writer::{Aligned, check_not_promoted, failed, transactional_id};
 use super::{Memory, spoiled};
-use crate::cluster::{At, ClusterError};
 use crate::direct::batcher::{Led, Request};
 use crate::direct::held::Held;
 use crate::direct::records::{Checkpoint, Fillers};
 use crate::mirror::audit::{Audit, stable};
 use crate::mirror::lineage;
+use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::peek::{offset, question};
 use crate::mirror::target::{Direct, of_target};
 use crate::mirror::task::Task;
-use crate::mirror::trouble::{Halt, Side, Trouble};
 
 /// The time for which a leader must have answered before a write that is on its way counts as lost.
 const QUIET: Duration = Duration::from_secs(1);
@@ -31,39 +30,23 @@ const QUIET: Duration = Duration::from_secs(1);
 const REPLICATION_MAX: Duration = Duration::from_secs(10);
 const REPLICATION_PAUSE: Duration = Duration::from_millis(50);
 
-/// The position at which a copy continues.
-#[derive(Debug)]
-pub(super) struct Aligned {
-    pub(super) held: Arc<Held>,
-    pub(super) led: Led,
-    /// The state of the copy. It is not stored yet.
-    pub(super) checkpoint: Checkpoint,
-    pub(super) fillers: Option<Fillers>,
-    /// The copy's log start offset.
-    pub(super) start: i64,
-    /// The state of the source, which ends at its last stable offset.
-    pub(super) source: SourcePosition,
-    /// The source was verified to contain the copy's records, with requests sent at or after this time.
-    pub(super) compared: Instant,
-}
-
 pub(super) async fn align(
     (task, direct): (&Task, &Direct),
     lease: &Lease,
     memory: &mut Memory,
     again: bool,
-) -> Result<Aligned, Trouble> {
+) -> Result<Aligned, PartitionError> {
     let held = task
         .topic
         .held()
-        .ok_or_else(|| Trouble::Pass("destination: the topic is not a copy yet".to_owned().into()))?;
+        .ok_or_else(|| PartitionError::Retriable("target: the topic is not a copy yet".to_owned().into()))?;
     let (mut checkpoint, fillers) = recall(task, direct, &held, memory).await?;
     let led = lead(task, direct, &held, &checkpoint, again).await?;
     // The semaphore is closed only when the whole mirror is dropped.
-    let _turn = task.links.aligning.acquire().await;
+    let _turn = task.context.aligning.acquire().await;
     let end = settled_end(task, direct, &led).await?;
     let start = direct.batcher.send(&led, Request::Start, None).await.map_err(failed)?;
-    task.cell.end(checkpoint.end.min(end));
+    task.handle.end(checkpoint.end.min(end));
     if end < checkpoint.end {
         // An unclean election at the target has lost records, which can be copied again.
         let last_record = checkpoint.last_record.filter(|last| *last < end);
@@ -75,12 +58,12 @@ pub(super) async fn align(
     check_records((task, direct), lease, (&held, &mut checkpoint), (start..end, source)).await?;
     checkpoint.source_epoch = epoch_before.map(|epoch| (epoch, end));
     if std::mem::take(&mut memory.doubts_sequence) {
-        let producers = task.links.target.producers(&task.copy).await.unwrap_or_default();
+        let producers = task.context.target.producers(&task.copy).await.unwrap_or_default();
         let own = producers.iter().find(|producer| producer.id == checkpoint.producer);
         checkpoint.sequence =
             own.map_or(checkpoint.sequence, |own| own.last_sequence.checked_add(1).unwrap_or(0));
     }
-    task.cell.end(end);
+    task.handle.end(end);
     Ok(Aligned { held, led, checkpoint, fillers, start, source, compared })
 }
 
@@ -90,7 +73,7 @@ async fn recall(
     direct: &Direct,
     held: &Held,
     memory: &Memory,
-) -> Result<(Checkpoint, Option<Fillers>), Trouble> {
+) -> Result<(Checkpoint, Option<Fillers>), PartitionError> {
     let (store, claim, index) = (&direct.claims.store, &held.claim, Some(task.copy.index));
     store.sync().await.map_err(of_target)?;
     check_not_promoted(store, claim)?;
@@ -115,14 +98,14 @@ async fn lead(
     held: &Held,
     checkpoint: &Checkpoint,
     again: bool,
-) -> Result<Led, Trouble> {
-    let target = &task.links.target;
+) -> Result<Led, PartitionError> {
+    let target = &task.context.target;
     if again || checkpoint.is_open {
         offset(Side::Target, target, &task.copy, At::Latest).await?;
     }
     if question(Side::Target, target.partition(&task.copy, again)).await?.topic_id != held.claim.topic_id {
-        let reason = format!("the destination's topic {} was replaced by another one", task.copy.topic);
-        return Err(Trouble::Halt(Halt { may_heal: true, ..Halt::not_exact(reason) }));
+        let reason = format!("the target's topic {} was replaced by another one", task.copy.topic);
+        return Err(PartitionError::Fatal(FatalError { may_heal: true, ..FatalError::not_exact(reason) }));
     }
     let led = direct.batcher.lead(&task.copy, false).await.map_err(of_target)?;
     if checkpoint.is_open {
@@ -136,10 +119,10 @@ async fn lead(
 }
 
 /// Returns the log end offset once all in-sync replicas have reached it. ListOffsets alone shows only the high watermark.
-async fn settled_end(task: &Task, direct: &Direct, led: &Led) -> Result<i64, Trouble> {
+async fn settled_end(task: &Task, direct: &Direct, led: &Led) -> Result<i64, PartitionError> {
     let begun = Instant::now();
     loop {
-        let log_end = match task.links.target.epoch_end(&task.copy, led.epoch.max(0)).await {
+        let log_end = match task.context.target.epoch_end(&task.copy, led.epoch.max(0)).await {
             Err(ClusterError::Unsupported(_)) => -1,
             ended => ended.map_err(of_target)?.end,
         };
@@ -147,8 +130,8 @@ async fn settled_end(task: &Task, direct: &Direct, led: &Led) -> Result<i64, Tro
         if end >= log_end {
             return Ok(end);
         } else if begun.elapsed() > REPLICATION_MAX {
-            return Err(Trouble::Pass(
-                "destination: the in-sync replicas lack the last write".to_owned().into(),
+            return Err(PartitionError::Retriable(
+                "target: the in-sync replicas lack the last write".to_owned().into(),
             ));
         }
         sleep(REPLICATION_PAUSE).await;
@@ -157,12 +140,12 @@ async fn settled_end(task: &Task, direct: &Direct, led: &Led) -> Result<i64, Tro
 
 /// Returns the source's high watermark, unless it is below the end of the copy for a moment. Before Kafka 2.2, a new leader
 /// reports such a one.
-async fn high_watermark(task: &Task, end: i64, again: bool) -> Result<i64, Trouble> {
-    let (source, epoch) = (&task.links.source, task.source_leader(again).await?.leader_epoch);
+async fn high_watermark(task: &Task, end: i64, again: bool) -> Result<i64, PartitionError> {
+    let (source, epoch) = (&task.context.source, task.source_leader(again).await?.leader_epoch);
     let high_watermark = offset(Side::Source, source, &task.partition, At::Latest).await?;
     if high_watermark < end && source.epoch_end(&task.partition, epoch).await.is_ok_and(|log| log.end >= end)
     {
-        return Err(Trouble::Pass(
+        return Err(PartitionError::Retriable(
             "source: the leader has not confirmed the copied records yet".to_owned().into(),
         ));
     }
@@ -175,8 +158,8 @@ async fn check_source(
     task: &Task,
     checkpoint: &Checkpoint,
     end: i64,
-) -> Result<(SourcePosition, Option<i32>), Trouble> {
-    let (source, partition) = (&task.links.source, &task.partition);
+) -> Result<(SourcePosition, Option<i32>), PartitionError> {
+    let (source, partition) = (&task.context.source, &task.partition);
     let info = task.source_leader(false).await?;
     let known = checkpoint.source_epoch.map(|(epoch, _)| epoch);
     // The history comes first. A later truncation then shows when the source is read under this leader epoch.
@@ -185,20 +168,20 @@ async fn check_source(
             Err(ClusterError::Unsupported(_)) => (info.leader_epoch, None),
             learnt => learnt
                 .map(|(epoch, entries)| (epoch, Some(entries)))
-                .map_err(|error| Trouble::of_cluster(Side::Source, &error))?,
+                .map_err(|error| PartitionError::of_cluster(Side::Source, &error))?,
         },
         false => (info.leader_epoch, None),
     };
     let Range { start, end: stable_end } = stable(Side::Source, source, partition).await?;
     let position = SourcePosition { start, end: stable_end, epoch };
-    task.cell.source(position);
+    task.handle.source(position);
     let Some(entries) = entries.filter(|_| end >= start) else { return Ok((position, None)) };
     if let Some((known, reached)) = checkpoint.source_epoch {
         let ended = question(Side::Source, source.epoch_end(partition, known)).await?;
         if ended.end < 0 {
-            return Err(Trouble::Halt(Halt::apart(Apart::UnknownToSource, end, known)));
+            return Err(PartitionError::Fatal(FatalError::apart(AlignError::UnknownToSource, end, known)));
         } else if ended.end < reached || (ended.epoch < known && reached > start) {
-            return Err(truncated(Halt::truncated(ended.end.min(reached), end, known, ended).reason));
+            return Err(truncated(FatalError::truncated(ended.end.min(reached), end, known, ended).reason));
         }
     }
     let before = entries.iter().rfind(|entry| entry.start < end).map(|entry| entry.epoch).or(known);
@@ -211,12 +194,12 @@ async fn check_records(
     lease: &Lease,
     (held, checkpoint): (&Held, &mut Checkpoint),
     (ours, source): (Range<i64>, SourcePosition),
-) -> Result<(), Trouble> {
-    let links = &task.links;
+) -> Result<(), PartitionError> {
+    let context = &task.context;
     let remote = held.remote(&task.copy, ours.end, source);
     let mut audit = Audit {
-        source: (&links.source, &task.partition),
-        copy: (&links.target, &task.copy),
+        source: (&context.source, &task.partition),
+        copy: (&context.target, &task.copy),
         stable: source.start..source.end,
         is_compacted: held.is_cleaned || task.topic.tombstone_retention().is_some(),
         rewriting: direct.config.rewriting(remote),
@@ -233,14 +216,14 @@ async fn check_records(
     let known = audit.compare(last).await?;
     if let Some((_, difference)) = known.difference {
         let remedy = "The source was restored from a backup, or its topic was replaced. To copy it again, delete the copy.";
-        return Err(Trouble::Halt(Halt { remedy, ..Halt::replaced(&difference) }));
+        return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::replaced(&difference) }));
     } else if !known.has_match && task.topic.lacks_id() {
-        lineage::is_recognized((&links.source, &links.keeper()), &task.topic).await?;
+        lineage::is_recognized((&context.source, &context.topic_sync()), &task.topic).await?;
     }
     audit.producer = Some(checkpoint.producer);
     let found = audit.compare(checkpoint.end.max(ours.start)..ours.end).await?;
     if !lease.is_held() {
-        return Err(Trouble::Realign("another mirror may have written meanwhile".to_owned()));
+        return Err(PartitionError::Realign("another mirror may have written meanwhile".to_owned()));
     } else if let Some((offset, difference)) = found.difference {
         let end = offset.clamp(checkpoint.end, ours.end);
         let wrong = Checkpoint { end, spoiled: Some(difference.clone()), ..checkpoint.clone() };
@@ -261,12 +244,12 @@ async fn check_records(
     Ok(())
 }
 
-fn truncated(reason: String) -> Trouble {
+fn truncated(reason: String) -> PartitionError {
     let remedy = "The copy may have the only remaining copy of records that the source lost: save those that you need. A client \
         cannot truncate a log, so then delete the copy and start the mirror again.";
-    Trouble::Halt(Halt {
+    PartitionError::Fatal(FatalError {
         state: crate::mirror::state::State::SourceTruncated,
         remedy,
-        ..Halt::failed(reason)
+        ..FatalError::failed(reason)
     })
 }

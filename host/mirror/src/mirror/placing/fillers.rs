@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use verbatim_wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use verbatim_wire::messages::metadata_request::MetadataRequestTopic;
-use verbatim_wire::messages::{FetchRequest, MetadataRequest, TopicName};
+use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::{FetchRequest, MetadataRequest, TopicName};
 
 use super::Break;
 use super::shape::Step;
@@ -16,9 +16,9 @@ use super::writer::{Writer, now};
 use crate::committed::{self, Batch, Scan};
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
+use crate::mirror::partition_error::{PartitionError, Side};
 use crate::mirror::state::State;
 use crate::mirror::target::of_target;
-use crate::mirror::trouble::{Side, Trouble};
 use crate::requests::text;
 
 /// The time within which the brokers apply a setting, and other mirrors learn of a stage.
@@ -38,7 +38,7 @@ impl Writer<'_> {
     /// Enters a stage, and gives the topic its settings.
     pub(super) async fn enter(&mut self, fillers: Option<Fillers>) -> Result<(), Break> {
         if fillers == Some(Fillers::Writing) {
-            self.task.cell.enter(State::Aligning, Some("filling the gaps of a compacted topic".to_owned()));
+            self.task.handle.enter(State::Aligning, Some("filling the gaps of a compacted topic".to_owned()));
         }
         if fillers != self.fillers {
             self.set_fillers(fillers).await?;
@@ -110,9 +110,9 @@ impl Writer<'_> {
                 let asked = self.task.stop.run_until_cancelled(self.is_cleaned_at(node, last)).await;
                 if !asked.ok_or(Break::Done)?? {
                     let reason = format!(
-                        "waiting until broker {node} of the destination has cleaned the fillers in the gaps"
+                        "waiting until broker {node} of the target has cleaned the fillers in the gaps"
                     );
-                    self.task.cell.enter(State::Aligning, Some(reason));
+                    self.task.handle.enter(State::Aligning, Some(reason));
                     return Ok(());
                 }
             }
@@ -123,28 +123,28 @@ impl Writer<'_> {
         self.enter(None).await
     }
 
-    async fn replicas(&self) -> Result<Vec<i32>, Trouble> {
+    async fn replicas(&self) -> Result<Vec<i32>, PartitionError> {
         let copy = &self.task.copy;
         let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(&copy.topic))));
         let request =
             MetadataRequest::default().with_allow_auto_topic_creation(false).with_topics(Some(vec![topic]));
-        let answer = self
+        let response = self
             .task
-            .links
+            .context
             .target
             .call_any("Metadata", METADATA_FROM, &request, |_| 0)
             .await
             .map_err(of_target)?;
-        let mut partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+        let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
         let found = partitions.find(|one| one.partition_index == copy.index && !one.replica_nodes.is_empty());
         let found = found.ok_or_else(|| {
-            Trouble::Pass(format!("destination: the replicas of {copy} are unknown").into())
+            PartitionError::Retriable(format!("target: the replicas of {copy} are unknown").into())
         })?;
         Ok(found.replica_nodes.into_iter().map(|node| node.0).collect())
     }
 
     /// Returns true if a replica has records after this offset, and no filler there. Each one has its own cleaner.
-    async fn is_cleaned_at(&self, node: i32, offset: i64) -> Result<bool, Trouble> {
+    async fn is_cleaned_at(&self, node: i32, offset: i64) -> Result<bool, PartitionError> {
         let copy = &self.task.copy;
         let partition = FetchPartition::default()
             .with_partition(copy.index)
@@ -156,12 +156,12 @@ impl Writer<'_> {
         let request = FetchRequest::default()
             .with_max_bytes(1)
             .with_topics(vec![topic.with_partitions(vec![partition])]);
-        let answer =
-            match self.task.links.target.call_broker(node, "Fetch", FETCH_FROM, &request, |_| 0).await {
+        let response =
+            match self.task.context.target.call_broker(node, "Fetch", FETCH_FROM, &request, |_| 0).await {
                 Err(error) if error.is_temporary() => return Ok(false),
-                answer => answer.map_err(of_target)?,
+                response => response.map_err(of_target)?,
             };
-        let mut partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
+        let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         let records =
             partitions.find(|one| one.error_code == 0).and_then(|one| one.records).unwrap_or_default();
         let Some(batch) = committed::batches(&records, &[]).pop_front() else { return Ok(false) };
@@ -171,9 +171,9 @@ impl Writer<'_> {
     /// Returns the last filler below an offset at the leader.
     async fn find_filler(&self, below: i64) -> Result<Option<i64>, Break> {
         let copy = &self.task.copy;
-        let (mut scan, mut found) = (Scan::new(&self.task.links.target, copy, self.start..below), None);
+        let (mut scan, mut found) = (Scan::new(&self.task.context.target, copy, self.start..below), None);
         while let Some(batch) =
-            scan.next().await.map_err(|stop| Trouble::of_stop(Side::Target, copy, stop))?
+            scan.next().await.map_err(|stop| PartitionError::of_stop(Side::Target, copy, stop))?
         {
             found = last_filler(&batch)?.or(found);
             if self.task.stop.is_cancelled() {
@@ -184,7 +184,7 @@ impl Writer<'_> {
     }
 }
 
-fn last_filler(batch: &Batch) -> Result<Option<i64>, Trouble> {
+fn last_filler(batch: &Batch) -> Result<Option<i64>, PartitionError> {
     let mut last = None;
     for record in batch.records().map_err(unreadable)? {
         last = Some(record.map_err(unreadable)?)

@@ -5,23 +5,22 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
+use verbatim_client::exact_producer::SourcePosition;
+use verbatim_client::fetch::{FetchOnce, FetchPosition, FetchedBatches, Leader, PartitionStream, Stop};
 use verbatim_client::membership::Lease;
-use verbatim_wire::exact_producer::SourcePosition;
 
-use super::aligning::Aligned;
 use super::shape::{Limits, Shaper, Step};
-use super::writer::Writer;
+use super::writer::{Aligned, Writer};
 use super::{Break, Memory, open_transaction, show_difference};
 use crate::committed::{self, Batch};
 use crate::direct::records::Fillers;
-use crate::fetch::{FetchOnce, Followed, Leader, Piece, Place, Stop};
 use crate::mirror::audit::unreadable;
+use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::state::State;
 use crate::mirror::survey::{Survey, prefers_fillers};
 use crate::mirror::target::Direct;
 use crate::mirror::task::Task;
 use crate::mirror::tries::Tries;
-use crate::mirror::trouble::{Halt, Trouble};
 
 /// The interval at which the copy's start and end are checked.
 const BEAT: Duration = Duration::from_secs(1);
@@ -38,7 +37,7 @@ pub(super) struct Session<'a> {
     writer: Writer<'a>,
     source: SourcePosition,
     /// The position after the last piece. It is above the end of the copy while a gap waits for its next record.
-    place: Place,
+    place: FetchPosition,
     /// The end that must be reached to have caught up once.
     goal: i64,
     /// The offset up to which the gaps of a compacted source are known, and that up to which they get fillers.
@@ -55,15 +54,17 @@ impl<'a> Session<'a> {
     ) -> Break {
         let (source, compared, begun) = (aligned.source, aligned.compared, aligned.checkpoint.end);
         tries.tombstones.begin(aligned.checkpoint.last_record.is_none(), compared.elapsed());
-        let (writer, place) =
-            (Writer::new((task, direct), lease, aligned, memory), Place { offset: 0, last_epoch: -1 });
+        let (writer, place) = (
+            Writer::new((task, direct), lease, aligned, memory),
+            FetchPosition { offset: 0, last_epoch: -1 },
+        );
         let mut session =
             Self { task, tries, writer, source, place, goal: source.end, surveyed: 0, fillers_until: 0 };
         let Err(ended) = session.copy(compared).await;
         session.tries.progress |= session.writer.at.end > begun;
         if !matches!(ended, Break::Done) {
             // The last checkpoint takes a moment, in which the copy is not known to be right.
-            task.cell.enter(State::Aligning, None);
+            task.handle.enter(State::Aligning, None);
         }
         session.writer.close().await;
         ended
@@ -81,8 +82,8 @@ impl<'a> Session<'a> {
             .source_epoch
             .filter(|(_, reached)| *reached == writer.at.end)
             .map_or(-1, |known| known.0);
-        self.place = Place { offset: writer.at.end, last_epoch };
-        let mut followed = task.links.from.follow_since(
+        self.place = FetchPosition { offset: writer.at.end, last_epoch };
+        let mut followed = task.context.from.follow_since(
             task.partition.clone(),
             task.topic.id,
             self.place,
@@ -94,7 +95,7 @@ impl<'a> Session<'a> {
         loop {
             if self.writer.at.end >= self.goal && self.writer.fillers.is_none() {
                 self.tries.tombstones.caught_up();
-                if task.links.config.once && !self.tries.tombstones.is_due() {
+                if task.context.config.once && !self.tries.tombstones.is_due() {
                     return self.complete().await;
                 }
             }
@@ -119,7 +120,7 @@ impl<'a> Session<'a> {
 
     /// Returns the next multiple of the interval, so that the questions of many partitions share requests.
     fn next_beat(&self) -> Instant {
-        let begun = self.task.links.begun;
+        let begun = self.task.context.begun;
         begun + Duration::from_secs(begun.elapsed().as_secs()) + BEAT
     }
 
@@ -136,9 +137,9 @@ impl<'a> Session<'a> {
             writer.enter(Some(Fillers::Cleaning)).await?;
             writer.check_cleaned().await?;
         }
-        if writer.fillers.is_none() && !task.cell.is_copying() {
-            task.cell.enter(State::Mirroring, None);
-            task.cell.acknowledged(writer.at.end, Default::default());
+        if writer.fillers.is_none() && !task.handle.is_copying() {
+            task.handle.enter(State::Mirroring, None);
+            task.handle.acknowledged(writer.at.end, Default::default());
         }
         writer.save_if_due().await
     }
@@ -150,12 +151,12 @@ impl<'a> Session<'a> {
         if let Some(open) = open_transaction(at.end, at.source_end).filter(|_| at.end >= self.source.end) {
             show_difference(self.task, Some(open));
         }
-        self.task.cell.complete();
+        self.task.handle.complete();
         Err(Break::Done)
     }
 
-    /// Takes note of the state of the source, unless the answer ends the session.
-    async fn check(&mut self, piece: Result<Piece, Stop>) -> Result<Piece, Break> {
+    /// Takes note of the state of the source, unless the response ends the session.
+    async fn check(&mut self, piece: Result<FetchedBatches, Stop>) -> Result<FetchedBatches, Break> {
         let piece = match piece {
             Ok(piece) if piece.leader.epoch == self.source.epoch => piece,
             Ok(_) => return Err(Break::Again),
@@ -170,7 +171,7 @@ impl<'a> Session<'a> {
         };
         self.tries.damaged = 0;
         self.writer.seen(log_start, high_watermark);
-        self.task.cell.source(self.source);
+        self.task.handle.source(self.source);
         self.writer.begin().await?;
         Ok(piece)
     }
@@ -182,10 +183,11 @@ impl<'a> Session<'a> {
         }
     }
 
-    async fn take(&mut self, piece: Piece, followed: &mut Followed) -> Result<(), Break> {
+    async fn take(&mut self, piece: FetchedBatches, followed: &mut PartitionStream) -> Result<(), Break> {
         let mut batches = committed::batches(&piece.batches, &piece.aborted);
-        let Some(next) =
-            batches.back().map(|last| Place { offset: last.end(), last_epoch: last.header.leader_epoch })
+        let Some(next) = batches
+            .back()
+            .map(|last| FetchPosition { offset: last.end(), last_epoch: last.header.leader_epoch })
         else {
             return self.without_data(followed).await;
         };
@@ -204,7 +206,7 @@ impl<'a> Session<'a> {
             let judged = admission
                 .judge(&remote, piece.batches.clone())
                 .await
-                .map_err(|refusal| Break::Trouble(refusal.into()))?;
+                .map_err(|refusal| Break::Error(refusal.into()))?;
             if judged.as_ptr_range() != piece.batches.as_ptr_range() {
                 batches = committed::batches(&judged, &piece.aborted);
             }
@@ -217,13 +219,13 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Fills the gap at the end of a compacted source, if an answer proves that there is one.
-    async fn without_data(&mut self, followed: &mut Followed) -> Result<(), Break> {
+    /// Fills the gap at the end of a compacted source, if a response proves that there is one.
+    async fn without_data(&mut self, followed: &mut PartitionStream) -> Result<(), Break> {
         let (task, end) = (self.task, self.source.end);
         if self.place.offset < end {
             let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1, read_committed: false };
             let fetched =
-                task.links.source.fetch_patiently(&task.partition, self.place, self.source.epoch, how);
+                task.context.source.fetch_patiently(&task.partition, self.place, self.source.epoch, how);
             match task.stop.run_until_cancelled(fetched).await.ok_or(Break::Done)? {
                 Ok(fetched)
                     if fetched.batches.is_empty()
@@ -236,7 +238,7 @@ impl<'a> Session<'a> {
             if retention.is_some_and(|retention| !self.tries.tombstones.may_skip(retention)) {
                 return Err(Break::Again);
             }
-            self.place = Place { offset: end, last_epoch: -1 };
+            self.place = FetchPosition { offset: end, last_epoch: -1 };
             followed.resume(self.place, self.source.epoch);
         }
         self.fillers_until = self.fillers_until.min(if self.place.offset >= end { end } else { i64::MAX });
@@ -244,7 +246,7 @@ impl<'a> Session<'a> {
     }
 
     /// Reads ahead to the end of the compacted part of the source, and chooses the means for its gaps.
-    async fn survey(&mut self, followed: &mut Followed) -> Result<(), Break> {
+    async fn survey(&mut self, followed: &mut PartitionStream) -> Result<(), Break> {
         let (mut survey, end) =
             (Survey::new(self.writer.at.end).after(self.writer.at.segment_ms), self.source.end);
         followed.resume(self.place, self.source.epoch);
@@ -267,7 +269,7 @@ impl<'a> Session<'a> {
             // A partition that cannot be completed stops before its first record.
             _ if gaps.offsets > 0 => {
                 let what = format!("the {} offsets in the gaps of the compacted part", gaps.offsets);
-                Halt::check_gaps(&what, gaps, means, direct).map_err(Trouble::Halt)?;
+                FatalError::check_gaps(&what, gaps, means, direct).map_err(PartitionError::Fatal)?;
             }
             _ => {}
         }
@@ -286,7 +288,7 @@ impl<'a> Session<'a> {
                 writer.enter(Some(Fillers::Writing)).await?;
             } else if is_after_fillers && writer.needs_roll() {
                 Box::pin(writer.roll(&step)).await?;
-                // Other partitions need the memory of this answer while the cleaner runs.
+                // Other partitions need the memory of this response while the cleaner runs.
                 return Err(Break::Again);
             } else if is_after_fillers && is_compacted {
                 writer.wait_for_rolls().await?;

@@ -56,13 +56,13 @@ pub(super) struct Append {
     pub(super) last_filler: Option<i64>,
 }
 
-/// The batches of one fetch answer that remain to be written.
+/// The batches of one fetch response that remain to be written.
 #[derive(Debug)]
 pub(super) struct Shaper {
     batches: VecDeque<Batch>,
     /// The batch whose records are being merged.
     open: Option<(Cursor, Codec)>,
-    /// The offset after the answer.
+    /// The offset after the response.
     end: i64,
 }
 

@@ -3,20 +3,20 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
+use verbatim_client::cluster::Partition;
+use verbatim_client::exact_producer::SourcePosition;
 use verbatim_client::membership::{Interest, Lease, Ownership};
-use verbatim_wire::exact_producer::SourcePosition;
 
 use super::writer::check_not_promoted;
 use super::{open_transaction, show_difference, spoiled};
-use crate::cluster::Partition;
 use crate::direct::WRITE_LEASE;
 use crate::direct::batcher::{Batcher, Led, Request};
 use crate::direct::records::{Checkpoint, Fillers};
+use crate::mirror::partition_error::PartitionError;
 use crate::mirror::state::State;
 use crate::mirror::status::Amount;
 use crate::mirror::target::{Direct, of_target};
 use crate::mirror::task::Task;
-use crate::mirror::trouble::Trouble;
 
 /// The interval between two looks at the other mirror's progress.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -26,38 +26,40 @@ pub(super) async fn until_owned(
     task: &Task,
     direct: &Direct,
     interest: &mut Interest,
-) -> Result<Option<Lease>, Trouble> {
+) -> Result<Option<Lease>, PartitionError> {
     let mut goal = None;
     loop {
         match interest.ownership() {
             Ownership::Owned(lease) if lease.is_held() => {
-                task.cell.enter(State::Aligning, None);
+                task.handle.enter(State::Aligning, None);
                 return Ok(Some(lease));
             }
             Ownership::Failed(error) => return Err(of_target(error)),
             Ownership::Other => {
                 if goal.is_none() {
-                    task.links.board.note(&task.topic.name, "another mirror copies some of its partitions");
+                    task.context
+                        .registry
+                        .note(&task.topic.name, "another mirror copies some of its partitions");
                 }
                 match observe(task, direct).await? {
                     Some((end, source_end))
-                        if *goal.get_or_insert(source_end) <= end && task.links.config.once =>
+                        if *goal.get_or_insert(source_end) <= end && task.context.config.once =>
                     {
-                        task.cell.complete();
+                        task.handle.complete();
                         return Ok(None);
                     }
                     Some(_) => {}
-                    None => task.cell.enter(State::Aligning, None),
+                    None => task.handle.enter(State::Aligning, None),
                 }
             }
-            _ => task.cell.enter(State::Aligning, None),
+            _ => task.handle.enter(State::Aligning, None),
         }
         let _ = timeout(INTERVAL, interest.changed()).await;
     }
 }
 
 /// Shows the owner's last checkpoint. Returns its end and that of the source, unless the copy is not usable or not known to be.
-async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, Trouble> {
+async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, PartitionError> {
     let (store, index) = (&direct.claims.store, Some(task.copy.index));
     let Some(held) = task.topic.held().filter(|_| store.is_newer_than(WRITE_LEASE)) else { return Ok(None) };
     check_not_promoted(store, &held.claim)?;
@@ -81,17 +83,17 @@ async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, Tro
         return Ok(None);
     };
     let epoch =
-        task.links.source.partition(&task.partition, false).await.map_or(-1, |info| info.leader_epoch);
-    if !task.cell.is_copying() {
-        task.cell.end(checkpoint.end);
-        task.cell.source(SourcePosition { start, end, epoch });
-        task.cell.enter(State::Mirroring, None);
+        task.context.source.partition(&task.partition, false).await.map_or(-1, |info| info.leader_epoch);
+    if !task.handle.is_copying() {
+        task.handle.end(checkpoint.end);
+        task.handle.source(SourcePosition { start, end, epoch });
+        task.handle.enter(State::Mirroring, None);
     }
-    task.cell.source(SourcePosition { start, end, epoch });
+    task.handle.source(SourcePosition { start, end, epoch });
     let open = open_transaction(end, checkpoint.source_end)
-        .filter(|_| task.links.config.once && checkpoint.end == end);
+        .filter(|_| task.context.config.once && checkpoint.end == end);
     show_difference(task, checkpoint.difference.or(open));
-    task.cell.acknowledged(checkpoint.end, Amount::default());
+    task.handle.acknowledged(checkpoint.end, Amount::default());
     Ok(Some((checkpoint.end, end)))
 }
 

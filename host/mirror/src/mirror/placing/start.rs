@@ -7,8 +7,8 @@ use crate::direct::means::Cost;
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
 use crate::mirror::config::OnDataLost;
+use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::state::State;
-use crate::mirror::trouble::{Halt, Trouble};
 
 /// Number of fillers after which they are deleted, so that they do not fill the target's disk.
 const DELETE_EVERY: i64 = 50_000_000;
@@ -41,7 +41,7 @@ impl Writer<'_> {
         let offsets = start.abs_diff(self.at.end);
         let cost = Cost::of_fillers(offsets, false, self.direct.batcher.round_trip());
         if offsets > DELETE_EVERY.unsigned_abs() {
-            self.task.cell.enter(
+            self.task.handle.enter(
                 State::Aligning,
                 Some(format!("moving the start of the copy to offset {start}, which takes {cost}")),
             );
@@ -64,8 +64,8 @@ impl Writer<'_> {
 
     async fn delete_fillers(&mut self, to: i64) -> Result<(), Break> {
         let refused = |reason| {
-            Trouble::Pass(
-                format!("destination: the fillers before the start cannot be deleted: {reason}").into(),
+            PartitionError::Retriable(
+                format!("target: the fillers before the start cannot be deleted: {reason}").into(),
             )
         };
         Ok(self.delete(to).await?.map_err(refused)?)
@@ -75,19 +75,27 @@ impl Writer<'_> {
     pub(super) async fn follow_start(&mut self, ours: i64, theirs: i64) -> Result<Option<String>, Break> {
         self.start = ours;
         if ours > theirs {
-            let reason = format!(
-                "the destination has deleted the offsets {theirs} to {ours}, which the source still has"
-            );
-            let is_accepted = self.task.links.config.on_data_lost == OnDataLost::Skip;
+            let reason =
+                format!("the target has deleted the offsets {theirs} to {ours}, which the source still has");
+            let is_accepted = self.task.context.config.on_data_lost == OnDataLost::Skip;
             if ours <= self.at.source_start || self.held.has_retention || is_accepted {
                 return Ok(Some(reason));
             }
             let remedy = "Delete the copy and start the mirror again. To accept the loss, start it with --on-data-lost skip.";
-            return Err(Trouble::Halt(Halt { state: State::Diverged, remedy, ..Halt::failed(reason) }).into());
+            return Err(PartitionError::Fatal(FatalError {
+                state: State::Diverged,
+                remedy,
+                ..FatalError::failed(reason)
+            })
+            .into());
         }
         let to = theirs.min(self.at.end);
         let deleted = if ours < to { self.delete(to).await? } else { Ok(()) };
         let refusal = deleted.err().filter(|_| self.at.first_record.is_some_and(|first| first < to));
-        Ok(refusal.map(|reason| format!("the copy keeps records that the source has deleted, because the destination refuses: {reason}")))
+        Ok(refusal.map(|reason| {
+            format!(
+                "the copy keeps records that the source has deleted, because the target refuses: {reason}"
+            )
+        }))
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep, timeout};
+use verbatim_client::cluster::ClusterError;
+use verbatim_client::exact_producer::SourcePosition;
 use verbatim_client::membership::Lease;
-use verbatim_wire::error::ErrorCode;
+use verbatim_protocol::error::ErrorCode;
 
-use super::aligning::Aligned;
 use super::shape::Append;
 use super::{Break, Memory, spoiled};
-use crate::cluster::ClusterError;
 use crate::direct::WRITE_LEASE;
 use crate::direct::batcher::{Failure, Led, Permit, RESTAMPED, Request};
 use crate::direct::held::Held;
@@ -20,10 +20,10 @@ use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
 use crate::direct::store::Store;
 use crate::direct::transactions::Transactor;
 use crate::inventory::now_ms;
+use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::status::Amount;
 use crate::mirror::target::{Direct, of_target};
 use crate::mirror::task::Task;
-use crate::mirror::trouble::{Halt, Trouble};
 
 /// The intervals between two checkpoints if the copy has changed, and if it has not.
 const SAVE_INTERVAL: Duration = Duration::from_secs(2);
@@ -49,7 +49,7 @@ pub(super) struct Writer<'a> {
     right: Arc<Right>,
     saved: (Checkpoint, Instant),
     transactors: Vec<Transactor>,
-    /// True from sending a write until its answer.
+    /// True from sending a write until its response.
     is_uncertain: bool,
 }
 
@@ -174,12 +174,10 @@ impl<'a> Writer<'a> {
                 Break::Again
             }
             Some(code) if TOO_LARGE.contains(&code) => {
-                let reason = format!(
-                    "destination: the record at offset {} needs {bytes} bytes: {failure}",
-                    self.at.end
-                );
+                let reason =
+                    format!("target: the record at offset {} needs {bytes} bytes: {failure}", self.at.end);
                 let remedy = "Raise max.message.bytes and segment.bytes of the source's topic, or grant this user AlterConfigs on the copy.";
-                Trouble::Pass(crate::mirror::trouble::Pass {
+                PartitionError::Retriable(crate::mirror::partition_error::RetriableError {
                     remedy: Some(remedy.to_owned()),
                     ..reason.into()
                 })
@@ -212,12 +210,12 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns the means for the gap up to `to`, unless there is none or it costs too much.
-    async fn means(&self, to: i64) -> Result<Means, Trouble> {
+    async fn means(&self, to: i64) -> Result<Means, PartitionError> {
         let (from, mut gaps) = (self.at.end, Gaps::default());
         gaps.add(to.abs_diff(from));
         let means = self.direct.means(false).await?;
-        Halt::check_gaps(&format!("the gap from offset {from} to {to}"), gaps, means, self.direct)
-            .map_err(Trouble::Halt)
+        FatalError::check_gaps(&format!("the gap from offset {from} to {to}"), gaps, means, self.direct)
+            .map_err(PartitionError::Fatal)
     }
 
     /// Writes one marker with each of `count` transactional ids, and returns the end after them.
@@ -282,12 +280,12 @@ impl<'a> Writer<'a> {
         if end == expected {
             return Ok(());
         }
-        Err(Trouble::Realign(format!("destination: the copy ends at {end} instead of {expected}")).into())
+        Err(PartitionError::Realign(format!("target: the copy ends at {end} instead of {expected}")).into())
     }
 
     async fn advance(&mut self, count: i64, amount: Amount) -> Result<(), Break> {
         self.at.end = self.at.end.saturating_add(count);
-        self.task.cell.acknowledged(self.at.end, amount);
+        self.task.handle.acknowledged(self.at.end, amount);
         self.save_if_due().await
     }
 
@@ -362,21 +360,21 @@ pub(super) fn transactional_id(held: &Held, led: &Led, lane: u32) -> String {
 }
 
 /// Returns a problem if a promotion has begun. The task then finds out whether it has succeeded.
-pub(super) fn check_not_promoted(store: &Store, claim: &Claim) -> Result<(), Trouble> {
+pub(super) fn check_not_promoted(store: &Store, claim: &Claim) -> Result<(), PartitionError> {
     match store.get::<Promotion>(claim, None).map_err(of_target)? {
-        Some(_) => Err(Trouble::Pass("the copy is being promoted".to_owned().into())),
+        Some(_) => Err(PartitionError::Retriable("the copy is being promoted".to_owned().into())),
         None => Ok(()),
     }
 }
 
 /// Classifies a failed request. Whatever the target refuses, an operator may correct while the mirror runs.
-pub(super) fn failed(failure: Failure) -> Trouble {
+pub(super) fn failed(failure: Failure) -> PartitionError {
     match failure {
         Failure::NotSent(error) => of_target(error),
         Failure::Refused { code, .. } if FORBIDDEN.contains(&code) => {
             of_target(ClusterError::Refused { what: "a write".to_owned(), code })
         }
-        failure => Trouble::Pass(format!("destination: {failure}").into()),
+        failure => PartitionError::Retriable(format!("target: {failure}").into()),
     }
 }
 
@@ -390,8 +388,24 @@ fn moved(failure: Failure) -> Break {
     };
     match failure {
         Failure::Refused { code, .. } if is_moved(code) => {
-            Trouble::Realign(format!("destination: {failure}")).into()
+            PartitionError::Realign(format!("target: {failure}")).into()
         }
         failure => failed(failure).into(),
     }
+}
+
+/// The position at which a copy continues.
+#[derive(Debug)]
+pub(super) struct Aligned {
+    pub(super) held: Arc<Held>,
+    pub(super) led: Led,
+    /// The state of the copy. It is not stored yet.
+    pub(super) checkpoint: Checkpoint,
+    pub(super) fillers: Option<Fillers>,
+    /// The copy's log start offset.
+    pub(super) start: i64,
+    /// The state of the source, which ends at its last stable offset.
+    pub(super) source: SourcePosition,
+    /// The source was verified to contain the copy's records, with requests sent at or after this time.
+    pub(super) compared: Instant,
 }

@@ -4,19 +4,19 @@ use std::ops::Range;
 use std::time::Duration;
 
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Cluster, Partition, Topics};
+use verbatim_client::fetch::Stop;
 
 use super::types::{PlannedPartition, PlannedTopic, Step};
-use crate::cluster::{Cluster, Partition, Topics};
 use crate::committed::Scan;
 use crate::concurrently;
 use crate::direct::means::{Cost, Gaps, Means};
 use crate::direct::permissions::{self, Operation};
 use crate::direct::records::Checkpoint;
 use crate::direct::{STATE_TOPIC, held};
-use crate::fetch::Stop;
+use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::survey::{CLEANING, Survey, prefers_fillers};
 use crate::mirror::target::{Direct, of_target};
-use crate::mirror::trouble::{Halt, Side, Trouble};
 use crate::requests::Denied;
 use crate::settings::Change;
 
@@ -36,7 +36,7 @@ pub(super) struct Allowed {
 }
 
 impl Allowed {
-    pub(super) async fn probe(direct: &Direct) -> Result<Self, Trouble> {
+    pub(super) async fn probe(direct: &Direct) -> Result<Self, PartitionError> {
         let claims = &direct.claims;
         let is_new = claims
             .cluster
@@ -54,11 +54,11 @@ impl Allowed {
 
     pub(super) fn note(&self) -> String {
         match &self.means {
-            Ok(Means::Markers) => "the destination lets this user fill gaps with markers".to_owned(),
+            Ok(Means::Markers) => "the target lets this user fill gaps with markers".to_owned(),
             Ok(Means::Transactions) => {
-                "the destination lets this user fill gaps with empty transactions; markers are faster, but need Alter on the cluster".to_owned()
+                "the target lets this user fill gaps with empty transactions; markers are faster, but need Alter on the cluster".to_owned()
             }
-            Err(reasons) => format!("the destination does not let this user fill gaps: {reasons}"),
+            Err(reasons) => format!("the target does not let this user fill gaps: {reasons}"),
         }
     }
 
@@ -67,7 +67,7 @@ impl Allowed {
         &self,
         direct: &Direct,
         planned: &mut PlannedTopic,
-    ) -> Result<Vec<Operation>, Trouble> {
+    ) -> Result<Vec<Operation>, PartitionError> {
         let (claims, name) = (&direct.claims, &planned.target_topic);
         let is_new = claims
             .cluster
@@ -77,20 +77,20 @@ impl Allowed {
             .is_empty();
         let denied = permissions::denied(claims, name, is_new).await.map_err(of_target)?;
         for (operation, consequence) in denied.iter().filter_map(|one| Some((one, one.consequence()?))) {
-            planned.notes.push(format!("the destination denies {operation:?} on the copy, so {consequence}"));
+            planned.notes.push(format!("the target denies {operation:?} on the copy, so {consequence}"));
         }
         let missing: Vec<String> = required(&denied, name).into_iter().chain(self.missing.clone()).collect();
         if !missing.is_empty() {
-            let reason = format!("at the destination, this user lacks {}", missing.join(", and "));
-            return Err(Trouble::Halt(Halt {
+            let reason = format!("at the target, this user lacks {}", missing.join(", and "));
+            return Err(PartitionError::Fatal(FatalError {
                 remedy: "Grant these permissions.",
                 is_denied: true,
-                ..Halt::failed(reason)
+                ..FatalError::failed(reason)
             }));
         }
-        self.refusal
-            .as_ref()
-            .map_or(Ok(denied), |refusal| Err(Trouble::Halt(Halt::failed(format!("destination: {refusal}")))))
+        self.refusal.as_ref().map_or(Ok(denied), |refusal| {
+            Err(PartitionError::Fatal(FatalError::failed(format!("target: {refusal}"))))
+        })
     }
 
     /// Notes the cost of a topic's gaps and returns their time, or the reason why they cannot be filled.
@@ -99,7 +99,7 @@ impl Allowed {
         (source, direct): (&Cluster, &Direct),
         planned: &mut PlannedTopic,
         (is_compacted, denied): (bool, &[Operation]),
-    ) -> Result<Duration, Trouble> {
+    ) -> Result<Duration, PartitionError> {
         let may_change = !denied.contains(&Operation::AlterConfigs);
         let may_delete = !denied.contains(&Operation::Delete) && (may_change || !is_compacted);
         let sampled = planned
@@ -135,17 +135,18 @@ impl Allowed {
             cost.time = cost.time.saturating_add(CLEANING);
             time = time.saturating_add(cost.time);
             notes.push(format!(
-                "about {} offsets in gaps get fillers, which the destination's cleaner removes: {cost}",
+                "about {} offsets in gaps get fillers, which the target's cleaner removes: {cost}",
                 filled.offsets
             ));
         }
         if is_compacted && !notes.is_empty() && planned.step == Step::Create {
-            notes.push("these fillers need a change of cleanup.policy, which a policy of the destination may still refuse".to_owned());
+            notes.push("these fillers need a change of cleanup.policy, which a policy of the target may still refuse".to_owned());
         }
         planned.notes.append(&mut notes);
         if marked.offsets > 0 {
             let what = format!("about {} offsets in gaps", marked.offsets);
-            let means = Halt::check_gaps(&what, marked, self.means.clone(), direct).map_err(Trouble::Halt)?;
+            let means = FatalError::check_gaps(&what, marked, self.means.clone(), direct)
+                .map_err(PartitionError::Fatal)?;
             let cost = means.cost(marked, round_trip);
             time = time.saturating_add(cost.time);
             planned.notes.push(format!("{what} are filled with {}: {cost}", means.name()));
@@ -157,14 +158,14 @@ impl Allowed {
 }
 
 /// Returns the halt of a copy that has a spoiled partition.
-pub(super) fn check_spoiled(direct: &Direct, planned: &PlannedTopic) -> Option<Trouble> {
+pub(super) fn check_spoiled(direct: &Direct, planned: &PlannedTopic) -> Option<PartitionError> {
     let store = &direct.claims.store;
     let checkpoints = store.all::<Checkpoint>(&store.claim(&planned.target_topic).ok()??).ok()?;
     let (index, reason) = checkpoints.into_iter().find_map(|(index, one)| Some((index, one.spoiled?)))?;
     let remedy = "Delete the copy, so that the mirror creates it again.";
-    Some(Trouble::Halt(Halt {
+    Some(PartitionError::Fatal(FatalError {
         remedy,
-        ..Halt::failed(format!("partition {index} has stopped for good: {reason}"))
+        ..FatalError::failed(format!("partition {index} has stopped for good: {reason}"))
     }))
 }
 
@@ -198,7 +199,7 @@ fn required(denied: &[Operation], topic: &str) -> Option<String> {
 }
 
 /// Estimates the gaps in the part of a partition that remains to be copied.
-async fn sample(source: &Cluster, topic: &str, planned: &PlannedPartition) -> Result<Gaps, Trouble> {
+async fn sample(source: &Cluster, topic: &str, planned: &PlannedPartition) -> Result<Gaps, PartitionError> {
     let partition = Partition { topic: topic.to_owned(), index: planned.partition };
     let end = planned.open_transactions.first().map_or(planned.source_end, |open| open.first_offset);
     let (mut from, mut gaps) = (planned.end.max(planned.source_start), Gaps::default());
@@ -207,7 +208,7 @@ async fn sample(source: &Cluster, topic: &str, planned: &PlannedPartition) -> Re
         let (read_to, found) = match read(source, &partition, from..end).await {
             // The source has deleted these offsets meanwhile.
             Err(Stop::OutOfRange) => (from.saturating_add(stride), Gaps::default()),
-            read => read.map_err(|stop| Trouble::of_stop(Side::Source, &partition, stop))?,
+            read => read.map_err(|stop| PartitionError::of_stop(Side::Source, &partition, stop))?,
         };
         let read = read_to.saturating_sub(from).max(1);
         let times = (stride.min(end.saturating_sub(from)) / read).max(1);

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{At, Cluster, ClusterError, Partition, TopicInfo};
+use verbatim_client::fetch::{FetchOnce, FetchPosition, Stop};
 
 use super::types::{OpenTransaction, PlannedPartition, PlannedTopic};
-use crate::cluster::{At, Cluster, ClusterError, Partition, TopicInfo};
-use crate::concurrently;
-use crate::fetch::{FetchOnce, Place, Stop};
-use crate::mirror::trouble::{Halt, Side, Trouble};
-use crate::old_formats;
+use crate::mirror::partition_error::{FatalError, PartitionError, Side};
+use crate::{concurrently, old_formats};
 
 /// Number of partitions that are queried at the same time.
 const ASKING_MAX: usize = 64;
@@ -19,7 +18,7 @@ pub(super) async fn of(
     (source, target): (&Cluster, &Cluster),
     info: &TopicInfo,
     planned: &PlannedTopic,
-) -> Result<Vec<PlannedPartition>, Trouble> {
+) -> Result<Vec<PlannedPartition>, PartitionError> {
     let copied = planned.copy.map_or(0, |copy| copy.partitions);
     let mut asking: Vec<BoxFuture<'_, _>> = Vec::new();
     for (place, index) in info.partitions.iter().map(|partition| partition.index).enumerate() {
@@ -32,19 +31,26 @@ pub(super) async fn of(
 }
 
 /// Returns an error if this user may not read the records of a topic.
-pub(super) async fn check_readable(source: &Cluster, planned: &PlannedTopic) -> Result<(), Trouble> {
+pub(super) async fn check_readable(source: &Cluster, planned: &PlannedTopic) -> Result<(), PartitionError> {
     let Some(first) = planned.partitions.first() else { return Ok(()) };
     let partition = Partition { topic: planned.topic.clone(), index: first.partition };
     let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1, read_committed: false };
     let info = source
         .partition(&partition, false)
         .await
-        .map_err(|error| Trouble::of_cluster(Side::Source, &error))?;
+        .map_err(|error| PartitionError::of_cluster(Side::Source, &error))?;
     match source
-        .fetch_once(&partition, Place { offset: first.source_end, last_epoch: -1 }, info.leader_epoch, how)
+        .fetch_once(
+            &partition,
+            FetchPosition { offset: first.source_end, last_epoch: -1 },
+            info.leader_epoch,
+            how,
+        )
         .await
     {
-        Err(Stop::Failed(error)) if error.is_unauthorized() => Err(Trouble::of_cluster(Side::Source, &error)),
+        Err(Stop::Failed(error)) if error.is_unauthorized() => {
+            Err(PartitionError::of_cluster(Side::Source, &error))
+        }
         _ => Ok(()),
     }
 }
@@ -55,25 +61,25 @@ pub(super) async fn check_epochs(
     source: &Cluster,
     planned: &PlannedTopic,
     is_copy: bool,
-) -> Result<(), Trouble> {
+) -> Result<(), PartitionError> {
     let Some(first) = planned.partitions.first() else { return Ok(()) };
     let partition = Partition { topic: planned.topic.clone(), index: first.partition };
-    let of_source = |error| Trouble::of_cluster(Side::Source, &error);
+    let of_source = |error| PartitionError::of_cluster(Side::Source, &error);
     let mut epoch = source.partition(&partition, false).await.map_err(of_source)?.leader_epoch;
     if epoch < 0 {
         epoch = source.partition(&partition, true).await.map_err(of_source)?.leader_epoch;
     }
     if epoch < 0 && !is_copy {
-        return Err(Trouble::Halt(Halt::no_epochs()));
+        return Err(PartitionError::Fatal(FatalError::no_epochs()));
     }
     match source.epoch_end(&partition, epoch.max(0)).await {
-        Err(ClusterError::Unsupported(_)) => Err(Trouble::Halt(Halt::no_epoch_ends())),
+        Err(ClusterError::Unsupported(_)) => Err(PartitionError::Fatal(FatalError::no_epoch_ends())),
         ended => ended.map(drop).map_err(of_source),
     }
 }
 
 /// Returns for each partition the offset after the old messages with which it begins, or else its start.
-pub(super) async fn starts(source: &Cluster, planned: &PlannedTopic) -> Result<Vec<i64>, Trouble> {
+pub(super) async fn starts(source: &Cluster, planned: &PlannedTopic) -> Result<Vec<i64>, PartitionError> {
     let mut asking: Vec<BoxFuture<'_, _>> = Vec::new();
     for one in &planned.partitions {
         asking.push(Box::pin(async move {
@@ -81,7 +87,7 @@ pub(super) async fn starts(source: &Cluster, planned: &PlannedTopic) -> Result<V
             match old_formats::end(source, &partition, one.source_start..one.source_end).await {
                 // The source has deleted its first messages meanwhile.
                 Err(Stop::OutOfRange) => Ok(one.source_start),
-                end => end.map_err(|stop| Trouble::of_stop(Side::Source, &partition, stop)),
+                end => end.map_err(|stop| PartitionError::of_stop(Side::Source, &partition, stop)),
             }
         }));
     }
@@ -91,14 +97,14 @@ pub(super) async fn starts(source: &Cluster, planned: &PlannedTopic) -> Result<V
 async fn look(
     (source, partition): (&Cluster, Partition),
     target: Option<(&Cluster, Partition)>,
-) -> Result<PlannedPartition, Trouble> {
-    let of_source = |error| Trouble::of_cluster(Side::Source, &error);
+) -> Result<PlannedPartition, PartitionError> {
+    let of_source = |error| PartitionError::of_cluster(Side::Source, &error);
     let source_start = offset(source, &partition, At::Earliest).await.map_err(of_source)?;
     let source_end = offset(source, &partition, At::Latest).await.map_err(of_source)?;
     let end = match target {
         Some((target, copy)) => offset(target, &copy, At::Latest)
             .await
-            .map_err(|error| Trouble::of_cluster(Side::Target, &error))?,
+            .map_err(|error| PartitionError::of_cluster(Side::Target, &error))?,
         None => -1,
     };
     let open_transactions = open(source, &partition, source_end).await.map_err(of_source)?;

@@ -16,7 +16,7 @@ pub struct Plan {
     /// The topics, by name.
     pub topics: Vec<PlannedTopic>,
     /// Committed offsets of the groups, by group, topic and partition. Offsets with a reason would not be
-    /// changed at the destination.
+    /// changed at the target.
     pub groups: Vec<GroupStatus>,
     /// The differences in ACLs, quotas and users.
     pub security: Vec<SecurityChange>,
@@ -42,7 +42,7 @@ pub struct Preview {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Step {
-    /// Create it at the destination as an exact topic.
+    /// Create it at the target as an exact topic.
     Create,
     /// Continue the existing copy, and add partitions if the source has more.
     GoOn,
@@ -57,13 +57,13 @@ pub enum Step {
 pub struct PlannedTopic {
     /// Its name at the source.
     pub topic: String,
-    /// The copy's name at the destination.
+    /// The copy's name at the target.
     pub target_topic: String,
     /// Its id at the source in Kafka's text format.
     pub source_topic_id: String,
     /// The first action.
     pub step: Step,
-    /// The existing topic with the copy's name at the destination, if there is one.
+    /// The existing topic with the copy's name at the target, if there is one.
     pub copy: Option<PlannedCopy>,
     /// The reason why it cannot be mirrored or would have to wait.
     pub reason: Option<String>,
@@ -79,7 +79,7 @@ pub struct PlannedTopic {
     pub partitions: Vec<PlannedPartition>,
 }
 
-/// The existing topic at the destination.
+/// The existing topic at the target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct PlannedCopy {
     /// True if it is an exact topic.

@@ -2,21 +2,21 @@
 //!
 //! A prefix remains a prefix, so that it also covers future topics and groups. It becomes a literal ACL for each copy
 //! where it would otherwise miss a renamed copy, or cover one that it does not cover at the source. So does `*`, which
-//! would cover everything else at the destination.
+//! would cover everything else at the target.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use verbatim_wire::topic_properties::EXACT;
+use verbatim_client::cluster::{Acl, ClusterError};
+use verbatim_protocol::names::HOSTS_TOPIC;
+use verbatim_protocol::topic_properties::EXACT;
 
 use super::{CHANGES_MAX, Failure, Findings, Names, Round, SecurityAction, SecurityChange, failed};
-use crate::HOSTS_TOPIC;
-use crate::cluster::{Acl, ClusterError};
 use crate::direct::protection;
 use crate::fence;
 use crate::groups::receipt_group;
 use crate::inventory::State;
 use crate::mirror::error::MirrorError;
-use crate::mirror::trouble::Side;
+use crate::mirror::partition_error::Side;
 
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,7 @@ const EVERYONE: &str = "User:*";
 /// The maximum number of ACLs for all copies and groups together.
 const WANTED_MAX: usize = 200_000;
 
-/// The type of a resource and its name at the destination.
+/// The type of a resource and its name at the target.
 type Resource = (i8, String);
 /// The mirrored resources, each with its name at the source.
 type Scope = BTreeMap<Resource, String>;
@@ -45,7 +45,7 @@ struct Steps {
 }
 
 /// Creates missing ACLs, and deletes those in `own` that the source no longer has. Returns the ACLs for which the
-/// destination refused a change, with the reason. The later steps for their resources are omitted.
+/// target refused a change, with the reason. The later steps for their resources are omitted.
 pub(super) async fn copy(
     round: &Round<'_>,
     topics: &Names,
@@ -188,7 +188,7 @@ fn translate(source: &BTreeSet<Acl>, scope: &Scope) -> Result<BTreeSet<Acl>, Fai
     Ok(wanted)
 }
 
-/// Returns true for an ACL with a prefix that covers nothing at the destination that it does not cover at the source.
+/// Returns true for an ACL with a prefix that covers nothing at the target that it does not cover at the source.
 fn may_stay_prefix(acl: &Acl, scope: &Scope) -> bool {
     let covered = scope
         .range((acl.resource, acl.name.clone())..)

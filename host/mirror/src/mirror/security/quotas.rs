@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use verbatim_client::cluster::Quota;
+
 use super::{CHANGES_MAX, Failure, Findings, Round, SecurityAction, SecurityChange, failed};
-use crate::cluster::Quota;
-use crate::mirror::trouble::Side;
+use crate::mirror::partition_error::Side;
 
 const KIND: &str = "quota";
 const OPTION: &str = "--quotas";
@@ -28,7 +29,7 @@ pub(super) async fn copy(
     for (quota, value) in wanted.iter().filter(|(quota, value)| found.get(*quota) != Some(*value)) {
         if let Some(other) = found.get(quota).filter(|_| !is_own(quota)) {
             let reason = format!(
-                "the destination has the value {other}, which this mirror did not set; remedy: delete it there \
+                "the target has the value {other}, which this mirror did not set; remedy: delete it there \
                  with kafka-configs.sh"
             );
             changes.push(change(quota, Some(*value), SecurityAction::Skip(reason)));

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::inventory::{ALL, Item, Kind, State};
 use crate::mirror::error::MirrorError;
-use crate::mirror::status::Board;
+use crate::mirror::status::StatusRegistry;
 
 /// The results of a round for ACLs, quotas or users.
 #[derive(Debug, Default)]
@@ -28,14 +28,14 @@ pub(super) struct Failure {
 pub struct SecurityChange {
     /// `ACL`, `quota` or `user`.
     pub kind: &'static str,
-    /// The description of the entry, with the names of the destination.
+    /// The description of the entry, with the names of the target.
     pub entry: String,
     /// Its treatment.
     #[serde(flatten)]
     pub action: SecurityAction,
 }
 
-/// The treatment of an entry at the destination.
+/// The treatment of an entry at the target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "action", content = "reason")]
 pub enum SecurityAction {
@@ -45,7 +45,7 @@ pub enum SecurityAction {
     Delete,
     /// The source's entry is not copied, for this reason.
     Skip(String),
-    /// The destination's entry remains although the source does not have it, for this reason.
+    /// The target's entry remains although the source does not have it, for this reason.
     Keep(String),
 }
 
@@ -64,13 +64,13 @@ impl SecurityChange {
 }
 
 impl SecurityAction {
-    /// Returns the action that results from the destination's answer to a change.
+    /// Returns the action that results from the target's response to a change.
     pub(super) fn of(copies: bool, outcome: Result<(), String>) -> Self {
         match (copies, outcome) {
             (true, Ok(())) => Self::Copy,
             (false, Ok(())) => Self::Delete,
-            (true, Err(reason)) => Self::Skip(format!("the destination refuses it: {reason}")),
-            (false, Err(reason)) => Self::Keep(format!("the destination refuses to delete it: {reason}")),
+            (true, Err(reason)) => Self::Skip(format!("the target refuses it: {reason}")),
+            (false, Err(reason)) => Self::Keep(format!("the target refuses to delete it: {reason}")),
         }
     }
 }
@@ -110,7 +110,7 @@ impl Failure {
 
 /// Reports changes as events, and updates the inventory. Returns the result of the round.
 pub(super) fn publish(
-    board: &Board,
+    registry: &StatusRegistry,
     kind: Kind,
     findings: &Findings,
     result: Result<(), Failure>,
@@ -119,17 +119,17 @@ pub(super) fn publish(
         .changes
         .iter()
         .filter(|change| matches!(change.action, SecurityAction::Copy | SecurityAction::Delete));
-    made.for_each(|change| board.done("", change.text(false)));
+    made.for_each(|change| registry.done("", change.text(false)));
     let items = findings.items(kind, false);
     if result.is_ok() || !items.is_empty() {
-        board.set_items(kind, items);
+        registry.set_items(kind, items);
     }
     let what = format!("mirroring {}s", if kind == Kind::Acl { "ACL" } else { kind.name() });
     match &result {
-        Ok(()) => board.works(&what),
+        Ok(()) => registry.works(&what),
         Err(failure) => {
-            board.fails(&what, &failure.error);
-            board.outdate(kind, failure.item(kind));
+            registry.fails(&what, &failure.error);
+            registry.outdate(kind, failure.item(kind));
         }
     }
     result.map_err(|failure| failure.error)

@@ -1,7 +1,7 @@
-//! Reports the SCRAM passwords that the destination lacks. Kafka reveals neither passwords nor their hashes.
+//! Reports the SCRAM passwords that the target lacks. Kafka reveals neither passwords nor their hashes.
 
 use super::{Failure, Findings, Round, SecurityAction, SecurityChange, failed};
-use crate::mirror::trouble::Side;
+use crate::mirror::partition_error::Side;
 
 const KIND: &str = "user";
 const OPTION: &str = "--users";

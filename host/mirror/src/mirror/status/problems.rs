@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
-use verbatim_wire::names::NAMED_MAX;
+use verbatim_client::cluster::Partition;
+use verbatim_protocol::names::NAMED_MAX;
 
-use crate::cluster::Partition;
 use crate::mirror::state::{Event, PartitionStatus, Problem, Snapshot, State};
 
 /// Maximum number of reasons that are reported for one outage, such as brokers that do not answer.
@@ -16,9 +16,9 @@ const REASONS_MAX: usize = 3;
 
 /// The current problems.
 #[derive(Debug, Default)]
-pub(in crate::mirror) struct Problems(BTreeMap<Cause, Found>);
+pub(in crate::mirror) struct Problems(BTreeMap<Cause, Affected>);
 
-/// The common properties of partitions with the same problem.
+/// The common configs of partitions with the same problem.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Cause {
     state: State,
@@ -28,7 +28,7 @@ struct Cause {
 
 /// The partitions that have a problem.
 #[derive(Debug)]
-struct Found {
+struct Affected {
     since: Instant,
     partitions: BTreeSet<Partition>,
     /// The partitions that were not reported yet.
@@ -39,7 +39,7 @@ struct Found {
     solved: BTreeSet<Partition>,
 }
 
-impl Found {
+impl Affected {
     fn new(since: Instant) -> Self {
         let (partitions, unreported, solved) = Default::default();
         Self { since, partitions, unreported, grows: false, solved }
@@ -81,11 +81,11 @@ impl Problems {
         // An outage remains the same problem if its reason changes, for example when the cluster removes the
         // broker from its metadata.
         let is_there =
-            |(cause, found): (&Cause, &Found)| is_same(cause) && found.partitions.contains(partition);
+            |(cause, found): (&Cause, &Affected)| is_same(cause) && found.partitions.contains(partition);
         if state.is_outage() && self.0.iter().any(is_there) {
             return;
         }
-        let found = self.0.entry(Cause::of(status)).or_insert_with(|| Found::new(now));
+        let found = self.0.entry(Cause::of(status)).or_insert_with(|| Affected::new(now));
         let is_reported = !found.partitions.is_empty() && found.unreported.is_empty();
         found.solved.remove(partition);
         // A temporary problem is reported once, even if more partitions are affected later.
@@ -118,7 +118,7 @@ impl Problems {
     fn ended(&mut self, uncopied: &BTreeMap<Partition, PartitionStatus>, now: Instant) -> Vec<Event> {
         let mut ended = Vec::new();
         for (cause, found) in &mut self.0 {
-            let Found { partitions, unreported, solved, .. } = found;
+            let Affected { partitions, unreported, solved, .. } = found;
             partitions.retain(|partition| match uncopied.get(partition) {
                 Some(status) => cause.state.is_stopped() || !status.state.is_stopped(),
                 None => {
@@ -219,7 +219,7 @@ impl Group {
 
 #[cfg(test)]
 mod tests {
-    use super::super::cell::unknown;
+    use super::super::handle::unknown;
     use super::*;
 
     type Uncopied = BTreeMap<Partition, PartitionStatus>;

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
-use verbatim_wire::names::first_of;
+use verbatim_client::cluster::{LEFT_OUT, TopicInfo};
+use verbatim_protocol::names::first_of;
 
 use super::topics::{Facts, Topics};
-use crate::cluster::{LEFT_OUT, TopicInfo};
 use crate::direct::protection;
 use crate::inventory::{Item, Kind};
+use crate::mirror::context::MirrorContext;
 use crate::mirror::discover::{Discovered, check_clusters, discover};
 use crate::mirror::error::MirrorError;
-use crate::mirror::links::Links;
 use crate::mirror::security::{self, Security};
 use crate::selection::Selection;
 use crate::settings;
@@ -42,7 +42,7 @@ impl From<MirrorError> for Failure {
 
 /// The state that a mirror keeps between checks.
 pub(super) struct Looker {
-    links: Arc<Links>,
+    context: Arc<MirrorContext>,
     selection: Selection,
     pub(super) topics: Topics,
     security: Security,
@@ -50,23 +50,23 @@ pub(super) struct Looker {
     secured: Result<(), MirrorError>,
     /// The items of requested topics that are not copied.
     left_out: Vec<Item>,
-    /// The cluster id of the destination, once both clusters have answered.
+    /// The cluster id of the target, once both clusters have answered.
     reached: Option<Option<String>>,
     /// True if the last check has completed.
     is_current: bool,
 }
 
 impl Looker {
-    pub(super) fn new(links: Arc<Links>, stop: CancellationToken) -> Self {
+    pub(super) fn new(context: Arc<MirrorContext>, stop: CancellationToken) -> Self {
         Self {
-            selection: links.config.selection(),
-            topics: Topics::new(Arc::clone(&links), stop),
+            selection: context.config.selection(),
+            topics: Topics::new(Arc::clone(&context), stop),
             security: Security::default(),
             secured: Ok(()),
             left_out: Vec::new(),
             reached: None,
             is_current: false,
-            links,
+            context,
         }
     }
 
@@ -78,8 +78,8 @@ impl Looker {
     pub(super) async fn look(&mut self) -> Result<(), Failure> {
         self.is_current = false;
         self.check_clusters().await?;
-        let links = Arc::clone(&self.links);
-        let Links { config, source, target, admin, board, at_source, .. } = &*links;
+        let context = Arc::clone(&self.context);
+        let MirrorContext { config, source, target, admin, registry, at_source, .. } = &*context;
         let found = discover(
             config,
             &self.selection,
@@ -88,8 +88,8 @@ impl Looker {
         )
         .await?;
         let Discovered { wanted, paused, names, items, warnings } = found;
-        board.replace_note(LEFT_OUT, source.topics_left_out());
-        board.note_all(WARNING, warnings);
+        registry.replace_note(LEFT_OUT, source.topics_left_out());
+        registry.note_all(WARNING, warnings);
         let is_hidden = items.iter().any(|item| item.state > crate::inventory::State::Unmatched);
         if config.once && wanted.is_empty() && self.topics.partitions() == 0 && !is_hidden {
             return Err(MirrorError::NoTopic { patterns: self.selection.patterns() }.into());
@@ -104,9 +104,9 @@ impl Looker {
         Ok(())
     }
 
-    /// Checks both clusters at first, and later that the destination is still the same.
+    /// Checks both clusters at first, and later that the target is still the same.
     async fn check_clusters(&mut self) -> Result<(), Failure> {
-        let Links { config, source, target, .. } = &*self.links;
+        let MirrorContext { config, source, target, .. } = &*self.context;
         if self.reached.is_none() {
             check_clusters(source, target).await?;
             if !config.waits_for_clusters {
@@ -125,8 +125,8 @@ impl Looker {
 
     /// Reads the settings of both sides, and lets each copy follow its source.
     async fn keep(&mut self, wanted: &[TopicInfo]) -> Result<(), MirrorError> {
-        let links = Arc::clone(&self.links);
-        let Links { config, source, admin, .. } = &*links;
+        let context = Arc::clone(&self.context);
+        let MirrorContext { config, source, admin, .. } = &*context;
         let names: Vec<&str> = wanted.iter().map(|info| info.name.as_str()).collect();
         let refused = config.rename.refused(names.iter().copied());
         let running = self.topics.running_copies();
@@ -152,11 +152,11 @@ impl Looker {
 
     /// Copies the security settings, and starts the topics that have waited for their ACLs.
     async fn secure_and_begin(&mut self, wanted: &[TopicInfo]) {
-        self.secured = self.security.copy(&self.links, &self.topics.checked()).await;
+        self.secured = self.security.copy(&self.context, &self.topics.checked()).await;
         let failure = self.secured.as_ref().err().map(|error| format!(": {error}")).unwrap_or_default();
         self.protect().await;
         for info in wanted {
-            let is_secured = |topic| !self.links.config.acls || self.security.protects(topic);
+            let is_secured = |topic| !self.context.config.acls || self.security.protects(topic);
             match self.topics.waits_for_acls(&info.name).map(is_secured) {
                 Some(true) => self.topics.begin_new_partitions(info),
                 Some(false) => self.topics.wait(info, format!("the ACLs are not copied yet{failure}").into()),
@@ -167,7 +167,7 @@ impl Looker {
 
     /// Denies other clients to write to direct copies, and notes where this is not possible.
     async fn protect(&self) {
-        let Some(direct) = self.links.admin.direct() else { return };
+        let Some(direct) = self.context.admin.direct() else { return };
         let claims: Vec<_> =
             self.topics.checked().iter().filter_map(|topic| Some(topic.held()?.claim.clone())).collect();
         let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -178,7 +178,7 @@ impl Looker {
             let named = first_of(topics.get(..NAMED_MAX).unwrap_or(&topics), topics.len());
             format!("{UNPROTECTED} {named}, which would spoil them: {reason}")
         });
-        self.links.board.note_all(UNPROTECTED, notes.collect());
+        self.context.registry.note_all(UNPROTECTED, notes.collect());
     }
 
     /// Returns the error of the last copying of security settings.
@@ -201,7 +201,7 @@ impl Looker {
                     .items()
                     .filter(|item| !self.left_out.iter().any(|other| is_same_topic(item, other))),
             );
-            self.links.board.set_items(Kind::Topic, items);
+            self.context.registry.set_items(Kind::Topic, items);
         }
     }
 }

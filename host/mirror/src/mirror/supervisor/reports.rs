@@ -3,12 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use verbatim_wire::topic_properties::REPORT;
+use verbatim_client::cluster::{Partition, TopicSettings};
+use verbatim_protocol::topic_properties::REPORT;
 
-use crate::cluster::{Partition, TopicSettings};
 use crate::inventory::{self, Inventory, Item, Kind};
 use crate::mirror::state::State;
-use crate::mirror::target::Keeper;
+use crate::mirror::target::TopicSync;
 use crate::mirror::topic::Topic;
 use crate::requests::Denied;
 
@@ -79,8 +79,8 @@ impl Report {
     }
 
     /// Writes the report. Returns false after a failure that may pass.
-    pub(super) async fn store(&mut self, keeper: &Keeper<'_>, topic: &Topic, report: String) -> bool {
-        let stored = keeper.report(topic, &report).await;
+    pub(super) async fn store(&mut self, topic_sync: &TopicSync<'_>, topic: &Topic, report: String) -> bool {
+        let stored = topic_sync.report(topic, &report).await;
         let had_failed = std::mem::replace(&mut self.has_failed, stored.is_err());
         let Err(denied) = stored else {
             self.stored = Some(report);

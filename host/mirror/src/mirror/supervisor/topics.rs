@@ -10,20 +10,19 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Partition, TopicInfo};
 
 use super::reports::Report;
-use crate::cluster::{Partition, TopicInfo};
 use crate::concurrently;
 use crate::inventory::{self, ALL, Item};
-use crate::mirror::links::Links;
+use crate::mirror::context::MirrorContext;
+use crate::mirror::partition_error::{FatalError, RetriableError};
 use crate::mirror::state::State;
-use crate::mirror::status::Cell;
+use crate::mirror::status::StatusHandle;
 use crate::mirror::target::count;
 use crate::mirror::task::{Task, deleted};
 use crate::mirror::tombstones::Tombstones;
 use crate::mirror::topic::{End, Topic};
-use crate::mirror::trouble::{Halt, Pass};
-
 pub(super) use follow::Facts;
 
 /// Number of consecutive checks in which a topic must be missing before the mirror finds out whether it is deleted.
@@ -33,7 +32,7 @@ const AT_ONCE_MAX: usize = 16;
 
 /// All topics that the mirror has selected since its start.
 pub(super) struct Topics {
-    links: Arc<Links>,
+    context: Arc<MirrorContext>,
     stop: CancellationToken,
     known: BTreeMap<String, Known>,
     tasks: JoinSet<()>,
@@ -53,7 +52,7 @@ struct Known {
     report: Report,
     absent: u32,
     /// The reason why the last check has not changed the copy, and its number of partitions.
-    held: Option<(Pass, i32)>,
+    held: Option<(RetriableError, i32)>,
 }
 
 enum Stage {
@@ -62,14 +61,14 @@ enum Stage {
     /// The copy is ready except for its ACLs.
     NeedsAcls,
     /// An action must be retried, for a topic with this number of partitions.
-    Waits(Pass, i32),
+    Waits(RetriableError, i32),
     Promoted,
-    Stopped(Halt),
+    Stopped(FatalError),
 }
 
 impl Topics {
-    pub(super) fn new(links: Arc<Links>, stop: CancellationToken) -> Self {
-        Self { links, stop, known: BTreeMap::new(), tasks: JoinSet::new(), dealt: 0 }
+    pub(super) fn new(context: Arc<MirrorContext>, stop: CancellationToken) -> Self {
+        Self { context, stop, known: BTreeMap::new(), tasks: JoinSet::new(), dealt: 0 }
     }
 
     pub(super) fn knows(&self, name: &str) -> bool {
@@ -107,7 +106,7 @@ impl Topics {
     }
 
     pub(super) fn pause(&self, info: &TopicInfo) {
-        (0..count(info)).for_each(|index| self.cell(&info.name, index).enter(State::Paused, None));
+        (0..count(info)).for_each(|index| self.handle(&info.name, index).enter(State::Paused, None));
     }
 
     pub(super) fn begin_new_partitions(&mut self, info: &TopicInfo) {
@@ -119,8 +118,8 @@ impl Topics {
         (begun..usable).for_each(|index| self.begin(&info.name, index));
         match held {
             // No further batch can show which topic the source has.
-            Some((pass, _)) if self.links.config.once && self.has_failed(&info.name, usable) => {
-                self.halt(&info.name, count(info), Halt::failed(pass.reason));
+            Some((pass, _)) if self.context.config.once && self.has_failed(&info.name, usable) => {
+                self.fatal(&info.name, count(info), FatalError::failed(pass.reason));
             }
             Some((pass, _)) => self.wait(info, pass),
             None => {}
@@ -129,9 +128,11 @@ impl Topics {
 
     /// Returns true if the tasks of these partitions have ended, and at least one of them has stopped.
     fn has_failed(&self, name: &str, partitions: i32) -> bool {
-        let open: Vec<_> =
-            (0..partitions).map(|index| self.cell(name, index)).filter(|cell| !cell.is_complete()).collect();
-        !open.is_empty() && open.iter().all(|cell| cell.state().is_stopped())
+        let open: Vec<_> = (0..partitions)
+            .map(|index| self.handle(name, index))
+            .filter(|handle| !handle.is_complete())
+            .collect();
+        !open.is_empty() && open.iter().all(|handle| handle.state().is_stopped())
     }
 
     /// Lets all partitions of a promoted topic watch their source, including those whose task has ended.
@@ -139,8 +140,8 @@ impl Topics {
         let known = self.known.get(&info.name).filter(|known| !matches!(known.stage, Stage::Promoted));
         let running = known.map_or(0, |known| known.running);
         for index in 0..running {
-            let cell = self.cell(&info.name, index);
-            if !cell.is_promoted() && (cell.state().is_stopped() || self.links.config.once) {
+            let handle = self.handle(&info.name, index);
+            if !handle.is_promoted() && (handle.state().is_stopped() || self.context.config.once) {
                 self.begin(&info.name, index);
             }
         }
@@ -148,15 +149,16 @@ impl Topics {
     }
 
     fn begin(&mut self, name: &str, index: i32) {
-        let to = self.dealt.checked_rem(self.links.to.len()).and_then(|at| self.links.to.get(at)).cloned();
+        let to =
+            self.dealt.checked_rem(self.context.to.len()).and_then(|at| self.context.to.get(at)).cloned();
         let Some(known) = self.known.get(name) else { return };
         self.dealt = self.dealt.saturating_add(1);
         let task = Task {
-            links: Arc::clone(&self.links),
+            context: Arc::clone(&self.context),
             topic: Arc::clone(&known.topic),
             partition: Partition { topic: name.to_owned(), index },
             copy: Partition { topic: known.topic.copy.clone(), index },
-            cell: self.cell(name, index),
+            handle: self.handle(name, index),
             writers: to.unwrap_or_default(),
             stop: self.stop.clone(),
         };
@@ -166,16 +168,16 @@ impl Topics {
     }
 
     /// Stops a topic's partitions, including those without a task, until the topic passes all checks again.
-    fn halt(&mut self, name: &str, partitions: i32, halt: Halt) {
+    fn fatal(&mut self, name: &str, partitions: i32, fatal: FatalError) {
         let Some(known) = self.known.get_mut(name) else { return };
-        let halt = Halt { may_heal: true, ..halt };
-        known.topic.end(End::Halt(halt.clone()));
-        known.stage = Stage::Stopped(halt.clone());
+        let fatal = FatalError { may_heal: true, ..fatal };
+        known.topic.end(End::Halt(fatal.clone()));
+        known.stage = Stage::Stopped(fatal.clone());
         let running = known.running;
         for index in 0..partitions.max(running) {
-            Some(self.cell(name, index))
-                .filter(|cell| index >= running || !cell.state().is_stopped())
-                .inspect(|cell| cell.halt(halt.clone()));
+            Some(self.handle(name, index))
+                .filter(|handle| index >= running || !handle.state().is_stopped())
+                .inspect(|handle| handle.fatal(fatal.clone()));
         }
     }
 
@@ -184,17 +186,17 @@ impl Topics {
             Stage::Waits(pass, partitions) => Some((name.clone(), *partitions, pass.final_after(failures)?)),
             _ => None,
         });
-        for (name, partitions, halt) in waiting.collect::<Vec<_>>() {
-            self.halt(&name, partitions, halt);
+        for (name, partitions, fatal) in waiting.collect::<Vec<_>>() {
+            self.fatal(&name, partitions, fatal);
         }
     }
 
     /// Records that a topic must be checked again. Its partitions without a task show the reason.
-    pub(super) fn wait(&mut self, info: &TopicInfo, pass: Pass) {
+    pub(super) fn wait(&mut self, info: &TopicInfo, pass: RetriableError) {
         tracing::debug!(topic = info.name, pass.reason, "a topic waits");
         let Some(known) = self.known.get_mut(&info.name) else { return };
         known.stage = Stage::Waits(pass.clone(), count(info));
-        (known.running..count(info)).for_each(|index| self.cell(&info.name, index).wait(pass.clone()));
+        (known.running..count(info)).for_each(|index| self.handle(&info.name, index).wait(pass.clone()));
     }
 
     /// Handles topics that are missing at the source.
@@ -208,12 +210,12 @@ impl Topics {
             gone.extend((known.absent >= ABSENT_MAX).then(|| name.clone()));
         }
         // The list also omits topics that this user may not describe, for which a request by name fails.
-        let Ok(unreadable) = self.links.source.unreadable_topics(&gone).await else { return };
+        let Ok(unreadable) = self.context.source.unreadable_topics(&gone).await else { return };
         gone.retain(|name| !unreadable.contains_key(name));
-        for name in deleted(&self.links.source, gone).await.unwrap_or_default() {
+        for name in deleted(&self.context.source, gone).await.unwrap_or_default() {
             let Some(topic) = self.known.get(&name).map(|known| Arc::clone(&known.topic)) else { continue };
             topic.mark_gone();
-            self.halt(&name, 1, Halt::deleted(topic.id));
+            self.fatal(&name, 1, FatalError::deleted(topic.id));
         }
     }
 
@@ -221,8 +223,8 @@ impl Topics {
     /// that have failed since the last check.
     pub(super) async fn report(&mut self, is_retry: bool) -> bool {
         let (uncopied, failed) =
-            (self.links.board.uncopied_items(), self.links.board.failed_groups_and_acls());
-        let (keeper, mut updates) = (self.links.keeper(), Vec::<BoxFuture<'_, bool>>::new());
+            (self.context.registry.uncopied_items(), self.context.registry.failed_groups_and_acls());
+        let (topic_sync, mut updates) = (self.context.topic_sync(), Vec::<BoxFuture<'_, bool>>::new());
         for (name, known) in self.known.iter_mut().filter(|(_, known)| !known.topic.is_promoted()) {
             let settings = known.settings.iter().filter(|item| item.name != ALL);
             let failed = failed.iter().filter(|(_, topics)| topics.is_empty() || topics.contains(name));
@@ -230,7 +232,7 @@ impl Topics {
             // Other stages have already been retried.
             let is_retry = is_retry && matches!(known.stage, Stage::Current);
             if let Some(report) = known.report.changed(&known.topic, items, &uncopied, is_retry) {
-                let stored = known.report.store(&keeper, &known.topic, report);
+                let stored = known.report.store(&topic_sync, &known.topic, report);
                 updates.push(Box::pin(async move { stored.await || !is_retry }));
             }
         }
@@ -248,7 +250,7 @@ impl Topics {
                 Stage::Promoted => return vec![of(inventory::State::Promoted)],
                 Stage::NeedsAcls => (of(inventory::State::Pending), known.settings.clone()),
                 Stage::Waits(pass, _) => (pass.item(name), known.settings.clone()),
-                Stage::Stopped(halt) => (halt.item(name), Vec::new()),
+                Stage::Stopped(fatal) => (fatal.item(name), Vec::new()),
             };
             settings.iter_mut().for_each(|item| item.outdate("the topic cannot be checked"));
             [vec![topic], settings].concat()
@@ -270,9 +272,9 @@ impl Topics {
         while self.tasks.join_next().await.is_some() {}
     }
 
-    fn cell(&self, topic: &str, index: i32) -> Arc<Cell> {
+    fn handle(&self, topic: &str, index: i32) -> Arc<StatusHandle> {
         let partition = Partition { topic: topic.to_owned(), index };
-        self.links.board.cell(&partition, &self.links.config.rename.target_name(topic))
+        self.context.registry.handle(&partition, &self.context.config.rename.target_name(topic))
     }
 }
 

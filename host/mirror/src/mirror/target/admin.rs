@@ -1,5 +1,5 @@
-//! Administrative requests to the destination about topics, partitions and settings, with [the
-//! tag](verbatim_wire::tag).
+//! Administrative requests to the target about topics, partitions and settings, with [the
+//! tag](verbatim_protocol::tag).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,16 +8,16 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 use uuid::Uuid;
-use verbatim_wire::RequestBody;
-use verbatim_wire::client::{ClientError, Connection};
-use verbatim_wire::in_cluster::set_source_replicas;
-use verbatim_wire::messages::DescribeConfigsRequest;
-use verbatim_wire::messages::create_topics_request::CreatableTopic;
-use verbatim_wire::messages::describe_configs_request::DescribeConfigsResource;
-use verbatim_wire::tag::Marked;
-use verbatim_wire::topic_properties::{EXACT, SOURCE_TOPIC_ID};
+use verbatim_client::cluster::{ClusterConfig, TopicSettings, id_text};
+use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::RequestBody;
+use verbatim_protocol::in_cluster::set_source_replicas;
+use verbatim_protocol::messages::DescribeConfigsRequest;
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::tag::Marked;
+use verbatim_protocol::topic_properties::{EXACT, SOURCE_TOPIC_ID};
 
-use crate::cluster::{ClusterConfig, TopicSettings, id_text};
 use crate::mirror::config::TargetConfig;
 use crate::requests::{self, Created, Denied, TOPIC_RESOURCE, Verdict, incomplete, judge, text};
 use crate::settings::Change;
@@ -33,13 +33,13 @@ pub(super) struct NewCopy<'a> {
     pub(super) source_id: Uuid,
     pub(super) source_replicas: Option<i16>,
     pub(super) source: Option<&'a TopicSettings>,
-    /// Properties in addition to those that make it a copy.
+    /// Configs in addition to those that make it a copy.
     pub(super) wanted: &'a TargetConfig,
     /// The number of replicas, unless the host decides.
     pub(super) replicas: Option<i16>,
 }
 
-/// A connection to the destination, opened on demand. After a temporary failure, the next address is used.
+/// A connection to the target, opened on demand. After a temporary failure, the next address is used.
 #[derive(Debug)]
 pub(in crate::mirror) struct Admin {
     config: ClusterConfig,
@@ -78,11 +78,11 @@ impl Admin {
             let open = if only_check { self.connection().await? } else { Arc::new(self.connect().await?) };
             Ok((self.call(&open, &request, 2).await?, open))
         };
-        let (answer, open) = match answered.await {
+        let (response, open) = match answered.await {
             Ok(answered) => answered,
             Err(denied) => return vec![Err(denied); new.len()],
         };
-        let created = requests::created(&request, answer);
+        let created = requests::created(&request, response);
         if created.iter().any(|one| matches!(one, Err(Denied::Passing(_)))) {
             self.move_on(&open).await;
         }
@@ -93,8 +93,8 @@ impl Admin {
     pub(super) async fn create_partitions(&self, name: &str, count: i32) -> Result<(), Denied> {
         let mut request = requests::create_partitions(name, count);
         request.set_mark();
-        self.change(name, &request, |answer| {
-            answer.results.into_iter().next().map(|result| (result.error_code, result.error_message))
+        self.change(name, &request, |response| {
+            response.results.into_iter().next().map(|result| (result.error_code, result.error_message))
         })
         .await
     }
@@ -103,13 +103,13 @@ impl Admin {
     pub(super) async fn alter(&self, name: &str, changes: &[Change]) -> Result<(), Denied> {
         let mut request = requests::alter(name, changes);
         request.set_mark();
-        self.change(name, &request, |answer| {
-            answer.responses.into_iter().next().map(|result| (result.error_code, result.error_message))
+        self.change(name, &request, |response| {
+            response.responses.into_iter().next().map(|result| (result.error_code, result.error_message))
         })
         .await
     }
 
-    /// Sends a change of a copy to one address after the other, until the answer is not a temporary error.
+    /// Sends a change of a copy to one address after the other, until the response is not a temporary error.
     async fn change<R: RequestBody + Marked>(
         &self,
         name: &str,
@@ -121,8 +121,8 @@ impl Admin {
             let open = self.connection().await?;
             let changed = async {
                 self.check_copy(&open, name).await?;
-                let answer = self.call(&open, request, R::MARK_VERSION_MIN).await?;
-                judge(result(answer).ok_or_else(incomplete)?)
+                let response = self.call(&open, request, R::MARK_VERSION_MIN).await?;
+                judge(result(response).ok_or_else(incomplete)?)
             };
             match changed.await {
                 Err(passing @ Denied::Passing(_)) => last = passing,
@@ -142,9 +142,9 @@ impl Admin {
             .with_configuration_keys(Some(vec![text(EXACT)]));
         let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
         let waited = if self.config.bootstrap.len() > 1 { DESCRIPTION_MAX } else { Duration::MAX };
-        let answer = timeout(waited, self.call(open, &request, 1)).await;
-        let answer = answer.map_err(|_| passing(&ClientError::Timeout { what: "answer", waited }))?;
-        let result = answer?.results.pop().ok_or_else(incomplete)?;
+        let response = timeout(waited, self.call(open, &request, 1)).await;
+        let response = response.map_err(|_| passing(&ClientError::Timeout { what: "answer", waited }))?;
+        let result = response?.results.pop().ok_or_else(incomplete)?;
         judge((result.error_code, result.error_message))?;
         if result.configs.iter().any(|one| one.name.as_str() == EXACT && one.value.as_deref() == Some("true"))
         {
@@ -164,7 +164,7 @@ impl Admin {
         let version = open.connection.versions().highest(R::KEY, version_min, R::KEY.api().max);
         let version = version.map_err(|error| Denied::Unsupported(error.to_string()))?;
         match open.connection.send(version, request).await {
-            Ok(answer) => Ok(answer),
+            Ok(response) => Ok(response),
             Err(error) => {
                 self.move_on(open).await;
                 Err(passing(&error))

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use verbatim_wire::error::ErrorCode;
+use verbatim_client::cluster::{ClusterError, TopicSettings, Topics, id_text};
+use verbatim_protocol::error::ErrorCode;
 
 use super::admin::NewCopy;
-use super::keeper::{Keeper, refused};
-use crate::cluster::{ClusterError, TopicSettings, Topics, id_text};
+use super::topic_sync::{TopicSync, refused};
 use crate::mirror::config::TargetConfig;
+use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::topic::Topic;
-use crate::mirror::trouble::{Halt, Trouble};
 use crate::requests::Denied;
 
 /// The maximum numbers of topics and partitions in one request, except for a larger topic. The host must answer in time.
@@ -26,8 +26,8 @@ pub(in crate::mirror) struct Missing<'a> {
     pub(in crate::mirror) source: Option<&'a TopicSettings>,
 }
 
-impl Keeper<'_> {
-    /// Returns those of these names that no topic of the destination has.
+impl TopicSync<'_> {
+    /// Returns those of these names that no topic of the target has.
     pub(in crate::mirror) async fn missing(
         &self,
         mut names: Vec<String>,
@@ -42,14 +42,14 @@ impl Keeper<'_> {
         Ok(names.into_iter().collect())
     }
 
-    /// Returns true if the destination lists a copy that its host does not know. Its creation was interrupted, and another one
+    /// Returns true if the target lists a copy that its host does not know. Its creation was interrupted, and another one
     /// completes it.
     pub(in crate::mirror) async fn is_unfinished(&self, topic: &Topic) -> bool {
         matches!(self.find(topic).await, Ok(Some(_))) && matches!(self.find_configs(topic).await, Ok(None))
     }
 
     /// Creates copies with one request. Returns a result for each one, in order. A topic that exists by now is no error.
-    pub(in crate::mirror) async fn create(&self, missing: &[Missing<'_>]) -> Vec<Result<(), Trouble>> {
+    pub(in crate::mirror) async fn create(&self, missing: &[Missing<'_>]) -> Vec<Result<(), PartitionError>> {
         for one in missing {
             self.note_other_copy(one.topic).await;
         }
@@ -68,7 +68,7 @@ impl Keeper<'_> {
     pub(in crate::mirror) async fn try_creation(
         &self,
         missing: Missing<'_>,
-    ) -> Result<Option<(TopicSettings, i16)>, Trouble> {
+    ) -> Result<Option<(TopicSettings, i16)>, PartitionError> {
         let checked = self.admin.create_topics(&[self.new_copy(missing)], true).await.pop();
         checked.unwrap_or(Ok(None)).map_err(|denied| not_created(&denied, self.wanted))
     }
@@ -90,7 +90,7 @@ impl Keeper<'_> {
         let own: String = self.wanted.iter().map(|(key, value)| format!(", {key}={value}")).collect();
         let noun = if partitions == 1 { "partition" } else { "partitions" };
         let name = topic.renamed().map_or_else(String::new, |copy| format!(" as {copy}"));
-        self.board.done(
+        self.registry.done(
             &topic.name,
             format!("created{name} with {partitions} {noun}, a copy of topic id {id}{own}"),
         );
@@ -106,23 +106,29 @@ pub(in crate::mirror) fn fitting(partitions: impl Iterator<Item = i32>) -> usize
     totals.enumerate().take_while(|(number, total)| *number == 0 || *total <= PARTITIONS_MAX).count()
 }
 
-/// Evaluates a failed creation. Both unknown properties, on brokers without exact topics, and invalid values
+/// Evaluates a failed creation. Both unknown configs, on brokers without exact topics, and invalid values
 /// cause the same error code.
-fn not_created(denied: &Denied, wanted: &TargetConfig) -> Trouble {
+fn not_created(denied: &Denied, wanted: &TargetConfig) -> PartitionError {
     match (refused("topic was not created", denied), denied) {
-        (Trouble::Halt(halt), _) if wanted.direct().is_some() => {
+        (PartitionError::Fatal(fatal), _) if wanted.direct().is_some() => {
             let remedy = "Correct the option or grant the permission that the reason names, then start the mirror again.";
-            Trouble::Halt(Halt { remedy, is_denied: denied.is_unauthorized(), ..Halt::failed(halt.reason) })
-        }
-        (Trouble::Halt(halt), Denied::Refused { code, .. }) if *code == ErrorCode::InvalidConfig.number() => {
-            let is_plain = wanted.iter().next().is_none();
-            Trouble::Halt(if is_plain {
-                Halt::not_a_host(&denied.to_string())
-            } else {
-                Halt::not_taken(halt.reason)
+            PartitionError::Fatal(FatalError {
+                remedy,
+                is_denied: denied.is_unauthorized(),
+                ..FatalError::failed(fatal.reason)
             })
         }
-        (trouble, _) => trouble,
+        (PartitionError::Fatal(fatal), Denied::Refused { code, .. })
+            if *code == ErrorCode::InvalidConfig.number() =>
+        {
+            let is_plain = wanted.iter().next().is_none();
+            PartitionError::Fatal(if is_plain {
+                FatalError::not_a_host(&denied.to_string())
+            } else {
+                FatalError::not_taken(fatal.reason)
+            })
+        }
+        (partition_error, _) => partition_error,
     }
 }
 

@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use tokio::sync::OnceCell;
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, Setting, id_text};
 use verbatim_client::membership::Membership;
-use verbatim_wire::client::ClientError;
-use verbatim_wire::messages::InitProducerIdRequest;
-use verbatim_wire::topic_properties::{MODULE, PREFIX};
+use verbatim_net::client::ClientError;
+use verbatim_protocol::messages::InitProducerIdRequest;
+use verbatim_protocol::topic_properties::{MODULE, PREFIX};
 
-use crate::cluster::{Cluster, ClusterError, Partition, Setting, id_text};
 use crate::direct::batcher::Batcher;
 use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::held::{self, Held};
@@ -23,8 +23,8 @@ use crate::direct::store::Store;
 use crate::direct::transactions::Coordinators;
 use crate::direct::{Copies, DirectConfig, STATE_TOPIC};
 use crate::mirror::config::{MirrorConfig, OnDataLost};
+use crate::mirror::partition_error::{FatalError, PartitionError, RetriableError, Side};
 use crate::mirror::topic::Topic;
-use crate::mirror::trouble::{Halt, Pass, Side, Trouble};
 use crate::rename::Renames;
 use crate::requests::Denied;
 use crate::settings::{Change, is_same};
@@ -33,7 +33,7 @@ use crate::settings::{Change, is_same};
 const GRANT: &str = "grant this user All on the copies and on the topic __verbatim_direct, Read on the group __verbatim_direct, \
     and Write on the transactional ids with the prefix __verbatim_direct";
 
-/// The destination of direct copies.
+/// The target of direct copies.
 #[derive(Debug)]
 pub(in crate::mirror) struct Direct {
     pub(in crate::mirror) config: DirectConfig,
@@ -47,7 +47,7 @@ pub(in crate::mirror) struct Direct {
     /// The direct copies of the source.
     at_source: Copies,
     rename: Renames,
-    /// The properties that the user has chosen.
+    /// The configs that the user has chosen.
     wanted: BTreeMap<String, String>,
     on_data_lost: OnDataLost,
     has_state_topic: OnceCell<()>,
@@ -121,13 +121,14 @@ impl Direct {
     }
 
     /// Returns the producer ids of records and of markers for partitions that have none yet.
-    pub(in crate::mirror) async fn producers(&self) -> Result<(i64, i64), Trouble> {
+    pub(in crate::mirror) async fn producers(&self) -> Result<(i64, i64), PartitionError> {
         let new = async || {
             let (what, request) =
                 ("InitProducerId", InitProducerIdRequest::default().with_transactional_id(None));
-            let answer = self.claims.cluster.call_any(what, 0, &request, |answer| answer.error_code).await?;
-            match answer.error_code {
-                0 => Ok(answer.producer_id.0),
+            let response =
+                self.claims.cluster.call_any(what, 0, &request, |response| response.error_code).await?;
+            match response.error_code {
+                0 => Ok(response.producer_id.0),
                 code => Err(ClusterError::Refused { what: what.to_owned(), code }),
             }
         };
@@ -139,7 +140,7 @@ impl Direct {
     pub(in crate::mirror) fn means(
         &self,
         is_dry: bool,
-    ) -> BoxFuture<'_, Result<Result<Means, String>, Trouble>> {
+    ) -> BoxFuture<'_, Result<Result<Means, String>, PartitionError>> {
         Box::pin(async move {
             let probe = async || {
                 let found =
@@ -199,14 +200,18 @@ impl Direct {
     }
 
     /// Gives a topic the settings of a copy, as far as the target allows, and tells its partitions the result.
-    pub(in crate::mirror) fn hold<'a>(&'a self, topic: &'a Topic) -> BoxFuture<'a, Result<(), Trouble>> {
+    pub(in crate::mirror) fn hold<'a>(
+        &'a self,
+        topic: &'a Topic,
+    ) -> BoxFuture<'a, Result<(), PartitionError>> {
         Box::pin(async move {
             let (claims, _turn) = (&self.claims, topic.changing.lock().await);
             topic.doubt_held();
             let mut real = claims.real_settings(&topic.copy).await.map_err(of_target)?;
             let claim = claims.find(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
-            let claim = claim
-                .ok_or_else(|| Trouble::Pass(format!("destination: {} is no copy", topic.copy).into()))?;
+            let claim = claim.ok_or_else(|| {
+                PartitionError::Retriable(format!("target: {} is no copy", topic.copy).into())
+            })?;
             if claims.store.get::<Promotion>(&claim, None).map_err(of_target)?.is_some() {
                 return Ok(());
             }
@@ -217,10 +222,10 @@ impl Direct {
             }
             if real.value(held::TIMESTAMP_TYPE).is_some_and(|kind| kind != "CreateTime") {
                 let reason =
-                    format!("the destination's topic {} would replace the timestamps of records", topic.copy);
+                    format!("the target's topic {} would replace the timestamps of records", topic.copy);
                 let remedy =
                     "Set message.timestamp.type=CreateTime on it, or grant this user AlterConfigs on it.";
-                return Err(Trouble::Halt(Halt { remedy, ..Halt::failed(reason) }));
+                return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }));
             }
             let held = Held::new(claim, &settings, &real);
             self.check_properties(&held.properties)?;
@@ -231,12 +236,12 @@ impl Direct {
     }
 
     /// Returns true if the target accepts the settings with which its cleaner removes fillers.
-    pub(in crate::mirror) async fn may_clean(&self, claim: &Claim) -> Result<bool, Trouble> {
+    pub(in crate::mirror) async fn may_clean(&self, claim: &Claim) -> Result<bool, PartitionError> {
         let real = self.claims.real_settings(&claim.topic).await.map_err(of_target)?;
         let (settings, _) = self.stored(claim).map_err(of_target)?;
         let changes = settings.to_hold(&real, &[Fillers::Rolling, Fillers::Cleaning]);
         match self.claims.alter(&claim.topic, &changes, true).await {
-            Err(Denied::Passing(text)) => Err(Trouble::Pass(format!("destination: {text}").into())),
+            Err(Denied::Passing(text)) => Err(PartitionError::Retriable(format!("target: {text}").into())),
             checked => Ok(checked.is_ok()),
         }
     }
@@ -247,13 +252,13 @@ impl Direct {
     }
 
     /// Makes those changes of real settings that the target accepts, and returns them.
-    async fn try_each(&self, topic: &str, changes: Vec<Change>) -> Result<Vec<Change>, Trouble> {
+    async fn try_each(&self, topic: &str, changes: Vec<Change>) -> Result<Vec<Change>, PartitionError> {
         let (mut groups, mut made) = (vec![changes], Vec::new());
         while let Some(changes) = groups.pop() {
             match self.claims.alter(topic, &changes, false).await {
                 Ok(()) => made.extend(changes),
                 Err(Denied::Passing(text)) => {
-                    return Err(Trouble::Pass(format!("destination: {text}").into()));
+                    return Err(PartitionError::Retriable(format!("target: {text}").into()));
                 }
                 Err(denied) if changes.len() > 1 && !denied.is_unauthorized() => {
                     groups.extend(changes.into_iter().map(|change| vec![change]));
@@ -264,8 +269,8 @@ impl Direct {
         Ok(made)
     }
 
-    /// Checks the properties that Kafka does not have. A rule without its module could reveal data that it should remove.
-    fn check_properties(&self, properties: &BTreeMap<String, String>) -> Result<(), Trouble> {
+    /// Checks the configs that Kafka does not have. A rule without its module could reveal data that it should remove.
+    fn check_properties(&self, properties: &BTreeMap<String, String>) -> Result<(), PartitionError> {
         let checked = match (self.config.admission(), properties.keys().next()) {
             (Some(admission), _) => admission.check(properties),
             (None, Some(name)) => Err(format!(
@@ -274,24 +279,24 @@ impl Direct {
             (None, None) => Ok(()),
         };
         let remedy = "Correct --target-config, or add the module to the mirror.";
-        checked.map_err(|reason| Trouble::Halt(Halt { remedy, ..Halt::failed(reason) }))
+        checked.map_err(|reason| PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }))
     }
 }
 
-/// Classifies a failed request to the destination of direct copies.
-pub(in crate::mirror) fn of_target(error: ClusterError) -> Trouble {
+/// Classifies a failed request to the target of direct copies.
+pub(in crate::mirror) fn of_target(error: ClusterError) -> PartitionError {
     match &error {
         ClusterError::Refused { code, .. } if error.is_unauthorized() || FORBIDDEN.contains(code) => {
-            Trouble::Pass(Pass {
+            PartitionError::Retriable(RetriableError {
                 remedy: Some(GRANT.to_owned()),
                 is_denied: true,
-                ..format!("destination: {error}").into()
+                ..format!("target: {error}").into()
             })
         }
         // The next attempt finds the new coordinator, or a broker that knows the new topic.
         ClusterError::Refused { .. } | ClusterError::Unknown(_) => {
-            Trouble::Pass(format!("destination: {error}").into())
+            PartitionError::Retriable(format!("target: {error}").into())
         }
-        _ => Trouble::of_cluster(Side::Target, &error),
+        _ => PartitionError::of_cluster(Side::Target, &error),
     }
 }

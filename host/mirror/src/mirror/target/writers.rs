@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use tokio::task::JoinSet;
-use verbatim_wire::exact_producer::{Config, ExactError, ExactPartition, ExactProducer, Retry, Target};
+use verbatim_client::exact_producer::{Config, ExactError, ExactPartition, ExactProducer, Retry, Target};
 
 /// The attempts at one of several hosts, after which all are asked again.
 const RETRY: Retry =
     Retry { attempts_max: 5, pause_min: Duration::from_millis(200), pause_max: Duration::from_secs(2) };
 
-/// A producer for each address of the destination.
+/// A producer for each address of the target.
 #[derive(Clone, Debug, Default)]
 pub(in crate::mirror) struct Writers(Vec<ExactProducer>);
 
@@ -47,7 +47,6 @@ impl Writers {
             }
         }
         let error = errors.into_iter().max_by_key(|error| matches!(error, ExactError::Unavailable { .. }));
-        Err(error
-            .unwrap_or_else(|| ExactError::NotExact { message: "the destination has no address".to_owned() }))
+        Err(error.unwrap_or_else(|| ExactError::NotExact { message: "the target has no address".to_owned() }))
     }
 }

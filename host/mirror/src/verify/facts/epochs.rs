@@ -1,12 +1,13 @@
 //! Compares the histories of leader epochs.
 
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::tag::EpochEntry;
+use verbatim_client::cluster::ClusterError;
+use verbatim_client::exact_producer::EpochEnd;
+use verbatim_protocol::tag::EpochEntry;
 
 use super::super::logs::Logs;
-use super::super::report::{Both, Difference, Range, Side};
+use super::super::report::{Both, Difference, Range};
 use super::{Compared, Scope, both};
-use crate::cluster::ClusterError;
+use crate::identity::Side;
 
 /// The name of these facts in reports.
 const EPOCHS: &str = "leader epochs";
@@ -14,7 +15,7 @@ const EPOCHS: &str = "leader epochs";
 pub(super) type Histories = Result<Both<Vec<EpochEntry>>, (Side, ClusterError)>;
 
 impl Compared {
-    /// Compares the histories. If a side has no history or contradicts itself, its answers to consumers about
+    /// Compares the histories. If a side has no history or contradicts itself, its responses to consumers about
     /// truncation are unknown, so the result is undecided even if the data is equal.
     pub(super) async fn epochs<L: Logs>(&mut self, logs: &L, histories: Histories, scope: &Scope) {
         let histories = match histories {
@@ -43,7 +44,7 @@ impl Compared {
                 continue;
             }
             self.doubts.push(format!(
-                "the {side} contradicts itself about its leader epochs: its answer to OffsetForLeaderEpoch \
+                "the {side} contradicts itself about its leader epochs: its response to OffsetForLeaderEpoch \
                  of {} is epoch {epoch} with end {end}, but in its history this epoch begins at {} and \
                  continues at least to {}",
                 last.epoch, last.start, range.to
@@ -98,7 +99,7 @@ fn is_thinned(target: &[EpochEntry], source: &[EpochEntry]) -> bool {
 }
 
 /// Returns the history from the first offset of the range on. An epoch that begins at the end of the range
-/// counts only if both logs end there. Otherwise it may be newer than the other side's answer.
+/// counts only if both logs end there. Otherwise it may be newer than the other side's response.
 fn within(history: &[EpochEntry], scope: &Scope) -> Vec<EpochEntry> {
     let Range { from, to } = scope.range;
     let first = history.iter().rposition(|entry| entry.start <= from).unwrap_or(0);

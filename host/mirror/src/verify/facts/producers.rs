@@ -4,12 +4,13 @@
 //! begin after a producer's first writes. Therefore a producer that one side lacks is a difference only while
 //! its transaction is open.
 
-use verbatim_wire::tag::EpochEntry;
+use verbatim_client::cluster::{ClusterError, Producer};
+use verbatim_protocol::tag::EpochEntry;
 
 use super::super::logs::Logs;
-use super::super::report::{Both, Difference, Side};
+use super::super::report::{Both, Difference};
 use super::{Compared, Scope, both};
-use crate::cluster::{ClusterError, Producer};
+use crate::identity::Side;
 
 /// The producers of both sides, and the end offsets of their logs, which were requested afterwards.
 pub(super) type Listed = Result<(Both<Vec<Producer>>, Both<i64>), (Side, ClusterError)>;

@@ -1,9 +1,11 @@
 //! Compares offsets by time, as requested by consumers.
 
+use verbatim_client::cluster::{At, ClusterError, ListedOffset};
+
 use super::super::logs::{Feed as _, Logs, ReadError};
-use super::super::report::{Both, Difference, Range, Side};
+use super::super::report::{Both, Difference, Range};
 use super::{Compared, Scope, both};
-use crate::cluster::{At, ClusterError, ListedOffset};
+use crate::identity::Side;
 
 /// The offsets for each timestamp.
 pub(super) type Listed = Result<Vec<(i64, Both<Option<ListedOffset>>)>, (Side, ClusterError)>;
@@ -31,7 +33,7 @@ impl Compared {
             let Some(unlike) = Unlike::of(time, listed, scope) else { continue };
             match unlike.wrong_side(logs, scope).await {
                 Ok(Some(Side::Source)) => self.notes.push(format!(
-                    "{}; according to the source's own records, the target's answer is correct",
+                    "{}; according to the source's own records, the target's response is correct",
                     unlike.what()
                 )),
                 Ok(None) if scope.may_compact && !unlike.is_of_one_record() => {
@@ -47,7 +49,7 @@ impl Compared {
     }
 }
 
-/// Two different answers.
+/// Two different responses.
 #[derive(Debug, Clone, Copy)]
 struct Unlike {
     time: i64,
@@ -91,7 +93,7 @@ impl Unlike {
         offset(self.listed.source) == offset(self.listed.target)
     }
 
-    /// Returns the side whose answer does not match its own records, or `None` if the records differ or both
+    /// Returns the side whose response does not match its own records, or `None` if the records differ or both
     /// answers describe the same record differently.
     async fn wrong_side<L: Logs>(&self, logs: &L, scope: &Scope) -> Result<Option<Side>, (Side, ReadError)> {
         let Some(offset) = self.offset() else { return Ok(None) };

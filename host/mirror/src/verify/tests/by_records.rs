@@ -2,8 +2,9 @@
 
 use proptest::prelude::*;
 use verbatim_batch::{BatchBuilder, Codec, NewRecord};
+use verbatim_sim::Random;
 
-use super::model::{Entry, Kept, Log, Random};
+use super::model::{Entry, Kept, Log};
 use super::*;
 use crate::committed::FILLER;
 
@@ -34,7 +35,7 @@ fn copied(source: &Log, random: &mut Random) -> Log {
                 (entry.offset(record), if entry.stamped { entry.max_timestamp } else { record.timestamp });
             let continues = |last: &Entry| last.marker.is_none() && last.last() + 1 == offset;
             if !copy.entries.last().is_some_and(continues) || random.one_in(4) {
-                let codec = Codec::ALL[random.below(5)];
+                let codec = Codec::ALL[random.index(5)];
                 copy.entries.push(Entry { base: offset, codec, records: Vec::new(), ..plain.clone() });
             }
             let last = copy.entries.last_mut().unwrap();
@@ -54,9 +55,9 @@ fn by_records(source: &Log, target: &Log, rules: Rules) -> (Walked, Comparison) 
 
 /// Plants a difference, and returns its offset.
 fn plant(kind: usize, source: &Log, copy: &mut Log, random: &mut Random) -> Option<i64> {
-    let (offsets, index) = (copy.offsets(), random.below(copy.entries.len().max(1)));
+    let (offsets, index) = (copy.offsets(), random.index(copy.entries.len().max(1)));
     let entry = copy.entries.get_mut(index).filter(|entry| entry.marker.is_some() == (kind == 5))?;
-    let at = random.below(entry.records.len());
+    let at = random.index(entry.records.len());
     let offset = entry.offset(&entry.records[at]);
     match kind {
         0 => entry.records[at].value = Some(2_000_000),
@@ -79,11 +80,11 @@ fn plant(kind: usize, source: &Log, copy: &mut Log, random: &mut Random) -> Opti
 }
 
 proptest! {
-    #![proptest_config(crate::testing::cases(400))]
+    #![proptest_config(verbatim_sim::cases(400))]
 
     #[test]
     fn a_direct_copy_has_the_same_records_in_any_range(seed in any::<u64>(), from in 0_i64..20, less in 0_i64..9) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let source = Log::random(&mut random);
         let copy = copied(&source, &mut random);
         let to = (stable(&source) - less).max(0);
@@ -96,7 +97,7 @@ proptest! {
 
     #[test]
     fn either_side_of_a_direct_copy_may_be_compacted(seed in any::<u64>()) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let full = Log::random(&mut random);
         let (copy, cleaned) = (copied(&full, &mut random), full.cleaned(&mut random));
         prop_assert_eq!(by_records(&cleaned, &copy, Rules { records_to: Some(stable(&full)), ..RULES }).0, Walked::Equal);
@@ -105,7 +106,7 @@ proptest! {
 
     #[test]
     fn each_difference_of_records_is_found_where_it_is(seed in any::<u64>(), kind in 0..7_usize) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let source = Log::random(&mut random);
         let mut copy = copied(&source, &mut random);
         let Some(at) = plant(kind, &source, &mut copy, &mut random) else { return Ok(()) };
@@ -116,7 +117,7 @@ proptest! {
 
     #[test]
     fn a_module_may_change_and_drop_records_but_not_their_timestamps(seed in any::<u64>(), kind in 0..7_usize) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let source = Log::random(&mut random);
         let mut copy = copied(&source, &mut random);
         let Some(at) = plant(kind, &source, &mut copy, &mut random) else { return Ok(()) };
@@ -137,7 +138,7 @@ proptest! {
 fn every_difference_of_records_is_planted_often_enough() {
     for kind in 0..7 {
         let planted = (0..500).filter_map(|seed| {
-            let mut random = Random(seed);
+            let mut random = Random::new(seed);
             let source = Log::random(&mut random);
             plant(kind, &source, &mut copied(&source, &mut random), &mut random)
         });
@@ -147,7 +148,7 @@ fn every_difference_of_records_is_planted_often_enough() {
 
 #[test]
 fn a_filler_is_noted_and_hides_no_key_whose_tombstone_was_missed() {
-    let mut random = Random(1);
+    let mut random = Random::new(1);
     let mut source = Log::default();
     for record in [(1, Some(1)), (1, None), (2, Some(2))] {
         source.data(&[record], None, &mut random);

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use verbatim_sim::Random;
 
 use super::super::compare::certain_difference;
 use super::super::walk::Walked;
-use super::model::{Log, Random};
+use super::model::Log;
 use super::{differs_at, judge_both, planted};
 
 /// Returns the log after one or two runs of a cleaner.
@@ -15,11 +16,11 @@ fn cleaned(full: &Log, random: &mut Random) -> Log {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::cases(400))]
+    #![proptest_config(verbatim_sim::cases(400))]
 
     #[test]
     fn independently_compacted_logs_are_equal(seed in any::<u64>()) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let full = Log::random(&mut random);
         let (source, mut target) = (cleaned(&full, &mut random), cleaned(&full, &mut random));
         target.entries.iter_mut().for_each(|entry| entry.horizon = entry.horizon.map(|horizon| horizon + 1));
@@ -30,7 +31,7 @@ proptest! {
 
     #[test]
     fn a_lost_key_is_found_in_independently_compacted_logs(seed in any::<u64>(), kind in prop::sample::select(vec![3, 6])) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let full = Log::random(&mut random);
         let (source, target) = (cleaned(&full, &mut random), cleaned(&full, &mut random));
         if let Some((spoiled, at)) = planted::plant(kind, &full, &target, &mut random) {
@@ -42,7 +43,7 @@ proptest! {
 
 #[test]
 fn the_last_record_of_a_key_on_either_side_decides() {
-    let mut random = Random(1);
+    let mut random = Random::new(1);
     let mut full = Log::default();
     for record in [(1, Some(1)), (1, Some(2)), (1, None), (2, Some(3)), (2, Some(4)), (3, Some(5))] {
         full.data(&[record], None, &mut random);

@@ -3,22 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use verbatim_batch::{Attributes, BatchBuilder, Codec, ControlType, NewRecord, TimestampType};
-
-/// The SplitMix64 generator.
-pub(super) struct Random(pub(super) u64);
-
-impl Random {
-    pub(super) fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((mixed ^ (mixed >> 31)) >> 8).unwrap() % bound
-    }
-
-    pub(super) fn one_in(&mut self, bound: usize) -> bool {
-        self.below(bound) == 0
-    }
-}
+use verbatim_sim::Random;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Kept {
@@ -126,15 +111,15 @@ impl Log {
     pub(super) fn random(random: &mut Random) -> Self {
         let mut log = Self::default();
         let mut open: BTreeMap<i64, Vec<usize>> = BTreeMap::new();
-        for _ in 0..10 + random.below(40) {
+        for _ in 0..10 + random.index(40) {
             if random.one_in(6) {
                 log.epoch += 1;
             }
             if random.one_in(8) {
-                log.next += 1 + i64::try_from(random.below(5)).unwrap();
+                log.next += 1 + i64::try_from(random.index(5)).unwrap();
             }
-            let producer = 1 + i64::try_from(random.below(3)).unwrap();
-            match random.below(4) {
+            let producer = 1 + i64::try_from(random.index(3)).unwrap();
+            match random.index(4) {
                 0 => {
                     open.entry(producer).or_default().push(log.entries.len());
                     log.random_data(Some(producer), random);
@@ -157,10 +142,10 @@ impl Log {
     }
 
     fn random_data(&mut self, producer: Option<i64>, random: &mut Random) {
-        let records: Vec<(u32, Option<u32>)> = (0..1 + random.below(4))
+        let records: Vec<(u32, Option<u32>)> = (0..1 + random.index(4))
             .map(|_| {
-                let value = (!random.one_in(5)).then(|| u32::try_from(random.below(1_000_000)).unwrap());
-                (u32::try_from(random.below(12)).unwrap(), value)
+                let value = (!random.one_in(5)).then(|| u32::try_from(random.index(1_000_000)).unwrap());
+                (u32::try_from(random.index(12)).unwrap(), value)
             })
             .collect();
         self.data(&records, producer, random);
@@ -176,7 +161,7 @@ impl Log {
         let records: Vec<Kept> = (0_i32..)
             .zip(records)
             .map(|(delta, (key, value))| {
-                let timestamp = 1_000 + base * 10 - i64::try_from(random.below(30)).unwrap();
+                let timestamp = 1_000 + base * 10 - i64::try_from(random.index(30)).unwrap();
                 Kept { delta, timestamp, key: Some(*key), value: *value }
             })
             .collect();
@@ -184,7 +169,7 @@ impl Log {
             base,
             last_delta: i32::try_from(records.len()).unwrap() - 1,
             epoch: self.epoch,
-            codec: Codec::ALL[random.below(5)],
+            codec: Codec::ALL[random.index(5)],
             producer: producer.map(|id| (id, i32::try_from(base).unwrap())),
             transactional: producer.is_some(),
             marker: None,
@@ -220,7 +205,7 @@ impl Log {
     /// until they are copied.
     pub(super) fn cleaned_behind(&self, copied: i64, random: &mut Random) -> Self {
         let stable = self.entries.iter().position(|entry| entry.unstable).unwrap_or(self.entries.len());
-        let upto = self.whole_transactions(stable.min(random.below(self.entries.len() + 1)));
+        let upto = self.whole_transactions(stable.min(random.index(self.entries.len() + 1)));
         let (expired, retained) = (random.one_in(2), random.one_in(2));
         let mut last = BTreeMap::new();
         for entry in self.entries[..upto].iter().filter(|entry| !entry.aborted && entry.marker.is_none()) {

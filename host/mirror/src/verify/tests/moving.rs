@@ -8,25 +8,27 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use proptest::prelude::*;
 use uuid::Uuid;
 use verbatim_batch::Header;
-use verbatim_wire::exact_producer::EpochEnd;
-use verbatim_wire::tag::EpochEntry;
+use verbatim_client::cluster::{
+    At, Cluster, ClusterConfig, ClusterError, ListedOffset, Partition, PartitionInfo, Producer,
+};
+use verbatim_client::exact_producer::EpochEnd;
+use verbatim_client::fetch::RateLimiter;
+use verbatim_protocol::tag::EpochEntry;
+use verbatim_sim::Random;
 
 use super::super::aborted::AbortedTransaction;
-use super::super::compare::Head;
 use super::super::logs::{Feed, Logs, ReadError, Standing};
 use super::super::options::Options;
 use super::super::partition::{Job, compare};
-use super::super::plan::{Cleanup, Permits};
 use super::super::records::Batch;
-use super::super::report::{Both, PartitionReport, Range, Side, Verdict};
+use super::super::report::{Both, PartitionReport, Range, Verdict};
 use super::super::shared::{Counters, Shared};
 use super::super::state::Store;
 use super::heads;
-use super::model::{Entry, Log, Random};
-use crate::cluster::{
-    At, Cluster, ClusterConfig, ClusterError, ListedOffset, Partition, PartitionInfo, Producer,
-};
-use crate::fetch::Pace;
+use super::model::{Entry, Log};
+use crate::identity::Side;
+use crate::verify::head::Head;
+use crate::verify::planned::{Cleanup, Permits};
 
 /// The state of one side.
 #[derive(Clone, Default)]
@@ -49,7 +51,7 @@ struct State {
     left: Log,
     sides: Both<Stand>,
     /// On average, there is one change per this number of requests.
-    pace: usize,
+    pace: u64,
     cleanup: Cleanup,
     /// The source searches only one segment for timestamps.
     is_odd: bool,
@@ -68,7 +70,7 @@ impl Stand {
 
 impl State {
     fn new(seed: u64) -> Self {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let log = Log::random(&mut random);
         let pace = 1 + random.below(8);
         let cleanup = if random.one_in(3) { Cleanup::Compacts } else { Cleanup::Keeps };
@@ -77,12 +79,12 @@ impl State {
         let mut state = Self { random, log, written, left, sides, pace, cleanup, is_odd, by_records: false };
         let all = state.log.entries.len();
         let is_old = state.random.one_in(2);
-        for _ in 0..if is_old { all } else { state.random.below(all + 1) } {
+        for _ in 0..if is_old { all } else { state.random.index(all + 1) } {
             state.write();
         }
         let written = state.sides.source.heads.len();
         // One more step to receive the end of the source.
-        for _ in 0..if is_old { written + 1 } else { state.random.below(written + 1) } {
+        for _ in 0..if is_old { written + 1 } else { state.random.index(written + 1) } {
             state.copy();
         }
         state
@@ -94,7 +96,7 @@ impl State {
 
     fn advance(&mut self) {
         while !self.random.one_in(self.pace) {
-            match self.random.below(8) {
+            match self.random.index(8) {
                 0..=2 => self.write(),
                 3 | 4 => self.copy(),
                 5 => self.sides.source.elected = true,
@@ -150,7 +152,7 @@ impl State {
 
     fn delete(&mut self) {
         let source = &self.sides.source;
-        let at = self.random.below(source.heads.len() * 4 + 1);
+        let at = self.random.index(source.heads.len() * 4 + 1);
         if let Some(head) = source.heads.get(at) {
             self.sides.source.start = self.sides.source.start.max(head.batch.header.base_offset);
         }
@@ -354,7 +356,7 @@ fn verified(state: State) -> PartitionReport {
     let shared = Shared {
         source: Cluster::new(cluster.clone()),
         target: Some(Cluster::new(cluster)),
-        pace: Arc::new(Pace::new(None)),
+        pace: Arc::new(RateLimiter::new(None)),
         store: Store::open(&options).unwrap(),
         progress: Counters::default(),
         options,
@@ -372,7 +374,7 @@ fn verified(state: State) -> PartitionReport {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::cases(250))]
+    #![proptest_config(verbatim_sim::cases(250))]
 
     #[test]
     fn changing_logs_are_not_diverged(seed in any::<u64>()) {
@@ -406,7 +408,7 @@ fn planted(seed: u64) -> Option<(PartitionReport, i64, i64)> {
     let mut state = State::new(seed);
     state.cleanup = Cleanup::Keeps;
     let copied = state.sides.target.heads.len();
-    let at = state.random.below(copied.max(1));
+    let at = state.random.index(copied.max(1));
     let batch = &mut state.sides.target.heads.get_mut(at)?.batch;
     let (base, last) = (batch.header.base_offset, batch.last());
     let mut bytes = batch.bytes.to_vec();

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::model::{Entry, Kept, Log, Random};
+use verbatim_sim::Random;
+
+use super::model::{Entry, Kept, Log};
 
 type Last = BTreeMap<Option<u32>, i64>;
 
@@ -32,7 +34,7 @@ pub(super) fn plant(kind: usize, full: &Log, compacted: &Log, random: &mut Rando
 fn flip(log: &mut Log, random: &mut Random) -> Option<i64> {
     let index = pick(log, random, |entry| entry.marker.is_none() && !entry.records.is_empty())?;
     let entry = &mut log.entries[index];
-    let at = random.below(entry.records.len());
+    let at = random.index(entry.records.len());
     let record = &mut entry.records[at];
     record.value = Some(record.value.map_or(1, |value| value ^ 1));
     Some(entry.offset(&entry.records[at]))
@@ -92,7 +94,7 @@ fn lose_marker(full: &Log, log: &mut Log, random: &mut Random) -> Option<i64> {
 
 /// Adds a batch in a gap, with a key that no later record supersedes.
 fn add_batch(full: &Log, log: &mut Log, random: &mut Random) -> Option<i64> {
-    let base = hole(full, random)?;
+    let base = gap(full, random)?;
     let index = log.entries.iter().position(|entry| entry.base > base)?;
     if index > 0 && log.entries[index - 1].last() >= base {
         return None;
@@ -122,7 +124,7 @@ fn pick_last(last: &Last, log: &Log, random: &mut Random) -> Option<usize> {
 
 fn pick(log: &Log, random: &mut Random, fits: impl Fn(&Entry) -> bool) -> Option<usize> {
     let fitting: Vec<usize> = (0..log.entries.len()).filter(|index| fits(&log.entries[*index])).collect();
-    (!fitting.is_empty()).then(|| fitting[random.below(fitting.len())])
+    (!fitting.is_empty()).then(|| fitting[random.index(fitting.len())])
 }
 
 /// Returns the last offset of each key that is neither aborted nor in an open transaction.
@@ -146,12 +148,12 @@ fn full_has_marker_between(full: &Log, before: &Entry, marker: &Entry) -> bool {
 }
 
 /// Returns an offset in a gap between two batches.
-fn hole(full: &Log, random: &mut Random) -> Option<i64> {
-    let holes: Vec<i64> = full
+fn gap(full: &Log, random: &mut Random) -> Option<i64> {
+    let gaps: Vec<i64> = full
         .entries
         .windows(2)
         .filter(|pair| pair[1].base > pair[0].last() + 1)
         .map(|pair| pair[0].last() + 1)
         .collect();
-    (!holes.is_empty()).then(|| holes[random.below(holes.len())])
+    (!gaps.is_empty()).then(|| gaps[random.index(gaps.len())])
 }

@@ -7,15 +7,18 @@ mod resumed;
 use bytes::Bytes;
 use proptest::prelude::*;
 use verbatim_batch::{Codec, HEADER_LEN, Header, Record, RecordHeader, Records, TimestampType, assemble};
+use verbatim_sim::Random;
 
 use super::super::compaction::Rules;
-use super::super::compare::{Comparison, Head, certain_difference};
+use super::super::compare::{Comparison, certain_difference};
 use super::super::records::Batch;
 use super::super::redaction::{Redaction, Rewriting};
-use super::super::report::{Range, Side};
+use super::super::report::Range;
 use super::super::walk::Walked;
-use super::model::{Log, Random};
+use super::model::Log;
 use super::{RULES, compared, differs_at, heads};
+use crate::identity::Side;
+use crate::verify::head::Head;
 
 const ACCEPTED: Rules = Rules { may_compact: false, rewriting: Rewriting::Accepted, ..RULES };
 const ALLOWED: Rules = Rules { rewriting: Rewriting::Allowed, ..ACCEPTED };
@@ -60,7 +63,7 @@ impl Twins {
                 if dropped || changed {
                     first.get_or_insert(header.base_offset + i64::from(mine.record.offset_delta));
                 }
-                match random.below(3) {
+                match random.index(3) {
                     _ if !changed => {}
                     0 => mine.record.key = Some(b"another key"),
                     1 => mine.record.value = Some(b"***"),
@@ -133,11 +136,11 @@ fn is_redacted((walked, comparison): &(Walked, Comparison)) -> bool {
 }
 
 proptest! {
-    #![proptest_config(crate::testing::cases(400))]
+    #![proptest_config(verbatim_sim::cases(400))]
 
     #[test]
     fn the_output_of_a_module_is_redacted_and_counted(seed in any::<u64>(), may_compact in any::<bool>()) {
-        let twins = Twins::random(&mut Random(seed));
+        let twins = Twins::random(&mut Random::new(seed));
         let (walked, comparison) = twins.judge(Rules { may_compact, ..ACCEPTED });
         prop_assert_eq!(walked, Walked::Equal);
         prop_assert_eq!((comparison.redaction, comparison.compaction.side()), (twins.count, None));
@@ -147,7 +150,7 @@ proptest! {
 
     #[test]
     fn without_acceptance_the_first_redacted_offset_is_reported(seed in any::<u64>(), may_compact in any::<bool>()) {
-        let twins = Twins::random(&mut Random(seed));
+        let twins = Twins::random(&mut Random::new(seed));
         let (walked, _) = twins.judge(Rules { may_compact, ..ALLOWED });
         prop_assert_eq!(differs_at(&walked), twins.first);
         if let Walked::Differs(difference) = walked {
@@ -162,7 +165,7 @@ proptest! {
 
     #[test]
     fn each_lie_is_found_where_it_is(seed in any::<u64>(), kind in 0..lies::KINDS) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let mut twins = Twins::random(&mut random);
         let Some(at) = lies::plant(kind, &mut twins, &mut random) else { return Ok(()) };
         let (walked, _) = twins.judge(ACCEPTED);
@@ -175,7 +178,7 @@ proptest! {
 
     #[test]
     fn a_source_that_was_compacted_later_is_never_redacted_by_luck(seed in any::<u64>()) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let full = Log::random(&mut random);
         let mut twins = Twins { source: heads(&full), target: heads(&full), count: Redaction::default(), first: None };
         for index in 0..twins.target.len() {
@@ -201,7 +204,7 @@ proptest! {
 
     #[test]
     fn a_mirror_takes_a_redacted_last_batch_for_its_own_and_no_other(seed in any::<u64>(), kind in 0..lies::KINDS) {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let twins = Twins::random(&mut random);
         let differing = |twins: &Twins, may_rewrite| {
             let pairs = twins.source.iter().zip(&twins.target);
@@ -226,7 +229,7 @@ proptest! {
 
 #[test]
 fn both_together_are_undecided() {
-    let mut random = Random(3);
+    let mut random = Random::new(3);
     let mut full = Log::default();
     for key in 0..3 {
         full.data(&[(key, Some(1)), (9, Some(key))], None, &mut random);
@@ -264,7 +267,7 @@ fn both_together_are_undecided() {
 
 #[test]
 fn a_batch_that_was_only_recompressed_counts_and_is_reported_at_its_base() {
-    let mut random = Random(5);
+    let mut random = Random::new(5);
     let mut log = Log::default();
     log.data(&[(1, Some(1)), (2, Some(2))], None, &mut random);
     log.entries[0].codec = Codec::Gzip;
@@ -284,7 +287,7 @@ fn a_batch_that_was_only_recompressed_counts_and_is_reported_at_its_base() {
 
 #[test]
 fn records_larger_than_may_be_looked_at_leave_it_open() {
-    let mut random = Random(5);
+    let mut random = Random::new(5);
     let twins =
         std::iter::repeat_with(|| Twins::random(&mut random)).find(|twins| twins.count.batches > 3).unwrap();
     let (walked, _) = twins.judge(Rules { inflate_bytes_max: 1, ..ACCEPTED });

@@ -1,11 +1,12 @@
 //! Tests of the decisions about one group.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+use verbatim_client::cluster::ListedGroup;
+
 use super::*;
-use crate::cluster::ListedGroup;
 
 /// Returns a group with an offset for each of its partitions; -1 stands for none.
-fn found(topic: &str, offsets: &[i64]) -> Found {
+fn found(topic: &str, offsets: &[i64]) -> GroupState {
     let commit = |(index, offset): (i32, &i64)| {
         let partition = Partition { topic: topic.to_owned(), index };
         (
@@ -13,20 +14,20 @@ fn found(topic: &str, offsets: &[i64]) -> Found {
             GroupOffset { partition, offset: *offset, leader_epoch: 3, metadata: String::new() },
         )
     };
-    Found {
+    GroupState {
         offsets: (0..).zip(offsets).filter(|(_, offset)| **offset >= 0).map(commit).collect(),
-        ..Found::default()
+        ..GroupState::default()
     }
 }
 
-fn listed(found: Found, protocol: &str, has_members: bool) -> Found {
+fn listed(found: GroupState, protocol: &str, has_members: bool) -> GroupState {
     let mut listed = ListedGroup::default();
     (listed.protocol, listed.has_members) = (protocol.to_owned(), has_members);
-    Found { listed: Some(listed), ..found }
+    GroupState { listed: Some(listed), ..found }
 }
 
 /// Returns the state of a group and its changes, given its commits at the source in each round. -1 is a deletion.
-fn decide(rounds: &[&[i64]], target: Found, receipts: &[i64], reach: Reach) -> (State, Vec<i64>) {
+fn decide(rounds: &[&[i64]], target: GroupState, receipts: &[i64], reach: Reach) -> (State, Vec<i64>) {
     let (mut copies, mut memory) =
         (Copies::default(), Memory { renewed: Some(Instant::now()), ..Memory::default() });
     (0..2).for_each(|index| copies.add(&Partition { topic: "t".to_owned(), index }, "copy", reach));

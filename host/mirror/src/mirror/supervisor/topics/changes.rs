@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{self, At, Partition, TopicInfo, TopicSettings};
 
 use super::{Stage, Topics};
-use crate::cluster::{self, At, Partition, TopicInfo, TopicSettings};
-use crate::concurrently;
 use crate::mirror::state::{PartitionStatus, State};
-use crate::mirror::status::Cell;
+use crate::mirror::status::StatusHandle;
 use crate::mirror::target::count;
-use crate::settings;
+use crate::{concurrently, settings};
 
 /// Number of partitions whose offsets are requested at the same time.
 const ASKING_MAX: usize = 128;
@@ -29,7 +28,7 @@ impl Topics {
         if names.is_empty() {
             return false;
         }
-        let source = &self.links.source;
+        let source = &self.context.source;
         let listed = source.topics(cluster::Topics::Named(&names)).await.unwrap_or_default();
         let is_grown =
             |info: &TopicInfo| self.known.get(&info.name).is_some_and(|known| known.running < count(info));
@@ -47,7 +46,7 @@ impl Topics {
         sleep(time).await;
         let grown = before
             .into_iter()
-            .filter(|(_, cell, position)| position.is_some_and(|at| cell.status().source_end > at.1));
+            .filter(|(_, handle, position)| position.is_some_and(|at| handle.status().source_end > at.1));
         let mut topics: Vec<String> = grown.map(|(partition, ..)| partition.topic).collect();
         topics.sort_unstable();
         topics.dedup();
@@ -58,15 +57,16 @@ impl Topics {
     /// the topics that have new records.
     pub(in super::super) async fn copy_again(&mut self) -> Vec<String> {
         let (mut grown, changed) = (Vec::new(), self.changed_copies().await);
-        for (partition, cell, position) in self.positions().await {
-            let PartitionStatus { source_start, end, source_epoch, .. } = cell.status();
+        for (partition, handle, position) in self.positions().await {
+            let PartitionStatus { source_start, end, source_epoch, .. } = handle.status();
             if position != Some((source_start, end, source_epoch)) || changed.contains(&partition) {
                 grown.extend(position.filter(|position| position.1 > end).map(|_| partition.topic.clone()));
-                cell.reopen();
+                handle.reopen();
                 self.begin(&partition.topic, partition.index);
             }
         }
-        for (partition, _) in self.links.board.cells().iter().filter(|(_, cell)| cell.is_promoted()) {
+        for (partition, _) in self.context.registry.cells().iter().filter(|(_, handle)| handle.is_promoted())
+        {
             self.begin(&partition.topic, partition.index);
         }
         grown.dedup();
@@ -75,15 +75,18 @@ impl Topics {
 
     /// Returns the partitions whose direct copies may have been written to since they had caught up.
     async fn changed_copies(&self) -> BTreeSet<Partition> {
-        let (links, mut asked) = (&self.links, Vec::<BoxFuture<'_, _>>::new());
-        let is_watched = |cell: &Cell| links.admin.direct().is_some() && cell.state() == State::CaughtUp;
-        for (partition, cell) in links.board.cells().into_iter().filter(|(_, cell)| is_watched(cell)) {
+        let (context, mut asked) = (&self.context, Vec::<BoxFuture<'_, _>>::new());
+        let is_watched =
+            |handle: &StatusHandle| context.admin.direct().is_some() && handle.state() == State::CaughtUp;
+        for (partition, handle) in
+            context.registry.cells().into_iter().filter(|(_, handle)| is_watched(handle))
+        {
             asked.push(Box::pin(async move {
-                let end = links
+                let end = context
                     .target
-                    .list_offset(&links.config.rename.target(&partition), At::Latest, false)
+                    .list_offset(&context.config.rename.target(&partition), At::Latest, false)
                     .await;
-                (end.ok().flatten().map(|end| end.offset) != Some(cell.status().end)).then_some(partition)
+                (end.ok().flatten().map(|end| end.offset) != Some(handle.status().end)).then_some(partition)
             }));
         }
         concurrently(ASKING_MAX, asked).await.into_iter().flatten().collect()
@@ -92,21 +95,21 @@ impl Topics {
     /// Waits until the copies that had caught up have reached the present ends of their sources, and so have new ones.
     pub(in super::super) async fn caught_up(&self) {
         let positions = self.positions().await;
-        let lacks = |(_, cell, position): &(_, Arc<Cell>, Option<(i64, i64, i32)>)| {
-            position.is_some_and(|at| cell.status().end < at.1)
+        let lacks = |(_, handle, position): &(_, Arc<StatusHandle>, Option<(i64, i64, i32)>)| {
+            position.is_some_and(|at| handle.status().end < at.1)
         };
         let is_new = |status: &PartitionStatus| status.state == State::Aligning;
-        while positions.iter().any(lacks) || self.links.board.uncopied().values().any(is_new) {
+        while positions.iter().any(lacks) || self.context.registry.uncopied().values().any(is_new) {
             sleep(POLL).await;
         }
     }
 
     /// Requests start, end and leader epoch of the source for each partition that has caught up.
-    async fn positions(&self) -> Vec<(Partition, Arc<Cell>, Option<(i64, i64, i32)>)> {
-        let (source, is_direct) = (&self.links.source, self.links.admin.direct().is_some());
+    async fn positions(&self) -> Vec<(Partition, Arc<StatusHandle>, Option<(i64, i64, i32)>)> {
+        let (source, is_direct) = (&self.context.source, self.context.admin.direct().is_some());
         let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
-        for (partition, cell) in
-            self.links.board.cells().into_iter().filter(|(_, cell)| cell.state() == State::CaughtUp)
+        for (partition, handle) in
+            self.context.registry.cells().into_iter().filter(|(_, handle)| handle.state() == State::CaughtUp)
         {
             asked.push(Box::pin(async move {
                 let position = async {
@@ -115,7 +118,7 @@ impl Topics {
                     Some((start, end, source.partition(&partition, false).await.ok()?.leader_epoch))
                 };
                 let position = position.await;
-                (partition, cell, position)
+                (partition, handle, position)
             }));
         }
         concurrently(ASKING_MAX, asked).await
@@ -125,7 +128,7 @@ impl Topics {
     pub(in super::super) fn note_growth(&mut self, topics: &[String]) {
         for name in topics {
             self.known.get_mut(name).into_iter().for_each(|known| known.report.grows = true);
-            self.links.board.note(
+            self.context.registry.note(
                 name,
                 "producers still write to the source; stop them and mirror again before a promotion",
             );

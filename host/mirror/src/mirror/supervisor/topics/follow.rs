@@ -2,23 +2,24 @@
 
 use std::sync::Arc;
 
+use verbatim_client::cluster::{ClusterError, TopicInfo, TopicSettings};
+
 use super::changes::digest;
-use crate::cluster::{ClusterError, TopicInfo, TopicSettings};
 use crate::inventory::{ALL, Item, Kind, State};
+use crate::mirror::context::MirrorContext;
 use crate::mirror::lineage;
-use crate::mirror::links::Links;
+use crate::mirror::partition_error::{FatalError, PartitionError, RetriableError, Side};
 use crate::mirror::target::{Missing, count, is_promoted};
 use crate::mirror::topic::{End, Topic};
-use crate::mirror::trouble::{Halt, Pass, Side, Trouble};
 use crate::settings::{self, is_copy};
 
-/// The answers of both sides about a topic.
+/// The responses of both sides about a topic.
 pub(in super::super) struct Facts<'a> {
     pub(in super::super) info: &'a TopicInfo,
     pub(in super::super) source: Result<TopicSettings, ClusterError>,
     /// The settings of a copy that has been started.
     pub(in super::super) copy: Option<TopicSettings>,
-    /// The defaults of the destination, if it has joined a cluster.
+    /// The defaults of the target, if it has joined a cluster.
     pub(in super::super) cluster: Option<&'a TopicSettings>,
     /// The reason why the name of the copy is not possible. It does not affect a copy that has been started.
     pub(in super::super) refused: Option<&'a String>,
@@ -44,51 +45,60 @@ pub(super) struct Learned {
     /// The items of its settings.
     pub(super) settings: Option<Vec<Item>>,
     /// The reason why the copy does not follow a change of its source yet, and its number of partitions.
-    pub(super) held: Option<(Pass, i32)>,
+    pub(super) held: Option<(RetriableError, i32)>,
 }
 
 impl Check<'_> {
     /// Returns the settings of the source, unless they or the configuration prevent a copy.
-    fn source(&self, links: &Links) -> Result<&TopicSettings, Trouble> {
-        links.config.check_destination(self.facts.cluster)?;
-        let source = self.facts.source.as_ref().map_err(|error| Trouble::of_cluster(Side::Source, error))?;
+    fn source(&self, context: &MirrorContext) -> Result<&TopicSettings, PartitionError> {
+        context.config.check_target(self.facts.cluster)?;
+        let source =
+            self.facts.source.as_ref().map_err(|error| PartitionError::of_cluster(Side::Source, error))?;
         if settings::is_protected(source) {
-            return Err(Trouble::Pass("source: the topic is a copy, and no host leads it".to_owned().into()));
+            return Err(PartitionError::Retriable(
+                "source: the topic is a copy, and no host leads it".to_owned().into(),
+            ));
         }
         Ok(source)
     }
 
     /// Returns true if the copy is to be created unless it exists. At a standalone host, only an operator deletes copies.
-    pub(super) fn may_create(&self, links: &Links) -> bool {
+    pub(super) fn may_create(&self, context: &MirrorContext) -> bool {
         let is_wanted = self.running == 0 || self.topic.is_in_cluster();
-        is_wanted && self.facts.copy.is_none() && self.source(links).is_ok()
+        is_wanted && self.facts.copy.is_none() && self.source(context).is_ok()
     }
 
     /// Describes the copy to create.
-    pub(super) fn missing(&self, links: &Links) -> Missing<'_> {
+    pub(super) fn missing(&self, context: &MirrorContext) -> Missing<'_> {
         let (info, topic) = (self.facts.info, &*self.topic);
         let (replicas, source) =
-            (links.source.replication_factor(&info.name), self.facts.source.as_ref().ok());
+            (context.source.replication_factor(&info.name), self.facts.source.as_ref().ok());
         Missing { topic, partitions: count(info), replicas, source }
     }
 
     /// Ensures that the copy has the partitions and settings of its source, unless it was promoted.
-    pub(super) async fn run(&self, links: &Links, learned: &mut Learned) -> Result<(), Trouble> {
-        let (keeper, topic, Facts { info, cluster, .. }) = (links.keeper(), &self.topic, &self.facts);
+    pub(super) async fn run(
+        &self,
+        context: &MirrorContext,
+        learned: &mut Learned,
+    ) -> Result<(), PartitionError> {
+        let (topic_sync, topic, Facts { info, cluster, .. }) =
+            (context.topic_sync(), &self.topic, &self.facts);
         if self.facts.source.is_err() && self.running == 0 {
             // An existing copy must learn that it is no longer current.
-            learned.copy = keeper.configs(topic).await.ok().filter(|copy| keeper.check(topic, copy).is_ok());
+            learned.copy =
+                topic_sync.configs(topic).await.ok().filter(|copy| topic_sync.check(topic, copy).is_ok());
         }
         learned.source_digest = self.facts.source.as_ref().ok().map(digest);
-        let source = self.source(links)?;
+        let source = self.source(context)?;
         topic.learn(source);
         let is_doubted = topic.doubt(false);
         let (copy, present) = match &self.facts.copy {
             Some(copy) if self.running >= count(info) && !is_doubted => (copy.clone(), count(info)),
             _ => {
                 let inspected = async {
-                    keeper.claim(topic, count(info)).await?;
-                    keeper.inspect(topic).await
+                    topic_sync.claim(topic, count(info)).await?;
+                    topic_sync.inspect(topic).await
                 };
                 inspected.await.inspect_err(|_| _ = topic.doubt(true))?
             }
@@ -99,30 +109,27 @@ impl Check<'_> {
         }
         if !is_copy(&copy) {
             // The tasks of the partitions decide whether this is permanent.
-            let reason = format!("destination: the topic {} is currently no copy", topic.copy);
-            return Err(Trouble::Pass(reason.into()));
+            let reason = format!("target: the topic {} is currently no copy", topic.copy);
+            return Err(PartitionError::Retriable(reason.into()));
         }
-        keeper.check_wanted(topic, &copy)?;
+        topic_sync.check_wanted(topic, &copy)?;
         topic.learn_copy(&copy);
         if self.running == 0 {
-            lineage::check_report((&links.source, &keeper), topic, &copy).await?;
+            lineage::check_report((&context.source, &topic_sync), topic, &copy).await?;
         }
         let copy = learned.copy.insert(copy);
         let source =
-            settings::Topic { settings: source, replicas: links.source.replication_factor(&info.name) };
-        let cluster = links.admin.defaults_of(copy, *cluster);
-        let compared = settings::compare(
-            source,
-            settings::Topic::copy(copy, cluster),
-            links.config.destination(cluster),
-        );
+            settings::Topic { settings: source, replicas: context.source.replication_factor(&info.name) };
+        let cluster = context.admin.defaults_of(copy, *cluster);
+        let compared =
+            settings::compare(source, settings::Topic::copy(copy, cluster), context.config.target(cluster));
         let is_changed = present < count(info) || !compared.changes.is_empty();
-        if is_changed && let Some(pass) = self.doubt_source(links).await? {
+        if is_changed && let Some(pass) = self.doubt_source(context).await? {
             learned.held = Some((pass, present));
-            return keeper.settle(topic, &[]).await.map(drop);
+            return topic_sync.settle(topic, &[]).await.map(drop);
         }
-        keeper.grow_from(topic, present, count(info)).await.inspect_err(|_| _ = topic.doubt(true))?;
-        let refused = keeper.settle(topic, &compared.changes).await?;
+        topic_sync.grow_from(topic, present, count(info)).await.inspect_err(|_| _ = topic.doubt(true))?;
+        let refused = topic_sync.settle(topic, &compared.changes).await?;
         let others = Item::new(Kind::Setting, ALL, State::Copied);
         let items = compared.differences.into_iter().chain(refused).chain([others]);
         learned.settings = Some(items.map(|item| item.of(&info.name)).collect());
@@ -131,18 +138,19 @@ impl Check<'_> {
 
     /// Returns the reason why the source's settings and partitions may be those of another topic of the same name. They
     /// were read before, so a copied batch that the source still has rules this out.
-    async fn doubt_source(&self, links: &Links) -> Result<Option<Pass>, Trouble> {
+    async fn doubt_source(&self, context: &MirrorContext) -> Result<Option<RetriableError>, PartitionError> {
         if self.is_created || !self.topic.lacks_id() {
             return Ok(None);
         }
-        let cause = match lineage::is_recognized((&links.source, &links.keeper()), &self.topic).await {
+        let cause = match lineage::is_recognized((&context.source, &context.topic_sync()), &self.topic).await
+        {
             Ok(true) => return Ok(None),
             Ok(false) => "it has none of the copied batches".to_owned(),
-            Err(trouble) if self.topic.replacement().is_some() => return Err(trouble),
+            Err(partition_error) if self.topic.replacement().is_some() => return Err(partition_error),
             Err(
-                Trouble::Halt(Halt { reason, .. })
-                | Trouble::Pass(Pass { reason, .. })
-                | Trouble::Realign(reason),
+                PartitionError::Fatal(FatalError { reason, .. })
+                | PartitionError::Retriable(RetriableError { reason, .. })
+                | PartitionError::Realign(reason),
             ) => reason,
         };
         let text = "the copy keeps its settings and partitions while the source's topic may be a new one";

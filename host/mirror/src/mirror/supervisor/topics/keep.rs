@@ -4,37 +4,37 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt as _};
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{ClusterError, TopicInfo};
 
 use super::follow::{Check, Facts, Learned};
 use super::{AT_ONCE_MAX, Known, Report, Stage, Topics};
-use crate::cluster::{ClusterError, TopicInfo};
-use crate::mirror::links::Links;
+use crate::mirror::context::MirrorContext;
+use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::target::{count, fitting};
 use crate::mirror::topic::Topic;
-use crate::mirror::trouble::{Halt, Trouble};
 
 /// The maximum number of partitions of a topic. Each one needs memory.
 const PARTITIONS_MAX: i32 = 100_000;
 
 /// A check that has ended.
-type Checked<'a> = (Check<'a>, Learned, Result<(), Trouble>);
+type Checked<'a> = (Check<'a>, Learned, Result<(), PartitionError>);
 
 impl Topics {
     /// Manages these topics.
     ///
     /// # Errors
-    /// The destination does not list its topics.
+    /// The target does not list its topics.
     pub(in super::super) async fn keep(&mut self, topics: Vec<Facts<'_>>) -> Result<(), ClusterError> {
-        let links = Arc::clone(&self.links);
+        let context = Arc::clone(&self.context);
         let checks: Vec<Check<'_>> = topics.into_iter().filter_map(|facts| self.check_of(facts)).collect();
         let names =
-            checks.iter().filter(|check| check.may_create(&links)).map(|check| check.topic.copy.clone());
+            checks.iter().filter(|check| check.may_create(&context)).map(|check| check.topic.copy.clone());
         let names: Vec<String> = names.collect();
-        let missing = links.keeper().missing(names).await?;
+        let missing = context.topic_sync().missing(names).await?;
         let (new, existing): (Vec<_>, Vec<_>) =
             checks.into_iter().partition(|check| missing.contains(&check.topic.copy));
-        let existing: Vec<_> = existing.into_iter().map(|check| run(&links, check, Ok(()))).collect();
-        let created = stream::unfold(new, |new| create_next(&links, new)).flatten();
+        let existing: Vec<_> = existing.into_iter().map(|check| run(&context, check, Ok(()))).collect();
+        let created = stream::unfold(new, |new| create_next(&context, new)).flatten();
         let mut checked = stream::select(
             stream::iter(existing).buffer_unordered(AT_ONCE_MAX).boxed(),
             created.buffer_unordered(AT_ONCE_MAX).boxed(),
@@ -45,10 +45,10 @@ impl Topics {
         Ok(())
     }
 
-    /// Returns the check of a topic, unless it can be decided without the destination.
+    /// Returns the check of a topic, unless it can be decided without the target.
     fn check_of<'a>(&mut self, facts: Facts<'a>) -> Option<Check<'a>> {
         let info = facts.info;
-        let copy = self.links.config.rename.target_name(&info.name);
+        let copy = self.context.config.rename.target_name(&info.name);
         let known = self.known.entry(info.name.clone()).or_insert_with(|| Known {
             topic: Arc::new(Topic::new(&info.name, &copy, info.id)),
             running: 0,
@@ -61,19 +61,21 @@ impl Topics {
         });
         known.absent = 0;
         let (topic, running) = (Arc::clone(&known.topic), known.running);
-        self.links.board.set_topic_id(&info.name, topic.id);
-        if matches!(&known.stage, Stage::Stopped(halt) if self.links.config.once || !halt.may_heal) {
+        self.context.registry.set_topic_id(&info.name, topic.id);
+        if matches!(&known.stage, Stage::Stopped(fatal) if self.context.config.once || !fatal.may_heal) {
             return None;
         }
         match facts.refused.filter(|_| running == 0) {
             _ if count(info) > PARTITIONS_MAX && running == 0 => {
-                self.halt(&info.name, 1, Halt::too_many_partitions(count(info), PARTITIONS_MAX));
+                self.fatal(&info.name, 1, FatalError::too_many_partitions(count(info), PARTITIONS_MAX));
             }
             _ if topic.is_promoted() => self.promote(info),
-            Some(reason) => self.halt(&info.name, count(info), Halt::not_renamed(reason)),
-            None if let Some(halt) = topic.replacement() => self.halt(&info.name, count(info), halt.clone()),
+            Some(reason) => self.fatal(&info.name, count(info), FatalError::not_renamed(reason)),
+            None if let Some(fatal) = topic.replacement() => {
+                self.fatal(&info.name, count(info), fatal.clone())
+            }
             None if topic.is_other(info.id) => {
-                self.halt(&info.name, count(info), Halt::recreated(topic.id, info.id))
+                self.fatal(&info.name, count(info), FatalError::recreated(topic.id, info.id))
             }
             None => return Some(Check { topic, facts, running, is_created: false }),
         }
@@ -92,17 +94,18 @@ impl Topics {
             Ok(()) if check.topic.is_promoted() => self.promote(info),
             // Records must not be readable before the denials exist, and no one else may write to a direct copy.
             Ok(())
-                if (self.links.config.acls || self.links.admin.direct().is_some()) && check.running == 0 =>
+                if (self.context.config.acls || self.context.admin.direct().is_some())
+                    && check.running == 0 =>
             {
                 check.topic.heal();
                 known.stage = Stage::NeedsAcls;
             }
             Ok(()) => self.resume(info, &check.topic),
-            Err(Trouble::Halt(halt)) => self.halt(&info.name, count(info), halt),
+            Err(PartitionError::Fatal(fatal)) => self.fatal(&info.name, count(info), fatal),
             // Its partitions still show why it has stopped.
             Err(_) if is_stopped && check.running > 0 => {}
-            Err(Trouble::Pass(pass)) => self.wait(info, pass),
-            Err(Trouble::Realign(reason)) => self.wait(info, reason.into()),
+            Err(PartitionError::Retriable(pass)) => self.wait(info, pass),
+            Err(PartitionError::Realign(reason)) => self.wait(info, reason.into()),
         }
         if check.is_created && check.running > 0 {
             self.fill_again(info, check.running);
@@ -118,12 +121,12 @@ impl Topics {
     /// Lets all partitions notice that their copy was replaced by an empty one.
     fn fill_again(&mut self, info: &TopicInfo, running: i32) {
         let text = "the copy was deleted while it was mirrored, so it is filled again; use --exclude to prevent this";
-        self.links.board.note(&info.name, text);
-        self.links.answers_again.notify_waiters();
+        self.context.registry.note(&info.name, text);
+        self.context.responses_again.notify_waiters();
         for index in 0..running {
-            let cell = self.cell(&info.name, index);
-            if cell.is_complete() {
-                cell.reopen();
+            let handle = self.handle(&info.name, index);
+            if handle.is_complete() {
+                handle.reopen();
                 self.begin(&info.name, index);
             }
         }
@@ -135,34 +138,39 @@ type Batch<'a> = stream::Iter<std::vec::IntoIter<BoxFuture<'a, Checked<'a>>>>;
 
 /// Creates the copies that fit into one request. Returns their checks and the remaining topics.
 fn create_next<'a>(
-    links: &'a Links,
+    context: &'a MirrorContext,
     mut new: Vec<Check<'a>>,
 ) -> BoxFuture<'a, Option<(Batch<'a>, Vec<Check<'a>>)>> {
     Box::pin(async move {
         let later = new.split_off(fitting(new.iter().map(|check| count(check.facts.info))));
-        let missing: Vec<_> = new.iter().map(|check| check.missing(links)).collect();
+        let missing: Vec<_> = new.iter().map(|check| check.missing(context)).collect();
         if missing.is_empty() {
             return None;
         }
-        let results = links.keeper().create(&missing).await;
+        let results = context.topic_sync().create(&missing).await;
         let mut checks = Vec::new();
         for (check, created) in new.into_iter().zip(results) {
-            checks.push(run(links, Check { is_created: created.is_ok(), ..check }, created));
+            checks.push(run(context, Check { is_created: created.is_ok(), ..check }, created));
         }
         Some((stream::iter(checks), later))
     })
 }
 
 /// Runs a check, unless the creation of its copy has failed.
-fn run<'a>(links: &'a Links, check: Check<'a>, created: Result<(), Trouble>) -> BoxFuture<'a, Checked<'a>> {
+fn run<'a>(
+    context: &'a MirrorContext,
+    check: Check<'a>,
+    created: Result<(), PartitionError>,
+) -> BoxFuture<'a, Checked<'a>> {
     Box::pin(async move {
         let mut learned = Learned::default();
-        let result = if created.is_ok() { check.run(links, &mut learned).await } else { created };
-        let is_waiting =
-            matches!(result, Err(Trouble::Pass(_))) && check.may_create(links) && check.running == 0;
-        if is_waiting && links.keeper().is_unfinished(&check.topic).await {
+        let result = if created.is_ok() { check.run(context, &mut learned).await } else { created };
+        let is_waiting = matches!(result, Err(PartitionError::Retriable(_)))
+            && check.may_create(context)
+            && check.running == 0;
+        if is_waiting && context.topic_sync().is_unfinished(&check.topic).await {
             // The next check shows the result.
-            links.keeper().create(&[check.missing(links)]).await;
+            context.topic_sync().create(&[check.missing(context)]).await;
         }
         (check, learned, result)
     })

@@ -2,10 +2,10 @@
 
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_wire::topic_properties::REWRITE;
+use verbatim_client::cluster::{At, Partition, TopicInfo, TopicSettings};
+use verbatim_protocol::topic_properties::REWRITE;
 
 use super::{Direct, of_target};
-use crate::cluster::{At, Partition, TopicInfo, TopicSettings};
 use crate::concurrently;
 use crate::direct::held::is_held;
 use crate::direct::records::{Checkpoint, Claim, Origin, Promotion, Settings};
@@ -13,11 +13,11 @@ use crate::direct::{Copies, Described};
 use crate::inventory::now_ms;
 use crate::mirror::config::OnDataLost;
 use crate::mirror::overlap::{Candidate, Overlap};
+use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::peek::{offset, question};
 use crate::mirror::state::State;
-use crate::mirror::target::keeper::{count, refused};
+use crate::mirror::target::topic_sync::{count, refused};
 use crate::mirror::topic::Topic;
-use crate::mirror::trouble::{Halt, Side, Trouble};
 use crate::settings::is_copy;
 
 /// Number of partitions whose ends are requested at the same time, and of those that are compared completely.
@@ -35,7 +35,7 @@ impl Direct {
         topic: &'a Topic,
         (found, partitions): (&'a TopicInfo, i32),
         is_dry: bool,
-    ) -> BoxFuture<'a, Result<Option<bool>, Trouble>> {
+    ) -> BoxFuture<'a, Result<Option<bool>, PartitionError>> {
         Box::pin(async move {
             if self.is_claimed(topic, found).await? {
                 return Ok(None);
@@ -65,7 +65,7 @@ impl Direct {
         &self,
         topic: &Topic,
         found: &TopicInfo,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, PartitionError> {
         let store = &self.claims.store;
         store.sync().await.map_err(of_target)?;
         let Some(claim) =
@@ -82,7 +82,7 @@ impl Direct {
     }
 
     /// Describes the source if it was a copy of the topic `found`, and has replaced it.
-    async fn successor(&self, topic: &Topic, found: &TopicInfo) -> Result<Option<Described>, Trouble> {
+    async fn successor(&self, topic: &Topic, found: &TopicInfo) -> Result<Option<Described>, PartitionError> {
         let source =
             question(Side::Source, self.at_source.describe(&[&topic.name])).await?.remove(&topic.name);
         let former =
@@ -90,7 +90,7 @@ impl Direct {
         Ok(source.filter(|source| source.replaces(topic.id, (found.id, former.as_ref()))))
     }
 
-    async fn is_empty(&self, found: &TopicInfo) -> Result<bool, Trouble> {
+    async fn is_empty(&self, found: &TopicInfo) -> Result<bool, PartitionError> {
         let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
         for info in &found.partitions {
             let partition = Partition { topic: found.name.clone(), index: info.index };
@@ -98,11 +98,12 @@ impl Direct {
                 offset(Side::Target, &self.claims.cluster, &partition, At::Latest).await
             }));
         }
-        let ends: Result<Vec<i64>, Trouble> = concurrently(ASKING_MAX, asked).await.into_iter().collect();
+        let ends: Result<Vec<i64>, PartitionError> =
+            concurrently(ASKING_MAX, asked).await.into_iter().collect();
         // The brokers learn of a new topic one after the other.
-        let ends = ends.map_err(|trouble| match trouble {
-            Trouble::Halt(halt) => Trouble::Pass(halt.reason.into()),
-            trouble => trouble,
+        let ends = ends.map_err(|partition_error| match partition_error {
+            PartitionError::Fatal(fatal) => PartitionError::Retriable(fatal.reason.into()),
+            partition_error => partition_error,
         });
         Ok(ends?.iter().all(|end| *end == 0))
     }
@@ -113,28 +114,27 @@ impl Direct {
         topic: &Topic,
         (found, real): (&TopicInfo, &TopicSettings),
         theirs: i32,
-    ) -> Result<Continued, Trouble> {
+    ) -> Result<Continued, PartitionError> {
         if is_copy(real) {
-            let reason = format!("the destination's topic {} is an exact copy", topic.copy);
-            return Err(Trouble::Halt(Halt {
+            let reason = format!("the target's topic {} is an exact copy", topic.copy);
+            return Err(PartitionError::Fatal(FatalError {
                 remedy: "Mirror without --direct.",
-                ..Halt::not_exact(reason)
+                ..FatalError::not_exact(reason)
             }));
         } else if !self.config.continues_existing {
             let remedy = "If it is empty or has the source's first records, add --continue-existing. Otherwise, delete it or give \
                 the copy another name (--rename).";
-            let reason =
-                format!("the destination already has a topic {}, which is not a direct copy", topic.copy);
-            return Err(Trouble::Halt(Halt { remedy, ..Halt::not_exact(reason) }));
+            let reason = format!("the target already has a topic {}, which is not a direct copy", topic.copy);
+            return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::not_exact(reason) }));
         }
         if topic.is_copy() {
             let reason = format!(
                 "the source's topic {} is a copy itself, so continuing {} could close a loop of mirrors",
                 topic.name, topic.copy
             );
-            return Err(Trouble::Halt(Halt {
+            return Err(PartitionError::Fatal(FatalError {
                 remedy: "Promote the source's topic first.",
-                ..Halt::failed(reason)
+                ..FatalError::failed(reason)
             }));
         } else if count(found) > theirs {
             return Err(no_prefix(
@@ -167,7 +167,7 @@ impl Direct {
     }
 
     /// Returns the checkpoint of each partition, unless one is no prefix.
-    fn checkpoints(&self, topic: &Topic, compared: &[Overlap]) -> Result<Vec<Checkpoint>, Trouble> {
+    fn checkpoints(&self, topic: &Topic, compared: &[Overlap]) -> Result<Vec<Checkpoint>, PartitionError> {
         let was_source = compared.iter().any(|one| one.was_source);
         let mut checkpoints = Vec::new();
         for (index, Overlap { ours, theirs, difference, last_record, .. }) in compared.iter().enumerate() {
@@ -223,7 +223,7 @@ impl Direct {
         found: &TopicInfo,
         settings: Settings,
         continued: Option<Continued>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), PartitionError> {
         self.create_state_topic()
             .await
             .map_err(|denied| refused("the state of the copy cannot be stored", &denied))?;
@@ -254,8 +254,8 @@ impl Direct {
     }
 }
 
-fn no_prefix(name: &str, why: &str) -> Trouble {
+fn no_prefix(name: &str, why: &str) -> PartitionError {
     let remedy = "Delete the topic or give the copy another name (--rename). The topic was not changed.";
-    let reason = format!("the destination's {name} is not a prefix of the source: {why}");
-    Trouble::Halt(Halt { state: State::Diverged, remedy, ..Halt::failed(reason) })
+    let reason = format!("the target's {name} is not a prefix of the source: {why}");
+    PartitionError::Fatal(FatalError { state: State::Diverged, remedy, ..FatalError::failed(reason) })
 }

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 
 use verbatim_client::BoxFuture;
-use verbatim_wire::messages::create_topics_request::CreatableTopic;
-use verbatim_wire::topic_properties::PREFIX;
+use verbatim_client::cluster::{Setting, TopicSettings};
+use verbatim_protocol::messages::create_topics_request::CreatableTopic;
+use verbatim_protocol::topic_properties::PREFIX;
 
 use super::Direct;
-use crate::cluster::{Setting, TopicSettings};
 use crate::concurrently;
 use crate::direct::held;
+use crate::mirror::partition_error::PartitionError;
 use crate::mirror::target::admin::NewCopy;
-use crate::mirror::trouble::Trouble;
 use crate::requests::{self, Created, Denied, incomplete};
-use crate::settings::{self, Destination, shapes_records};
+use crate::settings::{self, AtTarget, shapes_records};
 
 /// Number of topics whose settings are validated at the same time.
 const CHECKING_MAX: usize = 32;
@@ -80,7 +80,7 @@ impl Direct {
             new.replicas.unwrap_or_else(|| new.source_replicas.unwrap_or(1).min(brokers).max(replicas));
         let (none, at) = (
             TopicSettings::default(),
-            Destination { cluster: Some(&defaults), chosen: &self.wanted, chosen_replicas: None },
+            AtTarget { cluster: Some(&defaults), chosen: &self.wanted, chosen_replicas: None },
         );
         let source = settings::Topic { settings: new.source.unwrap_or(&none), replicas: None };
         let copy = settings::Topic { settings: &defaults, replicas: Some(replicas) };
@@ -101,8 +101,10 @@ impl Direct {
 
     /// Removes the source's settings that the target refuses. The first look at the copy reports them.
     async fn accepted<'a>(&self, mut planned: Planned<'a>) -> Result<Planned<'a>, Denied> {
-        if let Err(Trouble::Halt(halt)) = self.check_properties(&self.own_properties(&planned.defaults)) {
-            return Err(Denied::Unsupported(halt.reason));
+        if let Err(PartitionError::Fatal(fatal)) =
+            self.check_properties(&self.own_properties(&planned.defaults))
+        {
+            return Err(Denied::Unsupported(fatal.reason));
         }
         let check = async |planned: &Planned<'_>| {
             self.claims.create(vec![planned.creatable()], true).await.pop().ok_or_else(incomplete)?
@@ -124,7 +126,7 @@ impl Direct {
         Ok(planned)
     }
 
-    /// Returns the chosen properties that a topic with these settings cannot store.
+    /// Returns the chosen configs that a topic with these settings cannot store.
     pub(super) fn own_properties(&self, topic: &TopicSettings) -> BTreeMap<String, String> {
         self.wanted.clone().into_iter().filter(|(name, _)| is_own(name, topic)).collect()
     }
@@ -162,7 +164,7 @@ impl Planned<'_> {
     }
 }
 
-/// Returns true for the properties of modules.
+/// Returns true for the configs of modules.
 fn is_own(name: &str, topic: &TopicSettings) -> bool {
     name.starts_with(PREFIX) || (shapes_records(name) && !topic.all.contains_key(name))
 }

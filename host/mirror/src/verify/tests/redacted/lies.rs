@@ -1,11 +1,11 @@
 //! Plants changes that no module may make into a redacted target. Each must be found at its offset.
 
 use verbatim_batch::Codec;
+use verbatim_sim::Random;
 
-use super::super::super::compare::Head;
 use super::super::super::records::Batch;
-use super::super::model::Random;
 use super::{Mine, Twins, as_a_host_does, is_control, read, remade};
+use crate::verify::head::Head;
 
 /// The number of kinds.
 pub(super) const KINDS: usize = 10;
@@ -50,7 +50,7 @@ fn has_records(head: &Head) -> bool {
 
 fn pick(twins: &Twins, random: &mut Random, fits: impl Fn(&Head) -> bool) -> Option<usize> {
     let fitting: Vec<usize> = (0..twins.target.len()).filter(|index| fits(&twins.target[*index])).collect();
-    (!fitting.is_empty()).then(|| fitting[random.below(fitting.len())])
+    (!fitting.is_empty()).then(|| fitting[random.index(fitting.len())])
 }
 
 /// Changes the last record of a batch, and updates the rest like a host does. The change returns the offset
@@ -93,7 +93,7 @@ fn control_batch(twins: &mut Twins, random: &mut Random) -> Option<i64> {
 fn header_field(twins: &mut Twins, random: &mut Random) -> Option<i64> {
     let index = pick(twins, random, is_data)?;
     let is_emptied = twins.target[index].batch.header.record_count == 0;
-    let field = random.below(if is_emptied { 7 } else { 8 });
+    let field = random.index(if is_emptied { 7 } else { 8 });
     let batch = remade(&twins.target[index].batch, |header, _| match field {
         0 => header.leader_epoch += 1,
         1 => header.last_offset_delta += 1,
@@ -148,7 +148,7 @@ fn every_kind_is_planted_often_enough() {
     let mut seen = [0; KINDS];
     for seed in 0..300 {
         for (kind, count) in seen.iter_mut().enumerate() {
-            let mut random = Random(seed);
+            let mut random = Random::new(seed);
             let mut twins = Twins::random(&mut random);
             *count += u32::from(plant(kind, &mut twins, &mut random).is_some());
         }

@@ -4,24 +4,24 @@
 use std::path::Path;
 
 use proptest::prelude::*;
+use verbatim_client::cluster::{ClusterConfig, Partition};
+use verbatim_sim::Random;
 
 use super::super::super::aborted::Aborted;
 use super::super::super::compare::{Comparison, Step};
 use super::super::super::logs::Standing;
 use super::super::super::options::Options;
-use super::super::super::plan::{Permits, Planned};
 use super::super::super::report::{Both, Bounds, PartitionReport, Verdict};
 use super::super::super::state::{Saved, Store};
-use super::super::model::Random;
 use super::{ACCEPTED, Twins};
-use crate::cluster::{ClusterConfig, Partition};
+use crate::verify::planned::{Permits, Planned};
 
 proptest! {
-    #![proptest_config(crate::testing::cases(200))]
+    #![proptest_config(verbatim_sim::cases(200))]
 
     #[test]
     fn a_resumed_comparison_has_the_same_result(seed in any::<u64>(), part in 0.0..1.0_f64) {
-        let twins = Twins::random(&mut Random(seed));
+        let twins = Twins::random(&mut Random::new(seed));
         let pairs: Vec<_> = twins.source.iter().zip(&twins.target).collect();
         let whole = twins.judge(ACCEPTED).1;
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss, reason = "a part")]
@@ -78,7 +78,7 @@ fn a_state_is_of_one_answer_to_the_question_whether_redacted_counts() {
 #[test]
 fn results_expire_if_another_module_may_rewrite() {
     let folder = tempfile::tempdir().unwrap();
-    let twins = Twins::random(&mut Random(1));
+    let twins = Twins::random(&mut Random::new(1));
     let (_, comparison) = twins.judge(ACCEPTED);
     let saved = Saved::of(&comparison, &Aborted::default(), twins.range(), 5).unwrap();
     for decided in [false, true] {

@@ -1,0 +1,3 @@
+//! Tests that need the private items of several modules.
+
+mod lockstep;

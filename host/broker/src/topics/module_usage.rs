@@ -1,0 +1,96 @@
+//! Reports which topics use which module.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+
+use super::Topics;
+use super::mirrors::MirrorClient;
+use crate::catalogue::{Topic, module_keys};
+
+/// Reports which topics use which module, for hosts that replace modules at run time. Cheap to clone. Returns
+/// nothing after the broker has been shut down.
+#[derive(Clone, Debug)]
+pub struct ModuleUsage {
+    pub(super) host: Weak<Topics>,
+    /// Whether the copies that only other hosts store count too.
+    is_of_cluster: bool,
+}
+
+impl ModuleUsage {
+    pub(crate) fn new(topics: &Arc<Topics>) -> Self {
+        Self { host: Arc::downgrade(topics), is_of_cluster: false }
+    }
+
+    /// Returns a view that also reports the copies of the other hosts of the cluster.
+    #[must_use]
+    pub fn of_cluster(&self) -> Self {
+        Self { is_of_cluster: true, ..self.clone() }
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Topic>> {
+        let Some(topics) = self.host.upgrade() else { return Vec::new() };
+        let snapshot = topics.catalogue.snapshot();
+        let copies = if self.is_of_cluster { topics.copies() } else { Vec::new() };
+        let elsewhere = copies.into_iter().filter(|(_, copy)| !snapshot.topics.contains_key(&copy.name));
+        let elsewhere = elsewhere.filter_map(|(id, copy)| copy.topic(id, 0).ok().map(Arc::new));
+        snapshot.topics.values().cloned().chain(elsewhere).collect()
+    }
+
+    /// Returns the topics that use a module.
+    fn chosen(&self, module: &str) -> Vec<Arc<Topic>> {
+        self.all().into_iter().filter(|topic| topic.settings.modules().any(|name| name == module)).collect()
+    }
+
+    /// Returns the names of the exact or normal topics that use a module. A topic that is being promoted
+    /// counts as both.
+    #[must_use]
+    pub fn topics(&self, module: &str, exact: bool) -> Vec<String> {
+        let chosen = self.chosen(module).into_iter();
+        let of_mode =
+            chosen.filter(|topic| if exact { topic.is_exact_on_disk() } else { !topic.settings.exact });
+        of_mode.map(|topic| topic.name.clone()).collect()
+    }
+
+    /// Returns the mirrors that have recently written to topics that use a module, each with the number of
+    /// these topics.
+    #[must_use]
+    pub fn mirrors(&self, module: &str) -> BTreeMap<MirrorClient, usize> {
+        let Some(topics) = self.host.upgrade() else { return BTreeMap::new() };
+        topics.mirrors.of(self.chosen(module).iter().map(|topic| topic.id))
+    }
+
+    /// Returns the topics that use a module and have module keys, or all that use a rule. `described` is the name in the module's
+    /// description.
+    #[must_use]
+    pub fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
+        let Some(topics) = self.host.upgrade() else { return Vec::new() };
+        let (chosen, names) = (self.chosen(module), topics.judges.names());
+        let keys = |topic: &Arc<Topic>| TopicKeys {
+            topic: topic.name.clone(),
+            read: module_keys::read(&topic.values, &names, described),
+            // A rule is not responsible for the keys of the topic's module.
+            unread: match topic.settings.module == module {
+                true => topic.unsupported_keys(&names, described).map(str::to_owned).collect(),
+                false => Vec::new(),
+            },
+        };
+        // A rule may require keys, so that their absence counts too.
+        let is_rule = topics.judges.is_rule(module);
+        chosen
+            .iter()
+            .map(keys)
+            .filter(|keys| is_rule || !keys.read.is_empty() || !keys.unread.is_empty())
+            .collect()
+    }
+}
+
+/// The module keys of a topic from the perspective of one module.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TopicKeys {
+    /// The topic's name.
+    pub topic: String,
+    /// The keys of this module with their values.
+    pub read: Vec<(String, String)>,
+    /// The names of the other keys, except for inactive ones. The module refuses writes to the topic while there are any.
+    pub unread: Vec<String>,
+}

@@ -1,0 +1,105 @@
+//! The client of the control protocol.
+
+use std::io::{BufRead as _, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use serde_json::Value;
+use verbatim_protocol::files::read_text;
+
+use super::super::output::Output;
+use super::super::values::address::Address;
+use super::super::{Usage, terminal};
+use super::{Operation, RESPONSE_LEN_MAX, Request, Response, SOCKET, socket};
+
+/// Options that select the host to connect to.
+#[derive(Debug, Args)]
+pub(crate) struct HostAddress {
+    /// Data folder of the host, which contains its control socket [default: the data folder of `serve` in the
+    /// configuration file]
+    #[arg(long, env = "VERBATIM_DATA", value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Control address of the host, to connect over TCP instead of the socket
+    #[arg(long, env = "VERBATIM_CONTROL", value_name = "HOST:PORT", requires = "control_token_file")]
+    control: Option<String>,
+    /// File with the token that the host requires at its control address
+    #[arg(long, env = "VERBATIM_CONTROL_TOKEN_FILE", value_name = "FILE")]
+    control_token_file: Option<PathBuf>,
+}
+
+/// A connection to a host, over a socket or over TCP.
+trait Stream: Read + Write {}
+impl<T: Read + Write> Stream for T {}
+
+impl HostAddress {
+    /// Sends a request, followed by the bytes of the module for a swap, and returns the result. Passes progress
+    /// messages to `progress`.
+    pub(crate) fn request(
+        self,
+        default_data: Option<&Path>,
+        ask: Operation,
+        module: &[u8],
+        mut progress: impl FnMut(&str),
+    ) -> anyhow::Result<Value> {
+        let (mut stream, token) = self.connect(default_data)?;
+        let mut line = serde_json::to_vec(&Request { token, ask })?;
+        line.push(b'\n');
+        // A host that refuses a request may close the connection before everything is sent; its response contains the
+        // reason.
+        let sent =
+            stream.write_all(&line).and_then(|()| stream.write_all(module)).and_then(|()| stream.flush());
+        let mut responses = BufReader::new(stream);
+        loop {
+            let mut line = String::new();
+            let read = responses.by_ref().take(RESPONSE_LEN_MAX).read_line(&mut line);
+            if read.as_ref().is_ok_and(|read| *read > 0) {
+                match serde_json::from_str(&line).context("the host sent an invalid response")? {
+                    Response::Progress(text) => progress(&text),
+                    Response::Done(value) => return Ok(value),
+                    Response::Failed(text) => bail!(text),
+                    Response::Wrong(text) => return Err(Usage(text).into()),
+                }
+            } else {
+                sent.context("cannot send the request to the host")?;
+                read.context("cannot read the host's response")?;
+                bail!("the host closed the connection without a response; its log shows the reason");
+            }
+        }
+    }
+
+    fn connect(self, default_data: Option<&Path>) -> anyhow::Result<(Box<dyn Stream>, Option<String>)> {
+        if let Some(control) = self.control {
+            let path = self
+                .control_token_file
+                .ok_or_else(|| Usage("--control-token-file is required with --control".to_owned()))?;
+            let token = read_text(&path).map_err(|error| {
+                Usage(format!("cannot read the token file, file=`{}`: {error}", path.display()))
+            })?;
+            let address = Address::remote(&control, None).map_err(|mistake| {
+                Usage(format!("--control must be HOST:PORT, control=`{control}`: {mistake}"))
+            })?;
+            let stream = TcpStream::connect(address.to_string())
+                .with_context(|| format!("cannot connect to a host, control=`{control}`"))?;
+            return Ok((Box::new(stream), Some(token.trim().to_owned())));
+        }
+        let data = self.data.or_else(|| default_data.map(Path::to_owned));
+        let data = data.ok_or_else(|| Usage("--data is required: the data folder of the host".to_owned()))?;
+        let stream = socket::connect(&data)
+            .with_context(|| {
+                let socket = data.join(SOCKET);
+                format!("cannot connect to a host: one must be running with this data folder and as this user, socket=`{}`", socket.display())
+            })?;
+        Ok((Box::new(stream), None))
+    }
+}
+
+/// Returns a function that prints progress to stderr, in text mode only.
+pub(crate) fn print_progress(output: Output) -> impl FnMut(&str) {
+    move |text| {
+        if output == Output::Text {
+            terminal::print_message(text);
+        }
+    }
+}

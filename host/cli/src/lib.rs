@@ -1,0 +1,301 @@
+//! The command line, with one file per subcommand.
+//!
+//! Options are read from flags, then from environment variables (`VERBATIM_` and the flag's name), then from the file
+//! given by `--config-file`; otherwise their defaults apply. Results are written to stdout, logs to stderr. Exit
+//! codes: 0 for success, 1 for a failure, 2 for invalid arguments or configuration.
+
+mod budgets;
+mod client;
+mod cluster;
+mod control;
+mod demo;
+mod exposure;
+mod file;
+mod generate;
+mod health;
+mod log_dump;
+mod log_repair;
+mod logging;
+mod migrate;
+mod mirror;
+mod module;
+mod output;
+mod produce;
+mod promote;
+mod replay;
+mod serve;
+mod signals;
+mod terminal;
+mod text;
+mod topic;
+mod values;
+mod verify;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use verbatim_admin::Usage;
+use verbatim_admin::connect::Side;
+
+use client::{Client, ClientProperties};
+use file::Settings;
+use output::Output;
+use terminal::LogFormat;
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// The help heading of options that all commands accept.
+const GENERAL: &str = "General options";
+
+/// Mirrors Kafka topics verbatim: the same batches, byte for byte, at the same offsets and leader epochs.
+#[derive(Debug, Parser)]
+#[command(name = "verbatim", version)]
+struct Cli {
+    /// TOML file with values for options that are set neither by a flag nor by an environment variable
+    #[arg(long, global = true, env = "VERBATIM_CONFIG_FILE", value_name = "FILE", help_heading = GENERAL)]
+    config_file: Option<PathBuf>,
+    /// Format of the logs on stderr [default: text]
+    #[arg(long, global = true, env = "VERBATIM_LOG_FORMAT", value_enum, help_heading = GENERAL)]
+    log_format: Option<LogFormat>,
+    /// Format of the results on stdout [default: text]
+    #[arg(long, global = true, env = "VERBATIM_OUTPUT", value_enum, help_heading = GENERAL)]
+    output: Option<Output>,
+    /// Broker that `topic`, `cluster`, `promote`, `produce`, `replay` and `module --topic` connect to, and the default target of other commands
+    /// [default: bootstrap.servers in --command-config, or 127.0.0.1:9092]
+    #[arg(long, alias = "bootstrap-servers", global = true, env = "VERBATIM_BOOTSTRAP_SERVER", value_name = "HOST:PORT,..", help_heading = GENERAL)]
+    bootstrap_server: Option<String>,
+    /// File with Kafka client properties for that broker and for the target of `migrate`, `mirror` and `verify`
+    #[arg(long, global = true, env = "VERBATIM_COMMAND_CONFIG", value_name = "FILE", help_heading = GENERAL)]
+    command_config: Option<ClientProperties>,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Demonstrate the main features in about a second, without any setup
+    ///
+    /// The demo mirrors a topic, moves a consumer to the copy, and compares both sides. It uses temporary data and
+    /// leaves no files behind.
+    Demo(demo::Demo),
+    /// Move topics and consumer groups to another Kafka cluster with the same offsets, or back
+    ///
+    /// The command checks both clusters, copies and verifies, waits for your confirmation, and cuts over. If it is
+    /// interrupted, the same command continues. The exit code is 0 only if nothing is missing.
+    Migrate(Box<migrate::Migrate>),
+    /// Produce the records in a file of `migrate --save-stranded`
+    Replay(replay::Replay),
+    /// Run a host
+    Serve(Box<serve::Serve>),
+    /// Check that a host on this machine works
+    ///
+    /// The exit code is 0 if it does, and 1 otherwise. With the configuration file and environment variables of the
+    /// host, the command finds it without options.
+    Health(health::Health),
+    /// Create, describe, list or delete topics
+    #[command(subcommand)]
+    Topic(topic::Topic),
+    /// Show the state of copies in a Kafka cluster, elect leaders for them, or take a host out of the cluster
+    #[command(subcommand)]
+    Cluster(cluster::Cluster),
+    /// Copy topics with the same offsets: into any Kafka cluster, or byte for byte into a host
+    Mirror(Box<mirror::Mirror>),
+    /// Compare topics of two clusters batch by batch
+    ///
+    /// The exit code is 0 if all topics are equal, 1 if there is a difference, and 2 if this could not be determined.
+    Verify(Box<verify::Verify>),
+    /// Convert copies into normal topics that any producer can write to
+    Promote(promote::Promote),
+    /// Write lines from stdin to an exact topic, at a chosen offset and leader epoch
+    Produce(produce::Produce),
+    /// Inspect or repair the folder of a partition
+    #[command(subcommand)]
+    Log(log_dump::Log),
+    /// Create, inspect, test and measure modules, and deploy them to a running host
+    #[command(subcommand)]
+    Module(module::Module),
+    /// Print a script that completes commands in a shell
+    Completions(generate::Completions),
+    /// Write the man pages of all commands to a folder
+    Man(generate::Man),
+}
+
+/// Runs the command and returns its exit code.
+#[must_use]
+pub fn run() -> ExitCode {
+    let matches = values::path::expand_arguments(Cli::command()).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    match execute(cli) {
+        Ok(code) => code,
+        Err(error) => {
+            output::print_error(&error);
+            ExitCode::from(if error.is::<Usage>() { 2 } else { 1 })
+        }
+    }
+}
+
+fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
+    let settings = Settings::read(cli.config_file.as_deref())?;
+    let output = cli.output.or(settings.output).unwrap_or_default();
+    let log_format = cli.log_format.or(settings.log_format).unwrap_or_default();
+    // The logs of hosts that a command runs for itself are of little interest to its user.
+    let level = match cli.command {
+        Command::Demo(_) => "error",
+        Command::Migrate(_) => "warn",
+        _ => "info",
+    };
+    logging::start(log_format, level)?;
+    let address = cli.bootstrap_server.or(settings.bootstrap_server);
+    let files = cluster::file_options(cli.config_file.as_deref(), cli.command_config.as_ref());
+    let properties = cli.command_config.or(settings.command_config);
+    let client = Client::read(properties.as_ref(), "command-config")?;
+    let bootstrap = |place| client.bootstrap_or_local(place, Side::CLUSTER, address.as_deref());
+    let target = (&client, address.as_deref());
+    let done = match cli.command {
+        Command::Demo(demo) => demo.run(),
+        Command::Verify(verify) => return verify.run(settings.verify, target, output),
+        Command::Health(health) => return health.run(&settings.serve, &client.security, output),
+        Command::Cluster(cluster) => {
+            return cluster.run(&settings.serve, (&bootstrap("cluster")?, &files), output);
+        }
+        Command::Completions(completions) => completions.run(Cli::command()),
+        Command::Man(man) => man.run(Cli::command()),
+        Command::Serve(serve) => serve.run((settings.serve, settings.budgets), &client.security, output),
+        Command::Mirror(mirror) => mirror.run((settings.mirror, settings.budgets), target, output),
+        Command::Migrate(migrate) => migrate.run(target, output),
+        Command::Replay(replay) => block_on(replay.run(&bootstrap("replay")?, output)),
+        Command::Topic(topic) => block_on(topic.run(&bootstrap("topic")?, output)),
+        Command::Promote(promote) => block_on(promote.run(&bootstrap("promote")?, output)),
+        Command::Produce(produce) => block_on(produce.run(&bootstrap("produce")?, output)),
+        Command::Log(log) => log.run(output),
+        Command::Module(module) => {
+            module.run((&settings.serve, settings.budgets), &|| bootstrap("module"), output)
+        }
+    };
+    done.map(|()| ExitCode::SUCCESS)
+}
+
+/// Runs the future of a client command to completion.
+fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context("cannot start the runtime")?.block_on(work)
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use std::ffi::OsStr;
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_option_is_documented() {
+        let pages = [
+            include_str!("../../../docs/reference/configuration.md"),
+            include_str!("../../../docs/reference/command-line.md"),
+        ];
+        let mut command = Cli::command();
+        command.build();
+        let mut flags = Vec::new();
+        collect_flags(&command, "", &mut flags);
+        assert!(flags.len() > 100, "{flags:?}");
+        for (path, flag) in flags {
+            // Options of several commands have one row without a command's name.
+            let rows = [format!("| `{path}--{flag}"), format!("| `--{flag}")];
+            let found = rows.iter().any(|row| pages.iter().any(|page| page.contains(row)));
+            assert!(found, "{path}--{flag} is missing in docs/reference");
+        }
+    }
+
+    /// Each key in the configuration files of earlier versions is still the name of a flag and of a variable.
+    #[test]
+    fn options_keep_their_names() {
+        let command = Cli::command();
+        let check = |command: &clap::Command, prefix: &str, key: &str| {
+            let argument = command.get_arguments().find(|argument| argument.get_long() == Some(key));
+            let variable = format!("{prefix}{}", key.replace('-', "_").to_uppercase());
+            assert_eq!(argument.and_then(clap::Arg::get_env), Some(OsStr::new(&variable)), "--{key}");
+        };
+        let mut checked = 0;
+        let versions = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/kept")).unwrap();
+        let folders = versions.map(|version| version.unwrap().path());
+        for file in folders.flat_map(|folder| ["verbatim.toml", "member.toml"].map(|name| folder.join(name)))
+        {
+            let text = fs::read_to_string(file).unwrap_or_default();
+            for (name, value) in toml::from_str::<toml::Table>(&text).unwrap() {
+                let (Some(inner), Some(table)) = (command.find_subcommand(&name), value.as_table()) else {
+                    check(&command, "VERBATIM_", &name);
+                    continue;
+                };
+                let prefix = match name.as_str() {
+                    "serve" => "VERBATIM_".to_owned(),
+                    other => format!("VERBATIM_{}_", other.to_uppercase()),
+                };
+                // The mirrors inside a host have no flags.
+                for key in table.keys().filter(|key| *key != "mirror") {
+                    check(inner, &prefix, key);
+                    checked += 1;
+                }
+            }
+        }
+        assert!(checked > 70, "only {checked} options were checked");
+    }
+
+    /// A new option cannot lack the forms that the others of its kind have.
+    #[test]
+    fn all_options_of_a_kind_accept_the_same_forms() {
+        let command = values::path::expand_arguments(Cli::command());
+        let home = std::env::home_dir().unwrap().join("x");
+        let mut checked = 0;
+        for table in ["serve", "mirror", "verify"] {
+            for argument in command.find_subcommand(table).unwrap().get_arguments() {
+                let (key, kind) =
+                    (argument.get_long().unwrap(), argument.get_value_names().unwrap_or_default());
+                let (text, shown) = match kind.first().map_or("", |kind| kind.as_str()) {
+                    "BYTES" => ("1.5MB", "1500000"),
+                    "MS" => ("1h", "3600000"),
+                    "FILE" | "DIR" => ("~/x", home.to_str().unwrap()),
+                    _ if key == "module" => continue,
+                    kind if kind.ends_with(",..")
+                        || matches!(argument.get_action(), clap::ArgAction::Append) =>
+                    {
+                        ("a=b", "a=b")
+                    }
+                    _ => continue,
+                };
+                let matches =
+                    command.clone().try_get_matches_from(["verbatim", table, &format!("--{key}={text}")]);
+                let mut found = vec![format!("{:?}", Cli::from_arg_matches(&matches.unwrap()).unwrap())];
+                let lists = (text == shown).then(|| format!("['{text}']"));
+                for value in lists.into_iter().chain([format!("'{text}'")]) {
+                    let table = if key.starts_with("module-") { "budgets" } else { table };
+                    found.push(format!(
+                        "{:?}",
+                        toml::from_str::<Settings>(&format!("{table}.{key} = {value}")).unwrap()
+                    ));
+                }
+                assert!(found.iter().all(|found| found.contains(shown)), "{table} --{key}: {found:?}");
+                checked += 1;
+            }
+        }
+        assert!(checked > 50, "only {checked} options were checked");
+    }
+
+    /// Collects the flags of all commands, each with the path of its command.
+    fn collect_flags(command: &clap::Command, path: &str, flags: &mut Vec<(String, String)>) {
+        let own = command.get_arguments().filter(|argument| path.is_empty() || !argument.is_global_set());
+        let names = own.filter(|argument| !argument.is_hide_set()).filter_map(|argument| argument.get_long());
+        let names = names.filter(|name| !["help", "version"].contains(name));
+        flags.extend(names.map(|name| (path.to_owned(), name.to_owned())));
+        for inner in command.get_subcommands().filter(|inner| inner.get_name() != "help") {
+            collect_flags(inner, &format!("{path}{} ", inner.get_name()), flags);
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Structured logs on stderr, as text or with one JSON object per line.
+
+use anyhow::Context as _;
+use tracing_subscriber::EnvFilter;
+
+use super::terminal;
+use crate::terminal::LogFormat;
+
+/// The environment variable that selects the logs to write, such as `info` or `verbatim_broker=debug`.
+const FILTER: &str = "VERBATIM_LOG";
+
+/// The components of earlier releases, each with a place that its code has today.
+const MOVED: [(&str, &str); 5] = [
+    ("verbatim::cli", "verbatim_cli"),
+    ("verbatim::modules", "verbatim_modules"),
+    ("verbatim_broker::metrics", "verbatim_monitor"),
+    ("verbatim_wire", "verbatim_net"),
+    ("verbatim_wire::exact_producer", "verbatim_client::exact_producer"),
+];
+
+/// Adds the present places of the components that a filter names.
+fn with_moved(directives: &str) -> String {
+    let moved = |directive: &str, (former, present): (&str, &str)| {
+        let (target, level) = directive.split_at(directive.find(['=', '[']).unwrap_or(directive.len()));
+        let is_above = !target.is_empty() && former.starts_with(target) && !present.starts_with(target);
+        let rest = target.strip_prefix(former).or(is_above.then_some(""))?;
+        Some(format!("{present}{rest}{level}"))
+    };
+    let added =
+        directives.split(',').flat_map(|one| MOVED.into_iter().filter_map(move |pair| moved(one, pair)));
+    // The later of two directives for the same target applies.
+    added.chain([directives.to_owned()]).collect::<Vec<_>>().join(",")
+}
+
+/// Starts logging with the filter `default`, unless the variable [`FILTER`] is set.
+pub(super) fn start(format: LogFormat, default: &str) -> anyhow::Result<()> {
+    let directives = std::env::var(FILTER).unwrap_or_else(|_| default.to_owned());
+    let filter = EnvFilter::try_new(with_moved(&directives)).map_err(|error| {
+        let expected = "a log filter such as `info` or `verbatim_broker=debug`";
+        super::Usage(format!("{FILTER} must be {expected}, value=`{directives}`: {error}"))
+    })?;
+    let logs = tracing_subscriber::fmt().with_env_filter(filter).with_writer(move || terminal::Log(format));
+    // Lines that cannot be written are lost. Reporting this on stderr, which is closed, would panic.
+    let logs = logs.log_internal_errors(false);
+    let started = match format {
+        LogFormat::Text => logs.with_ansi(false).try_init(),
+        LogFormat::Json => logs.json().flatten_event(true).try_init(),
+    };
+    started.map_err(anyhow::Error::from_boxed).context("cannot start logging")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn filters_of_earlier_releases_select_the_same_code() {
+        assert_eq!(with_moved("warn,verbatim=debug"), "warn,verbatim=debug");
+        assert_eq!(
+            with_moved("verbatim::modules::swap=off"),
+            "verbatim_modules::swap=off,verbatim::modules::swap=off"
+        );
+        assert_eq!(with_moved("verbatim_wire"), "verbatim_net,verbatim_client::exact_producer,verbatim_wire");
+    }
+}

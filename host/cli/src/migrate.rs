@@ -1,0 +1,193 @@
+//! `verbatim migrate`: moves topics and groups to another cluster, or back, in one terminal.
+
+mod options;
+mod page;
+mod progress;
+mod results;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use verbatim_admin::migration::{Migration, MigrationConfig, Phase, Report, Stopped};
+use verbatim_monitor::Endpoint;
+use verbatim_net::server::Protection;
+
+use super::client::Client;
+use super::mirror::{another, every, serve_metrics};
+use super::output::Output;
+use super::serve::raise_open_files;
+use super::signals::Signals;
+use options::MigrateOptions;
+use page::Page;
+use progress::{Progress, Role};
+
+/// The interval between two updates of the progress.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+pub(super) struct Migrate {
+    /// Confirm the cut-over in advance; it begins when the copies are ready
+    #[arg(long)]
+    yes: bool,
+    /// Only check everything, and show the plan
+    #[arg(long, conflicts_with = "abort")]
+    dry_run: bool,
+    /// Undo a migration that was interrupted before the promotion
+    #[arg(long, conflicts_with_all = ["save_stranded", "replace"])]
+    abort: bool,
+    /// After the cut-over, keep running and copy all new records back, so that returning takes seconds
+    #[arg(long)]
+    keep_standby: bool,
+    #[command(flatten)]
+    options: MigrateOptions,
+}
+
+/// The resources of the command that outlast one migration.
+struct Terminal {
+    output: Output,
+    page: Arc<Page>,
+    signals: Signals,
+}
+
+impl Migrate {
+    pub(super) fn run(self, target: (&Client, Option<&str>), output: Output) -> anyhow::Result<()> {
+        let (mut config, metrics) = (self.options.config(target)?, self.options.metrics()?);
+        config.accepts_standby = self.keep_standby;
+        raise_open_files();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .build()
+            .context("cannot start the runtime")?;
+        let ended = runtime.block_on(async {
+            let mut terminal = Terminal { output, page: Arc::default(), signals: Signals::new()? };
+            let _endpoint = match metrics.filter(|_| !self.dry_run && !self.abort) {
+                Some((address, protection)) => Some(terminal.serve(address, protection).await?),
+                None => None,
+            };
+            self.migrate(config, &mut terminal).await
+        });
+        // Requests to brokers that do not answer are abandoned.
+        runtime.shutdown_background();
+        ended
+    }
+
+    async fn migrate(&self, config: MigrationConfig, terminal: &mut Terminal) -> anyhow::Result<()> {
+        let migration = Migration::new(config.clone());
+        if self.abort {
+            let report = terminal.unless_stopped(migration.abort()).await??;
+            return results::report(&report, terminal.output);
+        }
+        let plan = terminal.unless_stopped(migration.check()).await?;
+        results::plan(&plan, terminal.output)?;
+        let role = if self.yes || plan.pending().is_empty() { Role::Confirmed } else { Role::Asking };
+        if self.dry_run {
+            return Ok(());
+        } else if role == Role::Confirmed {
+            migration.confirm();
+        }
+        let report = terminal.follow(&migration, migration.run(plan), role).await?;
+        results::report(&report, terminal.output)?;
+        if self.keep_standby { standby(config, terminal).await } else { Ok(()) }
+    }
+}
+
+/// Runs the migration in the other direction without ever confirming it.
+async fn standby(mut config: MigrationConfig, terminal: &mut Terminal) -> anyhow::Result<()> {
+    let direct = config.mirror.target_config.direct().cloned().unwrap_or_default();
+    config.mirror.target_config.set_direct(direct);
+    (config.is_back, config.fences, config.accepts_standby, config.allows_split_groups) =
+        (!config.is_back, false, false, true);
+    (config.mirror.acls, config.mirror.users, config.mirror.quotas, config.replace) = Default::default();
+    let migration = Migration::new(config);
+    let plan = terminal.unless_stopped(migration.check()).await?;
+    ensure!(
+        plan.problems.is_empty(),
+        "the topics have moved, but {} cannot follow them: {}",
+        plan.target,
+        plan.problems.join("; ")
+    );
+    match terminal.follow(&migration, migration.run(plan), Role::Standby).await {
+        Err(error) if !error.is::<Stopped>() => {
+            Err(error.context("the topics have moved, but the standby has ended"))
+        }
+        _ => Ok(()),
+    }
+}
+
+impl Terminal {
+    async fn serve(&self, address: SocketAddr, protection: Protection) -> anyhow::Result<Endpoint> {
+        let endpoint = serve_metrics(address, protection, self.page.clone()).await?;
+        let address = endpoint.address();
+        self.output.write("status-page", &serde_json::json!({ "address": address }), || {
+            format!("The status page is at {address}.")
+        })?;
+        Ok(endpoint)
+    }
+
+    async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> anyhow::Result<T> {
+        tokio::select! {
+            done = work => Ok(done),
+            name = self.signals.next() => bail!("{name}: stopped; the same command continues"),
+        }
+    }
+
+    /// Shows the progress of a migration, and passes on signals and the operator's confirmation.
+    async fn follow(
+        &mut self,
+        migration: &Migration,
+        run: impl Future<Output = anyhow::Result<Report>>,
+        role: Role,
+    ) -> anyhow::Result<Report> {
+        let (mut run, mut status, mut ticks) = (std::pin::pin!(run), migration.status(), every(INTERVAL));
+        let (mut progress, mut responses) =
+            (Progress::new(self.output, role), (role == Role::Asking).then(responses));
+        let (mut is_stopping, mut phase) = (false, Phase::Checking);
+        loop {
+            let signal = async {
+                if is_stopping { another(&mut self.signals).await } else { self.signals.next().await }
+            };
+            let response = async { responses.as_mut()?.recv().await };
+            let has_responses = progress.asks();
+            tokio::select! {
+                ended = &mut run => {
+                    // The last phase may have been shorter than the interval.
+                    let last = status.borrow().clone();
+                    return if ended.is_ok() { progress.show(&last).and(ended) } else { ended };
+                }
+                name = signal => {
+                    ensure!(!is_stopping, "{name}: stopped immediately; the same command continues");
+                    is_stopping = true;
+                    migration.stop();
+                    continue;
+                }
+                response = response, if has_responses => if progress.answered(response.as_deref()) {
+                    migration.confirm();
+                },
+                _ = ticks.tick() => {}
+                () = async { drop(status.wait_for(|status| status.phase != phase).await) } => {}
+            }
+            let current = status.borrow().clone();
+            phase = current.phase;
+            self.page.set(&current, role);
+            if let Err(error) = progress.show(&current) {
+                // The migration must still lift its fence.
+                migration.stop();
+                return run.await.and(Err(error));
+            }
+        }
+    }
+}
+
+/// Returns the lines that the operator types.
+fn responses() -> UnboundedReceiver<String> {
+    let (sender, receiver) = unbounded_channel();
+    // A thread that waits for input does not keep the process alive.
+    std::thread::spawn(move || {
+        std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+    });
+    receiver
+}

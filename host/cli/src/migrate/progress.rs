@@ -1,0 +1,155 @@
+//! Shows the progress of a migration, and asks for the confirmation.
+
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+use verbatim_admin::migration::{Phase, Status};
+use verbatim_mirror::metrics::{Meter, Totals};
+use verbatim_protocol::names::first_of;
+
+use super::super::output::Output;
+use super::super::terminal::{self, Drawing};
+use super::super::text::bar;
+use super::results::fitted;
+use crate::mirror::figures;
+
+/// The shortest time between two messages in the same phase, and the interval of those about the progress.
+const APART: Duration = Duration::from_secs(2);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const BAR_COLUMNS: usize = 22;
+
+/// The part that the operator has in a migration.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Role {
+    Asking,
+    #[default]
+    Confirmed,
+    /// It only keeps the former cluster up to date.
+    Standby,
+}
+
+/// A status for programs.
+#[derive(Serialize)]
+pub(super) struct Summarized<'a> {
+    #[serde(flatten)]
+    status: &'a Status,
+    summary: String,
+    is_standby: bool,
+}
+
+impl<'a> Summarized<'a> {
+    pub(super) fn new(status: &'a Status, role: Role) -> Self {
+        let is_standby = role == Role::Standby;
+        let summary = match (status.phase, &status.obstacle) {
+            _ if !is_standby => status.summary(),
+            (Phase::Waiting, _) => format!("The standby at {} is up to date", status.target),
+            (_, obstacle) => format!(
+                "The standby at {} is behind: {}",
+                status.target,
+                obstacle.as_deref().unwrap_or("it starts")
+            ),
+        };
+        Self { status, summary, is_standby }
+    }
+}
+
+pub(super) struct Progress {
+    output: Output,
+    role: Role,
+    meter: Meter,
+    drawing: Option<Drawing>,
+    /// The last message, with its phase and time.
+    shown: Option<(Vec<String>, Phase, Instant)>,
+    /// True once standard input has ended.
+    is_deaf: bool,
+}
+
+impl Progress {
+    pub(super) fn new(output: Output, role: Role) -> Self {
+        Self { output, role, meter: Meter::new(Instant::now()), drawing: None, shown: None, is_deaf: false }
+    }
+
+    /// Returns true while a response is expected.
+    pub(super) fn asks(&self) -> bool {
+        self.role == Role::Asking && !self.is_deaf
+    }
+
+    /// Handles a line of the operator, or the end of the input. Returns true for a confirmation.
+    pub(super) fn answered(&mut self, line: Option<&str>) -> bool {
+        let is_confirmed = line.is_some_and(|line| line.trim().eq_ignore_ascii_case("yes"));
+        // Any other response shows the question again.
+        (self.is_deaf, self.shown) = (line.is_none(), None);
+        if is_confirmed {
+            self.role = Role::Confirmed;
+        }
+        is_confirmed
+    }
+
+    pub(super) fn show(&mut self, status: &Status) -> anyhow::Result<()> {
+        let (now, mut totals) = (Instant::now(), Totals::of(&status.snapshot.partitions));
+        self.meter.measure(&mut totals, now);
+        let summarized = Summarized::new(status, self.role);
+        let (mut lines, progress) =
+            (vec![format!("{}.", summarized.summary.trim_end_matches('.'))], describe(status, &totals));
+        if status.phase == Phase::Checking {
+            return Ok(());
+        } else if status.phase == Phase::Copying && self.output == Output::Text && terminal::shows_results() {
+            let lines: Vec<String> = progress.iter().chain(&lines).flat_map(|line| fitted(line, 0)).collect();
+            self.shown = None;
+            return Ok(self.drawing.get_or_insert_with(Drawing::of_results).draw(&lines)?);
+        }
+        self.drawing = None;
+        lines.extend(self.request(status));
+        let is_due = self.shown.as_ref().is_none_or(|(shown, phase, at)| {
+            let (age, has_changed) = (now.duration_since(*at), *shown != lines);
+            *phase != status.phase
+                || has_changed && age >= APART
+                || status.phase == Phase::Copying && age >= REPORT_INTERVAL
+        });
+        if is_due {
+            let progress = progress.iter().filter(|_| status.phase == Phase::Copying);
+            self.output.write("migration-status", &summarized, || {
+                Vec::from_iter(progress.chain(&lines).flat_map(|line| fitted(line, 0)))
+            })?;
+            self.shown = Some((lines, status.phase, now));
+        }
+        Ok(())
+    }
+
+    /// Returns the lines that ask the operator to act.
+    fn request(&self, status: &Status) -> Vec<String> {
+        let list = |title: &str, names: &[String]| {
+            format!(
+                "- {title}: {}",
+                if names.is_empty() { "none".to_owned() } else { first_of(names, names.len()) }
+            )
+        };
+        let request = match (status.phase, self.role) {
+            (Phase::Waiting, Role::Standby) => {
+                return vec!["To return, press Ctrl-C, and migrate in the other direction.".to_owned()];
+            }
+            (Phase::Waiting, Role::Asking) if self.is_deaf => {
+                "There is no input to confirm it: stop this command, and repeat it with --yes."
+            }
+            (Phase::Waiting, Role::Asking) => "Stop the applications, then type yes to cut over.",
+            _ => return Vec::new(),
+        };
+        vec![
+            list("topics that are written to", &status.written),
+            list("groups with consumers", &status.active_groups),
+            request.to_owned(),
+        ]
+    }
+}
+
+/// Describes how much was copied and verified.
+fn describe(status: &Status, totals: &Totals) -> Option<String> {
+    let (percent, left) =
+        (totals.percent?, figures::time(totals).map(|left| format!(", {left}")).unwrap_or_default());
+    Some(format!(
+        "{} {percent}% copied, {}% verified, {}{left}",
+        bar(percent, BAR_COLUMNS),
+        status.verified_percent,
+        figures::amount(totals)
+    ))
+}

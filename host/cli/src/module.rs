@@ -1,0 +1,123 @@
+//! `verbatim module`: creates, builds, inspects, exports, tests and measures modules, and deploys them to a running host.
+
+use std::borrow::Cow;
+use std::path::{Path, PathBuf};
+use std::{env, io};
+
+use anyhow::Context as _;
+use clap::Subcommand;
+use verbatim_admin::connect::Bootstrap;
+use verbatim_engine::{Compiler, Inspection, Module as Loaded};
+
+use super::budgets::Budgets;
+use super::output::Output;
+use super::serve::ServeOptions;
+use super::{Usage, terminal};
+
+mod bench;
+mod build;
+mod component;
+mod deploy;
+mod export;
+mod inspect;
+mod new;
+mod running;
+mod samples;
+mod templates;
+mod test;
+
+/// The size in bytes from which on the machine code of a module is kept for later commands, because compiling takes seconds.
+const CACHED_LEN_MIN: usize = 1 << 20;
+
+/// Returns the broker that has the topic with sample records.
+type Broker<'a> = &'a dyn Fn() -> Result<Bootstrap, Usage>;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Module {
+    /// Check a module, and show its description or all its problems
+    ///
+    /// The exit code is 1 if the module cannot be used.
+    Inspect(inspect::Inspect),
+    /// Create the project of a new rule or admission module, with an example and its test
+    New(new::New),
+    /// Build a module from its project
+    Build(build::Build),
+    /// Wrap a core module, produced by any compiler, as a component
+    Wrap(build::Wrap),
+    /// Write a module that is bundled with this command to a file
+    Export(export::Export),
+    /// Test a module with suites and scenarios
+    ///
+    /// The exit code is 0 if all tests pass, 1 if a test fails, and 2 if the arguments are invalid.
+    Test(test::Test),
+    /// Measure the cost of judging with a module, compared with the built-in rules
+    Bench(bench::Bench),
+    /// Add a module to a running host or replace it, and apply it to topics
+    ///
+    /// In a cluster, all hosts follow. Repeating the command does no harm.
+    Deploy(deploy::Deploy),
+    /// Take a module off topics, or remove it from a running host
+    Remove(deploy::Remove),
+    /// Replace a module of a running host without interruption
+    Swap(running::Swap),
+    /// Show the modules that a running host has in service
+    Status(running::Status),
+    /// Restore the previous module of a running host
+    Rollback(running::Rollback),
+    /// List the swaps of a running host with their outcomes
+    History(running::History),
+    /// Compile the module on stdin for the parent process
+    #[command(hide = true)]
+    Compile,
+}
+
+impl Module {
+    pub(super) fn run(
+        self,
+        (serve, budgets): (&ServeOptions, Budgets),
+        broker: Broker<'_>,
+        output: Output,
+    ) -> anyhow::Result<()> {
+        match self {
+            Self::Inspect(inspect) => inspect.run(budgets, output),
+            Self::New(new) => new.run(output),
+            Self::Build(build) => build.run(budgets, output),
+            Self::Wrap(wrap) => wrap.run(budgets, output),
+            Self::Export(export) => export.run(output),
+            Self::Test(test) => test.run(budgets, broker, output),
+            Self::Bench(bench) => bench.run(budgets, broker, output),
+            Self::Deploy(deploy) => deploy.run(serve, output),
+            Self::Remove(remove) => remove.run(serve, output),
+            Self::Swap(swap) => swap.run(serve, output),
+            Self::Status(status) => status.run(serve, output),
+            Self::Rollback(rollback) => rollback.run(serve, output),
+            Self::History(history) => history.run(serve, output),
+            Self::Compile => Ok(Compiler::answer(&mut io::stdin().lock(), &mut terminal::results())?),
+        }
+    }
+}
+
+/// Reads the bytes of a module from a file or from this program.
+fn read(file: &Path) -> Result<Cow<'static, [u8]>, Usage> {
+    verbatim_modules::read(file)
+        .map_err(|error| Usage(format!("cannot read the module, file=`{}`: {error}", file.display())))
+}
+
+/// Compiles and checks a module that was read from this file.
+fn load(file: &Path, bytes: &[u8], budgets: Budgets) -> anyhow::Result<Loaded> {
+    let (config, cache) = (budgets.config(None)?, cache().filter(|_| bytes.len() >= CACHED_LEN_MIN));
+    let engine = config.engine(cache.as_deref()).or_else(|_| config.engine(None))?;
+    Loaded::load(&engine, bytes).with_context(|| format!("cannot use the module, file=`{}`", file.display()))
+}
+
+/// Returns the folder for compiled modules in the user's cache.
+fn cache() -> Option<PathBuf> {
+    let folder = |name| env::var_os(name).map(PathBuf::from).filter(|folder| folder.is_absolute());
+    Some(folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")))?.join("verbatim/compiled"))
+}
+
+/// Returns the name, version and digest of a module.
+fn title(inspection: &Inspection) -> String {
+    let Inspection { description, digest, .. } = inspection;
+    format!("module {} {} sha256:{}", description.name, description.version, digest)
+}

@@ -1,0 +1,76 @@
+//! `verbatim module deploy` and `remove`: add modules to a running host, apply them to topics, and remove them.
+
+use std::path::PathBuf;
+
+use clap::Args;
+
+use super::super::control::Operation;
+use super::super::control::client::{HostAddress, print_progress};
+use super::super::output::Output;
+use super::super::serve::ServeOptions;
+use super::super::values;
+use super::running::{bound, swapped};
+
+#[derive(Debug, Args)]
+pub(crate) struct Deploy {
+    /// Module to deploy: a WebAssembly component, or bundled:redact
+    file: PathBuf,
+    /// Name by which topics select the module [default: the name in its description]
+    #[arg(long)]
+    name: Option<String>,
+    /// Also apply it to the existing topics whose whole name matches one of these regular expressions; can be repeated
+    #[arg(long, alias = "topic", value_name = "PATTERN,..")]
+    topics: Vec<String>,
+    /// Key of the module to set on these topics; can be repeated
+    #[arg(long, value_parser = values::property, value_name = "KEY=VALUE")]
+    config: Vec<(String, String)>,
+    /// First let a new version judge live requests without effect; see `verbatim module swap --help`
+    #[arg(long, value_name = "TIME|N")]
+    shadow: Option<String>,
+    /// Only check the module and the keys
+    #[arg(long)]
+    dry_run: bool,
+    /// Deploy a new version even if it does not accept the keys that topics have now
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    host: HostAddress,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Remove {
+    /// Name by which topics select the module
+    name: String,
+    /// Only take it off the topics whose whole name matches one of these regular expressions, and delete its keys there
+    #[arg(long, alias = "topic", value_name = "PATTERN,..")]
+    topics: Vec<String>,
+    #[command(flatten)]
+    host: HostAddress,
+}
+
+impl Deploy {
+    pub(crate) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
+        let Self { name, topics, config, dry_run, force, .. } = self;
+        let shadow = self.shadow.as_deref().map(bound).transpose()?;
+        let module = super::read(&self.file)?;
+        let ask = Operation::Deploy {
+            name,
+            length: u64::try_from(module.len())?,
+            topics,
+            config,
+            shadow,
+            dry_run,
+            force,
+        };
+        let done = self.host.request(file.data.as_deref(), ask, &module, print_progress(output))?;
+        output.write("deployment", &done, || swapped(&done))
+    }
+}
+
+impl Remove {
+    pub(crate) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
+        let ask = Operation::Remove { name: self.name, topics: self.topics };
+        let done = self.host.request(file.data.as_deref(), ask, &[], print_progress(output))?;
+        output.write("removal", &done, || swapped(&done))
+    }
+}

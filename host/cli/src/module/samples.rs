@@ -1,0 +1,223 @@
+//! The author's own records for `verbatim module test` and `bench`, from a file or from a topic.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, value_parser};
+use serde::Serialize;
+use verbatim_admin::connect::{Bootstrap, connect};
+use verbatim_client::cluster::{At, Cluster, Partition, Topics};
+use verbatim_client::reader::{Isolation, Position, Reader, ReaderConfig, Record, Seek};
+use verbatim_engine::{Judge, Memory, Module};
+use verbatim_harness::{Fate, Sample, Subject};
+use verbatim_protocol::files::read_text;
+
+use super::super::{Usage, block_on, values};
+use super::Broker;
+
+/// The number of the latest offsets of a topic that are read by default.
+const TOPIC_RECORDS: u32 = 1_000;
+/// The maximum size of a file with records in bytes.
+const FILE_LEN_MAX: u64 = 256 << 20;
+/// The time limit for the next record of a topic.
+const READ_MAX: Duration = Duration::from_secs(60);
+/// The interval at which the reader's position is compared with the end, which it may reach without a record.
+const POLL: Duration = Duration::from_millis(100);
+/// The maximum number of records of each verdict that the text lists.
+const LISTED_MAX: usize = 20;
+/// The maximum number of characters that it shows of a value.
+const VALUE_CHARS_MAX: usize = 60;
+
+#[derive(Debug, Args)]
+pub(super) struct Samples {
+    /// File with sample records, one value in each line
+    #[arg(long, value_name = "FILE", conflicts_with = "topic")]
+    records: Option<PathBuf>,
+    /// Topic of any Kafka cluster whose latest records are the samples; see --bootstrap-server
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Number of the latest offsets to read from that topic, divided among its partitions [default: 1000]
+    #[arg(long, value_name = "N", requires = "topic", value_parser = value_parser!(u32).range(1..=1_000_000))]
+    latest: Option<u32>,
+    /// Key of the module, as a topic would have it; can be repeated
+    #[arg(long, value_parser = values::property, value_name = "KEY=VALUE")]
+    config: Vec<(String, String)>,
+}
+
+/// A sample and its place, such as `line 3` or `orders-0 offset 17`.
+pub(super) type PlacedSample = (String, Sample);
+
+/// The verdicts on the samples.
+#[derive(Default, Serialize)]
+pub(super) struct Verdicts {
+    accepted: usize,
+    refused: usize,
+    changed: usize,
+    dropped: usize,
+    pub(super) failed: usize,
+    /// The records that are not stored as they are.
+    records: Vec<Verdict>,
+}
+
+#[derive(Serialize)]
+struct Verdict {
+    place: String,
+    verdict: &'static str,
+    /// The message of a refusal or failure, or the changed value.
+    detail: String,
+    #[serde(skip)]
+    value: String,
+}
+
+impl Samples {
+    /// Returns the module with the given keys, which it must accept if there are samples or keys.
+    pub(super) fn subject(&self, module: &Module) -> Result<Subject, Usage> {
+        let prefix = format!("{}.", module.inspect().description.name);
+        if let Some((key, _)) = self.config.iter().find(|(key, _)| !key.starts_with(&prefix)) {
+            return Err(Usage(format!("the keys of this module begin with `{prefix}`, key=`{key}`")));
+        }
+        let subject = Subject::module(module)
+            .with_keys(self.config.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())));
+        if self.records.is_some() || self.topic.is_some() || !self.config.is_empty() {
+            subject
+                .check_keys()
+                .map_err(|error| Usage(format!("the module refuses the keys of --config: {error}")))?;
+        }
+        Ok(subject)
+    }
+
+    /// Returns the records, or `None` if none were requested.
+    pub(super) fn read(&self, broker: Broker<'_>) -> anyhow::Result<Option<Vec<PlacedSample>>> {
+        let found = match (&self.records, &self.topic) {
+            (Some(file), _) => of_file(file)?,
+            (_, Some(topic)) => {
+                block_on(of_topic(&broker()?, topic.trim(), self.latest.unwrap_or(TOPIC_RECORDS)))?
+            }
+            (None, None) => return Ok(None),
+        };
+        ensure!(
+            !found.is_empty(),
+            Usage("there are no sample records in the file or at the end of the topic".to_owned())
+        );
+        Ok(Some(found))
+    }
+}
+
+fn of_file(file: &Path) -> Result<Vec<PlacedSample>, Usage> {
+    let unreadable = |cause: &dyn std::fmt::Display| {
+        Usage(format!("cannot read the records, records=`{}`: {cause}", file.display()))
+    };
+    if std::fs::metadata(file).is_ok_and(|file| file.len() > FILE_LEN_MAX) {
+        return Err(unreadable(&format!("use a file of at most {} MiB", FILE_LEN_MAX >> 20)));
+    }
+    let text = read_text(file).map_err(|error| unreadable(&error))?;
+    let lines = text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'));
+    let values = (1_u64..).zip(lines).filter(|(_, line)| !line.trim().is_empty());
+    Ok(values.map(|(number, line)| (format!("line {number}"), Sample::new(Some(line.into())))).collect())
+}
+
+async fn of_topic(broker: &Bootstrap, topic: &str, count: u32) -> anyhow::Result<Vec<PlacedSample>> {
+    // This explains a wrong address at once.
+    connect(broker).await?;
+    let cluster = Cluster::converting(broker.cluster());
+    let found = cluster.topics(Topics::Named(&[topic.to_owned()])).await?.pop();
+    let found = found.ok_or_else(|| Usage(format!("there is no such topic, topic=`{topic}`")))?;
+    let share = count.div_ceil(u32::try_from(found.partitions.len())?.max(1));
+    let mut samples = Vec::new();
+    for index in found.partitions.iter().map(|partition| partition.index) {
+        let partition = Partition { topic: topic.to_owned(), index };
+        let records =
+            latest(&cluster, &partition, share).await.with_context(|| format!("cannot read {partition}"))?;
+        samples.extend(
+            records.iter().map(|record| (format!("{partition} offset {}", record.offset), sample(record))),
+        );
+    }
+    Ok(samples)
+}
+
+/// Returns the committed records at the last offsets of a partition.
+async fn latest(cluster: &Cluster, partition: &Partition, offsets: u32) -> anyhow::Result<Vec<Record>> {
+    let offset = async |at| {
+        anyhow::Ok(cluster.list_offset(partition, at, true).await?.map_or(0, |listed| listed.offset))
+    };
+    let (start, end) = (offset(At::Earliest).await?, offset(At::Latest).await?);
+    let mut reader = Reader::new(
+        cluster.clone(),
+        ReaderConfig { isolation: Isolation::ReadCommitted, ..ReaderConfig::default() },
+    );
+    let from = start.max(end.saturating_sub(offsets.into()));
+    reader.assign(partition, Seek::To(Position::new(from, None)));
+    let (mut records, mut waited) = (Vec::new(), Duration::ZERO);
+    while reader.position(partition).map_or(from, |position| position.offset) < end {
+        let more = reader.poll(POLL).await?;
+        waited = if more.is_empty() { waited + POLL } else { Duration::ZERO };
+        ensure!(waited < READ_MAX, "no record has arrived for {} s", READ_MAX.as_secs());
+        records.extend(more.into_iter().filter(|record| record.offset < end));
+    }
+    Ok(records)
+}
+
+fn sample(record: &Record) -> Sample {
+    let mut sample = Sample::new(record.value.as_deref().map(Vec::from));
+    (sample.key, sample.timestamp) = (record.key.as_deref().map(Vec::from), record.timestamp);
+    sample.headers =
+        record.headers().map(|header| (header.key.into(), header.value.map(Vec::from))).collect();
+    sample
+}
+
+impl Verdicts {
+    pub(super) fn of(samples: &[PlacedSample], judge: &mut dyn Judge<Memory>) -> Self {
+        let mut all = Self::default();
+        let value = |sample: &Sample| {
+            sample.value.as_deref().map_or("null".into(), String::from_utf8_lossy).into_owned()
+        };
+        for (place, sample) in samples {
+            let fate = sample.fate(judge);
+            let (count, detail) = match &fate {
+                Fate::Refused(text) => (&mut all.refused, text.clone()),
+                Fate::Changed(changed) => (&mut all.changed, value(changed)),
+                Fate::Dropped => (&mut all.dropped, String::new()),
+                Fate::Failed(text) => (&mut all.failed, text.clone()),
+                _ => {
+                    all.accepted += 1;
+                    continue;
+                }
+            };
+            *count += 1;
+            all.records.push(Verdict {
+                place: place.clone(),
+                verdict: fate.name(),
+                detail,
+                value: short(&value(sample)),
+            });
+        }
+        all
+    }
+
+    pub(super) fn lines(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for verdict in ["fail", "refuse", "drop", "change"] {
+            let mut records = self.records.iter().filter(|record| record.verdict == verdict);
+            for Verdict { place, detail, value, .. } in records.by_ref().take(LISTED_MAX) {
+                lines.push(match verdict {
+                    "drop" => format!("{place}: {verdict} {value}"),
+                    "change" => format!("{place}: {verdict} {value} to {}", short(detail)),
+                    _ => format!("{place}: {verdict} {value}: {}", detail.lines().next().unwrap_or_default()),
+                });
+            }
+            let more = records.count();
+            lines.extend((more > 0).then(|| format!("{verdict}: {more} more, which --output json lists")));
+        }
+        let Self { accepted, refused, changed, dropped, failed, .. } = self;
+        lines.push(format!("sample records: {accepted} accepted, {refused} refused, {changed} changed, {dropped} dropped, {failed} failed"));
+        lines
+    }
+}
+
+/// Returns the beginning of a value in one line.
+fn short(value: &str) -> String {
+    let shown: String = value.chars().take(VALUE_CHARS_MAX).collect();
+    let cut = if shown.len() < value.len() { "…" } else { "" };
+    format!("`{}{cut}`", shown.replace(char::is_control, "\u{fffd}"))
+}

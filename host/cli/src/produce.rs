@@ -1,0 +1,107 @@
+//! `verbatim produce`: writes lines from stdin to an exact topic, at a chosen offset and leader epoch.
+//!
+//! The command is intended for experiments. The lines are sent in batches, with one request for each.
+
+use std::io::BufRead as _;
+
+use anyhow::Context as _;
+use clap::Args;
+use serde::Serialize;
+use verbatim_admin::append::Appender;
+use verbatim_admin::connect::{Bootstrap, connect};
+
+use super::Usage;
+use super::output::Output;
+
+/// The maximum number of lines in a batch.
+const LINES_MAX: usize = 1_000;
+/// The maximum size of the lines in a batch; the last line may exceed it.
+const BYTES_MAX: usize = 512 * 1024;
+
+#[derive(Debug, Args)]
+pub(super) struct Produce {
+    /// Topic to write to, which must have produce.at.offset=true
+    #[arg(long, alias = "topics")]
+    topic: String,
+    /// Partition to write to
+    #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
+    partition: i32,
+    /// Offset of the first line
+    #[arg(long, allow_negative_numbers = true)]
+    offset: i64,
+    /// Leader epoch of all lines
+    #[arg(long, allow_negative_numbers = true)]
+    epoch: i32,
+}
+
+/// The result of the command.
+#[derive(Debug, Serialize)]
+struct Written {
+    topic: String,
+    partition: i32,
+    records: i64,
+    first_offset: i64,
+    end: i64,
+    epoch: i32,
+}
+
+impl Produce {
+    pub(super) async fn run(self, bootstrap: &Bootstrap, output: Output) -> anyhow::Result<()> {
+        let numbers =
+            [("partition", self.partition.into()), ("offset", self.offset), ("epoch", self.epoch.into())];
+        if let Some((flag, number)) = numbers.into_iter().find(|(_, number)| *number < 0) {
+            return Err(Usage(format!("--{flag} must be 0 or more, {flag}=`{number}`")).into());
+        }
+        let broker = connect(bootstrap).await?;
+        let target = Appender::find(&broker, &self.topic, self.partition, self.epoch).await?;
+        let mut position = target.position().await?;
+        let mut next = self.offset;
+        let mut lines = std::io::stdin().lock().lines();
+        loop {
+            let batch = next_lines(&mut lines)?;
+            let Some(count) = i64::try_from(batch.len()).ok().filter(|count| *count > 0) else { break };
+            position = target.write(&position, next, &batch).await?;
+            next = next.checked_add(count).context("the offset is too large")?;
+        }
+        let written = Written {
+            topic: self.topic,
+            partition: self.partition,
+            records: next.saturating_sub(self.offset),
+            first_offset: self.offset,
+            end: position.end,
+            epoch: self.epoch,
+        };
+        output.write("produced", &written, || written.text())
+    }
+}
+
+impl Written {
+    fn text(&self) -> String {
+        let place = format!("{}-{}", self.topic, self.partition);
+        match self.records {
+            0 => format!("wrote no records to {place}, which ends at {}", self.end),
+            1 => format!(
+                "wrote 1 record to {place} at offset {} under epoch {}, the partition ends at {}",
+                self.first_offset, self.epoch, self.end
+            ),
+            records => format!(
+                "wrote {records} records to {place} at offsets {}..={} under epoch {}, the partition ends at {}",
+                self.first_offset,
+                self.first_offset.saturating_add(records).saturating_sub(1),
+                self.epoch,
+                self.end
+            ),
+        }
+    }
+}
+
+fn next_lines(lines: &mut impl Iterator<Item = std::io::Result<String>>) -> anyhow::Result<Vec<String>> {
+    let (mut batch, mut bytes) = (Vec::new(), 0_usize);
+    while batch.len() < LINES_MAX && bytes < BYTES_MAX {
+        let Some(line) = lines.next() else { break };
+        let line = line.context("cannot read stdin")?;
+        bytes = bytes.saturating_add(line.len());
+        batch.push(line);
+    }
+    Ok(batch)
+}

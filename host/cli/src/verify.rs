@@ -1,0 +1,110 @@
+//! `verbatim verify`: compares topics of two clusters batch by batch, and reports the first difference.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::Args;
+use regex::Regex;
+use verbatim_admin::connect::{Side, brokers, reach};
+use verbatim_mirror::verify::{Options, Verification, Verifier};
+
+use super::client::Client;
+use super::output::{Output, print_error};
+use super::terminal::{self, Drawing};
+use super::text;
+
+mod report;
+mod settings;
+
+pub(super) use settings::VerifyOptions;
+
+/// The interval between updates of the progress bar.
+const DRAWN_EVERY: Duration = Duration::from_millis(200);
+const BAR_COLUMNS: usize = 26;
+/// The exit code if the comparison could not be completed.
+const UNDECIDED: u8 = 2;
+/// The attempts of a request in a cluster with several brokers. They take 30 seconds, in which a failed leader is replaced.
+const FAILOVER_ATTEMPTS: u32 = 20;
+
+#[derive(Debug, Args)]
+pub(super) struct Verify {
+    #[command(flatten)]
+    options: VerifyOptions,
+}
+
+impl Verify {
+    /// Returns exit code 0 if nothing is missing, 1 if something is, 2 if this could not be determined.
+    pub(super) fn run(
+        self,
+        file: VerifyOptions,
+        of_target: (&Client, Option<&str>),
+        output: Output,
+    ) -> anyhow::Result<ExitCode> {
+        let options = self.options.or(file);
+        let by_records = options.records;
+        let (exclude, (options, first)) = (options.exclude()?, options.options(of_target)?);
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+        let runtime = runtime.context("cannot start the runtime")?;
+        let found = runtime.block_on(verify(options, first, &exclude, by_records));
+        // Fetches that are still in progress are abandoned.
+        runtime.shutdown_background();
+        match found {
+            Ok(found) => {
+                output.write("comparison", &report::Json::of(&found), || report::text(&found))?;
+                Ok(ExitCode::from(found.exit_code()))
+            }
+            Err(error) => {
+                print_error(&error);
+                Ok(ExitCode::from(UNDECIDED))
+            }
+        }
+    }
+}
+
+async fn verify(
+    mut options: Options,
+    first: Side,
+    exclude: &[Regex],
+    by_records: bool,
+) -> anyhow::Result<Verification> {
+    // Invalid options are reported before any connection.
+    Verifier::new(options.clone())?;
+    let clusters = [Some(&mut options.source), options.target.as_mut()].into_iter().flatten();
+    for (cluster, side) in clusters.zip([first, Side::TARGET]) {
+        let listed = brokers(&reach(cluster, side).await?).await;
+        if listed.is_ok_and(|listed| listed.brokers.len() > 1) {
+            cluster.attempts_max = cluster.attempts_max.max(FAILOVER_ATTEMPTS);
+        }
+    }
+    let verifier = Verifier::new(options)?.exclude(exclude);
+    let verifier = if by_records { verifier.by_records() } else { verifier };
+    let drawing = terminal::shows_messages().then(|| tokio::spawn(draw(verifier.clone())));
+    let report = verifier.verification().await;
+    if let Some(drawing) = drawing {
+        drawing.abort();
+        // The result is always an error, because the task was aborted. Waiting ensures that its line has been
+        // removed.
+        let _ = drawing.await;
+    }
+    Ok(report?)
+}
+
+/// Draws the progress on a terminal.
+async fn draw(verifier: Verifier) {
+    let drawing = Drawing::of_messages();
+    loop {
+        let progress = verifier.progress();
+        let percent = text::percent(progress.offsets, progress.offsets_total);
+        let line = format!(
+            "{} {percent}%  partitions {} of {}, {} read",
+            text::bar(percent, BAR_COLUMNS),
+            progress.partitions_done,
+            progress.partitions,
+            text::bytes(progress.bytes)
+        );
+        // Errors are ignored because the progress is not essential.
+        let _ = drawing.draw(&[line]);
+        tokio::time::sleep(DRAWN_EVERY).await;
+    }
+}

@@ -1,0 +1,227 @@
+//! The judge that follows a slot.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use arc_swap::{ArcSwap, Cache};
+use verbatim_contract::{Description, Position, Replica};
+
+use super::counters::Tally;
+use super::shadow::Tap;
+use super::slot::Service;
+use super::{Event, Generation, Recorded, Slot, Stamp, Witness};
+use crate::judge::of_other_kind;
+use crate::review::review;
+use crate::{
+    Call, Denied, Failure, Instance, Judge, Judged, Misconfigured, NotJoined, Partition, RefusedRecord,
+};
+
+/// Judges with the module that is in service in a slot. An atomic load per call detects a change. Like any
+/// judge, it belongs to one thread and has its own instance. The first call of a new generation creates the
+/// instance from components that are already linked.
+pub struct SlotJudge<P: Partition> {
+    slot: Slot,
+    service: Cache<Arc<ArcSwap<Service>>, Arc<Service>>,
+    serving: Serving<P>,
+    /// The previous generation, once it was needed.
+    former: Option<Serving<P>>,
+}
+
+/// A generation and this follower's instance of it.
+struct Serving<P: Partition> {
+    generation: Arc<Generation>,
+    instance: Option<Instance<Recorded<P>>>,
+    tally: Arc<Tally>,
+}
+
+impl<P: Partition> SlotJudge<P> {
+    pub(super) fn new(slot: Slot) -> Self {
+        let serving = Serving::new(slot.current());
+        Self { service: slot.watch(), slot, serving, former: None }
+    }
+
+    /// Returns the slot.
+    #[must_use]
+    pub fn slot(&self) -> &Slot {
+        &self.slot
+    }
+
+    /// Switches to the generation in service. Returns the tap if calls are being recorded.
+    fn catch_up(&mut self) -> Option<Arc<Tap>> {
+        let service = self.service.load();
+        let tap = service.tap.clone();
+        if service.generation.number() != self.serving.generation.number() {
+            self.serving = Serving::new(Arc::clone(&service.generation));
+            self.former = None;
+        }
+        tap
+    }
+
+    /// Calls the module in service, which must be a rule or not according to `as_rule`.
+    fn answer(&mut self, as_rule: bool, call: Call, partition: P) -> Judged<P> {
+        let tap = self.catch_up();
+        if self.serving.generation.module().is_rule() != as_rule {
+            return of_other_kind(!as_rule, self.describe(), call, partition);
+        }
+        let wanted = tap.as_ref().is_some_and(|tap| tap.wants(&call));
+        let partition = if wanted { Recorded::recording(partition) } else { Recorded::plain(partition) };
+        let Judged { call, partition, verdict } = self.serving.judge(call, partition);
+        let (partition, recording) = partition.into_parts();
+        if let (Some(tap), Some(recording)) = (tap, recording) {
+            tap.offer(&call, *recording, &verdict);
+        }
+        let (call, partition) = match &verdict {
+            Err(Denied::Failed(failure)) => self.examine(call, partition, failure),
+            _ => (call, partition),
+        };
+        Judged { call, partition, verdict }
+    }
+
+    /// Investigates a failure: determines whether the previous generation fails too.
+    fn examine(&mut self, call: Call, partition: P, failure: &Failure) -> (Call, P) {
+        let service = Arc::clone(self.service.load());
+        let failing = &self.serving.generation;
+        // The module was swapped in the meantime, or there is no generation to compare it with.
+        if service.generation.number() != failing.number() || !failing.evidence().is_open() {
+            return (call, partition);
+        }
+        // The previous rule might store what this one masks, and a writer could force its return.
+        if failing.module().is_rule() && call.policy.may_rewrite {
+            return (call, partition);
+        }
+        let Some(before) = self.slot.fallback(&service) else { return (call, partition) };
+        if !failing.evidence().begin(&call) {
+            return (call, partition);
+        }
+        self.serving.tally.probed();
+        let former = match self.former.take() {
+            Some(former) if former.generation.number() == before.number() => former,
+            _ => Serving::new(before),
+        };
+        let (former, Judged { call, partition, verdict }) = former.probe(call, partition);
+        if !matches!(verdict, Err(Denied::Failed(_))) {
+            self.add_evidence(Witness::new(&call, failure.clone()), &former.generation);
+        }
+        self.former = Some(former);
+        (call, partition)
+    }
+
+    /// Adds to the evidence, and rolls the generation back if there is enough.
+    fn add_evidence(&self, witness: Witness, former: &Generation) {
+        let failing = &self.serving.generation;
+        let slot = self.slot.name().to_owned();
+        let why = failing.evidence().add(witness.clone());
+        self.slot.tell(&Event::Evidence { slot, generation: Arc::clone(failing), witness });
+        if let Some(why) = why {
+            self.slot.roll_back_from(failing, former, why);
+        }
+    }
+}
+
+impl<P: Partition> Judge<P> for SlotJudge<P> {
+    fn describe(&self) -> &Description {
+        &self.serving.generation.module().inspect().description
+    }
+
+    fn judge(&mut self, call: Call, partition: P) -> Judged<P> {
+        self.answer(false, call, partition)
+    }
+
+    fn review(&mut self, judged: Judged<P>) -> Judged<P> {
+        // The stamp must be current even if there is nothing to judge.
+        self.catch_up();
+        review(judged, |call, partition| self.answer(true, call, partition))
+    }
+
+    fn refused_records(&self) -> Vec<RefusedRecord> {
+        self.serving.instance.as_ref().map(Judge::refused_records).unwrap_or_default()
+    }
+
+    fn may_join(
+        &mut self,
+        replica: &Replica,
+        replica_end: i64,
+        position: &Position,
+    ) -> Result<(), NotJoined> {
+        self.catch_up();
+        let joined = match self.serving.instance() {
+            Ok(instance) => instance.may_join(replica, replica_end, position),
+            Err(failure) => Err(failure.into()),
+        };
+        if let Err(NotJoined::Failed(failure)) = &joined {
+            self.serving.tally.failed(failure);
+        }
+        joined
+    }
+
+    fn follow(&mut self) -> Option<Stamp> {
+        self.catch_up();
+        self.judged_by()
+    }
+
+    fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
+        self.serving.generation.module().check_configuration(keys)
+    }
+
+    fn judged_by(&self) -> Option<Stamp> {
+        Some(self.serving.generation.stamp())
+    }
+}
+
+impl<P: Partition> Serving<P> {
+    fn new(generation: Arc<Generation>) -> Self {
+        let tally = generation.counters.open();
+        Self { generation, instance: None, tally }
+    }
+
+    fn instance(&mut self) -> Result<&mut Instance<Recorded<P>>, Failure> {
+        let instance = match self.instance.take() {
+            Some(instance) => instance,
+            None => self.generation.module().instance()?,
+        };
+        Ok(self.instance.insert(instance))
+    }
+
+    fn judge(&mut self, call: Call, partition: Recorded<P>) -> Judged<Recorded<P>> {
+        let timed = self.tally.begin(call.batches.len());
+        let instance = match self.instance() {
+            Ok(instance) => instance,
+            Err(failure) => {
+                self.tally.failed(&failure);
+                return Judged { call, partition, verdict: Err(Denied::Failed(failure)) };
+            }
+        };
+        let since = timed.then(Instant::now);
+        let judged = instance.answer(call, partition);
+        let memory_bytes = instance.memory_bytes();
+        if let Some(since) = since {
+            self.tally.took(since.elapsed());
+        }
+        self.tally.memory(memory_bytes);
+        self.tally.judged(&judged.verdict);
+        judged
+    }
+
+    /// Judges a call on which another generation failed, without counting it. Returns the partition in the
+    /// state that it would have had otherwise.
+    fn probe(mut self, call: Call, mut partition: P) -> (Self, Judged<P>) {
+        partition.start_over();
+        let judged = match self.instance() {
+            Ok(instance) => instance.answer(call, Recorded::muted(partition)),
+            Err(failure) => {
+                Judged { call, partition: Recorded::muted(partition), verdict: Err(Denied::Failed(failure)) }
+            }
+        };
+        let (partition, _) = judged.partition.into_parts();
+        (self, Judged { call: judged.call, partition, verdict: judged.verdict })
+    }
+}
+
+impl<P: Partition> std::fmt::Debug for SlotJudge<P> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Follower")
+            .field("generation", &self.serving.generation)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,428 @@
+//! The status of one partition.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use verbatim_client::cluster::Partition;
+use verbatim_client::exact_producer::SourcePosition;
+
+use super::events::Events;
+use super::lock;
+use super::sizes::{Offsets, Sizes};
+use crate::inventory::{self, Item, Kind, now_ms};
+use crate::mirror::partition_error::{FatalError, RetriableError, remedy_of};
+use crate::mirror::state::{Event, PartitionStatus, Skipped, State};
+
+/// Number of source positions that are remembered until the copy reaches them.
+const AHEAD_MAX: usize = 64;
+/// A copy that is behind for less than this time still counts as caught up.
+const A_MOMENT: Duration = Duration::from_secs(1);
+
+/// The reason why the last known state of a partition is outdated.
+#[derive(Debug, Clone)]
+pub(in crate::mirror) struct Silence {
+    /// [`State::SourceUnreachable`], [`State::TargetUnreachable`], or [`State::Waiting`] if the broker
+    /// refuses the client.
+    pub(in crate::mirror) state: State,
+    /// True if the broker belongs to the source.
+    pub(in crate::mirror) is_source: bool,
+    pub(in crate::mirror) reason: String,
+    pub(in crate::mirror) remedy: Option<String>,
+    /// The time of the broker's last response.
+    pub(in crate::mirror) since: tokio::time::Instant,
+}
+
+/// The status of one partition.
+#[derive(Debug)]
+pub(in crate::mirror) struct StatusHandle {
+    inner: Mutex<Inner>,
+    events: Arc<Events>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    status: PartitionStatus,
+    /// Ends of the source that the copy has not reached, in ascending order, and when each was first seen.
+    ahead: VecDeque<(i64, Instant)>,
+    /// True if the copy has reached an end of the source. From then on, it is known for how long the copy has
+    /// been behind. Before, this is estimated from the timestamps of records.
+    has_reached: bool,
+    /// The time of the last copied record in milliseconds since 1970, until the copy reaches the source.
+    copied_ms: Option<i64>,
+    /// The time at which the last copied record was probably written, in milliseconds since 1970.
+    newest_ms: u64,
+    /// Replaces the state while the last known one may be outdated.
+    silence: Option<Silence>,
+    sizes: Sizes,
+    /// True if a mirror with `once` has copied the partition, which then needs no broker any more.
+    is_complete: bool,
+    is_promoted: bool,
+    /// True if the partition waits or has stopped because of a permission.
+    is_denied: bool,
+    /// True if the partition waits for data that its leader withholds. Further attempts do not hide this.
+    is_stalled: bool,
+    /// A difference between a direct copy and its source that does not stop it.
+    difference: Option<String>,
+    /// The time at which the source last reported its position, in milliseconds since 1970.
+    confirmed_ms: Option<u64>,
+}
+
+/// The amount of data in an acknowledged write.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::mirror) struct Amount {
+    pub(in crate::mirror) batches: u64,
+    pub(in crate::mirror) records: u64,
+    pub(in crate::mirror) bytes: u64,
+    /// The time of the last record in milliseconds since 1970; 0 if unknown.
+    pub(in crate::mirror) last_ms: i64,
+}
+
+impl StatusHandle {
+    /// Creates the status of a partition whose topic has the name `copy` at the target.
+    pub(super) fn new(partition: &Partition, copy: &str, events: Arc<Events>) -> Self {
+        let inner = Inner {
+            status: unknown(partition, copy),
+            ahead: VecDeque::new(),
+            silence: None,
+            has_reached: false,
+            copied_ms: None,
+            newest_ms: 0,
+            sizes: Sizes::default(),
+            is_complete: false,
+            is_promoted: false,
+            is_denied: false,
+            is_stalled: false,
+            difference: None,
+            confirmed_ms: None,
+        };
+        Self { inner: Mutex::new(inner), events }
+    }
+
+    /// Returns the partition's item of the inventory.
+    pub(in crate::mirror) fn item(&self) -> Item {
+        let status = self.status();
+        let inner = lock(&self.inner);
+        let state = match status.state {
+            State::Paused if inner.is_promoted => inventory::State::Promoted,
+            State::Diverged if inner.is_promoted => inventory::State::Stranded,
+            State::Paused => inventory::State::Paused,
+            State::CaughtUp if status.skipped.is_empty() && inner.difference.is_none() => {
+                inventory::State::Copied
+            }
+            State::CaughtUp => inventory::State::Different,
+            State::Aligning | State::Mirroring => inventory::State::Pending,
+            State::Waiting | State::Failed if inner.is_denied => inventory::State::Denied,
+            state if state.is_stopped() => inventory::State::Failed,
+            _ => inventory::State::Unknown,
+        };
+        let skipped =
+            status.skipped.first().map(|skipped| skipped.reason.clone()).or(inner.difference.clone());
+        let mut item = Item::new(Kind::Partition, format!("{}-{}", status.topic, status.partition), state)
+            .of(&status.topic);
+        (item.reason, item.remedy, item.confirmed_ms) =
+            (status.reason.or(skipped), status.remedy, inner.confirmed_ms);
+        item
+    }
+
+    /// Returns the end of the copy if it was verified to contain the source's records, even during an outage.
+    pub(in crate::mirror) fn verified_end(&self) -> Option<i64> {
+        let inner = lock(&self.inner);
+        (inner.is_promoted || matches!(inner.status.state, State::Mirroring | State::CaughtUp))
+            .then_some(inner.status.end)
+    }
+
+    pub(in crate::mirror) fn is_promoted(&self) -> bool {
+        lock(&self.inner).is_promoted
+    }
+
+    /// Records that the copy was promoted with this end. `stranded` describes records of the source that it lacks.
+    pub(in crate::mirror) fn promoted(&self, end: i64, stranded: Option<FatalError>) {
+        let mut inner = lock(&self.inner);
+        (inner.is_promoted, inner.status.end) = (true, end);
+        inner.measure();
+        inner.ahead.clear();
+        drop(inner);
+        match stranded {
+            Some(fatal) => self.fatal(fatal),
+            None => self.change(State::Paused, Some("the copy was promoted".to_owned()), None),
+        }
+    }
+
+    pub(in crate::mirror) fn differs(&self, difference: Option<String>) {
+        lock(&self.inner).difference = difference;
+    }
+
+    /// Returns true if the partition is being copied or has caught up, even during an outage.
+    pub(in crate::mirror) fn is_copying(&self) -> bool {
+        matches!(lock(&self.inner).status.state, State::Mirroring | State::CaughtUp)
+    }
+
+    /// Returns the same state as [`Self::status`].
+    pub(in crate::mirror) fn state(&self) -> State {
+        let inner = lock(&self.inner);
+        inner.shown_silence().map_or(inner.status.state, |silence| silence.state)
+    }
+
+    pub(in crate::mirror) fn status(&self) -> PartitionStatus {
+        let inner = lock(&self.inner);
+        let mut status = inner.status.clone();
+        let mut behind = inner.behind();
+        if let Some(silence) = inner.shown_silence() {
+            (status.state, status.reason) = (silence.state, Some(silence.reason.clone()));
+            status.remedy.clone_from(&silence.remedy);
+            behind = behind.max(silence.since.elapsed());
+        }
+        if !matches!(status.state, State::Mirroring | State::CaughtUp | State::Paused) && !inner.is_promoted {
+            // The source may have grown since.
+            status.lag_records = -1;
+        }
+        status.lag_ms = i64::try_from(behind.as_millis()).unwrap_or(i64::MAX);
+        let bytes = |bytes: Option<u64>| bytes.and_then(|bytes| i64::try_from(bytes).ok()).unwrap_or(-1);
+        status.copied_bytes = bytes(inner.sizes.copy_bytes());
+        status.remaining_bytes = bytes(inner.sizes.lacking_bytes(inner.offsets()));
+        status
+    }
+
+    /// Changes the state and sends an event about a new one.
+    pub(in crate::mirror) fn enter(&self, state: State, reason: Option<String>) {
+        let is_retry = state == State::Aligning || (state == State::Mirroring && self.is_behind());
+        if !(is_retry && lock(&self.inner).is_stalled) {
+            self.change(state, reason, remedy_of(state));
+        }
+    }
+
+    /// Records that a mirror with `once` copies the partition again.
+    pub(in crate::mirror) fn reopen(&self) {
+        lock(&self.inner).is_complete = false;
+        self.enter(State::Aligning, None);
+    }
+
+    /// Records that a mirror with `once` has copied the partition.
+    pub(in crate::mirror) fn complete(&self) {
+        self.enter(State::CaughtUp, None);
+        lock(&self.inner).is_complete = true;
+        self.set_silence(None);
+    }
+
+    /// Returns true from [`Self::complete`] until [`Self::reopen`].
+    pub(in crate::mirror) fn is_complete(&self) -> bool {
+        lock(&self.inner).is_complete
+    }
+
+    /// Records a temporary failure.
+    pub(in crate::mirror) fn wait(&self, pass: RetriableError) {
+        lock(&self.inner).is_denied = pass.is_denied;
+        let remedy = pass.remedy.or_else(|| remedy_of(State::Waiting));
+        self.change(State::Waiting, Some(pass.reason), remedy);
+        lock(&self.inner).is_stalled = pass.is_stall;
+    }
+
+    pub(in crate::mirror) fn fatal(&self, fatal: FatalError) {
+        lock(&self.inner).is_denied = fatal.is_denied;
+        self.change(fatal.state, Some(fatal.reason), Some(fatal.remedy.to_owned()));
+    }
+
+    pub(super) fn set_silence(&self, silence: Option<Silence>) {
+        let mut inner = lock(&self.inner);
+        let hidden_by = |inner: &Inner| inner.shown_silence().map(|silence| silence.state);
+        let before = hidden_by(&inner);
+        inner.silence = silence.filter(|_| !inner.is_complete);
+        if hidden_by(&inner) != before {
+            drop(inner);
+            self.tell();
+        }
+    }
+
+    fn tell(&self) {
+        self.events.send(Event::State(self.status()));
+    }
+
+    /// Updates the state of the source.
+    pub(in crate::mirror) fn source(&self, source: SourcePosition) {
+        let mut inner = lock(&self.inner);
+        inner.confirmed_ms = Some(now_ms());
+        inner.status.source_start = source.start;
+        inner.status.source_end = source.end;
+        inner.status.source_epoch = source.epoch;
+        inner.measure();
+        self.behind(inner);
+    }
+
+    /// Updates the end of the copy after an alignment or truncation.
+    pub(in crate::mirror) fn end(&self, end: i64) {
+        let mut inner = lock(&self.inner);
+        inner.status.end = end;
+        inner.sizes.found(end);
+        inner.ahead.clear();
+        inner.has_reached = false;
+        inner.measure();
+    }
+
+    /// Records an acknowledged write.
+    pub(in crate::mirror) fn acknowledged(&self, end: i64, amount: Amount) {
+        let mut inner = lock(&self.inner);
+        if inner.is_stalled && end > inner.status.end {
+            drop(inner);
+            self.change(State::Mirroring, None, None);
+            inner = lock(&self.inner);
+        }
+        let moved = end.saturating_sub(inner.status.end);
+        inner.sizes.copied(amount.bytes, moved);
+        if amount.last_ms > 0 {
+            inner.copied_ms = Some(amount.last_ms);
+        }
+        if amount.records > 0 {
+            // Producers may choose any timestamp, but a record after the copy has reached its source is new.
+            inner.newest_ms =
+                if inner.has_reached { now_ms() } else { u64::try_from(amount.last_ms).unwrap_or(0) };
+        }
+        let status = &mut inner.status;
+        status.end = status.end.max(end);
+        status.batches = status.batches.saturating_add(amount.batches);
+        status.records = status.records.saturating_add(amount.records);
+        status.bytes = status.bytes.saturating_add(amount.bytes);
+        inner.measure();
+        self.behind(inner);
+    }
+
+    /// Updates the size of the copy in bytes.
+    pub(in crate::mirror) fn copy_is(&self, bytes: u64) {
+        lock(&self.inner).sizes.copy_is(bytes);
+    }
+
+    /// Updates the size of the source's log in bytes.
+    pub(in crate::mirror) fn source_is(&self, bytes: u64) {
+        let mut inner = lock(&self.inner);
+        let offsets = inner.offsets();
+        inner.sizes.source_is(bytes, offsets);
+    }
+
+    pub(in crate::mirror) fn sizes(&self) -> Sizes {
+        lock(&self.inner).sizes
+    }
+
+    /// Returns true if the source does not answer or refuses the mirror, so that its last known state may be outdated.
+    pub(in crate::mirror) fn is_source_silent(&self) -> bool {
+        lock(&self.inner).silence.as_ref().is_some_and(|silence| silence.is_source)
+    }
+
+    /// Returns true if this mirror has copied a record that is at most this old.
+    pub(in crate::mirror) fn has_copied_within(&self, age: Duration) -> bool {
+        Duration::from_millis(now_ms().saturating_sub(lock(&self.inner).newest_ms)) <= age
+    }
+
+    pub(in crate::mirror) fn is_behind(&self) -> bool {
+        lock(&self.inner).offsets().behind() > 0
+    }
+
+    /// Returns true from the first alignment on until the partition stops.
+    pub(in crate::mirror) fn is_active(&self) -> bool {
+        let status = &lock(&self.inner).status;
+        status.source_end >= 0 && !status.state.is_stopped()
+    }
+
+    /// Records skipped offsets. Replaces an earlier entry with the same start, which was retried.
+    pub(in crate::mirror) fn skipped(&self, skipped: Skipped) {
+        let all = &mut lock(&self.inner).status.skipped;
+        all.retain(|before| before.from != skipped.from);
+        all.push(skipped);
+    }
+
+    /// Updates the state to mirroring or caught up.
+    fn behind(&self, inner: MutexGuard<'_, Inner>) {
+        let late = inner.ahead.front().is_some_and(|(_, seen)| seen.elapsed() >= A_MOMENT);
+        let state = match inner.status.state {
+            State::Mirroring if inner.ahead.is_empty() => State::CaughtUp,
+            State::CaughtUp if late => State::Mirroring,
+            _ => return,
+        };
+        drop(inner);
+        self.enter(state, None);
+    }
+
+    fn change(&self, state: State, reason: Option<String>, remedy: Option<String>) {
+        let mut inner = lock(&self.inner);
+        inner.is_stalled = false;
+        let status = &mut inner.status;
+        if status.state == state && status.reason == reason {
+            return;
+        }
+        (status.state, status.reason, status.remedy) = (state, reason, remedy);
+        let is_shown = inner.shown_silence().is_none();
+        drop(inner);
+        if is_shown {
+            self.tell();
+        }
+    }
+}
+
+impl Inner {
+    /// Returns the outage that hides the current state. States that do not depend on a broker are never
+    /// hidden.
+    fn shown_silence(&self) -> Option<&Silence> {
+        let state = self.status.state;
+        self.silence.as_ref().filter(|_| !state.is_stopped() && state != State::Paused)
+    }
+
+    fn offsets(&self) -> Offsets {
+        let PartitionStatus { end, source_start, source_end, .. } = self.status;
+        Offsets { end, source_start, source_end }
+    }
+
+    /// Returns the age of the oldest record that is not copied. While the copy catches up, this is almost the
+    /// age of the last copied record. Otherwise, it is the time since the record was first seen.
+    fn behind(&self) -> Duration {
+        let Some((_, seen)) = self.ahead.front() else { return Duration::ZERO };
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let copied = self.copied_ms.and_then(|copied| u64::try_from(copied).ok()).map(Duration::from_millis);
+        let age = copied.map_or(Duration::ZERO, |copied| now.saturating_sub(copied));
+        seen.elapsed().max(age)
+    }
+
+    fn measure(&mut self) {
+        let (end, source_end) = (self.status.end, self.status.source_end);
+        self.status.lag_records = if source_end < 0 { -1 } else { source_end.saturating_sub(end).max(0) };
+        self.has_reached |= (0..=end).contains(&source_end);
+        while self.ahead.pop_front_if(|(seen, _)| *seen <= end).is_some() {
+            self.has_reached = true;
+        }
+        if self.has_reached {
+            self.copied_ms = None;
+        }
+        if source_end > end && self.ahead.back().is_none_or(|(seen, _)| *seen < source_end) {
+            let full = self.ahead.len() >= AHEAD_MAX;
+            match self.ahead.back_mut().filter(|_| full) {
+                // The reported lag is rather too long than too short.
+                Some(last) => last.0 = source_end,
+                None => self.ahead.push_back((source_end, Instant::now())),
+            }
+        }
+    }
+}
+
+pub(super) fn unknown(partition: &Partition, copy: &str) -> PartitionStatus {
+    PartitionStatus {
+        topic: partition.topic.clone(),
+        target_topic: copy.to_owned(),
+        partition: partition.index,
+        state: State::Aligning,
+        reason: None,
+        remedy: None,
+        end: 0,
+        source_start: 0,
+        source_end: -1,
+        source_epoch: -1,
+        lag_records: -1,
+        lag_ms: 0,
+        batches: 0,
+        records: 0,
+        bytes: 0,
+        copied_bytes: -1,
+        remaining_bytes: -1,
+        skipped: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

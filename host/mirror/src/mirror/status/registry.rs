@@ -1,0 +1,263 @@
+//! The status of a whole mirror: its inventory, the figures of its partitions, notes, and events.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::broadcast;
+use uuid::Uuid;
+use verbatim_client::cluster::Partition;
+
+use super::events::Events;
+use super::handle::{Silence, StatusHandle};
+use super::lock;
+use crate::inventory::{self, Inventory, Item, Kind, Note, now_ms};
+use crate::mirror::state::{BrokerStatus, Event, GroupStatus, PartitionStatus, Snapshot, State, TopicNote};
+
+/// The maximum number of failed groups and ACLs in the reports of copies.
+const FAILED_MAX: usize = 100;
+
+/// The status of all partitions, groups and brokers.
+#[derive(Debug)]
+pub(in crate::mirror) struct StatusRegistry {
+    partitions: Mutex<BTreeMap<Partition, Arc<StatusHandle>>>,
+    /// All items except those of partitions, by the main kind of their section. Settings belong to that of topics.
+    sections: Mutex<BTreeMap<Kind, Section>>,
+    /// The ids of the mirrored topics at the source.
+    topic_ids: Mutex<HashMap<String, Uuid>>,
+    notes: Mutex<Vec<TopicNote>>,
+    groups: Mutex<Vec<GroupStatus>>,
+    brokers: Mutex<Vec<BrokerStatus>>,
+    events: Arc<Events>,
+}
+
+/// A part of the inventory that is replaced as a whole: its items, and the notes about them.
+type Section = (Vec<Item>, Vec<TopicNote>);
+
+impl StatusRegistry {
+    /// Creates an empty registry and a receiver of all events.
+    pub(in crate::mirror) fn new() -> (Self, broadcast::Receiver<Event>) {
+        let (events, receiver) = Events::new();
+        let (partitions, sections, topic_ids, notes, groups, brokers) = Default::default();
+        (Self { partitions, sections, topic_ids, notes, groups, brokers, events: Arc::new(events) }, receiver)
+    }
+
+    /// Returns the status of a partition whose topic has the name `copy` at the target. Creates it on
+    /// first use.
+    pub(in crate::mirror) fn handle(&self, partition: &Partition, copy: &str) -> Arc<StatusHandle> {
+        let new = || Arc::new(StatusHandle::new(partition, copy, Arc::clone(&self.events)));
+        Arc::clone(lock(&self.partitions).entry(partition.clone()).or_insert_with(new))
+    }
+
+    pub(in crate::mirror) fn set_topic_id(&self, topic: &str, id: Uuid) {
+        lock(&self.topic_ids).insert(topic.to_owned(), id);
+    }
+
+    pub(in crate::mirror) fn topic_ids(&self) -> HashMap<String, Uuid> {
+        lock(&self.topic_ids).clone()
+    }
+
+    /// Replaces the items of a section, and sends an event for each new note about them.
+    pub(in crate::mirror) fn set_items(&self, section: Kind, items: Vec<Item>) {
+        let note = |note: Note| TopicNote {
+            topic: note.topic.unwrap_or_default(),
+            text: note.text,
+            is_failure: note.state.needs_operator(),
+        };
+        let notes: Vec<TopicNote> =
+            Note::all(items.iter().filter(|item| self.is_notable(item))).into_iter().map(note).collect();
+        let before = lock(&self.sections).insert(section, (items, notes.clone()));
+        let before: HashSet<_> =
+            before.into_iter().flat_map(|(_, notes)| notes).map(|note| (note.topic, note.text)).collect();
+        for note in
+            notes.into_iter().filter(|note| !before.contains(&(note.topic.clone(), note.text.clone())))
+        {
+            self.events.send(Event::Note(note));
+        }
+    }
+
+    /// Returns false for routine states, and for problems of a topic that its partitions report.
+    fn is_notable(&self, item: &Item) -> bool {
+        use inventory::State::{Copied, Denied, Failed, Paused, Pending, Unknown};
+        let first = || Partition { topic: item.name.clone(), index: 0 };
+        match item.state {
+            Copied | Paused | Pending | Unknown => false,
+            Denied | Failed if item.kind == Kind::Topic => !lock(&self.partitions).contains_key(&first()),
+            _ => true,
+        }
+    }
+
+    /// Records that a section cannot be confirmed. `cause` replaces its item for [all](inventory::ALL).
+    pub(in crate::mirror) fn outdate(&self, section: Kind, cause: Item) {
+        let mut items =
+            lock(&self.sections).get(&section).map(|(items, _)| items.clone()).unwrap_or_default();
+        items.retain(|item| (item.kind, &item.name) != (cause.kind, &cause.name));
+        items.iter_mut().for_each(|item| item.outdate(cause.reason.as_deref().unwrap_or_default()));
+        items.insert(0, cause);
+        lock(&self.sections).entry(section).or_default().0 = items;
+    }
+
+    /// Returns all items. Confirmations that are older than `valid` do not count.
+    pub(in crate::mirror) fn inventory(&self, valid: Option<Duration>) -> Inventory {
+        let mut items: Vec<Item> =
+            lock(&self.sections).values().flat_map(|(items, _)| items.clone()).collect();
+        let valid_ms = valid.and_then(|valid| u64::try_from(valid.as_millis()).ok());
+        let oldest = valid_ms.map(|valid_ms| now_ms().saturating_sub(valid_ms));
+        for item in items.iter_mut().filter(|item| item.confirmed_ms < oldest) {
+            item.outdate("the last confirmation is too old");
+        }
+        items.extend(self.cells().iter().map(|(_, handle)| handle.item()));
+        Inventory::new(items)
+    }
+
+    /// Returns the first groups and ACLs that need an operator, each with the topics that it is known to affect.
+    pub(in crate::mirror) fn failed_groups_and_acls(&self) -> Vec<(Item, HashSet<String>)> {
+        let failed: Vec<Item> = {
+            let sections = lock(&self.sections);
+            let items = [Kind::Group, Kind::Acl]
+                .into_iter()
+                .filter_map(|kind| sections.get(&kind))
+                .flat_map(|(items, _)| items);
+            items.filter(|item| item.state.needs_operator()).take(FAILED_MAX).cloned().collect()
+        };
+        let groups = lock(&self.groups);
+        let with_topics = |item: Item| {
+            let its = groups.iter().filter(|one| item.kind == Kind::Group && one.group == item.name);
+            let topics = its.map(|one| one.topic.clone()).collect();
+            (item, topics)
+        };
+        failed.into_iter().map(with_topics).collect()
+    }
+
+    /// Adds a note about a topic unless it already exists.
+    pub(in crate::mirror) fn note(&self, topic: &str, text: impl Into<String>) {
+        let note = TopicNote { topic: topic.to_owned(), text: text.into(), is_failure: false };
+        let mut notes = lock(&self.notes);
+        if !notes.contains(&note) {
+            notes.push(note.clone());
+            self.events.send(Event::Note(note));
+        }
+    }
+
+    /// Adds a note about all topics, and removes earlier notes with the same beginning.
+    pub(in crate::mirror) fn replace_note(&self, beginning: &str, text: Option<String>) {
+        let is_known = |note: &TopicNote| note.topic.is_empty() && Some(&note.text) == text.as_ref();
+        if !lock(&self.notes).iter().any(is_known) {
+            self.forget_notes("", beginning);
+            text.into_iter().for_each(|text| self.note("", text));
+        }
+    }
+
+    /// Adds these notes about all topics, and removes earlier notes with the same beginning.
+    pub(in crate::mirror) fn note_all(&self, beginning: &str, texts: Vec<String>) {
+        let stays = |note: &TopicNote| {
+            !note.topic.is_empty() || !note.text.starts_with(beginning) || texts.contains(&note.text)
+        };
+        lock(&self.notes).retain(stays);
+        texts.into_iter().for_each(|text| self.note("", text));
+    }
+
+    /// Adds a note about an action that fails and is retried, unless there is an outage, which is already
+    /// reported. An existing note is updated without an event.
+    pub(in crate::mirror) fn fails(&self, what: &str, why: &dyn std::fmt::Display) {
+        tracing::debug!(what, %why, "there will be another attempt");
+        let is_outage = lock(&self.partitions).values().any(|handle| handle.state().is_outage());
+        if is_outage {
+            return;
+        }
+        let text = format!("{what} fails: {why}; there will be another attempt");
+        let mut notes = lock(&self.notes);
+        match notes.iter_mut().find(|note| note.is_failure && note.text.starts_with(what)) {
+            Some(note) => note.text = text,
+            None => {
+                let note = TopicNote { topic: String::new(), text, is_failure: true };
+                notes.push(note.clone());
+                self.events.send(Event::Note(note));
+            }
+        }
+    }
+
+    /// Removes the note about a failed action once it succeeds.
+    pub(in crate::mirror) fn works(&self, what: &str) {
+        if lock(&self.notes).iter().any(|note| note.text.starts_with(what)) {
+            self.forget_notes("", what);
+            self.done("", format!("{what} works again"));
+        }
+    }
+
+    /// Removes the notes about a topic that begin with this text.
+    pub(in crate::mirror) fn forget_notes(&self, topic: &str, beginning: &str) {
+        lock(&self.notes).retain(|note| note.topic != topic || !note.text.starts_with(beginning));
+    }
+
+    /// Sends an event about a change to a topic.
+    pub(in crate::mirror) fn done(&self, topic: &str, text: impl Into<String>) {
+        self.events.send(Event::Topic(TopicNote {
+            topic: topic.to_owned(),
+            text: text.into(),
+            is_failure: false,
+        }));
+    }
+
+    pub(in crate::mirror) fn snapshot(&self) -> Snapshot {
+        let partitions = lock(&self.partitions).values().map(|handle| handle.status()).collect();
+        let mut notes = lock(&self.notes).clone();
+        notes.extend(lock(&self.sections).values().flat_map(|(_, notes)| notes.clone()));
+        notes.sort_by(|a, b| a.topic.cmp(&b.topic));
+        Snapshot {
+            partitions,
+            notes,
+            groups: lock(&self.groups).clone(),
+            brokers: lock(&self.brokers).clone(),
+        }
+    }
+
+    /// Returns all partitions that are currently not copied, except for paused ones.
+    pub(in crate::mirror) fn uncopied(&self) -> BTreeMap<Partition, PartitionStatus> {
+        let cells = lock(&self.partitions);
+        let is_copied = |state| matches!(state, State::Mirroring | State::CaughtUp | State::Paused);
+        let found = cells.iter().filter(|(_, handle)| !is_copied(handle.state()));
+        found.map(|(partition, handle)| (partition.clone(), handle.status())).collect()
+    }
+
+    /// Does the same as [`Self::uncopied`], with the state and the item of each partition.
+    pub(in crate::mirror) fn uncopied_items(&self) -> BTreeMap<Partition, (State, Item)> {
+        let (uncopied, cells) = (self.uncopied(), lock(&self.partitions));
+        let with_item = |(of, status): (Partition, PartitionStatus)| {
+            cells.get(&of).map(|handle| (of, (status.state, handle.item())))
+        };
+        uncopied.into_iter().filter_map(with_item).collect()
+    }
+
+    /// Sends an event.
+    pub(in crate::mirror) fn tell(&self, event: Event) {
+        self.events.send(event);
+    }
+
+    /// Returns the statuses of all partitions.
+    pub(in crate::mirror) fn cells(&self) -> Vec<(Partition, Arc<StatusHandle>)> {
+        lock(&self.partitions).iter().map(|(of, handle)| (of.clone(), Arc::clone(handle))).collect()
+    }
+
+    /// Replaces the status of the groups' offsets.
+    pub(in crate::mirror) fn set_groups(&self, groups: Vec<GroupStatus>) {
+        *lock(&self.groups) = groups;
+    }
+
+    /// Updates the partitions whose brokers do not answer.
+    pub(in crate::mirror) fn set_silence(&self, mut of: impl FnMut(&Partition) -> Option<Silence>) {
+        for (partition, handle) in self.cells() {
+            handle.set_silence(of(&partition));
+        }
+    }
+
+    /// Replaces the status of all brokers.
+    pub(in crate::mirror) fn set_brokers(&self, brokers: Vec<BrokerStatus>) {
+        *lock(&self.brokers) = brokers;
+    }
+
+    /// Ends the events.
+    pub(in crate::mirror) fn close(&self) {
+        self.events.close();
+    }
+}

@@ -1,0 +1,252 @@
+//! Adds a module to a running host or replaces it, applies it to topics, and removes it.
+
+mod selection;
+
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use verbatim_broker::properties::DEFAULT_MODULE;
+use verbatim_broker::{Distribution, ModuleUsage};
+use verbatim_engine::{Bound, Misconfigured, Module};
+use verbatim_harness::{Shipped, Subject};
+use verbatim_protocol::names::first_of;
+
+use super::service::{Origin, distribute, is_distributed};
+use super::status::Served;
+use super::swap::{suits_its_topics, test, try_lock};
+use super::{Judged, Modules, Requester, Swap, SwapError, Topics};
+use crate::store::described;
+use selection::Selection;
+
+/// The maximum length of a name in bytes.
+const NAME_LEN_MAX: usize = 128;
+
+/// The parameters of [`Modules::deploy`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Deployment<'a> {
+    /// The bytes of the module.
+    pub module: &'a [u8],
+    /// The name that topics select the module by. By default, the name in its description.
+    pub name: Option<String>,
+    /// The topics that select it afterwards, in addition to those that do already.
+    pub topics: Vec<String>,
+    /// Keys of the module to set on these topics.
+    pub keys: Vec<(String, String)>,
+    /// Lets a new version judge live requests for this period first.
+    pub shadow: Option<Bound>,
+    /// Only checks the module and the keys.
+    pub dry_run: bool,
+    /// See [`Swap::force`].
+    pub force: bool,
+}
+
+impl<'a> Deployment<'a> {
+    /// Describes the deployment of a module under its own name, for no further topics.
+    #[must_use]
+    pub fn new(module: &'a [u8]) -> Self {
+        Self {
+            module,
+            name: None,
+            topics: Vec::new(),
+            keys: Vec::new(),
+            shadow: None,
+            dry_run: false,
+            force: false,
+        }
+    }
+}
+
+/// The result of a deployment or removal.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Deployed {
+    /// The name that topics select the module by.
+    pub name: String,
+    /// The module in service; `None` if the name does not exist.
+    pub serves: Option<Served>,
+    /// The topics that were named.
+    pub topics: Vec<String>,
+    /// The findings of the shadow period.
+    pub shadow: Option<serde_json::Value>,
+    /// A summary of the result.
+    pub text: String,
+}
+
+/// The reason why a deployment or removal is not complete.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum DeployError {
+    /// The request is invalid. Nothing was changed.
+    #[error("{0}")]
+    Invalid(String),
+    /// The module was not put into service or removed.
+    #[error(transparent)]
+    Swap(#[from] SwapError),
+    /// The module refuses the keys that a topic would have. Nothing was changed.
+    #[error("the module refuses the keys that the topic would have, topic=`{topic}`: {source}")]
+    Keys {
+        /// The topic.
+        topic: String,
+        /// The module's explanation.
+        source: Misconfigured,
+    },
+    /// The module is in service, but a topic could not be changed.
+    #[error(
+        "the module is in service, but only {changed} of the topics were changed: correct this and repeat the command, topic=`{topic}`: {reason}"
+    )]
+    Topic {
+        /// The first topic that could not be changed.
+        topic: String,
+        /// The cause.
+        reason: String,
+        /// The number of topics that were changed before it.
+        changed: usize,
+    },
+}
+
+impl Modules {
+    /// Checks a module and puts it into service, under a new name or in place of the module that has this name. Then applies it
+    /// to the given topics. If the host has joined a cluster, all its hosts follow. Repeating a deployment does no harm.
+    ///
+    /// Pass [`Broker::choosing`](verbatim_broker::Broker::choosing) as `topics`, and `&()` as `requester` if you need no
+    /// reports. Blocks the thread until the module judges the topics.
+    ///
+    /// # Errors
+    /// Returns the first problem, and states what was changed.
+    pub fn deploy(
+        &self,
+        deployment: &Deployment<'_>,
+        topics: &dyn Topics,
+        requester: &dyn Requester,
+    ) -> Result<Deployed, DeployError> {
+        requester.report("compiling the module".to_owned());
+        let module = Module::load(&self.engine, deployment.module).map_err(SwapError::from)?;
+        let name = deployment.name.as_ref().unwrap_or(&module.inspect().description.name).as_str();
+        let _deploying = try_lock(&self.deploying, name)?;
+        let selection = Selection::adding(name, &module, self, deployment, topics)?;
+        let cluster = topics.host().filter(|host| host.is_in_cluster()).map(ModuleUsage::of_cluster);
+        let context = (cluster.as_ref().map_or(topics, |cluster| cluster), requester);
+        let Deployment { module: bytes, shadow, dry_run, force, .. } = *deployment;
+        let swap = Swap { name, module: bytes, kafka: false, shadow, dry_run, force };
+        let is_other = self.get(name).is_some_and(|named| named.slot.current().digest() != module.digest());
+        let found = if is_other {
+            self.replace(&swap, OnceCell::from(module.clone()), cluster.is_some(), context)?.shadow
+        } else if shadow.is_some() {
+            return Err(DeployError::Invalid(format!(
+                "a shadow period needs another version in service to compare with: use `verbatim module test --topic`, name=`{name}`"
+            )));
+        } else {
+            self.get(name).map_or_else(|| check_name(name), |_| Ok(()))?;
+            let subject = Subject::module(&module).with_keys(selection.keys());
+            self.introduce(&swap, (&module, &subject), cluster.is_some(), context).map(|()| None)?
+        };
+        let text = if dry_run {
+            let count = deployment.topics.len();
+            format!(
+                "{name}: {} can be deployed to {count} of the topics; nothing was changed",
+                described(&module)
+            )
+        } else {
+            selection.apply()?;
+            selection.confirm(name, context)?;
+            format!("{name}: {} is in service; it judges {}", described(&module), Judged::by(name, context.0))
+        };
+        Ok(Deployed { shadow: found, ..self.result(name, &deployment.topics, text) })
+    }
+
+    /// Puts a module into service that replaces no other one on this host.
+    fn introduce(
+        &self,
+        swap: &Swap<'_>,
+        (module, subject): (&Module, &Subject),
+        on_all_hosts: bool,
+        (topics, requester): (&dyn Topics, &dyn Requester),
+    ) -> Result<(), SwapError> {
+        let (name, is_new) = (swap.name, self.get(swap.name).is_none());
+        // A module that this host was started with has not been tested.
+        if is_new || on_all_hosts && !is_distributed(name, topics) {
+            suits_its_topics(name, module, swap.force, (topics, requester))?;
+            test(Shipped::Contract, subject, requester)?;
+        }
+        if on_all_hosts && !swap.dry_run {
+            distribute(name, Distribution::Deploy(swap.module.to_vec()), (topics, requester))?;
+        } else if is_new && !swap.dry_run {
+            self.put_into_service(&self.switching(), name, (swap.module, module.clone()), Origin::Host)?;
+        }
+        Ok(())
+    }
+
+    /// Takes a module off these topics, and deletes its keys there. Without topics, removes the module, which no topic may
+    /// select any longer, from all hosts. Blocks the thread.
+    ///
+    /// # Errors
+    /// Returns the first problem. A module that the host was started with cannot be removed.
+    pub fn remove(
+        &self,
+        name: &str,
+        from: &[String],
+        topics: &dyn Topics,
+        requester: &dyn Requester,
+    ) -> Result<Deployed, DeployError> {
+        let _deploying = try_lock(&self.deploying, name)?;
+        let users = selection::users(name, topics);
+        if !from.is_empty() {
+            let from: Vec<String> = from.iter().filter(|topic| users.contains(*topic)).cloned().collect();
+            Selection::removing(name, &from, self, topics)?.apply()?;
+            let text = format!("{name}: it no longer judges {}", first_of(&from, from.len()));
+            return Ok(self.result(name, &from, text));
+        }
+        let is_distributed = is_distributed(name, topics);
+        let is_stored = self.store.deployed().iter().any(|(deployed, _)| deployed == name);
+        let named = self.get(name);
+        let _changing = named.as_ref().map(|named| try_lock(&named.changing, name)).transpose()?;
+        let is_own = named.as_ref().is_some_and(|named| named.own.is_some());
+        if !is_distributed && !is_stored {
+            self.named(name)?;
+        }
+        let text = match is_own {
+            true if !is_distributed => {
+                return Err(DeployError::Invalid(format!(
+                    "the module is given at the start: remove it from the options, name=`{name}`"
+                )));
+            }
+            // The other hosts may have been started without the module.
+            _ if !users.is_empty() && name != DEFAULT_MODULE => return Err(in_use(name, &users)),
+            true => format!("{name}: each host has the module again that it was started with"),
+            false => format!("{name}: removed"),
+        };
+        let removed = if is_distributed {
+            distribute(name, Distribution::Withdraw, (topics, requester))
+        } else {
+            self.withdraw(name)
+        };
+        removed.map_err(SwapError::from)?;
+        Ok(self.result(name, &[], text))
+    }
+
+    fn result(&self, name: &str, topics: &[String], text: String) -> Deployed {
+        let serves = self.get(name).map(|named| Served::new(&named.slot.current()));
+        Deployed { name: name.to_owned(), serves, topics: topics.to_vec(), shadow: None, text }
+    }
+}
+
+fn in_use(name: &str, users: &BTreeSet<String>) -> DeployError {
+    DeployError::Invalid(format!(
+        "topics select the module and would refuse all writes: take it off them with --topics first, name=`{name}`, topics=`{}`",
+        first_of(users, users.len())
+    ))
+}
+
+/// Checks that a name can be an item of a topic's list of rules.
+fn check_name(name: &str) -> Result<(), DeployError> {
+    let is_legal = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
+    if (1..=NAME_LEN_MAX).contains(&name.len()) && name.chars().all(is_legal) {
+        return Ok(());
+    }
+    Err(DeployError::Invalid(format!(
+        "a name must have 1 to {NAME_LEN_MAX} letters, digits, dots, hyphens or underscores: choose one with --name, name=`{}`",
+        name.escape_debug()
+    )))
+}

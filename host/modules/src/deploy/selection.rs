@@ -1,0 +1,223 @@
+//! The changes of configs with which topics select a module or cease to.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use verbatim_broker::properties::{DEFAULT_MODULE, MODULE, RULES, module, rules, selects};
+use verbatim_broker::{Distribution, Judges as _, ModuleUsage, module_keys};
+use verbatim_engine::Module;
+
+use super::{DeployError, Deployment};
+use crate::service::{distribute, is_distributed};
+use crate::{Modules, Requester, SwapError, Topics};
+
+type Properties = BTreeMap<String, String>;
+/// Changes the configs of a topic. It is applied again when the change is made, because others may have changed them meanwhile.
+type Edit = Arc<dyn Fn(&mut Properties) -> Result<(), String> + Send + Sync>;
+
+/// The change of several topics.
+pub(super) struct Selection<'a> {
+    host: Option<&'a ModuleUsage>,
+    edit: Edit,
+    /// The configs that the topics would have if they were changed now.
+    topics: BTreeMap<String, Properties>,
+    /// The keys of the module on one of them.
+    keys: Vec<(String, String)>,
+}
+
+impl<'a> Selection<'a> {
+    /// Returns the change that applies a module to the topics of a deployment. The host and the module have accepted it.
+    pub(super) fn adding(
+        name: &str,
+        module: &Module,
+        modules: &Modules,
+        deployment: &Deployment<'_>,
+        topics: &'a dyn Topics,
+    ) -> Result<Self, DeployError> {
+        let (description, names) = (&module.inspect().description, modules.names());
+        let own = |properties: &Properties| module_keys(properties, &names, &description.name);
+        let given: Properties =
+            deployment.keys.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())).collect();
+        let accepted = Properties::from_iter(own(&given));
+        if let Some(key) = given.keys().find(|key| !accepted.contains_key(*key)) {
+            return Err(DeployError::Invalid(format!(
+                "--config only sets the keys of this module, which begin with `{}.`, key=`{key}`",
+                description.name
+            )));
+        }
+        if deployment.topics.is_empty() && !given.is_empty() {
+            return Err(DeployError::Invalid("keys belong to topics: name them with --topics".to_owned()));
+        }
+        let (selected, is_rule) = (name.to_owned(), module.is_rule());
+        let mut selection = Self::of(
+            &deployment.topics,
+            topics,
+            Arc::new(move |properties| {
+                properties.extend(given.clone());
+                select(&selected, is_rule, properties)
+            }),
+        )?;
+        if let Some(host) = selection.host {
+            host.check(&selection.topics, name, description, is_rule)
+                .map_err(|(topic, reason)| invalid(&topic, &reason))?;
+        }
+        let sets: BTreeMap<_, _> =
+            selection.topics.iter().rev().map(|(topic, properties)| (own(properties), topic)).collect();
+        for (keys, topic) in sets.into_iter().filter(|(keys, _)| is_rule || !keys.is_empty()) {
+            module
+                .check_configuration(&keys)
+                .map_err(|source| DeployError::Keys { topic: topic.clone(), source })?;
+            selection.keys = keys;
+        }
+        Ok(selection)
+    }
+
+    /// Returns the change that takes a module and its keys off these topics.
+    pub(super) fn removing(
+        name: &str,
+        from: &[String],
+        modules: &Modules,
+        topics: &'a dyn Topics,
+    ) -> Result<Self, DeployError> {
+        if from.is_empty() || name == DEFAULT_MODULE {
+            let reason = if from.is_empty() {
+                "none of these topics selects the module"
+            } else {
+                "topics need this module"
+            };
+            return Err(DeployError::Invalid(format!("{reason}, name=`{name}`")));
+        }
+        let (name, names) = (name.to_owned(), modules.names());
+        Self::of(
+            from,
+            topics,
+            Arc::new(move |properties| {
+                deselect(&name, &names, properties);
+                Ok(())
+            }),
+        )
+    }
+
+    fn of(names: &[String], topics: &'a dyn Topics, edit: Edit) -> Result<Self, DeployError> {
+        let host = topics.host().filter(|_| !names.is_empty());
+        if host.is_none() && !names.is_empty() {
+            let text =
+                "a direct mirror selects the modules of its copies by --target-config: leave out --topics";
+            return Err(DeployError::Invalid(text.to_owned()));
+        }
+        let all = host.map(ModuleUsage::properties).unwrap_or_default();
+        let edited = |topic: &String| {
+            let mut properties =
+                all.get(topic).ok_or_else(|| invalid(topic, "there is no such topic"))?.clone();
+            edit(&mut properties).map_err(|reason| invalid(topic, &reason))?;
+            Ok((topic.clone(), properties))
+        };
+        let topics = names.iter().map(edited).collect::<Result<_, DeployError>>()?;
+        Ok(Self { host, edit, topics, keys: Vec::new() })
+    }
+
+    /// Returns the keys of one of the topics.
+    pub(super) fn keys(&self) -> Vec<(String, String)> {
+        self.keys.clone()
+    }
+
+    /// Validates the change of all topics, and then makes it.
+    pub(super) fn apply(&self) -> Result<(), DeployError> {
+        let Some(host) = self.host else { return Ok(()) };
+        for validate_only in [true, false] {
+            for (place, topic) in self.topics.keys().enumerate() {
+                let (changed, edit) = (if validate_only { 0 } else { place }, Arc::clone(&self.edit));
+                let altered = host.alter(topic, move |properties| edit(properties), validate_only);
+                altered.map_err(|reason| DeployError::Topic { topic: topic.clone(), reason, changed })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until all hosts of a cluster have applied the change, and checks that none has overwritten it.
+    pub(super) fn confirm(
+        &self,
+        name: &str,
+        (topics, requester): (&dyn Topics, &dyn Requester),
+    ) -> Result<(), DeployError> {
+        let Some(host) = self.host.filter(|_| is_distributed(name, topics)) else { return Ok(()) };
+        distribute(name, Distribution::Confirm, (topics, requester)).map_err(SwapError::from)?;
+        let is_undone = |properties: &Properties| {
+            let mut edited = properties.clone();
+            (self.edit)(&mut edited).is_err() || edited != *properties
+        };
+        let all = host.properties();
+        let undone: Vec<&String> =
+            self.topics.keys().filter(|topic| all.get(*topic).is_some_and(is_undone)).collect();
+        undone.first().map_or(Ok(()), |topic| {
+            Err(DeployError::Topic {
+                topic: (*topic).clone(),
+                reason: "another host has changed the topic at the same time".to_owned(),
+                changed: self.topics.len().saturating_sub(undone.len()),
+            })
+        })
+    }
+}
+
+/// Returns the topics that select a module, in a cluster also those of other hosts.
+pub(super) fn users(name: &str, topics: &dyn Topics) -> BTreeSet<String> {
+    let all = topics.host().map(ModuleUsage::properties).unwrap_or_default();
+    let users = all.into_iter().filter(|(_, properties)| selects(properties, name)).map(|(topic, _)| topic);
+    users.chain(topics.of_mode(name, true)).collect()
+}
+
+/// Lets a topic select a module. A rule is added after the others.
+fn select(name: &str, is_rule: bool, properties: &mut Properties) -> Result<(), String> {
+    let current = module(properties);
+    if is_rule {
+        let is_new = rules(properties).all(|rule| rule != name);
+        let all: Vec<&str> = rules(properties).chain(is_new.then_some(name)).collect();
+        properties.insert(RULES.to_owned(), all.join(","));
+    } else if [name, DEFAULT_MODULE].contains(&current) {
+        properties.insert(MODULE.to_owned(), name.to_owned());
+    } else {
+        return Err(format!(
+            "a topic has one admission module: take {current} off it with `verbatim module remove` first"
+        ));
+    }
+    Ok(())
+}
+
+/// Takes a module off a topic, with its keys. `names` are the loaded modules.
+fn deselect(name: &str, names: &BTreeMap<String, String>, properties: &mut Properties) {
+    let others = rules(properties).filter(|rule| *rule != name).collect::<Vec<_>>().join(",");
+    properties.remove(RULES);
+    properties.extend((!others.is_empty()).then(|| (RULES.to_owned(), others)));
+    if module(properties) == name {
+        properties.remove(MODULE);
+    }
+    let described = names.get(name).map_or(name, String::as_str);
+    // The same rule may be selected under a second name.
+    if !names.iter().any(|(other, its)| its == described && selects(properties, other)) {
+        for (key, _) in module_keys(properties, names, described) {
+            properties.remove(&key);
+        }
+    }
+}
+
+fn invalid(topic: &str, reason: &str) -> DeployError {
+    DeployError::Invalid(format!("topic {topic}: {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn map(pairs: &[(&str, &str)]) -> Properties {
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
+    }
+
+    #[test]
+    fn a_removal_deletes_only_the_keys_of_its_module() {
+        let names = map(&[("retention", "retention"), ("v2", "retention.v2")]);
+        let kept = [("retention.ms", "-1"), (MODULE, "v2"), ("retention.v2.key", "a")];
+        let mut properties = map(&[&kept[..], &[(RULES, "retention"), ("retention.key", "b")]].concat());
+        deselect("retention", &names, &mut properties);
+        assert_eq!(properties, map(&kept));
+    }
+}

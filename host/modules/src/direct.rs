@@ -1,0 +1,221 @@
+//! Lets modules judge the batches of direct copies, before a mirror sends them to another cluster.
+//!
+//! A module sees a partition of a direct copy as one of an exact topic that accepts the batches at its end. The mirror
+//! itself finds out what the target has, so the module meets no stored batches, producers or earlier leader epochs.
+
+mod calls;
+mod log;
+mod rules;
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use tokio::sync::Semaphore;
+use verbatim_broker::TopicKeys;
+use verbatim_broker::properties::DEFAULT_MODULE;
+use verbatim_client::BoxFuture;
+use verbatim_engine::{Call, Denied, Failure, Judge as _, Judged, Plan, Poison, PoisonKey, SlotJudge};
+use verbatim_mirror::direct::{Admission, Refusal, Remote};
+
+use super::{Modules, Topics};
+use calls::Piece;
+use log::RemoteLog;
+use rules::Rules;
+
+/// The size up to which the default module judges headers on the caller's thread. Changing threads would cost more.
+const INLINE_BYTES_MAX: usize = 128 << 10;
+
+/// The [`Admission`] of a direct mirror that judges with these modules. Cheap to clone.
+///
+/// A topic's config `produce.module` selects its module, and `produce.rules` its rules, as on a host. A refusal is final. A failure of a module is
+/// final when it occurs for the third time on the same batches, unless it is a missed deadline.
+///
+/// It also provides the [`Topics`] for [`Modules::swap`].
+#[derive(Clone, Debug)]
+pub struct DirectAdmission(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    modules: Arc<Modules>,
+    /// The mirror's copies by name.
+    topics: Mutex<BTreeMap<String, Arc<Rules>>>,
+    /// The judges that are not in use, by the name of their module. There are no more than threads that have used them.
+    idle: Mutex<BTreeMap<String, Vec<SlotJudge<RemoteLog>>>>,
+    /// One permit for each core.
+    threads: Arc<Semaphore>,
+    poison: Mutex<Poison>,
+}
+
+impl DirectAdmission {
+    /// Creates it for [`DirectConfig::set_admission`](verbatim_mirror::direct::DirectConfig::set_admission).
+    #[must_use]
+    pub fn new(modules: Arc<Modules>) -> Self {
+        let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+        let (topics, idle, poison) = Default::default();
+        Self(Arc::new(Inner { modules, topics, idle, threads: Arc::new(Semaphore::new(cores)), poison }))
+    }
+}
+
+impl Admission for DirectAdmission {
+    fn check(&self, properties: &BTreeMap<String, String>) -> Result<(), String> {
+        let rules = Rules::new(&Arc::new(properties.clone()))?;
+        let judges = rules.names().map(|name| self.0.take_judge(name)).collect::<Result<Vec<_>, _>>()?;
+        judges.iter().try_for_each(|judge| rules.check_module(&self.0.modules, judge))
+    }
+
+    fn follow(&self, copy: &str, properties: &Arc<BTreeMap<String, String>>) {
+        // `check` has reported any error.
+        let _ = self.0.rules(copy, properties);
+    }
+
+    fn judge<'a>(&'a self, remote: &'a Remote, batches: Bytes) -> BoxFuture<'a, Result<Bytes, Refusal>> {
+        Box::pin(async move {
+            let rules = self.0.rules(&remote.partition.topic, &remote.properties).map_err(Refusal::Final)?;
+            let judges_headers = rules.module == DEFAULT_MODULE && rules.rules.is_empty() && !rules.validates;
+            if judges_headers && batches.len() <= INLINE_BYTES_MAX {
+                return self.0.judge(&rules, remote, batches);
+            }
+            let permit = Arc::clone(&self.0.threads).acquire_owned().await;
+            let (inner, remote) = (Arc::clone(&self.0), remote.clone());
+            let judged = tokio::task::spawn_blocking(move || {
+                let _permit = permit;
+                inner.judge(&rules, &remote, batches)
+            });
+            judged
+                .await
+                .map_err(|error| Refusal::Temporary(format!("the batches were not judged: {error}")))?
+        })
+    }
+}
+
+impl Inner {
+    fn rules(&self, copy: &str, properties: &Arc<BTreeMap<String, String>>) -> Result<Arc<Rules>, String> {
+        let mut topics = lock(&self.topics);
+        if let Some(known) = topics.get(copy).filter(|known| known.properties == *properties) {
+            return Ok(Arc::clone(known));
+        }
+        let rules = Arc::new(Rules::new(properties)?);
+        topics.insert(copy.to_owned(), Arc::clone(&rules));
+        Ok(rules)
+    }
+
+    fn take_judge(&self, name: &str) -> Result<SlotJudge<RemoteLog>, String> {
+        let Some(named) = self.modules.get(name) else {
+            let known = self.modules.listed();
+            return Err(format!(
+                "there is no module with this name, name=`{name}`: start `verbatim mirror` with --module {name}=FILE; \
+                 it has {known}"
+            ));
+        };
+        // An idle judge may belong to a module of this name that was removed.
+        let idle = lock(&self.idle).get_mut(name).and_then(Vec::pop);
+        let idle = idle.filter(|judge| Arc::ptr_eq(&judge.slot().current(), &named.slot.current()));
+        let mut judge = idle.unwrap_or_else(|| named.slot.follower());
+        judge.follow();
+        Ok(judge)
+    }
+
+    fn judge(&self, rules: &Arc<Rules>, remote: &Remote, batches: Bytes) -> Result<Bytes, Refusal> {
+        let mut judge = self.take_judge(&rules.module).map_err(Refusal::Final)?;
+        let mut reviewers = rules
+            .rules
+            .iter()
+            .map(|name| self.take_judge(name))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(Refusal::Final)?;
+        let judged = Piece::new(batches).judge(rules, remote, |call| {
+            let judged = judge.judge(call, RemoteLog::new(rules, &remote.partition));
+            let mut accepted = self.accepted(rules, &judge, judged)?;
+            for rule in &mut reviewers {
+                let (call, partition, plan) = accepted;
+                let judged = rule.review(Judged { call, partition, verdict: Ok(plan) });
+                accepted = self.accepted(rules, rule, judged)?;
+            }
+            Ok((accepted.0, accepted.2))
+        });
+        let mut idle = lock(&self.idle);
+        for (name, judge) in rules.names().zip([judge].into_iter().chain(reviewers)) {
+            match idle.get_mut(name) {
+                Some(judges) => judges.push(judge),
+                None => drop(idle.insert(name.clone(), vec![judge])),
+            }
+        }
+        judged
+    }
+
+    /// Returns the parts of a request that this judge has accepted.
+    fn accepted(
+        &self,
+        rules: &Rules,
+        judge: &SlotJudge<RemoteLog>,
+        judged: Judged<RemoteLog>,
+    ) -> Result<(Call, RemoteLog, Plan), Refusal> {
+        let Judged { call, partition, verdict } = judged;
+        // Only now is it certain which module has judged. Another swap may bring one that knows the keys.
+        rules.check_module(&self.modules, judge).map_err(Refusal::Temporary)?;
+        let plan = verdict.map_err(|denied| self.refusal(judge, &call, &denied))?;
+        Ok((call, partition, plan))
+    }
+
+    fn refusal(&self, judge: &SlotJudge<RemoteLog>, call: &Call, denied: &Denied) -> Refusal {
+        let (name, described) = (judge.slot().name(), judge.describe());
+        let module = format!("module {name} ({} {})", described.name, described.version);
+        let offset = |index: Option<u32>| {
+            let batch = index.and_then(|index| call.batches.get(usize::try_from(index).ok()?));
+            batch.or(call.batches.first()).map_or(call.position.end, |batch| batch.facts.header.base_offset)
+        };
+        let failure = match denied {
+            Denied::Refused(refusal) => {
+                let (offset, text) = (offset(refusal.batch), printable(&refusal.text));
+                return Refusal::Final(format!("{module} refuses the batch at offset {offset}: {text}"));
+            }
+            Denied::Failed(failure) => failure,
+        };
+        let text = format!("{module} fails at offset {}: {}", offset(None), printable(&failure.to_string()));
+        let is_poisoned = |stamp| {
+            let (key, mut poison) = (PoisonKey::new(stamp, call), lock(&self.poison));
+            poison.failed(key);
+            poison.is_poisoned(&key)
+        };
+        match !matches!(failure, Failure::Deadline { .. }) && judge.judged_by().is_some_and(is_poisoned) {
+            true => Refusal::Final(text),
+            false => Refusal::Temporary(text),
+        }
+    }
+}
+
+impl Topics for DirectAdmission {
+    fn of_mode(&self, module: &str, exact: bool) -> Vec<String> {
+        let topics = lock(&self.0.topics);
+        let choosing = topics.iter().filter(|(_, rules)| exact && rules.names().any(|name| name == module));
+        choosing.map(|(topic, _)| topic.clone()).collect()
+    }
+
+    fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
+        let topics = lock(&self.0.topics).clone();
+        let is_rule = |rules: &Rules| rules.rules.iter().any(|rule| rule == module);
+        let choosing = topics
+            .into_iter()
+            .filter(|(_, rules)| is_rule(rules) || rules.module == module && rules.has_keys());
+        let keys = |(topic, rules): (String, Arc<Rules>)| {
+            let (read, unread) = rules.keys(&self.0.modules, described);
+            TopicKeys { topic, read, unread: if is_rule(&rules) { Vec::new() } else { unread } }
+        };
+        choosing.map(keys).collect()
+    }
+}
+
+/// Returns the first line of a module's text without control characters. A backtrace follows that of a trap.
+fn printable(text: &str) -> String {
+    text.lines().next().unwrap_or_default().replace(char::is_control, " ")
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

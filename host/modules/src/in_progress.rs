@@ -1,0 +1,152 @@
+//! A swap in progress, which ends early if its client disconnects or a rollback takes precedence.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use serde::Serialize;
+use verbatim_engine::{Bound, Module, Shadow, ShadowError, ShadowReport, Slot};
+
+use crate::store::{described, now_ms};
+
+/// The maximum number of live requests that wait for a candidate. Further ones are skipped and counted.
+const SHADOW_QUEUE: usize = 1024;
+/// The interval between checks whether the client is still connected.
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The maximum duration of a shadow period.
+pub const SHADOW_TIME_MAX: Duration = Duration::from_secs(60 * 60);
+/// The time limit for receiving a number of live requests.
+pub const SHADOW_REQUESTS_WAIT: Duration = Duration::from_secs(10 * 60);
+
+/// The client that requested a swap or rollback.
+pub trait Requester {
+    /// Reports a step that has begun or is complete.
+    fn report(&self, step: String);
+    /// Returns true if the client has disconnected. A swap that has changed nothing yet is then abandoned.
+    fn is_disconnected(&self) -> bool;
+}
+
+/// A program that needs no reports and waits for the result.
+impl Requester for () {
+    fn report(&self, _: String) {}
+
+    fn is_disconnected(&self) -> bool {
+        false
+    }
+}
+
+/// The swap in progress under one name, if there is one.
+#[derive(Default)]
+pub(super) struct InProgress(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    /// True if there is a swap that can still be abandoned.
+    is_open: bool,
+    is_overtaken: bool,
+    candidate: Option<Arc<Candidate>>,
+}
+
+/// A module that judges live requests in parallel with the one in service.
+struct Candidate {
+    module: Module,
+    since_ms: u64,
+    shadow: Shadow,
+}
+
+/// The status of a candidate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct CandidateStatus {
+    /// The name and version in the module's description.
+    pub described: String,
+    /// The SHA-256 digest of its file.
+    pub sha256: String,
+    /// The start of the shadow period in milliseconds since 1970.
+    pub since_ms: u64,
+    /// The number of live requests that it has judged so far.
+    pub judged: u64,
+    /// The number of verdicts that differ from those of the module in service.
+    pub different: u64,
+}
+
+/// Marks a swap as in progress until it is dropped.
+pub(super) struct Running<'a>(&'a InProgress);
+
+impl InProgress {
+    /// Begins a swap. The caller ensures that there is only one at a time.
+    pub(super) fn begin(&self) -> Running<'_> {
+        *self.lock() = State { is_open: true, ..State::default() };
+        Running(self)
+    }
+
+    /// Requests the end of the swap in progress. Returns false if there is none that can still be abandoned.
+    pub(super) fn overtake(&self) -> bool {
+        let mut state = self.lock();
+        state.is_overtaken = state.is_open;
+        state.is_open
+    }
+
+    /// Returns the status of the candidate during a shadow period.
+    pub(super) fn candidate(&self) -> Option<CandidateStatus> {
+        let candidate = self.lock().candidate.clone()?;
+        let report = candidate.shadow.report();
+        Some(CandidateStatus {
+            described: described(&candidate.module),
+            sha256: candidate.module.digest().to_string(),
+            since_ms: candidate.since_ms,
+            judged: report.judged,
+            different: report.different,
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Running<'_> {
+    pub(super) fn is_overtaken(&self) -> bool {
+        self.0.lock().is_overtaken
+    }
+
+    /// Returns true if the swap takes place. Later rollbacks apply to its result.
+    pub(super) fn decide(&self) -> bool {
+        let mut state = self.0.lock();
+        state.is_open = false;
+        !state.is_overtaken
+    }
+
+    /// Lets the module judge live requests until the bound is reached, the time limit for receiving a number of
+    /// requests expires, or `check`, which is called regularly, fails. Blocks the thread.
+    pub(super) fn judge_in_shadow<E: From<ShadowError>>(
+        &self,
+        slot: &Slot,
+        module: &Module,
+        bound: Bound,
+        wait: Duration,
+        check: impl Fn() -> Result<(), E>,
+    ) -> Result<ShadowReport, E> {
+        let shadow = slot.begin_shadow(module.clone(), bound, SHADOW_QUEUE)?;
+        let since_ms = u64::try_from(now_ms()).unwrap_or_default();
+        let candidate = Arc::new(Candidate { module: module.clone(), since_ms, shadow });
+        self.0.lock().candidate = Some(Arc::clone(&candidate));
+        let shadow = &candidate.shadow;
+        let until = Instant::now().checked_add(wait).filter(|_| matches!(bound, Bound::Requests(_)));
+        let mut wanted = Ok(());
+        while wanted.is_ok() && !shadow.wait_for(CHECK_INTERVAL) {
+            wanted = check();
+            if wanted.is_err() || until.is_some_and(|until| Instant::now() >= until) {
+                shadow.stop();
+            }
+        }
+        let report = shadow.wait();
+        self.0.lock().candidate = None;
+        wanted.map(|()| report)
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        *self.0.lock() = State::default();
+    }
+}

@@ -1,0 +1,188 @@
+//! Checks a module against the topics that select it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::IpAddr;
+
+use serde::Serialize;
+use verbatim_broker::{MirrorClient, ModuleUsage, TopicKeys};
+use verbatim_engine::{LoadError, Module};
+use verbatim_protocol::names::first_of;
+
+use super::SwapError;
+use crate::store::described;
+
+/// Provides the topics of a host that select a module.
+pub trait Topics {
+    /// Returns the exact topics (true) or the normal topics (false) that select a module by this name.
+    fn of_mode(&self, module: &str, exact: bool) -> Vec<String>;
+
+    /// Returns the topics that select a module by this name and have configuration keys of modules, as seen by a
+    /// module with this description.
+    fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys>;
+
+    /// Returns the mirrors that write to topics that select a module by this name, with the number of these topics.
+    /// They are only listed in the result of a swap. By default, there are none.
+    fn mirrors(&self, _module: &str) -> BTreeMap<MirrorClient, usize> {
+        BTreeMap::new()
+    }
+
+    /// Returns the host that has these topics, through which modules are applied to them and reach the other hosts of its
+    /// cluster. By default, there is none.
+    fn host(&self) -> Option<&ModuleUsage> {
+        None
+    }
+}
+
+/// The maximum number of listed topics.
+const LISTED_MAX: usize = 1_000;
+
+/// The topics that a module judges.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Judged {
+    /// The number of topics.
+    pub topics: usize,
+    /// The exact topics, which mirrors write to; the first 1,000 by name.
+    pub exact: Vec<String>,
+    /// The normal topics; the first 1,000 by name.
+    pub normal: Vec<String>,
+    /// The mirrors that wrote to these topics in the last minute.
+    pub mirrors: Vec<JudgedMirror>,
+}
+
+/// A mirror whose batches a module judges.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct JudgedMirror {
+    /// The client id: `verbatim-mirror`, followed by the name of the mirror if it runs inside a host.
+    pub client: String,
+    /// The address that it connects from.
+    pub address: IpAddr,
+    /// The number of topics that it writes to.
+    pub topics: usize,
+}
+
+impl Judged {
+    /// Collects the topics that select a module by this name.
+    pub(super) fn by(name: &str, topics: &dyn Topics) -> Self {
+        let [mut exact, mut normal] = [true, false].map(|exact| topics.of_mode(name, exact));
+        let count = exact.len().saturating_add(normal.len());
+        for names in [&mut exact, &mut normal] {
+            names.sort();
+            names.truncate(LISTED_MAX);
+        }
+        let mirror =
+            |(MirrorClient { name: client, address }, topics)| JudgedMirror { client, address, topics };
+        Self { topics: count, exact, normal, mirrors: topics.mirrors(name).into_iter().map(mirror).collect() }
+    }
+}
+
+impl fmt::Display for Judged {
+    /// Formats the topics, as in `12 topics (a, b, c and 9 more), including writes of these mirrors: verbatim-mirror
+    /// at 127.0.0.1 (10 topics)`.
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count = |count: usize| format!("{count} topic{}", if count == 1 { "" } else { "s" });
+        if self.topics == 0 {
+            return out.write_str("no topics yet");
+        }
+        write!(
+            out,
+            "{} ({})",
+            count(self.topics),
+            first_of(self.exact.iter().chain(&self.normal), self.topics)
+        )?;
+        let mirror = |JudgedMirror { client, address, topics }: &JudgedMirror| {
+            format!("{client} at {address} ({})", count(*topics))
+        };
+        match self.mirrors.as_slice() {
+            [] => Ok(()),
+            mirrors => write!(
+                out,
+                ", including writes of these mirrors: {}",
+                first_of(mirrors.iter().map(mirror), mirrors.len())
+            ),
+        }
+    }
+}
+
+impl Topics for ModuleUsage {
+    fn of_mode(&self, module: &str, exact: bool) -> Vec<String> {
+        self.topics(module, exact)
+    }
+
+    fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
+        Self::keys(self, module, described)
+    }
+
+    fn mirrors(&self, module: &str) -> BTreeMap<MirrorClient, usize> {
+        Self::mirrors(self, module)
+    }
+
+    fn host(&self) -> Option<&ModuleUsage> {
+        Some(self)
+    }
+}
+
+/// Checks that a module can take the place of another one. Topics select rules by another config, and their keys belong to
+/// the name in a rule's description.
+pub(super) fn can_replace(module: &Module, current: &Module) -> Result<(), LoadError> {
+    let (name, expected) = (&module.inspect().description.name, &current.inspect().description.name);
+    let remedy = "add it under another name with `verbatim module deploy`";
+    match (current.is_rule(), module.is_rule()) {
+        (true, false) => Err(LoadError::MissingExport {
+            symbol: format!("record-path, because it would replace a rule: {remedy}"),
+        }),
+        (false, true) => Err(LoadError::MissingExport {
+            symbol: format!(
+                "produce-path, because it is a rule and would replace an admission module: {remedy}"
+            ),
+        }),
+        (true, true) if name != expected => Err(LoadError::Description {
+            text: format!(
+                "expected the name {expected} of the rule that it would replace: {remedy}, name=`{name}`"
+            ),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that a module judges the modes of the topics that select it. Otherwise, the host would refuse writes to
+/// them.
+pub(super) fn judges_modes(name: &str, module: &Module, topics: &dyn Topics) -> Result<(), SwapError> {
+    for (exact, mode) in [(true, "exact"), (false, "normal")] {
+        if judges(module, exact) {
+            continue;
+        }
+        let choosing = topics.of_mode(name, exact);
+        if !choosing.is_empty() {
+            let (name, described, topics) =
+                (name.to_owned(), described(module), first_of(&choosing, choosing.len()));
+            return Err(SwapError::Mode { name, described, mode, topics });
+        }
+    }
+    Ok(())
+}
+
+/// Returns true if the module judges exact topics or normal topics, respectively.
+pub(super) fn judges(module: &Module, exact: bool) -> bool {
+    let description = &module.inspect().description;
+    if exact { description.supports_exact } else { description.supports_normal }
+}
+
+/// Checks that a module reads and accepts the keys of the topics that select it. Otherwise, the data protected by
+/// these keys would be stored unprotected, so the broker refuses writes to such topics.
+pub(super) fn takes_keys(name: &str, module: &Module, topics: &dyn Topics) -> Result<(), SwapError> {
+    let all = topics.keys(name, &module.inspect().description.name);
+    let unread: Vec<&TopicKeys> = all.iter().filter(|topic| !topic.unread.is_empty()).collect();
+    if let Some(key) = unread.first().and_then(|topic| topic.unread.first()) {
+        let topics: Vec<String> = unread.iter().map(|topic| topic.topic.clone()).collect();
+        let (name, described, topics) = (name.to_owned(), described(module), first_of(&topics, topics.len()));
+        return Err(SwapError::Unread { name, described, key: key.clone(), topics });
+    }
+    for TopicKeys { topic, read, .. } in all {
+        if let Err(source) = module.check_configuration(&read) {
+            let (name, described) = (name.to_owned(), described(module));
+            return Err(SwapError::Keys { name, described, topic, source });
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,236 @@
+//! Serves one connection with two tasks, one that reads and admits requests and one that writes the responses,
+//! joined by a bounded queue.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, sleep_until, timeout_at};
+use verbatim_protocol::api::ApiKey;
+use verbatim_protocol::request::RequestHead;
+
+use super::account::Account;
+use super::ended::Ended;
+use super::event::{Event, RefusedBy};
+use super::limiter::Ticket;
+use super::pace::after;
+use super::secured::Login;
+use super::{Client, ReplyFuture, Service, Shared};
+use crate::server::{reading, writing};
+use crate::transport::{Reader, Writer};
+
+/// The shared state of both halves of a connection.
+pub(super) struct Link<'a, S> {
+    pub(super) shared: &'a Shared<S>,
+    pub(super) client: Client,
+    pub(super) ticket: &'a Ticket,
+    pub(super) account: Account,
+    pub(super) mute: Mute,
+    pub(super) idle_tracker: IdleTracker,
+}
+
+/// A request that waits for its response. Boxed in the queue, because the queue allocates space for many
+/// entries in advance.
+pub(super) enum Pending {
+    /// A reply that is being created. Its memory is released when the response is written.
+    Reply { head: RequestHead, reply: ReplyFuture, held: usize },
+    /// An encoded response. The key is missing if another server has answered.
+    Ready { key: Option<ApiKey>, response: Bytes, held: usize },
+}
+
+/// Serves a connection until it ends, and logs the reason once with the peer's address.
+pub(super) async fn serve<S: Service>(
+    shared: Arc<Shared<S>>,
+    stream: TcpStream,
+    client: Client,
+    ticket: Ticket,
+    stopped: watch::Receiver<bool>,
+) {
+    let (_open, peer) = (Open::new(&*shared.service), client.peer);
+    tracing::debug!(%peer, "connection opened");
+    let config = &shared.config;
+    let account = Account::new(Arc::clone(&shared.budget), config.in_flight_bytes_per_connection_max);
+    let link = Link {
+        shared: &shared,
+        client,
+        ticket: &ticket,
+        account,
+        mute: Mute::default(),
+        idle_tracker: IdleTracker::new(),
+    };
+    match run(&link, stream, stopped).await {
+        Ok(()) => tracing::debug!(%peer, "connection closed"),
+        Err(error) if error.is_ordinary() => tracing::debug!(%peer, %error, "connection closed"),
+        Err(error) => {
+            if matches!(error, Ended::GaveWay) {
+                shared.service.observe(Event::Refused(RefusedBy::GaveWay));
+            }
+            if let Some(unsaid) = shared.notices.next() {
+                tracing::warn!(%peer, error = %error.one_line(), unsaid, "connection closed");
+            }
+        }
+    }
+}
+
+async fn run<S: Service>(
+    link: &Link<'_, S>,
+    stream: TcpStream,
+    stopped: watch::Receiver<bool>,
+) -> Result<(), Ended> {
+    // The deadline for the authentication and the first whole request.
+    let handshake = after(link.shared.config.handshake_max);
+    // Boxed, because the state of a TLS handshake is large.
+    let opened = Box::pin(open(link, stream, handshake));
+    let Opened { reader, writer, login } = tokio::select! {
+        () = link.ticket.lost() => return Err(Ended::GaveWay),
+        opened = opened => opened?,
+    };
+    let (queue, pending) = mpsc::channel(link.shared.config.in_flight_requests_per_connection_max.max(1));
+    let reading = reading::read_requests(link, reader, queue, stopped, (login, handshake));
+    let writing = writing::write_responses(link, writer, pending);
+    tokio::pin!(reading, writing);
+    tokio::select! {
+        () = link.ticket.lost() => Err(Ended::GaveWay),
+        written = &mut writing => written,
+        read = &mut reading => {
+            let written = writing.await;
+            read.and(written)
+        }
+    }
+}
+
+/// A connection that is encrypted if its listener requires it.
+struct Opened {
+    reader: Reader,
+    writer: Writer,
+    login: Login,
+}
+
+async fn open<S>(link: &Link<'_, S>, stream: TcpStream, due: Instant) -> Result<Opened, Ended> {
+    let config = &link.shared.config;
+    let protection = link.shared.protections.get(link.client.listener).cloned().unwrap_or_default();
+    let accepted = timeout_at(due, protection.accept(stream)).await;
+    let (reader, writer, principal) =
+        accepted.map_err(|_| Ended::NoHandshake(config.handshake_max))?.map_err(Ended::Tls)?;
+    Ok(Opened { reader, writer, login: Login::new(protection.sasl, principal) })
+}
+
+/// Reports the end of a connection to the service when it is dropped.
+struct Open<'a, S: Service>(&'a S);
+
+impl<'a, S: Service> Open<'a, S> {
+    fn new(service: &'a S) -> Self {
+        service.observe(Event::Opened);
+        Self(service)
+    }
+}
+
+impl<S: Service> Drop for Open<'_, S> {
+    fn drop(&mut self) {
+        self.0.observe(Event::Closed);
+    }
+}
+
+/// The time until which the reading half must not read, as set by the writing half.
+#[derive(Default)]
+pub(super) struct Mute(Mutex<Option<Instant>>);
+
+impl Mute {
+    pub(super) fn begin(&self, mute: Duration) {
+        if mute.is_zero() {
+            return;
+        }
+        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *until = (*until).max(Some(after(mute)));
+    }
+
+    /// Waits until the end, even if it is extended meanwhile.
+    pub(super) async fn over(&self) {
+        while let Some(until) = self.until() {
+            sleep_until(until).await;
+        }
+    }
+
+    fn until(&self) -> Option<Instant> {
+        let mut until = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *until = until.filter(|until| *until > Instant::now());
+        *until
+    }
+}
+
+/// The number of unanswered requests, and the time since there are none.
+pub(super) struct IdleTracker(Mutex<Beat>);
+
+struct Beat {
+    under_way: usize,
+    quiet_since: Instant,
+}
+
+impl IdleTracker {
+    fn new() -> Self {
+        Self(Mutex::new(Beat { under_way: 0, quiet_since: Instant::now() }))
+    }
+
+    /// Counts an admitted request.
+    pub(super) fn begin(&self) {
+        let mut beat = self.beat();
+        beat.under_way = beat.under_way.saturating_add(1);
+    }
+
+    /// Counts an answered request.
+    pub(super) fn end(&self) {
+        let mut beat = self.beat();
+        beat.under_way = beat.under_way.saturating_sub(1);
+        beat.quiet_since = Instant::now();
+    }
+
+    /// Returns the remaining time for which the connection may be idle. This is the full time while there are
+    /// unanswered requests.
+    pub(super) fn idle_left(&self, idle_max: Duration) -> Duration {
+        let beat = self.beat();
+        match beat.under_way {
+            0 => idle_max.saturating_sub(beat.quiet_since.elapsed()),
+            _ => idle_max,
+        }
+    }
+
+    fn beat(&self) -> MutexGuard<'_, Beat> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use verbatim_protocol::api::Request;
+
+    use super::super::account::Budget;
+    use super::super::{Config, Reply, RequestContext};
+    use super::*;
+
+    struct Large;
+
+    impl Service for Large {
+        async fn admit(&self, _: RequestContext, _: Request) -> ReplyFuture {
+            let kept = [0_u8; 10_000];
+            tokio::task::yield_now().await;
+            let length = kept.len();
+            Box::pin(async move { Reply::Close { reason: length.to_string() } })
+        }
+    }
+
+    /// There are many connections, and most of them wait for a request.
+    #[tokio::test]
+    async fn an_idle_connection_is_small_regardless_of_its_service() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (budget, (_stop, stopped)) = (Arc::new(Budget::new(0)), watch::channel(false));
+        let shared = Arc::new(Shared::new(Config::default(), budget, Vec::new(), Arc::new(Large)));
+        let ticket = shared.limiter.enter([127, 0, 0, 1].into(), 0).unwrap();
+        let client = Client { peer: stream.local_addr().unwrap(), listener: 0 };
+        let bytes = size_of_val(&serve(shared, stream, client, ticket, stopped));
+        assert!(bytes <= 3_072, "{bytes} bytes");
+    }
+}

@@ -1,0 +1,199 @@
+//! The reading half of a connection: reads frames and admits requests.
+
+use bytes::{Bytes, BytesMut};
+use tokio::io::AsyncRead;
+use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, timeout_at};
+use verbatim_protocol::api::ApiKey;
+use verbatim_protocol::frame::{self, Length, LengthRead};
+use verbatim_protocol::request::{self, RequestError, RequestHead};
+use verbatim_protocol::response;
+use verbatim_protocol::shape::ELEMENT_BYTES;
+
+use super::connection::{Link, Pending};
+use super::ended::Ended;
+use super::event::Event;
+use super::pace::{Pace, after};
+use super::secured::{Answered, Login, REQUEST_BYTES_MAX};
+use super::{Client, Reply, RequestContext, Service, Unserved};
+
+/// The approximate memory of a request without its bytes and elements: its queue entry and its reply future.
+const REQUEST_BYTES: usize = 1024;
+/// The memory for the response to an element, in addition to [`ELEMENT_BYTES`], while the request waits for it.
+const ANSWERED_BYTES: usize = 256;
+/// Size of the length field before a frame.
+const LENGTH_BYTES: usize = 4;
+
+/// A frame, and its reserved bytes.
+struct Taken {
+    frame: Bytes,
+    held: usize,
+}
+
+/// Reads and admits requests until the peer closes the connection, the server stops, or an error occurs.
+pub(super) async fn read_requests<S: Service>(
+    link: &Link<'_, S>,
+    mut reader: impl AsyncRead + Unpin,
+    queue: mpsc::Sender<Box<Pending>>,
+    mut stopped: watch::Receiver<bool>,
+    (mut login, handshake): (Login, Instant),
+) -> Result<(), Ended> {
+    let mut handshake = Some(handshake);
+    if !login.is_complete() {
+        link.account.move_to(&link.shared.login_budget);
+    }
+    loop {
+        let is_known = login.is_complete();
+        // A read does not time out while requests keep arriving.
+        if !is_known && handshake.is_some_and(|handshake| handshake <= Instant::now()) {
+            return Err(Ended::NoHandshake(link.shared.config.handshake_max));
+        }
+        let taken = tokio::select! {
+            biased;
+            _ = stopped.wait_for(|stop| *stop) => return Ok(()),
+            taken = take_frame(link, &mut reader, handshake, is_known) => taken?,
+        };
+        let Some(taken) = taken else { return Ok(()) };
+        // Boxed, because the service's future may be large, and most connections are idle.
+        let (pending, refusal) = Box::pin(admit(link, &mut login, taken)).await?;
+        if login.is_complete() && handshake.take().is_some() {
+            link.ticket.spoke();
+        }
+        link.ticket.used();
+        if login.is_complete() && !is_known {
+            link.account.move_to(&link.shared.budget);
+        }
+        link.idle_tracker.begin();
+        if queue.send(Box::new(pending)).await.is_err() {
+            return Ok(());
+        }
+        if let Some(refusal) = refusal {
+            return Err(refusal);
+        }
+    }
+}
+
+/// Reads one frame. Returns `None` if the peer closed the connection between frames. A client is known if it is
+/// authenticated, or need not be.
+async fn take_frame<S>(
+    link: &Link<'_, S>,
+    reader: &mut (impl AsyncRead + Unpin),
+    handshake: Option<Instant>,
+    is_known: bool,
+) -> Result<Option<Taken>, Ended> {
+    let Some(length) = read_length(link, reader, handshake, is_known).await? else { return Ok(None) };
+    link.mute.over().await;
+    let taken = Box::pin(read_body(link, reader, length, handshake)).await?;
+    // The connection may have been muted while the frame was received.
+    link.mute.over().await;
+    Ok(Some(taken))
+}
+
+async fn read_length<S>(
+    link: &Link<'_, S>,
+    reader: &mut (impl AsyncRead + Unpin),
+    handshake: Option<Instant>,
+    is_known: bool,
+) -> Result<Option<usize>, Ended> {
+    let config = &link.shared.config;
+    let bytes_max = config.request_bytes_max.min(if is_known { usize::MAX } else { REQUEST_BYTES_MAX });
+    let mut length = Length::default();
+    let mut due = after(link.idle_tracker.idle_left(config.idle_max));
+    loop {
+        let until = handshake.map_or(due, |handshake| handshake.min(due));
+        match timeout_at(until, length.read(reader, bytes_max)).await {
+            Ok(read) => match read? {
+                LengthRead::Closed => return Ok(None),
+                LengthRead::Whole(length) => return Ok(Some(length)),
+                LengthRead::Begun => due = after(config.stall_max),
+            },
+            Err(_) if handshake.is_some_and(|handshake| handshake <= Instant::now()) => {
+                return Err(Ended::NoHandshake(config.handshake_max));
+            }
+            Err(_) if length.is_begun() => return Err(Ended::Stalled(config.stall_max)),
+            Err(_) => match link.idle_tracker.idle_left(config.idle_max) {
+                left if left.is_zero() => return Err(Ended::Idle(config.idle_max)),
+                left => due = after(left),
+            },
+        }
+    }
+}
+
+/// Reads a frame's bytes into a buffer that grows with the received data.
+async fn read_body<S>(
+    link: &Link<'_, S>,
+    reader: &mut (impl AsyncRead + Unpin),
+    length: usize,
+    handshake: Option<Instant>,
+) -> Result<Taken, Ended> {
+    let config = &link.shared.config;
+    let mut body = BytesMut::new();
+    let mut held = 0_usize;
+    let mut pace = Pace::new(config.stall_max, length);
+    while body.len() < length {
+        let room = frame::growth(&body, length);
+        if room > 0 {
+            let since = Instant::now();
+            link.account.take(room, held, config.room_wait_max).await?;
+            pace.waited(since);
+            held = held.saturating_add(room);
+            body.reserve(room);
+        }
+        let until = handshake.map_or(pace.due(), |handshake| handshake.min(pace.due()));
+        match timeout_at(until, frame::read_some(reader, &mut body, length)).await {
+            Ok(read) => pace.moved(read?),
+            Err(_) if handshake.is_some_and(|handshake| handshake <= Instant::now()) => {
+                return Err(Ended::NoHandshake(config.handshake_max));
+            }
+            Err(_) => return Err(Ended::Stalled(config.stall_max)),
+        }
+    }
+    Ok(Taken { frame: body.freeze(), held })
+}
+
+/// Admits a request. Also returns the reason to close the connection after the response, if there is one.
+async fn admit<S: Service>(
+    link: &Link<'_, S>,
+    login: &mut Login,
+    taken: Taken,
+) -> Result<(Pending, Option<Ended>), Ended> {
+    let (shared, Client { peer, listener }) = (link.shared, link.client);
+    let Taken { frame, mut held } = taken;
+    let checked = match request::check(&frame, shared.config.limits, |key| shared.service.serves(key)) {
+        Err(RequestError::UnsupportedVersion { key: ApiKey::ApiVersions, version, correlation_id }) => {
+            tracing::debug!(%peer, version, "ApiVersions version not served, answered with version 0");
+            let bytes = frame.len().saturating_add(LENGTH_BYTES);
+            shared.service.observe(Event::Received { key: ApiKey::ApiVersions, bytes });
+            let response =
+                response::unsupported_api_versions(correlation_id, |key| shared.service.serves(key))?;
+            return Ok((Pending::Ready { key: Some(ApiKey::ApiVersions), response, held }, None));
+        }
+        Err(error @ RequestError::UnknownApi { key, .. }) => {
+            login.check_time()?;
+            let unserved = Unserved { key, frame, peer, principal: login.principal().clone() };
+            let passed_on = if login.is_complete() { shared.service.pass_on(unserved).await } else { None };
+            return match passed_on {
+                Some(response) => Ok((Pending::Ready { key: None, response, held }, None)),
+                None => Err(error.into()),
+            };
+        }
+        checked => checked?,
+    };
+    let bytes = frame.len().saturating_add(LENGTH_BYTES);
+    drop(frame);
+    let RequestHead { key, .. } = checked.head;
+    shared.service.observe(Event::Received { key, bytes });
+    let each = ELEMENT_BYTES.saturating_add(ANSWERED_BYTES);
+    let more = checked.elements.saturating_mul(each).saturating_add(REQUEST_BYTES);
+    link.account.take(more, held, shared.config.room_wait_max).await?;
+    held = held.saturating_add(more);
+    let request::Decoded { head, request } = checked.decode()?;
+    let keys = |mechanism, user: &str| shared.service.scram_keys(mechanism, user);
+    if let Some(Answered { response, refusal }) = login.response(&request, head.version, keys).await? {
+        let reply = Box::pin(std::future::ready(Reply::Answer(response)));
+        return Ok((Pending::Reply { head, reply, held }, refusal));
+    }
+    let context = RequestContext { peer, listener, principal: login.principal().clone(), head: head.clone() };
+    let reply = shared.service.admit(context, request).await;
+    Ok((Pending::Reply { head, reply, held }, None))
+}
