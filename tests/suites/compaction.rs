@@ -10,7 +10,7 @@ use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::{Kafka, LIVELY, STEADY};
 use verbatim_tests::{segments, wait_for};
 
-/// The property that enables compaction, in the format of command lines.
+/// The config that enables compaction, in the format of command lines.
 pub(crate) const COMPACTION: &str = "produce.at.offset.compaction=true";
 const PATIENCE: Duration = Duration::from_secs(120);
 /// The number of keys in each partition of the source.

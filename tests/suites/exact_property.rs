@@ -1,4 +1,4 @@
-//! The property `produce.at.offset`: any admin client can set it when a topic is created. Afterwards, it can only be
+//! The config `produce.at.offset`: any admin client can set it when a topic is created. Afterwards, it can only be
 //! removed.
 
 use anyhow::ensure;
@@ -83,7 +83,7 @@ fn any_change_except_removal_is_an_invalid_config() -> anyhow::Result<()> {
             !output.status.success() && output.to_string().contains("InvalidConfigurationException");
         ensure!(refused, "{topic} {config}: {output}");
     }
-    // These properties can be changed at any time.
+    // These configs can be changed at any time.
     alter(&configs, &host, "exact", &["--add-config", "produce.at.offset.rewind=truncate"])?;
     alter(&configs, &host, "exact", &["--add-config", "produce.at.offset.validation=records"])?;
     let shown = describe(&configs, &host, "exact")?;

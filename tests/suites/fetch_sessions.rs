@@ -30,7 +30,7 @@ const TOPICS: [&str; 5] = ["ash", "beech", "cedar", "elm", "none"];
 const PARTITIONS: i32 = 2;
 /// The first Fetch version that identifies topics by id.
 const IDS_FROM: i16 = 13;
-/// The cases that must occur in a run: answers by error code, and partitions by error code and content.
+/// The cases that must occur in a run: responses by error code, and partitions by error code and content.
 const MUST_MEET: [&str; 14] = [
     "answer 0",
     "answer 70",

@@ -150,7 +150,7 @@ fn home_with_data(version: &str) -> anyhow::Result<Home> {
     Ok(home)
 }
 
-/// Sets a property of a partition's topic, and returns the error code.
+/// Sets a config of a partition's topic, and returns the error code.
 fn set(
     host: &Host,
     (topic, _): (&'static str, i32),

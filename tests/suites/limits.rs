@@ -122,7 +122,7 @@ fn memory_used_by_clients_stays_within_the_limits() -> anyhow::Result<()> {
     host.stop()
 }
 
-/// The limits of a host, and the largest batch and answer in the test.
+/// The limits of a host, and the largest batch and response in the test.
 struct Limits {
     connections: usize,
     in_flight: usize,
@@ -215,7 +215,7 @@ impl Peer {
 
     /// Sends as much as possible. Returns false if the connection is closed.
     fn send(&mut self, bytes: &[u8], again: bool) -> bool {
-        // Detect answers without reading them.
+        // Detect responses without reading them.
         if matches!(self.stream.peek(&mut [0]), Ok(0)) {
             return false;
         }

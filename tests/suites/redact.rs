@@ -10,9 +10,9 @@ mod mistakes;
 mod retries;
 mod source;
 
-/// The property that allows rewriting, in the format of command lines.
+/// The config that allows rewriting, in the format of command lines.
 const ALLOW: &str = "produce.at.offset.rewrite=allow";
-/// The property that selects the module, in the same format.
+/// The config that selects the module, in the same format.
 const MODULE: &str = "produce.module=redact";
 
 /// Creates a data folder for hosts with the module `redact`.

@@ -6,7 +6,7 @@ use verbatim_protocol::tag::RequestTag;
 /// The timestamp of the first record in each batch, in milliseconds.
 pub const TIMESTAMP_MS: i64 = 1_700_000_000_000;
 
-/// The property that makes a topic exact, in the format of command lines.
+/// The config that makes a topic exact, in the format of command lines.
 pub const EXACT: &str = "produce.at.offset=true";
 
 /// Creates a batch with a record for each value. Record `i` has the key `k<i>`, the timestamp `TIMESTAMP_MS + i` and

@@ -228,10 +228,10 @@ pub(crate) fn address_of(broker: &MetadataResponseBroker) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
-/// The properties that are set for a topic itself, as opposed to defaults.
+/// The configs that are set for a topic itself, as opposed to defaults.
 pub type Properties = BTreeMap<String, String>;
 
-/// Returns the properties of these topics in order, with one request.
+/// Returns the configs of these topics in order, with one request.
 pub async fn own_properties(
     broker: &Connection,
     names: &[&str],

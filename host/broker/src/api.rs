@@ -277,7 +277,7 @@ fn is_committed(isolation_level: i8) -> Result<bool, ApiError> {
     }
 }
 
-/// Refuses resource types other than topics. `names` contains the properties to change, for the message.
+/// Refuses resource types other than topics. `names` contains the configs to change, for the message.
 fn only_topics<'a>(resource_type: i8, names: impl Iterator<Item = &'a str>) -> Result<(), ApiError> {
     if resource_type == configs::TOPIC {
         return Ok(());

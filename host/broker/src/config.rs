@@ -1,4 +1,4 @@
-//! The configuration of the host. Topic configs are in `properties`.
+//! The configuration of the host. Topic configs are in `catalogue/properties.rs`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -7,7 +7,7 @@
 //! - [`group`], [`rebalance`] and [`coordinator`] implement the state of members and generations without a
 //!   clock or waiting. The current time is a parameter, and due responses are returned.
 //! - [`runner`] adds the clock and the requests that wait for a response.
-//! - [`offsets`] and [`generation`] define the stored data, [`journal`] its files, and [`store`] the thread
+//! - [`offsets`] and [`generation`] define the stored data, [`journal`] its files, and [`offset_store`] the thread
 //!   that writes them.
 //! - This file combines members and offsets.
 

@@ -1,6 +1,6 @@
 //! Partitions and their append threads.
 //!
-//! Each append thread ([`append`]) owns its partitions ([`own`]) and judges ([`judges`]), so no locks are needed.
+//! Each append thread ([`append`]) owns its partitions ([`local`]) and judges ([`judges`]), so no locks are needed.
 //! It opens partitions ([`open`]), judges and writes batches ([`produce`]), ends transactions ([`markers`]),
 //! promotes copies ([`promote`]), removes old segments ([`retention`]) and replaces compacted ones ([`compaction`]). The [`role`]
 //! of this host determines the high watermark. Other threads find a partition in the [`table`] and read it through its [`reader`].

@@ -141,7 +141,7 @@ async fn create(
     })
 }
 
-/// Returns a note if the properties of a new topic lack a permission that cannot be granted later.
+/// Returns a note if the configs of a new topic lack a permission that cannot be granted later.
 fn note(config: &[(String, String)]) -> Option<&'static str> {
     let has_rules = config.iter().any(|(key, _)| key.starts_with("redact."));
     let may_rewrite = config.iter().any(|(key, value)| key == REWRITE && value.trim() == "allow");

@@ -60,7 +60,7 @@ pub(super) fn key_value(text: &str) -> Option<(&str, &str)> {
     Some((key.trim(), if key.ends_with(' ') { value.trim_start() } else { value }))
 }
 
-/// Parses a property of a topic, as the value of a flag.
+/// Parses a config of a topic, as the value of a flag.
 pub(super) fn property(text: &str) -> Result<(String, String), &'static str> {
     let found = key_value(text).filter(|(key, _)| !key.is_empty());
     found.map(|(key, value)| (key.to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")

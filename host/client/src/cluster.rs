@@ -64,7 +64,7 @@ pub(crate) use gap::{NO_DATA, REMOTE_WAIT_MAX};
 pub(crate) use tries::Fault;
 pub(crate) use types::is_passing;
 
-/// The maximum number of topics in one request for a property.
+/// The maximum number of topics in one request for a config.
 const TOPICS_MAX: usize = 1_000;
 
 /// A client for one cluster. Cheap to clone; clones share connections and metadata.
@@ -294,7 +294,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the value of one property for each topic that has it (DescribeConfigs).
+    /// Returns the value of one config for each topic that has it (DescribeConfigs).
     ///
     /// # Errors
     /// As [`Cluster::topics`].
@@ -321,8 +321,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the topics for which at least one broker reports the value `true` for a property. In a Kafka
-    /// cluster, only the host of a copy knows its properties.
+    /// Returns the topics for which at least one broker reports the value `true` for a config. In a Kafka
+    /// cluster, only the host of a copy knows its configs.
     ///
     /// # Errors
     /// As [`Cluster::call_broker`].

@@ -32,7 +32,7 @@
 //! demand.
 //!
 //! With a [rate limit](FetchConfig::bytes_per_second), each connection pauses after a response until the rate
-//! is met. Answers are then smaller, so that every partition and broker is served several times a second, as
+//! is met. Responses are then smaller, so that every partition and broker is served several times a second, as
 //! far as the batch sizes allow.
 //!
 //! Requests do not use fetch sessions (KIP-227). Each request names all of its partitions, at about 50 bytes
@@ -110,7 +110,7 @@ pub struct FetchConfig {
 }
 
 impl Default for FetchConfig {
-    /// Returns the defaults: a wait of 500 ms, answers of 8 MiB with 1 MiB per partition, 32 MiB fetched
+    /// Returns the defaults: a wait of 500 ms, responses of 8 MiB with 1 MiB per partition, 32 MiB fetched
     /// ahead, and no rate limit.
     fn default() -> Self {
         Self {

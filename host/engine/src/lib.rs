@@ -12,8 +12,8 @@
 //! 4. **Apply.** The broker applies the plan itself, because only the broker knows the consequences of a
 //!    failed write. [`Plan`] documents the order. [`Memory::apply`] is a complete implementation without a
 //!    disk, and [`contract::EpochHistory`] handles the epochs for any broker.
-//! 5. **Answer.** The answer contains [`Plan::base_offset`], or the error code and the text of [`Denied`].
-//!    The broker fills the answer's exact-produce tag (`docs/reference/tag.md`) from the state of the log, and from
+//! 5. **Answer.** The response contains [`Plan::base_offset`], or the error code and the text of [`Denied`].
+//!    The broker fills the response's exact-produce tag (`docs/reference/tag.md`) from the state of the log, and from
 //!    [`contract::Refusal::expected`] if the reason is `Diverged`.
 //!
 //! A broker depends on this crate and on `verbatim-batch`. It can also depend on `verbatim-artifact` to

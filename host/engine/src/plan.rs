@@ -113,7 +113,7 @@ pub struct Placed {
     pub payload: Bytes,
     /// The digest of the received batch, on an exact topic whose records may be rewritten. It identifies a
     /// repeated request ([`Partition::compare`](crate::Partition)). Store it with the batch, make it durable
-    /// before the answer, and remove it when the batch is truncated.
+    /// before the response, and remove it when the batch is truncated.
     pub received: Option<Digest>,
 }
 
@@ -124,6 +124,6 @@ pub struct Duplicate {
     pub index: u32,
     /// The batch's base offset in the log.
     pub base_offset: i64,
-    /// The offset after the batch. The answer waits until the log is flushed up to this offset.
+    /// The offset after the batch. The response waits until the log is flushed up to this offset.
     pub next_offset: i64,
 }

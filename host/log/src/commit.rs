@@ -22,7 +22,7 @@ pub struct Commit<'a> {
     pub cut: Option<i64>,
     /// Declared leader-epoch entries, in order. Entries that the history already contains have no effect.
     pub entries: &'a [EpochEntry],
-    /// Batches in offset order. Each begins at or after the end reached so far; a gap between them is a gap
+    /// Batches in offset order. Each begins at or after the end reached so far; offsets between them are a gap
     /// that stays empty (R20). In an empty log, the first batch may begin below the end if it reaches the end
     /// (R25).
     pub batches: &'a [Placed<'a>],

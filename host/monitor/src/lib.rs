@@ -1,6 +1,6 @@
 //! Serves the metrics, the health and the status page of a program over HTTP.
 //!
-//! A component implements [`MetricsSource`]: it writes each [`Family`] of metrics to an [`MetricsWriter`], and adds a [`Section`] to the status page. An
+//! A component implements [`MetricsSource`]: it writes each [`Family`] of metrics to a [`MetricsWriter`], and adds a [`Section`] to the status page. An
 //! [`Endpoint`] serves one component, or a whole [`Site`] such as a host.
 
 mod family;

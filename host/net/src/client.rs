@@ -2,7 +2,7 @@
 //!
 //! [`Connection::send`] encodes a request, waits for the response and decodes it. As for requests, the lengths
 //! in a response are checked before decoding. The method takes `&self`, so several requests may be in flight
-//! at once; answers are matched by correlation id. [`Connection::submit`] writes a request and returns before
+//! at once; responses are matched by correlation id. [`Connection::submit`] writes a request and returns before
 //! the response arrives, for pipelining in a defined order. A connection error ends the connection: all
 //! requests in flight and all later ones fail with [`ClientError::Closed`].
 

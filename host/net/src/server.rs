@@ -12,7 +12,7 @@
 //! connection. It logs one warning with the peer and the field. Only an unsupported version of ApiVersions
 //! has a response in the protocol (KIP-511).
 //!
-//! **Memory.** The server accounts for received requests, the memory for decoding them, and answers that the
+//! **Memory.** The server accounts for received requests, the memory for decoding them, and responses that the
 //! client does not read immediately, until the response is written. Each connection has 16 KiB of its own.
 //! Additional memory comes from one budget for the whole server, of which no connection gets more than
 //! remains for the others. The service itself limits fetch responses before it reads their data. A connection

@@ -1,6 +1,6 @@
 //! The parts of a promotion that hosts and their clients must both know.
 //!
-//! A client removes the property [`EXACT`](crate::topic_properties::EXACT), and sets
+//! A client removes the config [`EXACT`](crate::topic_properties::EXACT), and sets
 //! [`PROMOTION`](crate::topic_properties::PROMOTION) to the words for what it accepts.
 
 use std::time::Duration;

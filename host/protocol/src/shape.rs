@@ -53,7 +53,7 @@ pub struct Limits {
 impl Limits {
     /// For requests of clients: 100,000 elements, which use at most about 20 MB after decoding.
     pub const REQUEST: Self = Self { elements_max: 100_000 };
-    /// For answers of brokers, which may describe a whole cluster: 2,000,000 elements.
+    /// For responses of brokers, which may describe a whole cluster: 2,000,000 elements.
     pub const RESPONSE: Self = Self { elements_max: 2_000_000 };
 }
 

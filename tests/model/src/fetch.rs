@@ -23,7 +23,7 @@ pub struct Request {
     pub last: Option<Number>,
 }
 
-/// The leader's answer.
+/// The leader's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     /// The offset is outside the log, which begins and ends here.
@@ -54,7 +54,7 @@ fn epochs(kind: Kind, replica: &Replica) -> Epochs {
     }
 }
 
-/// A host's answer for an epoch: the largest one of its log that is not above `asked`, and where it ends.
+/// A host's response for an epoch: the largest one of its log that is not above `asked`, and where it ends.
 pub fn end_in_host(log: &Log, asked: Number) -> EpochEnd<Number, Number> {
     let (epochs, end) = (log.epochs(), log.batches_end());
     let latest = epochs.latest().map_or(asked, |latest| latest.min(asked));

@@ -35,7 +35,7 @@ pub enum Flaw {
     KeepsPositions,
     /// Rule 4: epochs are compared by number only, as Kafka does.
     ComparesEpochNumbers,
-    /// Rule 4: the answer names the epoch before the fetch offset, even if the follower cannot know it.
+    /// Rule 4: the response names the epoch before the fetch offset, even if the follower cannot know it.
     NamesUnknownEpochs,
     /// Rule 5: the log start follows the source at once.
     StartPassesHighWatermark,

@@ -135,7 +135,7 @@ pub struct Turn<'a> {
     pub events: u32,
     /// The first violated property.
     pub violation: Option<Violation>,
-    /// The fetch that took place: leader, request and answer.
+    /// The fetch that took place: leader, request and response.
     pub exchange: Option<(Node, Request, Answer)>,
 }
 

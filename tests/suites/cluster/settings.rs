@@ -110,7 +110,7 @@ impl Trial {
         let protected = [("cleanup.policy", "compact,delete"), ("min.compaction.lag.ms", FOREVER)];
         alter(&host, "changed", &[("cleanup.policy", Some("compact,delete"))])?;
         self.has_settings("changed", &protected)?;
-        // An earlier release gave the copy these settings. The next change of any property updates them.
+        // An earlier release gave the copy these settings. The next change of any config updates them.
         let earlier = [
             ("cleanup.policy", Some("delete")),
             ("min.compaction.lag.ms", None),

@@ -22,7 +22,7 @@ use verbatim_tests::segments;
 /// The time limit for each step of a mirror.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The property that makes a topic exact.
+/// The config that makes a topic exact.
 pub(crate) const EXACT: &[(&str, &str)] = &[("produce.at.offset", "true")];
 
 /// A source and a target.
@@ -240,7 +240,7 @@ pub(crate) fn delete_topic(client: &Client, topic: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Sets a property, or removes it if there is no value, either as an ordinary client or with the tag of a mirror.
+/// Sets a config, or removes it if there is no value, either as an ordinary client or with the tag of a mirror.
 pub(crate) fn alter(
     client: &Client,
     topic: &str,

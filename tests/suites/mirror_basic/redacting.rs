@@ -1,5 +1,5 @@
 //! Copies that a module may rewrite: a mirror can continue them after a restart, and creates topics with the required
-//! properties.
+//! configs.
 
 use anyhow::Context;
 use verbatim_batch::{BatchBuilder, NewRecord};
@@ -87,7 +87,7 @@ fn topics_are_created_with_the_configured_properties_and_existing_ones_are_not_c
     pair.stop()
 }
 
-/// The rule may be missing because the mirror was restarted with more properties, or because it was removed while the
+/// The rule may be missing because the mirror was restarted with more configs, or because it was removed while the
 /// mirror was running.
 #[test]
 fn nothing_is_copied_to_a_topic_without_the_configured_rule() -> anyhow::Result<()> {

@@ -174,7 +174,7 @@ impl Pair {
         caught_up.with_context(|| format!("{:#?}", mirror.snapshot()))
     }
 
-    /// Checks that the files and answers of the copy equal those of the leader.
+    /// Checks that the files and responses of the copy equal those of the leader.
     fn same(&self, name: (&str, i32)) -> anyhow::Result<()> {
         let data = self.leaders_data(name)?;
         let side = Side { addresses: self.kafka.addresses(), data: &data };

@@ -1,4 +1,4 @@
-//! Compares the files and answers of source and copy.
+//! Compares the files and responses of source and copy.
 
 use anyhow::{bail, ensure};
 use regex::Regex;

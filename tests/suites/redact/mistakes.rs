@@ -122,7 +122,7 @@ fn a_mirror_that_cannot_redact_reports_the_remedy() -> anyhow::Result<()> {
     host.stop()
 }
 
-/// Mirrors a topic once, with these properties for the copy.
+/// Mirrors a topic once, with these configs for the copy.
 fn mirror((source, host): (&Host, &Host), topic: &str, properties: &[&str]) -> anyhow::Result<run::Output> {
     let sides = ["mirror", "--source", &source.bootstrap(), "--target", &host.bootstrap()];
     let wanted = properties.iter().flat_map(|property| ["--target-config", property]);

@@ -143,7 +143,7 @@ impl Request {
     }
 }
 
-/// Replaces the values of the property in a message with the options that set them.
+/// Replaces the values of the config in a message with the options that set them.
 fn with_options(text: String, obstacles: &[Obstacle]) -> String {
     let behind = match obstacles {
         [] => "--force",
@@ -189,7 +189,7 @@ fn resource(
 }
 
 impl Accepted {
-    /// Returns the value of the property. Where possible, it has only words that hosts of all releases know.
+    /// Returns the value of the config. Where possible, it has only words that hosts of all releases know.
     fn words(self, is_in_cluster: bool) -> String {
         let behind = match (self.missing_records, self.unresponsive_brokers) {
             (true, false) if is_in_cluster => Some(MISSING_RECORDS),

@@ -14,7 +14,7 @@ use verbatim_protocol::{ApiKey, Response};
 use super::k10_find_coordinator::BATCHED_FROM;
 use crate::host::Host;
 
-/// The configs of a request that determine the addresses in its response.
+/// The properties of a request that determine the addresses in its response.
 #[derive(Clone, Copy)]
 pub(super) struct Asked {
     key: ApiKey,

@@ -2,7 +2,7 @@
 //!
 //! - Changes are checked as for IncrementalAlterConfigs.
 //! - Configs that Apache Kafka does not have are kept if the request omits them: `produce.*` and module
-//!   keys (see [`crate::catalogue::module_keys`]). Many tools send only the properties that they change, and these
+//!   keys (see [`crate::catalogue::module_keys`]). Many tools send only the configs that they change, and these
 //!   protect the topic: they determine who may write and which data is masked. IncrementalAlterConfigs can
 //!   delete them. This API can only give `produce.*` another value.
 //! - A resource that is named several times is 42 each time and is not changed.

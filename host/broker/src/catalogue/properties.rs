@@ -1,7 +1,7 @@
 //! The table of topic configs, with names, types, defaults and effects.
 //!
 //! Names, types, defaults and the corresponding broker configs are those of Apache Kafka. Configs that
-//! begin with `produce.` belong to this project. All code that parses, checks, shows or documents a property
+//! begin with `produce.` belong to this project. All code that parses, checks, shows or documents a config
 //! uses [`PROPERTIES`]. Other keys belong to modules (`module_keys.rs`).
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Writes the metrics as text.
+//! Collects the metrics of a host.
 
 use std::fmt;
 use std::sync::Arc;

@@ -82,7 +82,7 @@ pub trait Judges: Send + Sync + 'static {
     fn digest(&self, module: &str) -> Option<Digest>;
 
     /// Creates a judge for an append thread. The judge of a replaceable module is a
-    /// [`Follower`](verbatim_engine::Follower).
+    /// [`SlotJudge`](verbatim_engine::SlotJudge).
     ///
     /// # Errors
     /// Fails if there is no such module or if it cannot be instantiated.

@@ -203,7 +203,7 @@ impl LocalPartition {
         self.0.keys == Keys::None || module.is_some_and(|module| self.0.keys == Keys::ReadBy(module))
     }
 
-    /// Records that this module has accepted the topic's keys. A change of the properties resets this.
+    /// Records that this module has accepted the topic's keys. A change of the configs resets this.
     pub(crate) fn set_keys_read_by(&mut self, module: Option<Stamp>) {
         self.0.keys = module.map_or(Keys::Unread, Keys::ReadBy);
     }

@@ -3,7 +3,7 @@
 //!
 //! Each partition is checked on its append thread. A call removes only a few segments and is repeated if
 //! there are more, so that it does not delay appends for long. Exact topics are skipped regardless of their
-//! properties, because only their source deletes records.
+//! configs, because only their source deletes records.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

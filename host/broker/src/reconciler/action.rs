@@ -24,7 +24,7 @@ pub(super) enum Step {
 
     /// Creates the empty logs of a copy that is assigned to this host.
     Adopt,
-    /// Applies the recorded properties and the number of partitions.
+    /// Applies the recorded configs and the number of partitions.
     Align,
     /// Replaces a damaged partition by an empty one.
     Replace,

@@ -1,7 +1,7 @@
 //! Compares real hosts with the model of replication in `tests/model`, step by step.
 //!
 //! A [`Pair`] takes each step of the model with real partitions too: the append thread's worker with its log on a simulated disk, and
-//! the functions that answer fetches. Afterwards, logs, high watermarks, roles, in-sync replicas and answers must be equal.
+//! the functions that answer fetches. Afterwards, logs, high watermarks, roles, in-sync replicas and responses must be equal.
 //!
 //! The model simplifies some steps of a host. [`pair`] replaces them by these:
 //!

@@ -26,7 +26,7 @@ impl ModuleUsage {
         own.chain(copies).collect()
     }
 
-    /// Lets `edit` change the current properties of a topic, with the checks of IncrementalAlterConfigs. Blocks the thread.
+    /// Lets `edit` change the current configs of a topic, with the checks of IncrementalAlterConfigs. Blocks the thread.
     ///
     /// # Errors
     /// Returns the reason for which nothing was changed.

@@ -194,7 +194,7 @@ async fn refused_keys_can_always_be_removed() {
     assert_eq!(host.create("t", 1, &wrong).await, (0, String::new()));
     let (folder, _) = host.stop().await;
     let host = Host::start_in((folder, Arc::new(NativeJudges(ASKED)))).await;
-    // Other properties can still be changed. The module checks all its keys when one of them is set.
+    // Other configs can still be changed. The module checks all its keys when one of them is set.
     assert_eq!(host.alter("t", &[("segment.ms", SET, Some("9"))], false).await, (0, String::new()));
     assert_eq!(host.alter("t", &[("words.of-mine.a", SET, Some("2"))], false).await.0, 40);
     assert_eq!(host.alter("t", &[(mistyped, DELETE, None)], false).await, (0, String::new()));
@@ -334,8 +334,8 @@ async fn a_topic_only_has_keys_that_its_module_supports() {
     let both = [(key, SET, Some("1")), (module, SET, Some("mine"))];
     assert_eq!(host.alter("t", &both, false).await, (0, String::new()));
 
-    // Another module cannot be selected later: by name, by removing the property, or by a request with only
-    // this property.
+    // Another module cannot be selected later: by name, by removing the config, or by a request with only
+    // this config.
     is_refused(host.alter("t", &[(module, SET, Some("exact-mirroring"))], false).await);
     is_refused(host.alter("t", &[(module, DELETE, None)], false).await);
     is_refused(host.replace("t", &[(module, "exact-mirroring")]).await);

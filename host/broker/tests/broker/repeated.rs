@@ -161,7 +161,7 @@ async fn an_oversized_response_only_closes_its_connection() {
         assert_eq!(response.is_ok(), is_told, "{request:?}: {response:?}");
     }
     assert_eq!(host.metadata("narrow").await.error_code, 0);
-    // All topics are created. Only the properties of some of them are omitted.
+    // All topics are created. Only the configs of some of them are omitted.
     let new = |index: usize| {
         create_topics_request::CreatableTopic::default()
             .with_name(topic(&format!("new-{index}")))

@@ -288,7 +288,7 @@ impl Host {
         (part.error_code, part.leader_epoch, part.end_offset)
     }
 
-    /// Returns value and source of each property.
+    /// Returns value and source of each config.
     pub(crate) async fn describe(&self, name: &str) -> BTreeMap<String, (String, i8)> {
         let resource = DescribeConfigsResource::default()
             .with_resource_type(2)
@@ -306,7 +306,7 @@ impl Host {
         result.configs.into_iter().map(row).collect()
     }
 
-    /// Replaces the properties with AlterConfigs. Returns error code and message.
+    /// Replaces the configs with AlterConfigs. Returns error code and message.
     pub(crate) async fn replace(&self, name: &str, configs: &[(&str, &str)]) -> (i16, String) {
         let config = |(name, value): &(&str, &str)| {
             alter_configs_request::AlterableConfig::default()

@@ -1,4 +1,4 @@
-//! Topics and their properties: creation, description, changes, deletion and restarts.
+//! Topics and their configs: creation, description, changes, deletion and restarts.
 
 use verbatim_batch::NewRecord;
 use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -202,7 +202,7 @@ async fn only_the_mirror_changes_properties_that_affect_the_data() {
     assert_eq!(response.error_code, 19);
 }
 
-/// Many tools send only the properties that they change in AlterConfigs.
+/// Many tools send only the configs that they change in AlterConfigs.
 #[tokio::test(flavor = "multi_thread")]
 async fn replacing_all_properties_keeps_protective_ones() {
     let host = Host::start().await;

@@ -50,7 +50,7 @@ enum Template {
     JsonSchema,
 }
 
-/// The maximum length of a name, which becomes part of file names and property keys.
+/// The maximum length of a name, which becomes part of file names and config keys.
 const NAME_LEN_MAX: usize = 64;
 
 #[derive(Serialize)]
@@ -162,7 +162,7 @@ impl New {
     }
 }
 
-/// Returns true if the name is valid for a cargo package and as the beginning of a topic's property.
+/// Returns true if the name is valid for a cargo package and as the beginning of a topic's config.
 fn is_name(name: &str) -> bool {
     let legal = |char: char| char.is_ascii_lowercase() || char.is_ascii_digit() || char == '-';
     name.len() <= NAME_LEN_MAX

@@ -1,7 +1,7 @@
 //! The size of responses that the consumer quota of a cluster lets through.
 //!
 //! Before Kafka 2.6, a broker discards each response that is larger than the quota allows in its window, and does not
-//! send a smaller one instead (KAFKA-9677). So requests shrink if answers are discarded for some seconds, and grow again
+//! send a smaller one instead (KAFKA-9677). So requests shrink if responses are discarded for some seconds, and grow again
 //! with data. Shorter pauses are normal for a client at its quota.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -24,7 +24,7 @@ pub(crate) struct Allowance(Mutex<State>);
 struct State {
     /// `None` until a quota has required a limit.
     bytes: Option<usize>,
-    /// The time since which answers of the present size are discarded.
+    /// The time since which responses of the present size are discarded.
     discarded_since: Option<Instant>,
 }
 

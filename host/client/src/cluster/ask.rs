@@ -126,7 +126,7 @@ pub(crate) fn ended(response: &OffsetForLeaderEpochResponse, of: &Partition) -> 
     }
 }
 
-/// Creates a request for one or all properties of these topics.
+/// Creates a request for one or all configs of these topics.
 pub(super) fn describe_configs(topics: &[&str], property: Option<&'static str>) -> DescribeConfigsRequest {
     let resource = |topic: &&str| {
         DescribeConfigsResource::default()

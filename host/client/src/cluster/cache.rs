@@ -52,7 +52,7 @@ struct Topic {
     /// The number of the request that returned it.
     question: u64,
     /// Partitions for which a leader epoch below the known one is reported: the time of the first such
-    /// answer, and the number of responses.
+    /// response, and the number of responses.
     lower: BTreeMap<i32, (Instant, u32)>,
 }
 

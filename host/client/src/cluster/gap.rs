@@ -1,6 +1,6 @@
 //! Decides whether offsets without data in a response are a gap in the log.
 //!
-//! A broker that cannot read remote storage within the wait time of a fetch responses without data and without an error
+//! A broker that cannot read remote storage within the wait time of a fetch answers without data and without an error
 //! (KIP-405), exactly as it does if compaction has removed the last offsets. So another fact must support a gap.
 
 use std::time::Duration;

@@ -12,7 +12,7 @@ pub struct ClusterConfig {
     /// The bootstrap addresses (`host:port`), tried in turn.
     pub bootstrap: Vec<String>,
     /// Whether to ask only the bootstrap addresses for what any broker can answer. In a cluster that Verbatim hosts have
-    /// joined, only they know the properties of copies.
+    /// joined, only they know the configs of copies.
     pub only_bootstrap: bool,
     /// The client id, timeouts and security settings.
     pub client: ClientConfig,

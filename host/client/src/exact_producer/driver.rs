@@ -299,7 +299,7 @@ impl Driver {
         }
     }
 
-    /// Performs the next action for a queue after an event: checks it, adds it to the queue, or removes it.
+    /// Performs the next action for a queue after an event: checks it, lists it as ready, or removes it.
     fn wish(&mut self, queue: LaneId, wish: Option<Duration>) {
         match (wish, &self.link) {
             (Some(pause), _) if pause.is_zero() => self.check(queue),

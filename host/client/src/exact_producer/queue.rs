@@ -1,5 +1,5 @@
 //! The state of one partition, without a connection: its queued and unacknowledged pieces, and the reactions
-//! to answers.
+//! to responses.
 //!
 //! ```text
 //!             open, resume                    position agrees

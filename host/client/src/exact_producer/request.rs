@@ -74,7 +74,7 @@ pub(super) struct Due {
 /// One partition's part of a request.
 #[derive(Debug)]
 pub(super) struct PartitionRequest {
-    /// Increases with every attempt to send, to assign answers.
+    /// Increases with every attempt to send, to assign responses.
     pub(super) serial: u64,
     pub(super) kind: Kind,
     pub(super) tag: RequestTag,

@@ -33,7 +33,7 @@ const PARK_AFTER: Duration = Duration::from_millis(500);
 /// The shortest interval between checks of partitions without data.
 const LOOK_MIN: Duration = Duration::from_millis(10);
 
-/// Starts a broker's task. The states already contains the broker.
+/// Starts a broker's task. The states already contain the broker.
 pub(super) fn start(shared: &Arc<Shared>, node: i32) {
     let task = Arc::clone(shared);
     shared.spawn(async move {

@@ -87,7 +87,7 @@ impl Walk<'_> {
         Ok(entries)
     }
 
-    /// Returns the next lower epoch whose response contains the start of this one, with that answer.
+    /// Returns the next lower epoch whose response contains the start of this one, with that response.
     async fn below(&mut self, mut epoch: i32) -> Result<(i32, EpochEnd), Fault> {
         loop {
             epoch = epoch.saturating_sub(1);

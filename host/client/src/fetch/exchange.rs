@@ -21,7 +21,7 @@ use crate::exact_producer::EpochEnd;
 
 /// The lowest supported version: the first one with record batches.
 const VERSION_MIN: i16 = 4;
-/// The first version with the current leader epoch, which only the leader of that epoch responses.
+/// The first version with the current leader epoch, which only the leader of that epoch answers.
 const FENCED_FROM: i16 = 9;
 /// The first version with the last fetched epoch, which detects truncation.
 const TRUNCATION_FROM: i16 = 12;

@@ -6,7 +6,7 @@
 //!
 //! Assume that a request was answered by *some* process, over any connection. If another connection was open
 //! when this request was sent, and answers a later request, then it belongs to the same process. Every such
-//! answer identifies the process up to a later time. Therefore one of the two connections to a broker can be
+//! response identifies the process up to a later time. Therefore one of the two connections to a broker can be
 //! reopened at a time without losing track of the process.
 
 use tokio::time::Instant;

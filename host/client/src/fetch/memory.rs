@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 /// The number of bytes that one permit represents.
 const PERMIT_BYTES: usize = 1024;
 /// A piece that is smaller than this fraction of its response is copied, so that it does not keep the whole
-/// answer in memory.
+/// response in memory.
 const COPIED_PART: usize = 16;
 
 /// The reserved memory of a piece, released on drop. Pieces of one response share a reservation. It is released

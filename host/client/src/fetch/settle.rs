@@ -223,7 +223,7 @@ impl Shared {
         self.queue(states, ask.line, Phase::Alone, false);
     }
 
-    /// Looks up the leader again after a pause, once the states is unlocked.
+    /// Looks up the leader again after a pause, once the states are unlocked.
     fn later(
         self: &Arc<Self>,
         states: &mut PartitionStates,

@@ -218,7 +218,7 @@ impl Shared {
 }
 
 impl Line {
-    /// Sets the position. Answers to earlier requests are then ignored.
+    /// Sets the position. Responses to earlier requests are then ignored.
     fn put(&mut self, place: FetchPosition) {
         self.generation = self.generation.saturating_add(1);
         self.place = place;

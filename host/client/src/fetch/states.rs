@@ -54,7 +54,7 @@ pub(super) struct Line {
     pub(super) topic_id: Uuid,
     pub(super) place: FetchPosition,
     pub(super) leader_epoch: i32,
-    /// Increases when the reader sets a new position. Answers to earlier requests are then ignored.
+    /// Increases when the reader sets a new position. Responses to earlier requests are then ignored.
     pub(super) generation: u64,
     pub(super) phase: Phase,
     pub(super) node: i32,

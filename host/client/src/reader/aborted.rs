@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use verbatim_batch::{ControlKey, ControlType, HEADER_LEN, Header, Records, frames};
 
 /// Returns for each batch of a fetch response whether a consumer sees its records at read_committed. `aborted` is the
-/// answer's list of producer ids and first offsets.
+/// response's list of producer ids and first offsets.
 pub fn visible_batches<'a>(
     batches: &'a [u8],
     aborted: &[(i64, i64)],

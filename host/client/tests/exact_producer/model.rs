@@ -75,7 +75,7 @@ pub(crate) struct Model {
     /// Called for each Produce request that is not a probe.
     pub(crate) faults: Mutex<Faults>,
     pub(crate) seen: Mutex<Seen>,
-    /// While it is locked, answers wait.
+    /// While it is locked, responses wait.
     pub(crate) gate: tokio::sync::RwLock<()>,
     pub(crate) arrived: Notify,
 }

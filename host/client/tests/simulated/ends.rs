@@ -156,7 +156,7 @@ async fn a_broker_without_epochs_proves_no_end() {
 
 #[tokio::test]
 async fn a_batch_that_did_not_fit_among_others_is_no_gap() {
-    // If a batch exceeds the limits, answers omit it without an error when another partition precedes it.
+    // If a batch exceeds the limits, responses omit it without an error when another partition precedes it.
     let logs = vec![Log::new(1).filled(200, 2_000), Log::new(1).filled(3, 100_000)];
     let brokers = Brokers::start(1, logs).await;
     let config = FetchConfig { answer_bytes_max: 32 * 1024, partition_bytes_max: 8 * 1024, ..fetch_config() };

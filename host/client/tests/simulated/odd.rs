@@ -17,7 +17,7 @@ async fn ten() -> Brokers {
     Brokers::start(1, vec![Log::new(1).filled(10, 100)]).await
 }
 
-/// Changes the next `times` answers with records.
+/// Changes the next `times` responses with records.
 fn bend_data(
     brokers: &Brokers,
     times: usize,

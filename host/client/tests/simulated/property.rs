@@ -17,7 +17,7 @@ const BROKERS: i32 = 3;
 /// The position at which the data covered by a batch's checksum begins.
 const COVERED_FROM: usize = 21;
 
-/// Makes answers fail: they are truncated, throttled, refused, damaged, omitted or lost. Only if a partition
+/// Makes responses fail: they are truncated, throttled, refused, damaged, omitted or lost. Only if a partition
 /// is fetched alone and without waiting, existing data is never omitted without an error, because no broker
 /// does that.
 fn make_trouble(brokers: &Brokers, mut random: Random) {

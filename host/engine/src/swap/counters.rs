@@ -1,4 +1,4 @@
-//! Counters of a generation. Each follower has its own counters, so counting needs no shared memory.
+//! Counters of a generation. Each slot judge has its own counters, so counting needs no shared memory.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -29,7 +29,7 @@ pub const TIME_BOUNDS_NS: [u64; 15] = [
 /// One in this many calls is timed.
 const TIMED_EACH: u64 = 8;
 
-/// The counters of a generation, summed over all its followers.
+/// The counters of a generation, summed over all its slot judges.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Counts {
     /// The number of judged calls, whatever their results.
@@ -66,11 +66,11 @@ pub(super) struct Counters {
 #[derive(Debug, Default)]
 struct Books {
     tallies: Vec<Arc<Tally>>,
-    /// The counters of followers that have left this generation.
+    /// The counters of slot judges that have left this generation.
     closed: Counts,
 }
 
-/// The counters of one follower. Only the follower writes them, so no read-modify-write operation is needed.
+/// The counters of one slot judge. Only the slot judge writes them, so no read-modify-write operation is needed.
 #[derive(Debug)]
 pub(super) struct Tally {
     calls: AtomicU64,
@@ -150,11 +150,11 @@ impl Times {
 }
 
 impl Counters {
-    /// Creates the counters of another follower.
+    /// Creates the counters of another slot judge.
     pub(super) fn open(&self) -> Arc<Tally> {
         let mut books = self.books();
         let Books { tallies, closed } = &mut *books;
-        // Keep the numbers of followers that have left this generation, but release their counters.
+        // Keep the numbers of slot judges that have left this generation, but release their counters.
         tallies.retain(|tally| {
             let held = Arc::strong_count(tally) > 1;
             if !held {

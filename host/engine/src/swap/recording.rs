@@ -43,7 +43,7 @@ pub struct CallRecording {
     hidden_bytes: HashMap<u32, bool>,
     /// The results of compressing records, by codec and digest of the records.
     compressed: HashMap<(Codec, Digest), Result<Bytes, String>>,
-    /// Whether some results did not fit on the recording.
+    /// Whether some results did not fit in the recording.
     lost_compressed: bool,
 }
 
@@ -59,7 +59,7 @@ struct Reading {
 enum End {
     Complete,
     Unreadable(Unreadable),
-    /// Further records did not fit on the recording.
+    /// Further records did not fit in the recording.
     Lost,
 }
 
@@ -78,7 +78,7 @@ impl<P> Recorded<P> {
         Self { inner, mode: Mode::Plain }
     }
 
-    /// Wraps a partition and records its answers on a new recording.
+    /// Wraps a partition and records its answers in a new recording.
     pub fn recording(inner: P) -> Self {
         Self { inner, mode: Mode::Recording(Box::default()) }
     }
@@ -154,7 +154,7 @@ impl<P: Partition> Partition for Recorded<P> {
     }
 
     fn inflated(&mut self, index: u32, batch: &Incoming) -> Result<Bytes, Unreadable> {
-        // A module that rewrites records has read them, so they are already on the recording.
+        // A module that rewrites records has read them, so they are already in the recording.
         self.inner.inflated(index, batch)
     }
 
@@ -262,7 +262,7 @@ impl Replay {
         Self { recording, read: HashMap::new(), inconclusive: false }
     }
 
-    /// Returns true if the module made a callback whose answer is not on the recording. The verdict is then
+    /// Returns true if the module made a callback whose answer is not in the recording. The verdict is then
     /// inconclusive.
     #[must_use]
     pub fn is_inconclusive(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Shadow runs: a candidate judges live calls without delaying them.
 //!
-//! Followers pass calls with their recordings and verdicts through a bounded queue. The run's own thread judges
+//! Slot judges pass calls with their recordings and verdicts through a bounded queue. The run's own thread judges
 //! each call again from its recording and compares the verdicts.
 
 mod compare;
@@ -263,8 +263,8 @@ impl Work {
             match self.cases.next(patience) {
                 Ok(Some(case)) => self.judge(case),
                 Ok(None) => {}
-                // No follower can send calls any more, because of a swap or because the slot and its
-                // followers were dropped.
+                // No slot judge can send calls any more, because of a swap or because the slot and its
+                // slot judges were dropped.
                 Err(queue::Gone) if self.run.meter.is_open() => return ShadowEnd::Stopped,
                 Err(queue::Gone) => return ShadowEnd::Swapped,
             }

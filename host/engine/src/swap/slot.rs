@@ -35,7 +35,7 @@ struct Shared {
     rolls_back: AtomicBool,
 }
 
-/// The state that followers see. It is replaced as a whole.
+/// The state that slot judges see. It is replaced as a whole.
 pub(super) struct Service {
     pub(super) generation: Arc<Generation>,
     pub(super) previous: Option<Arc<Generation>>,

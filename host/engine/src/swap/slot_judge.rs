@@ -27,7 +27,7 @@ pub struct SlotJudge<P: Partition> {
     former: Option<Serving<P>>,
 }
 
-/// A generation and this follower's instance of it.
+/// A generation and this slot judge's instance of it.
 struct Serving<P: Partition> {
     generation: Arc<Generation>,
     instance: Option<Instance<Recorded<P>>>,

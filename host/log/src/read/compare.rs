@@ -46,7 +46,7 @@ pub(crate) fn compare(log: &Log, head: &[u8], payload: &[u8], base: i64) -> Resu
 }
 
 /// Returns true if compaction of this log can have removed a batch, or left the stored one. A writer may repeat it after a lost
-/// answer, and its bytes are then unknown.
+/// response, and its bytes are then unknown.
 fn was_compacted(log: &Log, header: &Header, place: &Place<'_>) -> bool {
     let identity = |one: &Header| {
         (one.last_offset_delta, one.leader_epoch, one.producer_id, one.producer_epoch, one.base_sequence)

@@ -40,7 +40,7 @@ impl Claim {
 /// The configs of a copy that its topic does not have. Written by mirrors.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Settings {
-    /// The overrides of [held](super::held) settings after the promotion, and the properties that Kafka does not know.
+    /// The overrides of [held](super::held) settings after the promotion, and the configs that Kafka does not know.
     pub(crate) overrides: BTreeMap<String, String>,
     /// The target's defaults of held settings. Kafka does not report all of them while they are overridden.
     pub(crate) defaults: BTreeMap<String, String>,

@@ -137,7 +137,7 @@ impl MirrorConfig {
 /// Configs of the topics that the mirror creates, such as `produce.module` and the settings of that
 /// module.
 ///
-/// The mirror does not change existing topics, except for `produce.at.offset.compaction`. It does not write to a topic that differs in a property that
+/// The mirror does not change existing topics, except for `produce.at.offset.compaction`. It does not write to a topic that differs in a config that
 /// determines the stored records. These are all configs except Kafka's own and `produce.at.offset.rewind`.
 /// A config in this list takes precedence over the source's setting of the same name.
 ///

@@ -137,7 +137,7 @@ pub struct PartitionStatus {
     pub lag_records: i64,
     /// The maximum time for which the copy has been behind, in milliseconds. It is measured from the time at
     /// which the source's oldest end that the copy has not reached was seen, or from the source's last
-    /// answer.
+    /// response.
     pub lag_ms: i64,
     /// Number of batches acknowledged since the start.
     pub batches: u64,

@@ -68,7 +68,7 @@ pub(super) struct Compared {
     pub(super) ahead: Vec<String>,
     pub(super) notes: Vec<String>,
     pub(super) undecided: Option<String>,
-    /// Answers that contradict each other, possibly because they were given at different times.
+    /// Responses that contradict each other, possibly because they were given at different times.
     doubts: Vec<String>,
 }
 

@@ -1,7 +1,7 @@
 //! An interface to the logs of a partition at both clusters: their batches, and the responses about them.
 //!
 //! Logs change while they are compared. Each request has one response, which is valid at one moment, and two
-//! answers may be valid at different moments. Code that combines answers must send the requests in a suitable
+//! responses may be valid at different moments. Code that combines responses must send the requests in a suitable
 //! order, or repeat them, to find only actual differences between the logs.
 
 use std::future::Future;

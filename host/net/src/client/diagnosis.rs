@@ -1,7 +1,7 @@
 //! Determines why a connection fails, and describes the address, the cause and the remedy.
 //!
 //! If a client uses the wrong protocol, a broker closes the connection or sends bytes that are not a frame.
-//! The expected protocol is therefore determined with additional connections, over which no secrets are sent.
+//! The expected protocol is therefore determined with additional connections (`first_exchange.rs`), over which no secrets are sent.
 
 use std::io;
 

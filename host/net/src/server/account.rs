@@ -106,7 +106,7 @@ impl Account {
     }
 
     /// Reserves `bytes` for a request that already holds `already`. If the connection holds other memory, its
-    /// answers will release it, so there is no timeout. Otherwise waits up to `wait` for other connections.
+    /// responses will release it, so there is no timeout. Otherwise waits up to `wait` for other connections.
     pub(super) async fn take(&self, bytes: usize, already: usize, wait: Duration) -> Result<(), NoRoom> {
         let whole = already.saturating_add(bytes);
         if whole > self.own_max {

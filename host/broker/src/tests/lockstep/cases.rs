@@ -13,7 +13,7 @@ use crate::partition::{Assignment, Boundary, Folder, Replicated};
 
 /// The first leader epoch of the partition.
 const BOUNDARY: i32 = 12;
-/// An answer of a leader that has deleted the first offsets, and agrees up to offset 10.
+/// A response of a leader that has deleted the first offsets, and agrees up to offset 10.
 const DIVERGING: Replicated = Replicated::Diverging { epoch: 1, end: 10, start: 3 };
 /// More than any follower here needs to catch up.
 const FETCHES: usize = 10;

@@ -17,7 +17,7 @@ use crate::fetch::replica::Replica;
 /// A difference between the model and a host.
 pub(super) type Difference = String;
 
-/// A leader's answer to a follower.
+/// A leader's response to a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     OutOfRange,

@@ -262,7 +262,7 @@ impl Host {
         next.map_or((0, -1), |next| (next.offset, next.epoch))
     }
 
-    /// Applies the answer of another leader, as `cluster/follow.rs` does.
+    /// Applies the response of another leader, as `cluster/follow.rs` does.
     pub(super) fn receive(&mut self, leader_epoch: i32, answer: Replicated) -> Result<(), ApiError> {
         let (id, keeps) = (self.id(), matches!(answer, Replicated::Records { .. }));
         let skipped = self.worker().replicate(id, leader_epoch, answer)?;

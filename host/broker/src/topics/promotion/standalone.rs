@@ -22,7 +22,7 @@ use crate::topics::Topics;
 const EPOCHS_KEPT: i32 = i32::MAX / 2;
 
 impl Topics {
-    /// Promotes a topic. `target` is the topic without the property. The caller must hold its lock.
+    /// Promotes a topic. `target` is the topic without the config. The caller must hold its lock.
     pub(crate) async fn promote(&self, target: Topic, validate_only: bool) -> Result<(), ApiError> {
         if target.state != State::Promoting {
             let checked = self.check_all(&target, !validate_only).await.map(drop);

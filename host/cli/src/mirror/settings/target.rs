@@ -9,7 +9,7 @@ use crate::Usage;
 use crate::values::{key_value, wrong};
 
 impl MirrorOptions {
-    /// Parses properties in the format KEY=VALUE. Everything after the first equals sign is the value.
+    /// Parses configs in the format KEY=VALUE. Everything after the first equals sign is the value.
     pub(super) fn target_config(&self, place: &str) -> Result<TargetConfig, Usage> {
         let mut config = TargetConfig::default();
         for text in self.compact.then(|| format!("{COMPACTION}=true")).iter().chain(&self.target_config) {

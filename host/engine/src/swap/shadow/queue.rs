@@ -1,4 +1,4 @@
-//! The bounded queue of recorded calls from followers to a shadow run. Followers never wait for it.
+//! The bounded queue of recorded calls from slot judges to a shadow run. Slot judges never wait for it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
@@ -18,7 +18,7 @@ pub(super) struct Case {
     len: usize,
 }
 
-/// The followers' end of the queue.
+/// The slot judges' end of the queue.
 #[derive(Debug)]
 pub(in crate::swap) struct Tap {
     queue: SyncSender<Case>,

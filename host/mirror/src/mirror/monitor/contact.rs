@@ -2,7 +2,7 @@
 //! answer.
 //!
 //! Without this, an unreachable source would look like an idle one, because reads that wait for data get no
-//! answer in both cases.
+//! response in both cases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

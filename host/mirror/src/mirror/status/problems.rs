@@ -18,7 +18,7 @@ const REASONS_MAX: usize = 3;
 #[derive(Debug, Default)]
 pub(in crate::mirror) struct Problems(BTreeMap<Cause, Affected>);
 
-/// The common configs of partitions with the same problem.
+/// The common properties of partitions with the same problem.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Cause {
     state: State,

@@ -94,7 +94,7 @@ impl Unlike {
     }
 
     /// Returns the side whose response does not match its own records, or `None` if the records differ or both
-    /// answers describe the same record differently.
+    /// responses describe the same record differently.
     async fn wrong_side<L: Logs>(&self, logs: &L, scope: &Scope) -> Result<Option<Side>, (Side, ReadError)> {
         let Some(offset) = self.offset() else { return Ok(None) };
         if self.is_of_one_record() {

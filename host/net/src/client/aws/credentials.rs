@@ -1,4 +1,4 @@
-//! AWS credentials, which are searched in the same places and order as by Amazon's own tools.
+//! AWS credentials. `source.rs` finds them.
 
 use crate::properties::Secret;
 
