@@ -296,7 +296,7 @@ fn errors_of_invalid_arguments_name_field_value_and_expectation() -> anyhow::Res
         (&[&good[..], &["--refresh-ms", "soon"]].concat(), "--refresh-ms"),
         (
             &[&good[..], &["--target-config", "produce.at.offset=false"]].concat(),
-            "target-config must be a property other than produce.at.offset, which the mirror sets itself, \
+            "target-config must be a config other than produce.at.offset, which the mirror sets itself, \
              target-config=`produce.at.offset=false`",
         ),
         (

@@ -189,7 +189,7 @@ fn a_mirror_continues_with_further_rules_and_verify_names_them() -> anyhow::Resu
     // The rules of a source are not copied.
     folder.at(&source, &["deploy", "suffix.wasm", "--topics", "orders", "--config", KEY])?.success()?;
     let planned = run(&["mirror", "--dry-run"])?;
-    ensure!(format!("{planned}").contains("suffix at the source, none at the"), "{planned}");
+    ensure!(format!("{planned}").contains("suffix at the source, again at the"), "{planned}");
     Ok(())
 }
 

@@ -331,8 +331,11 @@ async fn start_upkeep(host: &Arc<Host>) -> JoinSet<()> {
     if let Some(cluster) = &host.cluster {
         upkeep.spawn(Arc::clone(cluster).follow_records());
         // The host is still fenced, so that it leads no copy before it has the deployed modules.
-        let judges = Arc::clone(&host.topics.judges);
-        upkeep.spawn(Loader::start(Arc::clone(cluster), Arc::clone(&host.catalogue), judges).await.run());
+        let (judges, topics) = (Arc::clone(&host.topics.judges), Arc::clone(&host.topics));
+        let changing = Box::new(move || topics.locks.frozen(|changing| changing));
+        upkeep.spawn(
+            Loader::start(Arc::clone(cluster), Arc::clone(&host.catalogue), judges, changing).await.run(),
+        );
         upkeep.spawn(Arc::clone(cluster).reserve_producer_ids(Arc::clone(&host.partitions)));
         let reconciler = Reconciler::new(cluster, &host.catalogue, &host.partitions, &host.topics);
         upkeep.spawn(Arc::new(reconciler).run());

@@ -135,7 +135,7 @@ impl Snapshot {
             return Ok(());
         }
         Err(ApiError::policy(format!(
-            "the properties of all topics must have at most {PROPERTIES_BYTES_MAX} bytes in total; shorten or delete some, length=`{total}`"
+            "the configs of all topics must have at most {PROPERTIES_BYTES_MAX} bytes in total; shorten or delete some, length=`{total}`"
         )))
     }
 

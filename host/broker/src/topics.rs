@@ -190,7 +190,7 @@ impl Topics {
         if self.config.auto_create_topics && topic.needs_properties() {
             tracing::info!(
                 topic = topic.name,
-                "auto-creation is disabled for this topic, because a new topic would lack the deleted one's properties"
+                "auto-creation is disabled for this topic, because a new topic would lack the deleted one's configs"
             );
         }
         Ok(topic)
@@ -413,7 +413,7 @@ impl Topics {
         let problem = match (&self.cluster, settings) {
             (None, _) => return Ok(()),
             (Some(_), Settings { exact: false, .. }) => {
-                "cannot be promoted by removing a property; use `verbatim promote`"
+                "cannot be promoted by removing a config; use `verbatim promote`"
             }
             // Retries are recognized by the digests of received batches, which other brokers do not store.
             (Some(_), Settings { may_rewrite: true, .. }) => {

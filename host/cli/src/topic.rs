@@ -33,14 +33,14 @@ pub(super) enum Topic {
         /// default.replication.factor]
         #[arg(long, value_parser = clap::value_parser!(i16).range(1..), value_name = "N")]
         replication_factor: Option<i16>,
-        /// Property of the topic; can be repeated
+        /// Config of the topic; can be repeated
         #[arg(long, value_parser = values::property, value_name = "KEY=VALUE")]
         config: Vec<(String, String)>,
         /// Only check whether the topic can be created
         #[arg(long)]
         dry_run: bool,
     },
-    /// Show the id, partitions and properties of a topic
+    /// Show the id, partitions and configs of a topic
     Describe {
         #[command(flatten)]
         name: Name,

@@ -1,7 +1,7 @@
 //! The exact producer: writes batches at given offsets and leader epochs with [the tag](verbatim_protocol::tag).
 //!
 //! ```no_run
-//! # async fn copy(batches: bytes::Bytes) -> Result<(), crate::exact_producer::ExactError> {
+//! # async fn copy(batches: bytes::Bytes) -> Result<(), verbatim_client::exact_producer::ExactError> {
 //! use verbatim_client::exact_producer::{Config, ExactProducer, SourcePosition, Target, Write};
 //!
 //! let producer = ExactProducer::start(Config::new("127.0.0.1:9092"));
@@ -65,7 +65,7 @@ use request::Due;
 pub use verbatim_contract::SourcePosition as Source;
 use verbatim_protocol::tag::EpochEntry;
 
-use driver::{Command, Driver, LaneId};
+use driver::{Command, Driver, QueueId};
 pub use failure::TargetState;
 use write::Call;
 pub use write::{Receipt, Target, Truncate, Write, Written};
@@ -97,7 +97,7 @@ struct Shared {
 #[derive(Debug)]
 pub struct ExactPartition {
     shared: Arc<Shared>,
-    queue: LaneId,
+    queue: QueueId,
     found: TargetState,
 }
 

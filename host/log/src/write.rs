@@ -3,6 +3,7 @@
 pub(crate) mod append;
 pub(crate) mod compact;
 pub(crate) mod deferred_sync;
+mod mark;
 pub(crate) mod persist;
 pub(crate) mod publish;
 pub(crate) mod replay;

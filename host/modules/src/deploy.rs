@@ -92,6 +92,11 @@ pub enum DeployError {
         /// The module's explanation.
         source: Misconfigured,
     },
+    /// The topics were changed, but meanwhile the module of this name was replaced.
+    #[error(
+        "the topics select the module, but it was replaced or removed meanwhile: see `verbatim module history`, name=`{0}`"
+    )]
+    Replaced(String),
     /// The module is in service, but a topic could not be changed.
     #[error(
         "the module is in service, but only {changed} of the topics were changed: correct this and repeat the command, topic=`{topic}`: {reason}"
@@ -151,6 +156,9 @@ impl Modules {
         } else {
             selection.apply()?;
             selection.confirm(name, context)?;
+            if self.get(name).is_none_or(|named| named.slot.current().digest() != module.digest()) {
+                return Err(DeployError::Replaced(name.to_owned()));
+            }
             format!("{name}: {} is in service; it judges {}", described(&module), Judged::by(name, context.0))
         };
         Ok(Deployed { shadow: found, ..self.result(name, &deployment.topics, text) })
@@ -194,7 +202,9 @@ impl Modules {
         let users = selection::users(name, topics);
         if !from.is_empty() {
             let from: Vec<String> = from.iter().filter(|topic| users.contains(*topic)).cloned().collect();
-            Selection::removing(name, &from, self, topics)?.apply()?;
+            let selection = Selection::removing(name, &from, self, topics)?;
+            selection.apply()?;
+            selection.confirm(name, (topics, requester))?;
             let text = format!("{name}: it no longer judges {}", first_of(&from, from.len()));
             return Ok(self.result(name, &from, text));
         }

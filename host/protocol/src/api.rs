@@ -64,7 +64,7 @@ pub trait RequestBody {
     ///
     /// # Errors
     /// The message library's reason.
-    fn decode_response(version: i16, body: &mut Bytes) -> Result<Self::Response, String>;
+    fn decode_answer(version: i16, body: &mut Bytes) -> Result<Self::Response, String>;
 }
 
 macro_rules! apis {
@@ -176,7 +176,7 @@ macro_rules! apis {
                 encode(self, Self::KEY, version, out)
             }
 
-            fn decode_response(version: i16, body: &mut Bytes) -> Result<Self::Response, String> {
+            fn decode_answer(version: i16, body: &mut Bytes) -> Result<Self::Response, String> {
                 decode(body, version)
             }
         })*
@@ -189,7 +189,7 @@ macro_rules! apis {
                 encode(self, Self::KEY, version, out)
             }
 
-            fn decode_response(version: i16, body: &mut Bytes) -> Result<Self::Response, String> {
+            fn decode_answer(version: i16, body: &mut Bytes) -> Result<Self::Response, String> {
                 decode(body, version)
             }
         }

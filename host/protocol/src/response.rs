@@ -57,7 +57,7 @@ pub fn unsupported_api_versions(
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ResponseError {
     /// The header is malformed.
-    #[error("{} v{version} answer's header: {error}", .key.name())]
+    #[error("{} v{version} response's header: {error}", .key.name())]
     Header {
         /// The API.
         key: ApiKey,
@@ -67,7 +67,7 @@ pub enum ResponseError {
         error: ShapeError,
     },
     /// The body does not match the API and version.
-    #[error("{} v{version} answer: {error}", .key.name())]
+    #[error("{} v{version} response: {error}", .key.name())]
     Body {
         /// The API.
         key: ApiKey,
@@ -77,7 +77,7 @@ pub enum ResponseError {
         error: ShapeError,
     },
     /// The message library refuses a value, although the structure is correct.
-    #[error("{} v{version} answer: {problem}", .key.name())]
+    #[error("{} v{version} response: {problem}", .key.name())]
     Value {
         /// The API.
         key: ApiKey,
@@ -106,7 +106,7 @@ pub fn decode<R: RequestBody>(
 ) -> Result<R::Response, ResponseError> {
     let key = R::KEY;
     let (version, mut body) = check(key, version, &frame, limits)?;
-    let response = R::decode_response(version, &mut body).map_err(|problem| ResponseError::Value {
+    let response = R::decode_answer(version, &mut body).map_err(|problem| ResponseError::Value {
         key,
         version,
         problem,

@@ -43,7 +43,7 @@ impl Selected {
             properties => properties?,
         };
         let report = Inventory::from_report(properties.get(REPORT).map_or("", String::as_str)).with_context(|| {
-            format!("the property {REPORT} of topic {name} is damaged or from a later release; run the mirror again, or remove it")
+            format!("the config {REPORT} of topic {name} is damaged or from a later release; run the mirror again, or remove it")
         })?;
         let differences = report.items.into_iter().filter(|item| item.state >= State::Different).collect();
         Ok(Self { host, properties, undescribed: None, differences, is_direct: false })

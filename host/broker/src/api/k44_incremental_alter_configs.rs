@@ -125,7 +125,7 @@ async fn alter<'a>(
     }
     super::only_topics(resource.resource_type, resource.configs.iter().map(|config| config.name.as_str()))?;
     let repeated = Repeated::count(resource.configs.iter().map(|config| config.name.as_str()));
-    resource.configs.iter().try_for_each(|config| repeated.check(&config.name.as_str(), "property"))?;
+    resource.configs.iter().try_for_each(|config| repeated.check(&config.name.as_str(), "config"))?;
     let change = Change { topic: resource.resource_name.as_str(), by_mirror, validate_only };
     if let Some(accepted) = host.cluster.as_ref().and(hand_over(resource)) {
         access.cluster(Operation::Alter)?;
@@ -186,7 +186,7 @@ fn apply(host: &Host, values: &mut Values, config: &AlterableConfig) -> Result<(
             if !is_list {
                 let kind = property.map_or("a module key", Property::type_name);
                 let text = format!(
-                    "append and subtract need a property of type list, but the type of topic config {name} is {kind}"
+                    "append and subtract need a config of type list, but the type of topic config {name} is {kind}"
                 );
                 return Err(ApiError::config(text));
             }

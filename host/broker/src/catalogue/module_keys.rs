@@ -220,7 +220,7 @@ fn is_form(name: &str) -> bool {
 
 fn unknown(name: &str, more: &str) -> ApiError {
     ApiError::config(format!(
-        "unknown topic config, expected a topic config (see docs/reference/topic-properties.md) or a module key such as \
+        "unknown topic config, expected one of docs/reference/topic-properties.md or a module key such as \
          redact.mask.json{more}, name=`{name}`"
     ))
 }

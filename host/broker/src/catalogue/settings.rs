@@ -165,7 +165,7 @@ pub(crate) fn check_lengths((before, after): (&Values, &Values)) -> Result<(), A
     let total = own(after);
     if total > TOTAL_BYTES_MAX && total > own(before) {
         return Err(ApiError::config(format!(
-            "the properties of a topic must have at most {TOTAL_BYTES_MAX} bytes in total, length=`{total}`"
+            "the configs of a topic must have at most {TOTAL_BYTES_MAX} bytes in total, length=`{total}`"
         )));
     }
     Ok(())

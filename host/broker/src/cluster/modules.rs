@@ -95,7 +95,10 @@ impl Cluster {
             let (running, stopped): (Vec<i32>, Vec<i32>) =
                 hosts.partition(|node| replicas::is_running(&image, *node));
             let response = |node: &i32| match (records.report(name, *node), &id) {
-                (Some(report), Some(id)) if report.id == *id => Some(report.error),
+                // A confirmation only concerns the topics.
+                (Some(report), Some(id)) if report.id == *id => {
+                    Some(report.error.filter(|_| !matches!(change, Distribution::Confirm)))
+                }
                 (None, None) => Some(None),
                 _ => None,
             };

@@ -106,7 +106,7 @@ impl Worker {
                 topic,
                 partition = id.index,
                 batches,
-                "batches are not compacted, because their records are malformed or exceed --decompress-bytes-max"
+                "batches are not compacted, because their records are malformed or exceed --inflate-bytes-max"
             );
         }
         let is_partial = pass.is_partial();

@@ -141,10 +141,7 @@ async fn unknown_keys_are_refused_with_the_names_of_the_modules() {
     for operation in [APPEND, SUBTRACT] {
         let (code, reply) = host.alter("t", &[("words.of-mine.x", operation, Some("1"))], false).await;
         assert_eq!(code, 40);
-        assert!(
-            reply.contains("need a property of type list") && reply.contains("words.of-mine.x"),
-            "{reply}"
-        );
+        assert!(reply.contains("need a config of type list") && reply.contains("words.of-mine.x"), "{reply}");
     }
     assert_eq!(host.metadata("n").await.error_code, 3);
 }

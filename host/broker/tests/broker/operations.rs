@@ -38,8 +38,8 @@ const UNKNOWN: &[(i16, &str)] = &[(88, "StreamsGroupHeartbeat"), (89, "StreamsGr
 
 #[test]
 fn tables_match_the_code() {
-    let properties = "| property | type | default | acted on | change | meaning |";
-    check_table("topic-properties", "properties", properties, PROPERTIES.iter().map(property_row));
+    let properties = "| config | type | default | acted on | change | meaning |";
+    check_table("topic-properties", "configs", properties, PROPERTIES.iter().map(property_row));
     let metrics = "| metric | type | unit | labels | meaning |";
     check_table("metrics", "metrics", metrics, FAMILIES.iter().map(metric_row));
     check_table("protocol", "wire", "| API | versions | not supported |", APIS.iter().map(api_row));

@@ -130,14 +130,14 @@ async fn repeated_changes_in_a_request_are_refused() {
     let (code, described) = host.alter("plain", &[("retention.ms", SET, Some("5")); 2], false).await;
     assert_eq!(
         (code, described.as_str()),
-        (42, "a request must not name a property more than once, times=`2`")
+        (42, "a request must not name a config more than once, times=`2`")
     );
     // A value above the maximum length is refused before it is compared with the current list.
     let long = "x,".repeat(20_000);
     assert_eq!(host.alter("plain", &[("cleanup.policy", SUBTRACT, Some(&long))], false).await.0, 40);
     assert_eq!(host.metadata("plain").await.partitions.len(), 1);
     assert_eq!(host.metadata("new").await.error_code, 3);
-    assert_eq!(host.describe("plain").await["retention.ms"].1, 5, "the property still has its default");
+    assert_eq!(host.describe("plain").await["retention.ms"].1, 5, "the config still has its default");
 }
 
 #[tokio::test(flavor = "multi_thread")]

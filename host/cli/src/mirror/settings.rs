@@ -110,9 +110,9 @@ pub(crate) struct MirrorOptions {
     /// Copy all client quotas
     #[arg(long, env = "VERBATIM_MIRROR_QUOTAS")]
     quotas: bool,
-    /// Additional property for topics created at the target [default: none]
+    /// Additional config for topics created at the target [default: none]
     ///
-    /// Can be repeated. In the environment variable, each property is on a separate line.
+    /// Can be repeated. In the environment variable, each config is on a separate line.
     #[arg(long, env = "VERBATIM_MIRROR_TARGET_CONFIG", value_delimiter = '\n', value_name = "KEY=VALUE")]
     #[serde(deserialize_with = "texts")]
     target_config: Vec<String>,

@@ -99,7 +99,7 @@ pub(crate) struct ServeOptions {
     retention_check_interval_ms: Option<Millis>,
     /// Create missing topics when a client requests their metadata, as some frameworks expect
     ///
-    /// A deleted topic may then be re-created without its properties, such as redaction rules.
+    /// A deleted topic may then be re-created without its configs, such as redaction rules.
     #[arg(long, env = "VERBATIM_AUTO_CREATE_TOPICS")]
     auto_create_topics: bool,
     /// Default number of partitions of new topics [default: 1]

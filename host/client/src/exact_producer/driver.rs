@@ -30,28 +30,28 @@ use super::{Config, ExactError};
 const PARTITIONS_MAX: usize = 1_000;
 
 /// A partition's number within its producer.
-pub(super) type LaneId = u64;
+pub(super) type QueueId = u64;
 
 /// A request from a handle.
 #[derive(Debug)]
 pub(super) enum Command {
-    Open { queue: LaneId, target: Target, reply: oneshot::Sender<Result<TargetState, ExactError>> },
-    Call { queue: LaneId, call: Call, due: Due },
-    Resume { queue: LaneId, end: i64, epoch_before: i32, reply: oneshot::Sender<Result<(), ExactError>> },
-    Close { queue: LaneId },
+    Open { queue: QueueId, target: Target, reply: oneshot::Sender<Result<TargetState, ExactError>> },
+    Call { queue: QueueId, call: Call, due: Due },
+    Resume { queue: QueueId, end: i64, epoch_before: i32, reply: oneshot::Sender<Result<(), ExactError>> },
+    Close { queue: QueueId },
 }
 
 /// The results of other tasks.
 enum Event {
     Connected(Result<Box<Connection>, ClientError>),
     Checked {
-        queue: LaneId,
+        queue: QueueId,
         link: u64,
         result: Result<Checked, ClientError>,
     },
     /// The pause before a check has ended.
     Due {
-        queue: LaneId,
+        queue: QueueId,
         link: u64,
     },
     /// A throttled producer may send again (KIP-219).
@@ -79,7 +79,7 @@ struct Flight {
 
 /// One partition's part of a request.
 struct Part {
-    queue: LaneId,
+    queue: QueueId,
     serial: u64,
     topic: TopicKey,
     partition: i32,
@@ -91,10 +91,10 @@ type TopicKey = (String, Uuid);
 pub(super) struct Driver {
     config: Arc<Config>,
     commands: mpsc::UnboundedReceiver<Command>,
-    queues: HashMap<LaneId, PartitionQueue>,
+    queues: HashMap<QueueId, PartitionQueue>,
     /// Queues that may have data to send, without duplicates.
-    ready: VecDeque<LaneId>,
-    listed: BTreeSet<LaneId>,
+    ready: VecDeque<QueueId>,
+    listed: BTreeSet<QueueId>,
     link: Option<Link>,
     flights: VecDeque<Flight>,
     tasks: JoinSet<Event>,
@@ -171,7 +171,7 @@ impl Driver {
 
     fn open(
         &mut self,
-        queue: LaneId,
+        queue: QueueId,
         target: Target,
         reply: oneshot::Sender<Result<TargetState, ExactError>>,
     ) {
@@ -256,7 +256,7 @@ impl Driver {
 
     /// Checks a partition's target, or does nothing without a connection: the check then follows once there
     /// is one.
-    fn check(&mut self, queue: LaneId) {
+    fn check(&mut self, queue: QueueId) {
         let (Some(link), Some(open)) = (&self.link, self.queues.get(&queue)) else { return };
         let (connection, topics) = (Arc::clone(&link.connection), link.topics.clone());
         let (link, target) = (link.number, open.target.clone());
@@ -267,7 +267,7 @@ impl Driver {
         });
     }
 
-    fn checked(&mut self, queue: LaneId, checked: Checked) {
+    fn checked(&mut self, queue: QueueId, checked: Checked) {
         let Some(open) = self.queues.get_mut(&queue) else { return };
         if !open.has_work() {
             self.failures = 0;
@@ -300,7 +300,7 @@ impl Driver {
     }
 
     /// Performs the next action for a queue after an event: checks it, lists it as ready, or removes it.
-    fn wish(&mut self, queue: LaneId, wish: Option<Duration>) {
+    fn wish(&mut self, queue: QueueId, wish: Option<Duration>) {
         match (wish, &self.link) {
             (Some(pause), _) if pause.is_zero() => self.check(queue),
             (Some(pause), Some(link)) => {
@@ -328,13 +328,13 @@ impl Driver {
         }
     }
 
-    fn list(&mut self, queue: LaneId) {
+    fn list(&mut self, queue: QueueId) {
         if self.queues.get(&queue).is_some_and(|queue| queue.ready().is_some()) && self.listed.insert(queue) {
             self.ready.push_back(queue);
         }
     }
 
-    fn forget_if_done(&mut self, queue: LaneId) {
+    fn forget_if_done(&mut self, queue: QueueId) {
         if self.queues.get(&queue).is_some_and(|queue| queue.closed && !queue.has_work()) {
             self.queues.remove(&queue);
         }

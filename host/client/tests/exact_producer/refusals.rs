@@ -17,7 +17,7 @@ async fn refused(address: SocketAddr, target: Target) -> ExactError {
 
 #[tokio::test]
 async fn a_topic_without_the_property_is_not_even_probed() {
-    for (property, said) in [(None, "no property"), (Some("false"), "produce.at.offset=false")] {
+    for (property, said) in [(None, "no config"), (Some("false"), "produce.at.offset=false")] {
         let (address, model) = Model { property, ..Model::new(1) }.serve().await;
         let error = refused(address, Target::new(TOPIC, 0)).await;
         assert!(matches!(&error, ExactError::NotExact { message } if message.contains(said)), "{error}");

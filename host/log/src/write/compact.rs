@@ -16,7 +16,7 @@ use bytes::Bytes;
 use verbatim_batch::{Codec, HEADER_LEN};
 
 pub use self::pass::Pass;
-use super::append::Mark;
+use super::mark::Mark;
 use crate::format::segment::{Index, Segment};
 use crate::{ApplyError, Inflate, Log, LogError};
 

@@ -161,13 +161,13 @@ pub struct TargetConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TargetConfigError {
     /// The name is empty or contains white space.
-    #[error("a property name without white space")]
+    #[error("a config name without white space")]
     Name,
     /// The mirror sets this config itself.
-    #[error("a property other than {0}, which the mirror sets itself")]
+    #[error("a config other than {0}, which the mirror sets itself")]
     Owned(&'static str),
     /// The config is already set.
-    #[error("given only once per property")]
+    #[error("given only once per config")]
     Twice,
 }
 

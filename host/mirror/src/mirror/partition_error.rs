@@ -262,7 +262,7 @@ impl FatalError {
                 that of another broker, or add --direct. If a client has created the topic too early, and kafka-get-offsets.sh shows that it \
                 is empty, delete it.",
             ..Self::not_exact(format!(
-                "the target is not a Verbatim host, or has an ordinary topic: {topic} has no property {property}"
+                "the target is not a Verbatim host, or has an ordinary topic: {topic} has no config {property}"
             ))
         }
     }
@@ -284,7 +284,7 @@ impl FatalError {
              for a new topic"
         );
         Self {
-            remedy: "Delete the copy so that the mirror creates it again, or remove this property from \
+            remedy: "Delete the copy so that the mirror creates it again, or remove this config from \
                 --target-config.",
             ..Self::failed(reason)
         }
@@ -296,7 +296,7 @@ impl FatalError {
         let reason =
             format!("the target's topic {topic} {has}, expected {key}={wanted}; nothing is copied into it");
         Self {
-            remedy: "Set the property at the host of an exact copy (kafka-configs.sh --alter --add-config), which only \
+            remedy: "Set the config at the host of an exact copy (kafka-configs.sh --alter --add-config), which only \
                 affects records that are copied from then on; or delete the copy to start again, if earlier \
                 records must not remain; or change --target-config.",
             ..Self::failed(reason)

@@ -233,7 +233,7 @@ fn the_page_for_client_authors_shows_the_vectors_and_a_true_frame() {
     for line in VECTORS.lines().filter(|line| !line.starts_with('#')) {
         assert!(PAGE.contains(line), "docs/reference/tag.md lacks the vector {line}");
     }
-    for (what, bytes) in [("frame", example_frame()), ("answer", example_response())] {
+    for (what, bytes) in [("frame", example_frame()), ("response", example_response())] {
         let encoded: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(drawn(what), encoded, "the {what} drawn in docs/reference/tag.md");
     }

@@ -1,6 +1,6 @@
 //! Loads the deployed modules on this host, and reports the results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,11 +19,15 @@ const ALIGN_INTERVAL: Duration = Duration::from_millis(20);
 /// The first and the longest pause after a failed load. It doubles, because a compilation can take minutes.
 const RETRY: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(30 * 60));
 
+/// Returns the names of the topics that are being changed on this host.
+type Changing = Box<dyn Fn() -> BTreeSet<String> + Send + Sync>;
+
 /// Follows the deployments.
 pub(crate) struct Loader {
     cluster: Arc<Cluster>,
     catalogue: Arc<Catalogue>,
     judges: Arc<dyn Judges>,
+    changing: Changing,
     attempts: BTreeMap<String, Attempt>,
 }
 
@@ -41,8 +45,9 @@ impl Loader {
         cluster: Arc<Cluster>,
         catalogue: Arc<Catalogue>,
         judges: Arc<dyn Judges>,
+        changing: Changing,
     ) -> Self {
-        let mut loader = Self { cluster, catalogue, judges, attempts: BTreeMap::new() };
+        let mut loader = Self { cluster, catalogue, judges, changing, attempts: BTreeMap::new() };
         loader.load(&loader.cluster.deployed().records()).await;
         loader
     }
@@ -132,14 +137,16 @@ impl Loader {
 
     /// Returns true if the copies on this host that select a module, or did until now, have their recorded configs.
     fn is_aligned(&self, name: &str) -> bool {
+        // The append threads get a change after the catalogue, while the topic is still locked. So the locks are read last.
+        let (catalogue, changing) = (self.catalogue.snapshot(), (self.changing)());
         let is_behind = |topic: &Arc<Topic>| {
             self.cluster.copy(topic.id).is_some_and(|copy| {
                 copy.is_for_hosts()
-                    && copy.properties != topic.values
+                    && (copy.properties != topic.values || changing.contains(&topic.name))
                     && [&copy.properties, &topic.values].into_iter().any(|values| selects(values, name))
             })
         };
         // A host that leaves applies no changes.
-        self.cluster.is_leaving() || !self.catalogue.snapshot().visible().any(is_behind)
+        self.cluster.is_leaving() || !catalogue.visible().any(is_behind)
     }
 }

@@ -139,10 +139,11 @@ impl ModuleRecords {
         let mut entries: Vec<Entry> =
             missing.map(|(key, piece)| (key, Some(Bytes::copy_from_slice(piece)))).collect();
         entries.push((format!("{DEPLOYMENT}{name}"), deployment.as_ref().map(json)));
-        // These include the pieces of interrupted deployments.
+        // These include the pieces of interrupted deployments. A confirmation keeps them, because another host may be writing them.
+        let cleans = !matches!(change, Distribution::Confirm);
         let is_obsolete = |key: &&String| {
             let parts: Vec<&str> = key.strip_prefix(PIECE).unwrap_or_default().splitn(3, '/').collect();
-            matches!(parts[..], [digest, _, owner] if owner == name && !needed.contains(&digest))
+            matches!(parts[..], [digest, _, owner] if cleans && owner == name && !needed.contains(&digest))
         };
         entries.extend(self.others.keys().filter(is_obsolete).map(|key| (key.clone(), None)));
         (deployment.map(|deployment| deployment.id), entries)

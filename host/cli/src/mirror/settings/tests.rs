@@ -87,17 +87,17 @@ fn errors_contain_the_value_and_the_expectation() {
             ),
             (
                 &format!("{good}target-config = ['produce.at.offset=true']"),
-                "target-config must be a property other than produce.at.offset, which the mirror sets \
+                "target-config must be a config other than produce.at.offset, which the mirror sets \
                  itself",
             ),
             (
                 &format!("{good}target-config = ['produce.at.offset.source.topic.id=x']"),
-                "a property other than produce.at.offset.source.topic.id, which",
+                "a config other than produce.at.offset.source.topic.id, which",
             ),
-            (&format!("{good}target-config = ['=x']"), "must be a property name without white space"),
+            (&format!("{good}target-config = ['=x']"), "must be a config name without white space"),
             (
                 &format!("{good}target-config = ['a=1', 'a=2']"),
-                "must be given only once per property, target-config=`a=2`",
+                "must be given only once per config, target-config=`a=2`",
             ),
         ],
         |options: MirrorOptions| options.settings((&Client::default(), Some("t:1"))),

@@ -118,6 +118,6 @@ async fn is_exact(connection: &Connection, target: &Target) -> Result<(), Stop> 
     match value.and_then(|config| config.value.as_deref()) {
         Some("true") => Ok(()),
         Some(other) => Err(not_exact(format!("topic {} has {EXACT}={other}", target.topic))),
-        None => Err(not_exact(format!("topic {} has no property {EXACT}", target.topic))),
+        None => Err(not_exact(format!("topic {} has no config {EXACT}", target.topic))),
     }
 }

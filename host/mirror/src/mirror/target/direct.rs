@@ -273,9 +273,9 @@ impl Direct {
     fn check_properties(&self, properties: &BTreeMap<String, String>) -> Result<(), PartitionError> {
         let checked = match (self.config.admission(), properties.keys().next()) {
             (Some(admission), _) => admission.check(properties),
-            (None, Some(name)) => Err(format!(
-                "the property {name} has no effect, because this mirror has no modules ({MODULE})"
-            )),
+            (None, Some(name)) => {
+                Err(format!("the config {name} has no effect, because this mirror has no modules ({MODULE})"))
+            }
             (None, None) => Ok(()),
         };
         let remedy = "Correct --target-config, or add the module to the mirror.";
