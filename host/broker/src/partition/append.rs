@@ -252,11 +252,11 @@ mod tests {
 
     fn setup() -> Setup {
         Setup {
-            counters: Arc::new(Counters::new(1)),
+            counters: Arc::new(crate::counters::Counters::new(1)),
             judges: Arc::new(NativeJudges(ExactMirroring)),
             check_deployed: None,
             io: Arc::new(SimDisk::default()),
-            data: PathBuf::from("/data"),
+            data: "/data".into(),
             node: 1,
             flush: FlushPolicy::Always,
             is_member: false,
