@@ -26,7 +26,9 @@ def shifted(value: Any, offset: int, *, is_id: bool = False) -> Any:
 def inline(crate: dict[str, Any], other: dict[str, Any], offset: int) -> None:
     """Adds the items of another crate, and lets the re-exports refer to them."""
     for part in ("index", "paths"):
-        crate[part].update({str(int(key) + offset): shifted(item, offset) for key, item in other[part].items()})
+        crate[part].update(
+            {str(int(key) + offset): shifted(item, offset) for key, item in other[part].items()}
+        )
     defined = {
         (*entry["path"], entry["kind"]): int(key) + offset
         for key, entry in other["paths"].items()
