@@ -408,7 +408,7 @@ fn a_mirror_inside_a_host_tolerates_a_missing_source() -> anyhow::Result<()> {
     host.stop()?;
     let log = home.log();
     let at = |text: &str| log.find(text).with_context(|| format!("no {text} in {log}"));
-    ensure!(at("stopped the mirror")? < at("INFO verbatim::cli::serve: shut down")?, "{log}");
+    ensure!(at("stopped the mirror")? < at("INFO verbatim_cli::serve: shut down")?, "{log}");
     Ok(())
 }
 

@@ -96,7 +96,7 @@ fn a_missing_module_affects_only_its_topics() -> anyhow::Result<()> {
     let client = Client::connect(host.address())?;
     let response = Wild { client: &client, partition: 0 }.write("a")?;
     assert_eq!(response.error_code, STORAGE_ERROR, "{response:?}");
-    ensure!(response.error_message.contains("produce.module=`hostile`"), "{response:?}");
+    ensure!(response.error_message.contains("name=`hostile`"), "{response:?}");
     assert_eq!(client.produce(("plain", 0), None, &batch(0, 0, &["a"])?)?.error_code, 0);
     let unknown = host.verbatim(&["topic", "create", "t", "--config", "produce.module=hostile"], b"")?;
     ensure!(!unknown.status.success() && unknown.stderr.contains("INVALID_CONFIG (40)"), "{unknown}");

@@ -67,6 +67,9 @@ fn pip_installs_the_wheel() -> anyhow::Result<()> {
 
 #[test]
 fn dpkg_installs_and_removes_the_debian_package() -> anyhow::Result<()> {
+    if verbatim_tests::left_to_soak("the Debian package") {
+        return Ok(());
+    }
     if tools::find("dpkg-deb")?.is_none() || !has_namespaces()? {
         return Ok(());
     }
