@@ -62,7 +62,7 @@ const KNOWS: &[(&str, &str)] = &[
 
 /// External crates that only certain crates may use.
 const AT_HOME: &[(&str, &str)] = &[
-    ("wasmparser", "host/modules"),
+    ("wasmparser", "host/cli host/modules"),
     ("wasmtime", "host/engine"),
     ("wit-bindgen", "guest/kit"),
     ("wit-component", "guest/artifact host/cli host/modules"),

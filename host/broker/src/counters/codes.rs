@@ -157,57 +157,53 @@ impl Codes {
     /// Reads responses without partitions.
     fn read_flat(&mut self, response: &Response) {
         match response {
-            Response::FindCoordinator(response) => {
-                self.add(response.error_code);
-                response.coordinators.iter().for_each(|one| self.add(one.error_code));
+            Response::FindCoordinator(body) => {
+                self.add(body.error_code);
+                body.coordinators.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DescribeLogDirs(response) => {
-                self.add(response.error_code);
-                response.results.iter().for_each(|one| self.add(one.error_code));
+            Response::DescribeLogDirs(body) => {
+                self.add(body.error_code);
+                body.results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::CreateTopics(response) => {
-                response.topics.iter().for_each(|one| self.add(one.error_code))
+            Response::CreateTopics(body) => body.topics.iter().for_each(|one| self.add(one.error_code)),
+            Response::DeleteTopics(body) => {
+                body.responses.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DeleteTopics(response) => {
-                response.responses.iter().for_each(|one| self.add(one.error_code));
+            Response::DescribeConfigs(body) => {
+                body.results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DescribeConfigs(response) => {
-                response.results.iter().for_each(|one| self.add(one.error_code));
+            Response::AlterConfigs(body) => {
+                body.responses.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::AlterConfigs(response) => {
-                response.responses.iter().for_each(|one| self.add(one.error_code));
+            Response::IncrementalAlterConfigs(body) => {
+                body.responses.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::IncrementalAlterConfigs(response) => {
-                response.responses.iter().for_each(|one| self.add(one.error_code));
+            Response::CreatePartitions(body) => {
+                body.results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::CreatePartitions(response) => {
-                response.results.iter().for_each(|one| self.add(one.error_code));
+            Response::AlterClientQuotas(body) => {
+                body.entries.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::AlterClientQuotas(response) => {
-                response.entries.iter().for_each(|one| self.add(one.error_code));
+            Response::DescribeAcls(body) => self.add(body.error_code),
+            Response::CreateAcls(body) => body.results.iter().for_each(|one| self.add(one.error_code)),
+            Response::DeleteAcls(body) => {
+                body.filter_results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DescribeAcls(response) => self.add(response.error_code),
-            Response::CreateAcls(response) => {
-                response.results.iter().for_each(|one| self.add(one.error_code))
+            Response::DescribeUserScramCredentials(body) => {
+                self.add(body.error_code);
+                body.results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DeleteAcls(response) => {
-                response.filter_results.iter().for_each(|one| self.add(one.error_code));
+            Response::AlterUserScramCredentials(body) => {
+                body.results.iter().for_each(|one| self.add(one.error_code));
             }
-            Response::DescribeUserScramCredentials(response) => {
-                self.add(response.error_code);
-                response.results.iter().for_each(|one| self.add(one.error_code));
-            }
-            Response::AlterUserScramCredentials(response) => {
-                response.results.iter().for_each(|one| self.add(one.error_code));
-            }
-            Response::DescribeClientQuotas(response) => self.add(response.error_code),
-            Response::ListConfigResources(response) => self.add(response.error_code),
-            Response::ListTransactions(response) => self.add(response.error_code),
-            Response::SaslHandshake(response) => self.add(response.error_code),
-            Response::SaslAuthenticate(response) => self.add(response.error_code),
-            Response::ApiVersions(response) => self.add(response.error_code),
-            Response::InitProducerId(response) => self.add(response.error_code),
-            Response::DescribeCluster(response) => self.add(response.error_code),
+            Response::DescribeClientQuotas(body) => self.add(body.error_code),
+            Response::ListConfigResources(body) => self.add(body.error_code),
+            Response::ListTransactions(body) => self.add(body.error_code),
+            Response::SaslHandshake(body) => self.add(body.error_code),
+            Response::SaslAuthenticate(body) => self.add(body.error_code),
+            Response::ApiVersions(body) => self.add(body.error_code),
+            Response::InitProducerId(body) => self.add(body.error_code),
+            Response::DescribeCluster(body) => self.add(body.error_code),
             Response::Produce(_)
             | Response::Fetch(_)
             | Response::ListOffsets(_)

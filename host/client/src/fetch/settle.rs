@@ -96,12 +96,8 @@ impl Shared {
                 PartitionResult::Nothing { leader, is_plain, .. } => {
                     let is_bare = circumstances.is_bare && is_plain;
                     let proves = circumstances.proves && ask.leader_epoch >= 0;
-                    self.nothing(
-                        &mut states,
-                        &ask,
-                        leader,
-                        Circumstances { is_bare, proves, ..circumstances },
-                    );
+                    let circumstances = Circumstances { is_bare, proves, ..circumstances };
+                    self.nothing(&mut states, &ask, leader, circumstances);
                 }
                 other => self.odd(&mut states, &ask, other, is_throttled),
             }
