@@ -37,8 +37,13 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     let original = digest(&first)?;
     ensure!(original.is_some() && digest(&second)? == original);
 
-    let status = second.verbatim(&["cluster", "status"], b"")?;
-    ensure!(status.stdout.contains("orders") && !status.stderr.contains("cannot read"), "{status}");
+    // The other host can only take over from a stock broker that is in sync.
+    wait_for("replica in sync", PATIENCE, || {
+        let status = second.verbatim(&["cluster", "status"], b"")?;
+        ensure!(!status.stderr.contains("cannot read"), "{status}");
+        let is_in_sync = |line: &str| line.starts_with("orders") && line.contains(',');
+        Ok((status.status.success() && status.stdout.lines().any(is_in_sync)).then_some(()))
+    })?;
 
     // A frozen host is fenced, and follows later.
     first.signal(Signal::STOP)?;
