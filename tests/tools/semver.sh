@@ -25,7 +25,7 @@ describe() {
     # shellcheck disable=SC2086
     (
         # The API does not depend on the modules. Without the usual compiler, they are not built.
-        export VERBATIM_WASM_COMPILER=distribution RUSTC_BOOTSTRAP=1
+        export VERBATIM_WASM_COMPILER=distribution VERBATIM_WITHOUT_MODULES=1 RUSTC_BOOTSTRAP=1
         export RUSTDOCFLAGS="-Z unstable-options --output-format json --document-private-items --document-hidden-items --cap-lints allow"
         quickly doc --quiet --lib --no-deps --manifest-path "$1/Cargo.toml" --target-dir "$work/build" $selection
     ) || fail "cannot document the libraries in $1"

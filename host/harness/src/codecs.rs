@@ -6,7 +6,7 @@ use verbatim_compression::{DEFAULT_LIMIT_BYTES, InflateError, Inflater};
 use verbatim_engine::Inflated;
 use verbatim_engine::contract::Unreadable;
 
-/// Decompresses records within the default limit, for [`Memory::inflate`].
+/// Decompresses records within the default limit, for [`Memory::inflate`](verbatim_engine::Memory::inflate).
 ///
 /// # Errors
 /// Fails if the payload is corrupt or decompresses beyond the limit.
@@ -14,7 +14,7 @@ pub fn inflate(codec: Codec, payload: &[u8]) -> Result<Inflated, Unreadable> {
     decompress_within(DEFAULT_LIMIT_BYTES, codec, payload)
 }
 
-/// Compresses records, for [`Memory::compress`].
+/// Compresses records, for [`Memory::compress`](verbatim_engine::Memory::compress).
 ///
 /// # Errors
 /// Fails if the codec's library fails.
