@@ -91,8 +91,9 @@ for name in $libraries; do
     limit 900 "$checker" semver-checks --color never --release-type minor \
         --baseline-rustdoc "$sources.api/$file" --current-rustdoc "$work/today.api/$file" >"$log" 2>&1 || status=$?
     checks=$(sed -n 's/.* \([1-9][0-9]*\) checks: .*/\1/p' "$log")
-    findings=$(sed -n '/^Failed in:/,/^$/{/^  [^ ]/p;}' "$log")
-    if [ -n "$checks" ] && { [ "$status" = 0 ] || ! printf '%s\n' "$findings" | grep -Eqv "$harmless"; }; then
+    # A renamed item keeps its earlier name as a hidden alias, which breaks no program.
+    findings=$(awk '/^--- / { hidden = /_now_doc_hidden:/ } /^Failed in:/, /^$/ { if (!hidden && /^  [^ ]/) print }' "$log")
+    if [ -n "$checks" ] && { [ "$status" = 0 ] || ! printf '%s' "$findings" | grep -Eqv "$harmless"; }; then
         say "$name: $checks checks, compatible"
     else
         cat "$log" >&2

@@ -54,25 +54,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
+pub use verbatim_contract::SourcePosition;
+use verbatim_protocol::tag::EpochEntry;
 
 pub use align::{AlignError, Aligned, CopyState, EpochEnd, Histories, align};
 pub use config::{Config, Retry};
-pub use failure::{Advice, ExactError};
-pub use verbatim_contract::SourcePosition;
-// The name in earlier releases.
-use request::Due;
-#[doc(hidden)]
-pub use verbatim_contract::SourcePosition as Source;
-use verbatim_protocol::tag::EpochEntry;
-
 use driver::{Command, Driver, QueueId};
-pub use failure::TargetState;
+pub use failure::{Advice, ExactError, TargetState};
+use request::Due;
 use write::Call;
 pub use write::{Receipt, Target, Truncate, Write, Written};
 
 // The names of earlier releases.
 #[doc(hidden)]
-pub use self::{AlignError as Apart, TargetState as Found};
+pub use self::{AlignError as Apart, SourcePosition as Source, TargetState as Found};
 
 /// Maximum number of batches per partition in one request (R12a).
 pub const BATCHES_MAX: usize = 4_096;

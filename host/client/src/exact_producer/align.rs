@@ -62,6 +62,10 @@ pub enum Aligned {
     },
 }
 
+// The name of earlier releases.
+#[doc(hidden)]
+pub use self::AlignError as Apart;
+
 /// The reason why source and copy cannot be aligned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AlignError {
