@@ -93,7 +93,9 @@ for name in $libraries; do
     checks=$(sed -n 's/.* \([1-9][0-9]*\) checks: .*/\1/p' "$log")
     # A renamed item keeps its earlier name as a hidden alias, which breaks no program.
     findings=$(awk '/^--- / { hidden = /_now_doc_hidden:/ } /^Failed in:/, /^$/ { if (!hidden && /^  [^ ]/) print }' "$log")
-    if [ -n "$checks" ] && { [ "$status" = 0 ] || ! printf '%s' "$findings" | grep -Eqv "$harmless"; }; then
+    if [ -n "$checks" ] && { [ "$status" = 0 ] || {
+        grep -q '^Failed in:' "$log" && ! printf '%s' "$findings" | grep -Eqv "$harmless"
+    }; }; then
         say "$name: $checks checks, compatible"
     else
         cat "$log" >&2

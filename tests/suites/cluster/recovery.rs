@@ -75,10 +75,7 @@ fn a_host_with_a_full_disk_leads_again_when_it_has_room() -> anyhow::Result<()> 
         ensure!(response.error_code != 0, "{response:?}");
         is_led_by(1, 1)?;
         let status = verbatim(&["cluster", "status", "--bootstrap-server", &kafka.bootstrap()])?;
-        // The log is empty, so the host can be in sync again without writing anything.
-        let is_in_sync =
-            [format!(" {NODE},1 "), format!(" 1,{NODE} ")].iter().any(|both| status.stdout.contains(both));
-        ensure!(is_in_sync || !status.status.success(), "{status}");
+        ensure!(!status.status.success(), "{status}");
         host.free_disk()?;
         is_led_by(NODE, 2)?;
         write(host.address(), "full", &tag, &large)
