@@ -38,12 +38,7 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     ensure!(original.is_some() && digest(&second)? == original);
 
     // The other host can only take over from a stock broker that is in sync.
-    wait_for("replica in sync", PATIENCE, || {
-        let status = second.verbatim(&["cluster", "status"], b"")?;
-        ensure!(!status.stderr.contains("cannot read"), "{status}");
-        let is_in_sync = |line: &str| line.starts_with("orders") && line.contains(',');
-        Ok((status.status.success() && status.stdout.lines().any(is_in_sync)).then_some(()))
-    })?;
+    has_follower_in_sync(&second)?;
 
     // A frozen host is fenced, and follows later.
     first.signal(Signal::STOP)?;
@@ -96,6 +91,16 @@ fn joined(home: &Home, folder: &Folder) -> anyhow::Result<Host> {
     })
     .beside("the host", || host.log())?;
     Ok(host)
+}
+
+/// Waits until the copy has a second replica in sync.
+fn has_follower_in_sync(host: &Host) -> anyhow::Result<()> {
+    wait_for("replica in sync", PATIENCE, || {
+        let status = host.verbatim(&["cluster", "status"], b"")?;
+        ensure!(!status.stderr.contains("cannot read"), "{status}");
+        let is_in_sync = |line: &str| line.starts_with("orders") && line.contains(',');
+        Ok((status.status.success() && status.stdout.lines().any(is_in_sync)).then_some(()))
+    })
 }
 
 /// Waits until a host answers a write with this code and text.
