@@ -106,7 +106,7 @@ deb: $(PROGRAM) ## build a Debian package with the program and a service
 image: $(PROGRAM) ## build a container image
 	$(PACKAGE) image
 
-portable: setup ## link the program for all distributions of the last five years, in target/portable
+portable: setup ## build the program for all distributions of the last five years, in target/portable
 	CARGO=$(CARGO) sh packages/portable.sh
 
 target/portable/verbatim: portable

@@ -1,21 +1,18 @@
 #!/bin/sh
-# Links the program for distributions with glibc 2.28 or later, which includes those of the last five years, and writes
-# it to target/portable/verbatim. Only the last crate is compiled again.
+# Builds the program for distributions with glibc 2.28 or later, which includes those of the last five years, and writes
+# it to target/portable/verbatim.
 set -eu
 cd "$(dirname "$0")/.."
 
 zig=target/tools/zig
-if ! "$zig/bin/python" -m ziglang version >/dev/null 2>&1; then
-    echo "installing zig, which links for other versions of glibc, in $zig" >&2
+if [ ! -x "$zig/bin/cargo-zigbuild" ]; then
+    echo "installing cargo-zigbuild, which links for other versions of glibc, in $zig" >&2
     python3 -m venv "$zig"
-    "$zig/bin/python" -m pip install --quiet ziglang==0.17.1
+    "$zig/bin/python" -m pip install --quiet cargo-zigbuild==0.24.1 ziglang==0.17.1
 fi
 
-# cargo does not notice a different linker, so the change of a file makes it link again.
-touch host/src/main.rs
-# Other settings of the user's for the folder would leave an older program in target/release.
-unset CARGO_BUILD_TARGET
-ZIG="$PWD/$zig/bin/python" RUSTC_WRAPPER="$PWD/packages/rustc.sh" \
-    ${CARGO:-cargo} build --target-dir target --locked --release --package verbatim
+target=x86_64-unknown-linux-gnu
+PATH="$PWD/$zig/bin:$PATH" \
+    ${CARGO:-cargo} zigbuild --target-dir target --target "$target.2.28" --locked --release --package verbatim
 mkdir -p target/portable
-cp target/release/verbatim target/portable/verbatim
+cp "target/$target/release/verbatim" target/portable/verbatim

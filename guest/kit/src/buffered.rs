@@ -10,7 +10,7 @@ use verbatim_contract::{
 use crate::records::{reserve_within, rest_of_records};
 
 /// Wraps the host's callbacks so that records can be read repeatedly. A host provides each piece only once; a
-/// rule that reads records therefore passes an `BufferedRecords` to the rules after it.
+/// rule that reads records therefore passes a `BufferedRecords` to the rules after it.
 ///
 /// The wrapper keeps at most the given number of bytes for all batches of the request together. Reading more
 /// returns [`Unreadable::TooLarge`].
@@ -31,6 +31,8 @@ pub struct BufferedRecords<'a> {
     log: &'a mut dyn Callbacks,
     bytes_left: usize,
     kept: BTreeMap<u32, Kept>,
+    held: Option<Vec<(u32, Placement)>>,
+    too_large: Option<u32>,
 }
 
 /// The bytes read from one batch, and how many of them were returned since the last restart.
@@ -43,7 +45,20 @@ struct Kept {
 impl<'a> BufferedRecords<'a> {
     /// Creates a wrapper that keeps at most `bytes_max` bytes of records.
     pub fn new(log: &'a mut dyn Callbacks, bytes_max: usize) -> Self {
-        Self { log, bytes_left: bytes_max, kept: BTreeMap::new() }
+        Self { log, bytes_left: bytes_max, kept: BTreeMap::new(), held: None, too_large: None }
+    }
+
+    /// Runs rules without passing their appends on. Returns their result and these placements, so that the caller can append or
+    /// rewrite each batch.
+    pub fn hold_appends<T>(&mut self, rules: impl FnOnce(&mut Self) -> T) -> (T, Vec<(u32, Placement)>) {
+        let outer = self.held.replace(Vec::new());
+        let result = rules(self);
+        (result, core::mem::replace(&mut self.held, outer).unwrap_or_default())
+    }
+
+    /// Returns the first batch whose records were too large to be read.
+    pub fn too_large(&self) -> Option<u32> {
+        self.too_large
     }
 
     /// Restarts reading: the records of every batch are returned from the beginning again.
@@ -61,10 +76,8 @@ impl<'a> BufferedRecords<'a> {
         self.bytes_left = self.bytes_left.saturating_add(kept.len());
         rest_of_records(index, kept, self.log, bytes_max)
     }
-}
 
-impl Callbacks for BufferedRecords<'_> {
-    fn records(&mut self, index: u32, max: u32) -> Result<Vec<u8>, Unreadable> {
+    fn next_piece(&mut self, index: u32, max: u32) -> Result<Vec<u8>, Unreadable> {
         let kept = self.kept.entry(index).or_default();
         if let Some(rest) = kept.bytes.get(kept.given..).filter(|rest| !rest.is_empty()) {
             let len = rest.len().min(usize::try_from(max).unwrap_or(usize::MAX));
@@ -80,9 +93,22 @@ impl Callbacks for BufferedRecords<'_> {
         kept.given = kept.bytes.len();
         Ok(piece)
     }
+}
+
+impl Callbacks for BufferedRecords<'_> {
+    fn records(&mut self, index: u32, max: u32) -> Result<Vec<u8>, Unreadable> {
+        let piece = self.next_piece(index, max);
+        if piece == Err(Unreadable::TooLarge) {
+            self.too_large.get_or_insert(index);
+        }
+        piece
+    }
 
     fn append(&mut self, index: u32, placement: Placement) {
-        self.log.append(index, placement);
+        match &mut self.held {
+            Some(held) => held.push((index, placement)),
+            None => self.log.append(index, placement),
+        }
     }
 
     fn duplicate(&mut self, index: u32, base_offset: i64) {

@@ -6,7 +6,6 @@
 //! redacted batch looks like a compacted one.
 
 mod batch;
-mod held;
 mod json;
 mod names;
 mod paths;
@@ -18,7 +17,6 @@ use verbatim_kit::{
 };
 
 use batch::Redacted;
-use held::Held;
 use rules::Rules;
 
 /// The maximum size of a batch's inflated records if the topic has redaction rules. It is a quarter of the
@@ -50,10 +48,10 @@ impl ProducePath for Redact {
         // Records can be read only once. On an exact topic they are validated while they are redacted, batch
         // by batch, so that only one batch is in memory. A normal topic has one batch per request.
         let standard = Policy { validate_records: !policy.exact, ..policy.clone() };
-        let mut held = Held::new(log, BATCH_BYTES_MAX);
-        let verdict = ExactMirroring.produce(&standard, position, request, entries, batches, &mut held);
-        held.too_large().map_or(verdict, |index| Err(batch::too_large(index)))?;
-        let (mut log, placements) = held.into_parts();
+        let mut log = BufferedRecords::new(log, BATCH_BYTES_MAX);
+        let (verdict, placements) = log
+            .hold_appends(|log| ExactMirroring.produce(&standard, position, request, entries, batches, log));
+        log.too_large().map_or(verdict, |index| Err(batch::too_large(index)))?;
         for (index, placement) in placements {
             let place = usize::try_from(index).ok().and_then(|index| batches.get(index));
             let Some(batch) = place else { continue };

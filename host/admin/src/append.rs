@@ -1,7 +1,5 @@
 //! Writes lines of text to an exact topic, at a chosen offset and leader epoch.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use anyhow::Context as _;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_net::client::Connection;
@@ -56,7 +54,7 @@ impl<'a> Appender<'a> {
 
     /// Writes one batch at an offset, and returns the new position. An offset above the end declares the gap between them.
     pub async fn write(&self, before: &AnswerTag, base: i64, lines: &[String]) -> anyhow::Result<AnswerTag> {
-        let now_ms = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
+        let now_ms = verbatim_protocol::clock::now_ms();
         let mut builder = BatchBuilder::new(base).leader_epoch(self.epoch);
         for (delta, line) in (0_i32..).zip(lines) {
             builder = builder.record(NewRecord::new(delta, now_ms).value(line.as_bytes()));

@@ -10,9 +10,9 @@ mod duplicated;
 mod inactive_keys;
 pub(crate) mod module_keys;
 pub mod properties;
-pub(crate) mod settings;
 mod stored;
 mod topic;
+pub(crate) mod topic_config;
 pub(crate) mod values;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -350,7 +350,7 @@ fn fresh() -> Snapshot {
 mod tests {
     use verbatim_log::{DiskIo, folder};
 
-    use super::settings::Settings;
+    use super::topic_config::TopicConfig;
     use super::*;
     use crate::acls::{Acl, Entry, Operation, Pattern, Permission, Resource};
 
@@ -359,14 +359,14 @@ mod tests {
     }
 
     fn topic(name: &str, values: Values) -> Topic {
-        let settings = Settings::read(&values).unwrap();
+        let config = TopicConfig::read(&values).unwrap();
         let id = Uuid::new_v4();
         Topic {
             name: name.to_owned(),
             id,
             partitions: 3,
             values,
-            settings,
+            config,
             inactive_keys: BTreeSet::new(),
             generation: 0,
             state: State::Live,

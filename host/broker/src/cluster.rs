@@ -5,6 +5,7 @@
 //! does not know about copies. All other requests are passed on ([`forward`]) to [`peers`]. The [`reconciler`](crate::reconciler)
 //! decides which requests are due.
 
+pub(crate) mod configs;
 mod copy;
 mod creation;
 mod defaults;
@@ -23,7 +24,6 @@ pub(crate) mod protection;
 mod records;
 pub(crate) mod replicas;
 mod security;
-pub(crate) mod settings;
 pub(crate) mod spread;
 
 use std::collections::BTreeSet;
@@ -37,6 +37,7 @@ use verbatim_metadata::Member;
 use verbatim_net::client::ClientConfig;
 use verbatim_protocol::error::ErrorCode;
 
+pub(crate) use self::configs::has_configs_of_copies;
 pub(crate) use self::copy::{CopyRecord, PROMOTION_MARGIN, Stage};
 #[cfg(test)]
 pub(crate) use self::creation::added_replicas;
@@ -58,7 +59,6 @@ pub use self::records::modules::Distribution;
 use self::records::{Change, CopyRecords};
 pub(crate) use self::records::{Records, TOPIC};
 pub(crate) use self::security::follow as follow_security;
-pub(crate) use self::settings::has_settings_of_copies;
 use crate::catalogue::Topic;
 use crate::config::Authorizer;
 use crate::errors::ApiError;
@@ -75,7 +75,7 @@ pub(crate) struct Cluster {
     pub(crate) min_insync: usize,
     /// Whether the stock brokers create missing topics when a client requests their metadata.
     pub(crate) auto_creates_topics: bool,
-    /// The settings of the authorizer, if the cluster has one.
+    /// The configs of the authorizer, if the cluster has one.
     authorizer: Option<Authorizer>,
     pub(crate) reserved: Reserved,
     epochs: Mutex<Epochs>,
@@ -207,7 +207,7 @@ impl Cluster {
             return Ok(());
         }
         self.check_unsealed(topic)?;
-        self.share_settings(&record, topic).await?;
+        self.share_configs(&record, topic).await?;
         self.store(&[(topic.id, Some(CopyRecord { properties: topic.values.clone(), ..record }))]).await
     }
 

@@ -40,7 +40,7 @@ pub struct Join {
     pub controller_security: Security,
 }
 
-/// The settings of the authorizer, which allows clients only the operations that ACLs permit.
+/// The configs of the authorizer, which allows clients only the operations that ACLs permit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Authorizer {
     /// Principals that may perform all operations, such as `User:admin` (Kafka's `super.users`).
@@ -321,7 +321,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invalid_settings_are_named() {
+    fn invalid_configs_are_named() {
         let default = Config::new(PathBuf::new(), SocketAddr::from(([127, 0, 0, 1], 0)));
         assert_eq!(default.check(), Ok(()));
         let limited = |change: fn(&mut Limits)| {

@@ -122,10 +122,10 @@ fn check(
 
 /// Returns the reason why the topic's module would not judge it, with the remedy.
 fn objection(topic: &Topic, judges: &dyn Judges) -> Option<String> {
-    let module = &topic.settings.module;
-    let missing = topic.settings.modules().find(|name| !judges.knows(name)).unwrap_or(module);
+    let module = &topic.config.module;
+    let missing = topic.config.modules().find(|name| !judges.knows(name)).unwrap_or(module);
     let remedy = format!("start the host with the topic's module, as in --module {missing}=FILE");
-    if let Err(error) = topics::check_module(judges, &topic.settings) {
+    if let Err(error) = topics::check_module(judges, &topic.config) {
         return Some(format!("{}; {remedy}", error.text));
     }
     let names = judges.names();
@@ -135,7 +135,7 @@ fn objection(topic: &Topic, judges: &dyn Judges) -> Option<String> {
             "the module {module} does not support its key {key}; delete the key, or {remedy}"
         ));
     }
-    topic.settings.modules().find_map(|module| {
+    topic.config.modules().find_map(|module| {
         let keys = module_keys::read(&topic.values, &names, names.get(module)?);
         let refusal =
             (!keys.is_empty() || judges.is_rule(module)).then(|| judges.check_keys(module, &keys))?.err()?;

@@ -34,6 +34,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 use verbatim_log::{Io, LogError};
+use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::names::RECEIPT_PREFIX;
 
@@ -44,7 +45,6 @@ use self::offset_store::{Kept, OffsetStore, Setup};
 use self::offsets::{Change, Committed, OfGroup, Stored};
 use self::runner::{Runner, millis};
 use crate::catalogue::{Catalogue, PartitionId};
-use crate::clock::now_ms;
 use crate::config::Config;
 use crate::errors::ApiError;
 
@@ -281,7 +281,7 @@ pub(crate) async fn expire_periodically(groups: Weak<Groups>, catalogue: Arc<Cat
         let next = now_ms().saturating_add(i64::try_from(EXPIRY_INTERVAL.as_millis()).unwrap_or(0));
         copies.retain(|id, _| snapshot.topic_by_id(*id).is_some());
         copies.extend(
-            snapshot.topics.values().filter(|topic| topic.settings.exact).map(|topic| (topic.id, next)),
+            snapshot.topics.values().filter(|topic| topic.config.exact).map(|topic| (topic.id, next)),
         );
         drop(snapshot);
         if let Err(error) = running.expire(&copies).await {

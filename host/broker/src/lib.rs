@@ -14,7 +14,6 @@ mod acls;
 mod api;
 mod broker;
 mod catalogue;
-mod clock;
 mod cluster;
 mod config;
 mod connections;

@@ -29,7 +29,7 @@ pub use self::module_usage::{ModuleUsage, TopicKeys};
 pub(crate) use self::modules::check_module;
 use self::promotion::Progress;
 use crate::catalogue::properties::{self, PROPERTIES};
-use crate::catalogue::settings::{self, Settings};
+use crate::catalogue::topic_config::{self, TopicConfig};
 use crate::catalogue::values::{Values, text};
 use crate::catalogue::{self, Catalogue, PartitionId, Snapshot, State, Topic, module_keys};
 use crate::cluster::Cluster;
@@ -139,7 +139,7 @@ impl Topics {
             }
             return Err(error);
         }
-        let (partitions, exact) = (topic.partitions, topic.settings.exact);
+        let (partitions, exact) = (topic.partitions, topic.config.exact);
         tracing::info!(topic = topic.name, partitions, exact, "topic created");
         Ok(topic)
     }
@@ -213,19 +213,19 @@ impl Topics {
         let names = self.judges.names();
         let inactive = topic.known_inactive_keys(&names);
         module_keys::check_change(&names, (&topic.values, &values), &inactive, change.by_mirror)?;
-        settings::check_lengths((&topic.values, &values))?;
+        topic_config::check_lengths((&topic.values, &values))?;
         snapshot.check_room((&topic.values, &values))?;
-        let settings = Settings::read(&values)?;
-        settings.check_segment_bytes((&topic.values, &values), self.config.limits.segment_bytes_min)?;
-        modules::check_selected(&*self.judges, &topic.settings, &settings)?;
-        check_change(topic, &settings, &values, change.by_mirror)?;
+        let config = TopicConfig::read(&values)?;
+        config.check_segment_bytes((&topic.values, &values), self.config.limits.segment_bytes_min)?;
+        modules::check_selected(&*self.judges, &topic.config, &config)?;
+        check_change(topic, &config, &values, change.by_mirror)?;
         self.validate_keys((&topic.values, &values)).await?;
         let mut altered =
-            Topic { settings, values, generation: topic.generation.saturating_add(1), ..Topic::clone(topic) };
+            Topic { config, values, generation: topic.generation.saturating_add(1), ..Topic::clone(topic) };
         altered.narrow_inactive_keys(&names);
-        let promotes = topic.settings.exact || topic.state == State::Promoting;
-        self.check_cluster(&altered.settings)?;
-        if promotes && !altered.settings.exact {
+        let promotes = topic.config.exact || topic.state == State::Promoting;
+        self.check_cluster(&altered.config)?;
+        if promotes && !altered.config.exact {
             return self.promote(altered, change.validate_only).await;
         }
         if !change.validate_only {
@@ -239,7 +239,7 @@ impl Topics {
         let _locked = self.lock(change.topic).await;
         let snapshot = self.catalogue.snapshot();
         let topic = snapshot.topic(change.topic).ok_or_else(|| ApiError::unknown_topic(change.topic))?;
-        if topic.settings.exact && !change.by_mirror {
+        if topic.config.exact && !change.by_mirror {
             let text =
                 format!("only its mirror can add partitions to an exact topic, topic=`{}`", topic.name);
             return Err(ApiError::policy(text));
@@ -377,18 +377,18 @@ impl Topics {
             &BTreeSet::new(),
             false,
         )?;
-        settings::check_lengths((&Values::new(), &new.values))?;
+        topic_config::check_lengths((&Values::new(), &new.values))?;
         snapshot.check_room((&Values::new(), &new.values))?;
-        let settings = Settings::read(&new.values)?;
-        settings.check_segment_bytes((&Values::new(), &new.values), self.config.limits.segment_bytes_min)?;
-        check_module(&*self.judges, &settings)?;
-        self.check_cluster(&settings)?;
+        let config = TopicConfig::read(&new.values)?;
+        config.check_segment_bytes((&Values::new(), &new.values), self.config.limits.segment_bytes_min)?;
+        check_module(&*self.judges, &config)?;
+        self.check_cluster(&config)?;
         Ok(Topic {
             name: new.name,
             id: Uuid::new_v4(),
             partitions,
             values: new.values,
-            settings,
+            config,
             inactive_keys: BTreeSet::new(),
             generation: 0,
             state: State::Live,
@@ -409,14 +409,14 @@ impl Topics {
     }
 
     /// Checks whether the other brokers of the cluster can replicate such a topic.
-    fn check_cluster(&self, settings: &Settings) -> Result<(), ApiError> {
-        let problem = match (&self.cluster, settings) {
+    fn check_cluster(&self, config: &TopicConfig) -> Result<(), ApiError> {
+        let problem = match (&self.cluster, config) {
             (None, _) => return Ok(()),
-            (Some(_), Settings { exact: false, .. }) => {
+            (Some(_), TopicConfig { exact: false, .. }) => {
                 "cannot be promoted by removing a config; use `verbatim promote`"
             }
             // Retries are recognized by the digests of received batches, which other brokers do not store.
-            (Some(_), Settings { may_rewrite: true, .. }) => {
+            (Some(_), TopicConfig { may_rewrite: true, .. }) => {
                 "cannot have rewritten records; use a standalone host for this"
             }
             (Some(_), _) => return Ok(()),
@@ -427,12 +427,12 @@ impl Topics {
 
 fn check_change(
     topic: &Topic,
-    settings: &Settings,
+    config: &TopicConfig,
     values: &Values,
     by_mirror: bool,
 ) -> Result<(), ApiError> {
-    let was_exact = topic.settings.exact;
-    if !was_exact && settings.exact {
+    let was_exact = topic.config.exact;
+    if !was_exact && config.exact {
         let text = format!("topic config {} can only be set at creation", properties::EXACT);
         return Err(ApiError::config(text));
     }
@@ -445,7 +445,7 @@ fn check_change(
                 let text = format!("topic config {} can only be set at creation", property.name);
                 return Err(ApiError::config(text));
             }
-            properties::Change::ShapesData if was_exact && settings.exact && !by_mirror => {
+            properties::Change::ShapesData if was_exact && config.exact && !by_mirror => {
                 let text = format!(
                     "topic config {} of an exact topic can only be changed by its mirror, topic=`{}`",
                     property.name, topic.name

@@ -7,7 +7,6 @@ mod report;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use verbatim_client::cluster::ClusterError;
@@ -26,7 +25,7 @@ pub enum Kind {
     Topic,
     /// The records of a partition.
     Partition,
-    /// A setting of a topic, or its replication factor.
+    /// A config of a topic, or its replication factor.
     Setting,
     /// The committed offsets of a group, or a pattern for groups.
     Group,
@@ -92,10 +91,10 @@ pub struct Item {
     pub remedy: Option<String>,
     /// The time at which the state was last confirmed, in milliseconds since 1970.
     pub confirmed_ms: Option<u64>,
-    /// The source's value of a setting.
+    /// The source's value of a config.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source_value: Option<String>,
-    /// The target's value of a setting that the user has chosen, or that the mirror has yet to change.
+    /// The target's value of a config that the user has chosen, or that the mirror has yet to change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_value: Option<String>,
     /// The sentence for people, if the general one does not fit.
@@ -202,7 +201,7 @@ impl Item {
         Self { remedy: error.remedy().map(str::to_owned), ..item }
     }
 
-    /// Returns true if this item of a report is about the same setting as a `current` one, and about the same values.
+    /// Returns true if this item of a report is about the same config as a `current` one, and about the same values.
     pub fn explains(&self, current: &Self) -> bool {
         (self.kind, current.kind) == (Kind::Setting, Kind::Setting)
             && (&self.name, &self.source_value) == (&current.name, &current.source_value)
@@ -269,8 +268,7 @@ impl Inventory {
 
 /// Returns the time in milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    verbatim_protocol::clock::now_ms().cast_unsigned()
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@
 
 mod backoff;
 mod committed;
+mod configs;
 mod denials;
 pub mod direct;
 pub mod fence;
@@ -25,7 +26,6 @@ mod outages;
 pub mod rename;
 mod requests;
 pub mod selection;
-mod settings;
 pub mod verify;
 
 // Earlier releases have these modules here.

@@ -37,7 +37,7 @@
 //!
 //! **Topics at the target**: the mirror creates a missing topic as an exact copy of the source topic
 //! (identified by its id) with the same number of partitions, and adds partitions later if necessary. It
-//! copies the effective settings for retention, compaction, batch size, timestamps and compression, and those that
+//! copies the effective configs for retention, compaction, batch size, timestamps and compression, and those that
 //! the source's topic overrides. Other configs can be [specified for new topics](TargetConfig). The
 //! [inventory](Mirror::inventory) has the differences that remain. The mirror checks an existing topic before the
 //! first write. It re-creates a copy that is deleted while it is mirrored only in a Kafka cluster.
@@ -163,7 +163,7 @@ impl Mirror {
     }
 
     /// Waits for the end. With `once`, the mirror ends when all partitions are caught up or stopped, after a
-    /// last look at topics, settings and groups; otherwise it ends only if nothing can be mirrored, for example because of a wrong address or a source
+    /// last look at topics, configs and groups; otherwise it ends only if nothing can be mirrored, for example because of a wrong address or a source
     /// without a required API. Cancel safe.
     ///
     /// # Errors

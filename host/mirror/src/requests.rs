@@ -17,7 +17,7 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::protocol::StrBytes;
 
-use crate::settings::Change;
+use crate::configs::Change;
 
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
 const SET: i8 = 0;
@@ -71,7 +71,7 @@ impl From<ClusterError> for Denied {
     }
 }
 
-/// The settings and the number of replicas of a new topic, or `None` if a topic with its name exists.
+/// The configs and the number of replicas of a new topic, or `None` if a topic with its name exists.
 pub(crate) type Created = Result<Option<(TopicSettings, i16)>, Denied>;
 
 /// The error code and the message in a response.
@@ -82,7 +82,7 @@ pub(crate) fn topic<'a>(
     name: &str,
     partitions: i32,
     replicas: Option<i16>,
-    settings: impl IntoIterator<Item = (&'a str, &'a str)>,
+    configs: impl IntoIterator<Item = (&'a str, &'a str)>,
 ) -> CreatableTopic {
     let config =
         |(name, value)| CreatableTopicConfig::default().with_name(text(name)).with_value(Some(text(value)));
@@ -90,7 +90,7 @@ pub(crate) fn topic<'a>(
         .with_name(TopicName(text(name)))
         .with_num_partitions(partitions)
         .with_replication_factor(replicas.unwrap_or(-1))
-        .with_configs(settings.into_iter().map(config).collect())
+        .with_configs(configs.into_iter().map(config).collect())
 }
 
 pub(crate) fn create_topics(topics: Vec<CreatableTopic>, only_check: bool) -> CreateTopicsRequest {

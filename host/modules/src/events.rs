@@ -6,11 +6,12 @@ use std::sync::mpsc::{self, Sender};
 use std::thread;
 
 use verbatim_engine::{Cause, Digest, Event, Generation, RollbackReason, Witness};
+use verbatim_protocol::clock::now_ms;
 
 use super::metrics::Outcomes;
 use super::status::BY_ITSELF;
 use super::store::{Change, Entry, Outcome, Store};
-use crate::store::{described, now_ms};
+use crate::store::described;
 
 /// Sends automatic rollbacks to the thread that stores them.
 pub(super) struct Events {

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use verbatim_engine::{Bound, Module, Shadow, ShadowError, ShadowReport, Slot};
+use verbatim_protocol::clock::now_ms;
 
-use crate::store::{described, now_ms};
+use crate::store::described;
 
 /// The maximum number of live requests that wait for a candidate. Further ones are skipped and counted.
 const SHADOW_QUEUE: usize = 1024;

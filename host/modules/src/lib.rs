@@ -14,6 +14,7 @@ use verbatim_engine::{
     SlotSettings,
 };
 use verbatim_log::DiskIo;
+use verbatim_protocol::clock::now_ms;
 
 mod config;
 mod deploy;
@@ -48,8 +49,8 @@ pub use in_progress::{CandidateStatus, Requester, SHADOW_REQUESTS_WAIT, SHADOW_T
 use metrics::Outcomes;
 pub use problems::{Problem, problems, problems_within};
 pub use status::{Explanation, Served, Status};
+use store::Store;
 pub use store::{Entry, HISTORY_MAX, Outcome, StoreError};
-use store::{Store, now_ms};
 pub use swap::{Swap, SwapError, Swapped};
 pub use topics::{Judged, JudgedMirror, Topics};
 

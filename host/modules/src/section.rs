@@ -2,9 +2,9 @@
 
 use serde::Serialize;
 use verbatim_monitor::{Listed, Problem, Section, quoted};
+use verbatim_protocol::clock::now_ms;
 
 use super::{Entry, Modules, Outcome, Status};
-use crate::store::now_ms;
 
 /// The maximum number of listed events for each module.
 const EVENTS_MAX: usize = 10;

@@ -5,10 +5,11 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 
 use verbatim_broker::Distribution;
 use verbatim_engine::{Cause, Digest, Generation, LoadError, Module, RollbackReason};
+use verbatim_protocol::clock::now_ms;
 
 use super::store::{Change, Entry, Outcome, Scope, StoreError};
 use super::{Modules, Named, Requester, Topics};
-use crate::store::{described, now_ms};
+use crate::store::described;
 
 /// The reason for a rollback by an operator.
 const ASKED: &str = "requested by an operator";

@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use verbatim_broker::{Distribution, ModuleUsage};
 use verbatim_engine::{Bound, Digest, Generation, Module, ShadowEnd, ShadowReport};
 use verbatim_harness::{Report, Shipped, Subject};
+use verbatim_protocol::clock::now_ms;
 
 use super::in_progress::{Requester, Running, SHADOW_TIME_MAX};
 use super::service::{Origin, distribute, is_distributed};
@@ -19,7 +20,7 @@ use super::status::Served;
 use super::store::{Change, Entry, cut};
 use super::topics::{self, Judged, Topics};
 use super::{Modules, Named};
-use crate::store::{described, now_ms};
+use crate::store::described;
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]

@@ -7,11 +7,12 @@
 //! - [`tag`] defines the exact-produce tag, [`error`] the error codes, [`names`] the valid topic names, and [`topic_id`] the text
 //!   of an id.
 //! - [`topic_properties`], [`promotion`] and [`in_cluster`] contain the names and fields that hosts and their clients share.
-//! - [`files`] reads text files, such as the properties of a client, as people save them.
+//! - [`files`] reads text files, such as the properties of a client, as people save them. [`clock`] returns timestamps.
 //!
 //! Records are not parsed here: they remain slices of the received frame.
 
 pub mod api;
+pub mod clock;
 pub mod error;
 pub mod files;
 pub mod frame;

@@ -171,8 +171,8 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
 }
 
 fn is_abandoned(partition: &verbatim_mirror::mirror::PlannedPartition) -> bool {
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-    let is_old = |ms: i64| u128::try_from(ms).is_ok_and(|ms| now.saturating_sub(ms) > 15 * 60_000);
+    let now = verbatim_protocol::clock::now_ms();
+    let is_old = |ms: i64| ms >= 0 && now.saturating_sub(ms) > 15 * 60_000;
     partition.open_transactions.iter().any(|open| is_old(open.last_timestamp))
 }
 

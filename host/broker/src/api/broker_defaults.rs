@@ -1,7 +1,7 @@
-//! The settings that a member of a cluster reports for itself in DescribeConfigs.
+//! The configs that a member of a cluster reports for itself in DescribeConfigs.
 //!
 //! Tools read the defaults of a cluster, such as `default.replication.factor`, from any broker. A member therefore reports the values
-//! of a stock broker, except for settings that describe a single node.
+//! of a stock broker, except for configs that describe a single node.
 
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -14,7 +14,7 @@ use crate::cluster::Cluster;
 /// Source of a value: a change for one broker while it runs.
 const FROM_ONE_BROKER: i8 = 2;
 
-/// The settings that describe a single node. Joining hosts recognize a stock broker by `process.roles`.
+/// The configs that describe a single node. Joining hosts recognize a stock broker by `process.roles`.
 const OF_NODE: [&str; 13] = [
     "advertised.listeners",
     "broker.id",
@@ -35,7 +35,7 @@ const OF_NODE_PREFIXES: [&str; 4] = ["listener.name.", "max.connections", "ssl."
 
 /// The part of a request that concerns this host.
 pub(super) struct Asked {
-    /// `None` stands for all settings.
+    /// `None` stands for all configs.
     pub(super) keys: Option<Vec<StrBytes>>,
     pub(super) synonyms: bool,
     pub(super) docs: bool,
@@ -63,7 +63,7 @@ pub(super) async fn adopt(cluster: &Cluster, asked: Asked, result: &mut Describe
     }
 }
 
-/// Returns a setting without the changes for the broker that has reported it. It cannot be changed for this host.
+/// Returns a config without the changes for the broker that has reported it. It cannot be changed for this host.
 fn inherited(mut row: DescribeConfigsResourceResult, with_synonyms: bool) -> DescribeConfigsResourceResult {
     row.synonyms.retain(|synonym| synonym.source != FROM_ONE_BROKER);
     if row.config_source == FROM_ONE_BROKER {

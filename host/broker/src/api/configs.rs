@@ -37,7 +37,7 @@ const SYNONYM_BYTES: usize = 64;
 /// The type number of a string.
 const STRING: i8 = 2;
 
-/// Checks whether the client may read or change the settings of a resource.
+/// Checks whether the client may read or change the configs of a resource.
 ///
 /// # Errors
 /// Returns the error for this type of resource: 29, 30 or 31.

@@ -10,7 +10,7 @@ use verbatim_protocol::error::ErrorCode;
 
 use super::configs;
 use crate::catalogue::values::Values;
-use crate::cluster::{Cluster, Stage, has_settings_of_copies, only_host};
+use crate::cluster::{Cluster, Stage, has_configs_of_copies, only_host};
 use crate::errors::ApiError;
 use crate::host::Host;
 
@@ -23,7 +23,7 @@ enum Kind {
     Missing,
     Ordinary,
     Copy,
-    /// The topic has the settings of a copy but no record, and a host has a replica. It is being created or deleted.
+    /// The topic has the configs of a copy but no record, and a host has a replica. It is being created or deleted.
     Unfinished,
     /// The same without such a replica. It is an ordinary topic if the records are current.
     Similar,
@@ -33,7 +33,7 @@ fn kind(cluster: &Cluster, image: &Image, name: &str) -> Kind {
     let Some(topic) = image.topic(name) else { return Kind::Missing };
     match cluster.last_record(topic.id) {
         Some(record) if record.stage() < Some(Stage::Restored) => Kind::Copy,
-        None if has_settings_of_copies(image, name) => {
+        None if has_configs_of_copies(image, name) => {
             if hosts(image, name).is_empty() {
                 Kind::Similar
             } else {

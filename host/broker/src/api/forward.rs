@@ -75,7 +75,7 @@ pub(super) fn forward_allowed(
     }
 }
 
-/// Defines a method that changes settings. Only stock brokers can validate their own, so these are asked before the controller.
+/// Defines a method that changes configs. Only stock brokers can validate their own, so these are asked before the controller.
 macro_rules! validated_change {
     ($name:ident, $request:ty) => {
         async fn $name(

@@ -38,13 +38,13 @@ use verbatim_contract::Request;
 use verbatim_engine::{Incoming, RefusedRecord};
 use verbatim_net::server::{Reply, ReplyFuture, RequestContext};
 use verbatim_protocol::Response;
+use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::tag::{self, AnswerTag, RequestTag, TagError};
 
 use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::{PartitionId, Snapshot, Topic};
-use crate::clock::now_ms;
 use crate::cluster::protection;
 use crate::errors::ApiError;
 use crate::host::Host;
@@ -179,7 +179,7 @@ fn check_write(host: &Host, access: &Access, topic: &Topic) -> Result<(), ApiErr
     if let Some(cluster) = &host.cluster {
         cluster.check_unsealed(topic)?;
     }
-    if topic.settings.exact { access.replication() } else { Ok(()) }
+    if topic.config.exact { access.replication() } else { Ok(()) }
 }
 
 fn prepare(
@@ -235,7 +235,7 @@ fn request(
     framing: verbatim_contract::Framing,
     tag: Option<&RequestTag>,
 ) -> Request {
-    let recorded = topic.settings.source_topic_id;
+    let recorded = topic.config.source_topic_id;
     let matches = |tag: &RequestTag| {
         let named = uuid::Uuid::from_bytes(tag.source_topic_id);
         recorded.is_nil() || named.is_nil() || named == recorded

@@ -141,12 +141,8 @@ async fn incremental(
     let rest = idle
         .zip(host.cluster.as_ref())
         .map(|(replica, cluster)| Rest::begin(replica, wanted, cluster.lag_max));
-    record(host, wanted).await;
-    let (parts, reservation) = poll(&host.connections.fetch_memory, wanted, enough).await;
-    let verdict = metered(host, client, &parts);
-    if !verdict.given {
-        return Ok((throttled_response(turn.id(), verdict), host.connections.fetch_memory.take(0)));
-    }
+    let (parts, reservation, verdict) = read(host, client, wanted, enough).await;
+    let Some(parts) = parts else { return Ok((throttled_response(turn.id(), verdict), reservation)) };
     let chosen = turn.choose(&parts)?;
     if rest.is_some() && !chosen.contains(&true) {
         turn.with(|session| session.rest = rest)?;
@@ -165,14 +161,24 @@ async fn full(
     (enough, begins): (FetchParams<'_>, bool),
 ) -> (FetchResponse, Reservation) {
     let wanted: Arc<[FetchTarget]> = wanted(host, access, version, request).into();
-    record(host, &wanted).await;
-    let (parts, reservation) = poll(&host.connections.fetch_memory, &wanted, enough).await;
-    let verdict = metered(host, client, &parts);
-    if !verdict.given {
-        return (throttled_response(0, verdict), host.connections.fetch_memory.take(0));
-    }
+    let (parts, reservation, verdict) = read(host, client, &wanted, enough).await;
+    let Some(parts) = parts else { return (throttled_response(0, verdict), reservation) };
     let id = if begins { begin(host, version, &wanted, &parts) } else { 0 };
     (response(id, wanted.iter().zip(parts)).with_throttle_time_ms(verdict.wait_ms), reservation)
+}
+
+/// Waits for records and reads them. Returns none if the client is over its quota.
+async fn read(
+    host: &Host,
+    client: Option<Identity<'_>>,
+    wanted: &Arc<[FetchTarget]>,
+    enough: FetchParams<'_>,
+) -> (Option<Parts>, Reservation, Verdict) {
+    record(host, wanted).await;
+    let memory = &host.connections.fetch_memory;
+    let (parts, reservation) = poll(memory, wanted, enough).await;
+    let verdict = metered(host, client, &parts);
+    if verdict.given { (Some(parts), reservation, verdict) } else { (None, memory.take(0), verdict) }
 }
 
 /// Returns the follower that sends the request, if a follower does. A standalone host has none.

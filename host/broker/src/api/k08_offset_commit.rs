@@ -23,12 +23,12 @@ use kafka_protocol::messages::offset_commit_response::{
 };
 use kafka_protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use verbatim_net::server::{Reply, ReplyFuture};
+use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
 use crate::catalogue::{PartitionId, Topic};
-use crate::clock::now_ms;
 use crate::groups::messages::Who;
 use crate::groups::offset_store;
 use crate::groups::offsets::{Committed, Stored};

@@ -58,7 +58,7 @@ pub(super) async fn handle(
     Ok(response)
 }
 
-/// Answers from this host's own settings.
+/// Answers from this host's own configs.
 fn own_response(
     host: &Host,
     access: &Access,

@@ -50,7 +50,7 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 /// The number of resources of a request that a member of a cluster changes concurrently.
 const AT_ONCE_MAX: usize = 128;
-/// The settings that `kafka-reassign-partitions --verify` removes from all brokers of a cluster. A host never has them.
+/// The configs that `kafka-reassign-partitions --verify` removes from all brokers of a cluster. A host never has them.
 const THROTTLES: [&str; 3] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",

@@ -11,14 +11,14 @@ use super::{Catalogue, CatalogueError, Snapshot, Topic, module_keys, store};
 impl Topic {
     /// Returns the keys that are known to be inactive. While the topic's module is not loaded, it might read any.
     pub(crate) fn known_inactive_keys(&self, names: &BTreeMap<String, String>) -> BTreeSet<String> {
-        let is_loaded = names.contains_key(&self.settings.module);
+        let is_loaded = names.contains_key(&self.config.module);
         if is_loaded { self.inactive_keys.clone() } else { BTreeSet::new() }
     }
 
     /// Forgets the inactive keys that were deleted, or that the topic's module reads. `names` contains the loaded
     /// modules.
     pub(crate) fn narrow_inactive_keys(&mut self, names: &BTreeMap<String, String>) {
-        let described = names.get(&self.settings.module).map_or("", String::as_str);
+        let described = names.get(&self.config.module).map_or("", String::as_str);
         let unread: Vec<&str> = module_keys::unread(&self.values, names, described).collect();
         self.inactive_keys.retain(|key| unread.contains(&key.as_str()));
     }
@@ -44,7 +44,7 @@ impl Catalogue {
                 tracing::warn!(
                     topic = topic.name,
                     key,
-                    module = topic.settings.module,
+                    module = topic.config.module,
                     "a key has no effect, because the topic's module does not read it: select its module with produce.module, or delete it"
                 );
             }
@@ -63,8 +63,8 @@ impl Catalogue {
 mod tests {
     use super::*;
     use crate::catalogue::State;
-    use crate::catalogue::settings::Settings;
     use crate::catalogue::stored::candidates;
+    use crate::catalogue::topic_config::TopicConfig;
     use crate::catalogue::values::Values;
 
     #[test]
@@ -75,7 +75,7 @@ mod tests {
             name: "orders".to_owned(),
             id: uuid::Uuid::nil(),
             partitions: 1,
-            settings: Settings::read(&values).unwrap(),
+            config: TopicConfig::read(&values).unwrap(),
             inactive_keys: candidates(&values),
             values,
             generation: 0,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use verbatim_log::Io;
 
-use super::settings::Settings;
+use super::topic_config::TopicConfig;
 use super::values::{Values, text};
 use super::{
     CatalogueError, FORMAT, Membership, PartitionId, Snapshot, State, Topic, check_name, duplicated,
@@ -149,13 +149,13 @@ fn read_topic(stored: StoredTopic) -> Result<Topic, String> {
     check_name(&stored.name).map_err(|error| error.text)?;
     let id =
         crate::topic_id::parse(&stored.id).ok_or_else(|| format!("id=`{}` is not a topic id", stored.id))?;
-    let settings = Settings::read(&stored.properties).map_err(|error| error.text)?;
+    let config = TopicConfig::read(&stored.properties).map_err(|error| error.text)?;
     Ok(Topic {
         name: stored.name,
         id,
         partitions: stored.partitions,
         values: stored.properties,
-        settings,
+        config,
         inactive_keys: stored.inactive_keys,
         generation: stored.generation,
         state: stored.state,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::module_keys;
-use super::settings::Settings;
+use super::topic_config::TopicConfig;
 use super::values::Values;
 
 /// Identifies a partition, even if its topic is deleted and created again under the same name.
@@ -42,7 +42,7 @@ pub(crate) struct Topic {
     /// Its own configs.
     pub(crate) values: Values,
     /// The same configs as typed values, with defaults.
-    pub(crate) settings: Settings,
+    pub(crate) config: TopicConfig,
     /// Module keys that may remain without effect. See [`super::inactive_keys`].
     pub(crate) inactive_keys: BTreeSet<String>,
     /// The number of changes to the configs.
@@ -62,9 +62,7 @@ impl Topic {
     /// writes that are refused now, or store data in plain text that a module redacts.
     #[must_use]
     pub(crate) fn needs_properties(&self) -> bool {
-        self.settings.exact
-            || !self.settings.rules.is_empty()
-            || module_keys::of(&self.values).next().is_some()
+        self.config.exact || !self.config.rules.is_empty() || module_keys::of(&self.values).next().is_some()
     }
 
     /// Returns the module keys that keep a module from judging the topic, because it does not read them. `described` is
@@ -80,6 +78,6 @@ impl Topic {
     /// Returns true if partitions of the topic may still be exact.
     #[must_use]
     pub(crate) fn is_exact_on_disk(&self) -> bool {
-        self.settings.exact || self.state == State::Promoting
+        self.config.exact || self.state == State::Promoting
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::catalogue::settings::Settings;
+use crate::catalogue::topic_config::TopicConfig;
 use crate::catalogue::values::Values;
 use crate::catalogue::{State, Topic};
 use crate::errors::ApiError;
@@ -55,7 +55,7 @@ pub(crate) enum Stage {
     Sealed,
     /// The data belongs to the stock brokers. Hosts must keep everything that these accept.
     Released,
-    /// The stock brokers apply the settings of the source.
+    /// The stock brokers apply the configs of the source.
     Restored,
     /// The topic is an ordinary one. The record remains, so that a host that was paused cannot record an earlier stage.
     Done,
@@ -68,7 +68,7 @@ impl CopyRecord {
             name: self.name.clone(),
             id,
             partitions,
-            settings: Settings::read(&self.properties)?,
+            config: TopicConfig::read(&self.properties)?,
             values: self.properties.clone(),
             inactive_keys: BTreeSet::new(),
             generation: 0,

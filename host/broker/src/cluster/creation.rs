@@ -22,13 +22,13 @@ use verbatim_protocol::messages::{
 use super::placement::{ATTEMPTS, WAIT_MS, code, count, is_cordoned, refused, text, unavailable};
 use super::records::TOPIC;
 use super::replicas::{id_of, spare_in, split};
-use super::{Cluster, CopyRecord, settings, spread};
+use super::{Cluster, CopyRecord, config, spread};
 use crate::catalogue::Topic;
 use crate::errors::ApiError;
 
 /// The maximum number of records that a request makes the controller write, whose own limit is 10,000.
 const RECORDS_MAX: u32 = 9_000;
-/// The most records that a copy needs besides those of its partitions: one for itself, and one for each setting.
+/// The most records that a copy needs besides those of its partitions: one for itself, and one for each config.
 const RECORDS_PER_TOPIC: u32 = 16;
 
 /// A copy to create, with its number of replicas on stock brokers.
@@ -42,7 +42,7 @@ impl Cluster {
         let brokers = image.brokers.values().filter(|broker| broker.accepts_replicas()).count();
         if asked == -1 {
             let default: usize = self.peers.setting("default.replication.factor").await?;
-            // The setting may exist on the controllers only, which applied it to the topic with the records.
+            // The config may exist on the controllers only, which applied it to the topic with the records.
             let records = image.topic(TOPIC).and_then(|topic| topic.partitions.first());
             let applied = records.map_or(0, |one| one.replicas.len().saturating_sub(one.adding.len()));
             let at_source = at_source.and_then(|replicas| usize::try_from(replicas).ok()).unwrap_or(0);
@@ -141,7 +141,7 @@ impl Cluster {
         if !is_unrecorded(left) {
             return Ok(None);
         }
-        self.reset_settings(topic).await?;
+        self.reset_configs(topic).await?;
         tracing::info!(topic = topic.name, "completing the interrupted creation of a copy");
         Ok(Some(left.id))
     }
@@ -226,7 +226,7 @@ pub(crate) fn only_host(image: &Image, topic: &Assigned) -> Option<i32> {
     let host = *topic.partitions.first()?.replicas.first()?;
     let is_only =
         image.brokers.get(&host)?.is_host && topic.partitions.iter().all(|one| one.replicas == [host]);
-    (is_only && settings::has_settings_of_copies(image, &topic.name)).then_some(host)
+    (is_only && configs::has_configs_of_copies(image, &topic.name)).then_some(host)
 }
 
 /// Returns the replicas of the partitions that a copy gets in addition, or `None` if there are too few brokers.
@@ -280,7 +280,7 @@ fn creatable(topic: &Topic, node: i32) -> CreatableTopic {
         .with_num_partitions(-1)
         .with_replication_factor(-1)
         .with_assignments((0..count(first_partitions(topic))).map(assignment).collect())
-        .with_configs(settings::of_copy(&topic.values).into_iter().map(config).collect())
+        .with_configs(configs::of_copy(&topic.values).into_iter().map(config).collect())
 }
 
 #[cfg(test)]

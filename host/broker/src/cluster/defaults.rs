@@ -1,4 +1,4 @@
-//! The values that stock brokers apply to a topic without settings of its own.
+//! The values that stock brokers apply to a topic without configs of its own.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ const SET_ON_TOPIC: i8 = 1;
 /// The defaults of all running stock brokers for a topic.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Defaults {
-    /// The settings that each answering broker knows, with their defaults as far as its response shows them.
+    /// The configs that each answering broker knows, with their defaults as far as its response shows them.
     brokers: Vec<BTreeMap<String, Option<String>>>,
     /// Whether a broker has not answered.
     is_incomplete: bool,
 }
 
 impl Defaults {
-    /// Returns true if all brokers have this setting. Earlier versions lack some.
+    /// Returns true if all brokers have this config. Earlier versions lack some.
     pub(super) fn knows(&self, name: &str) -> bool {
         self.brokers.iter().all(|known| known.contains_key(name))
     }
@@ -39,7 +39,7 @@ impl Defaults {
 }
 
 impl Cluster {
-    /// Asks all running stock brokers for their defaults of these settings. Returns them in the order of the copies.
+    /// Asks all running stock brokers for their defaults of these configs. Returns them in the order of the copies.
     ///
     /// The request names the topics, not the brokers, because only then does Kafka convert `log.roll.hours` and the like.
     pub(super) async fn defaults(
@@ -60,7 +60,7 @@ impl Cluster {
         for response in
             join_all(self.peers.nodes().into_iter().map(|node| self.peers.ask(node, &request))).await
         {
-            // A broker that has just stopped must not prevent a promotion. All settings are then set explicitly.
+            // A broker that has just stopped must not prevent a promotion. All configs are then set explicitly.
             let results = response.map(|response| response.results).unwrap_or_default();
             for (copy, defaults) in copies.iter().zip(&mut all) {
                 let result = results.iter().find(|one| one.resource_name.as_str() == copy.name);
@@ -79,7 +79,7 @@ impl Cluster {
     }
 }
 
-/// Returns the name and the default of a setting. If the topic overrides it, the next synonym has the default, unless that has
+/// Returns the name and the default of a config. If the topic overrides it, the next synonym has the default, unless that has
 /// another unit.
 fn default_of(config: &DescribeConfigsResourceResult) -> (String, Option<String>) {
     let value = if config.config_source == SET_ON_TOPIC {

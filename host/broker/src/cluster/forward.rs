@@ -85,7 +85,7 @@ pub(crate) async fn create_topics(
 ) -> Result<(), ApiError> {
     let partitions = cluster.peers.setting("num.partitions").await?;
     let replicas = cluster.peers.setting("default.replication.factor").await?;
-    // Brokers without these settings report 1. Those of the controller apply then.
+    // Brokers without these configs report 1. Those of the controller apply then.
     let topic = CreatableTopic::default()
         .with_num_partitions(if partitions == 1 { -1 } else { partitions })
         .with_replication_factor(if replicas == 1 { -1 } else { replicas });

@@ -24,7 +24,7 @@ use crate::errors::ApiError;
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
 /// The resource type of brokers in DescribeConfigs.
 const BROKER: i8 = 4;
-/// The setting with the name of the listener through which brokers connect to each other, and the one that applies if it
+/// The config with the name of the listener through which brokers connect to each other, and the one that applies if it
 /// has no value.
 const BETWEEN_BROKERS: [&str; 2] = ["inter.broker.listener.name", "security.inter.broker.protocol"];
 
@@ -114,7 +114,7 @@ impl Peers {
             for listener in listeners {
                 let asked = async {
                     let connection = self.connect_to(node, &address(listener)).await?;
-                    settings(&connection, node, BETWEEN_BROKERS).await
+                    config(&connection, node, BETWEEN_BROKERS).await
                 };
                 match asked.await {
                     Ok([Some(name), _] | [None, Some(name)]) => return Ok(name.to_uppercase()),
@@ -204,17 +204,17 @@ impl Peers {
         image.brokers.iter().filter(|(_, broker)| is_running(broker)).map(|(node, _)| *node).collect()
     }
 
-    /// Returns a setting of the stock brokers, such as `default.replication.factor`.
+    /// Returns a config of the stock brokers, such as `default.replication.factor`.
     ///
     /// # Errors
     /// No stock broker can be reached.
     pub(super) async fn setting<T: FromStr>(&self, name: &'static str) -> Result<T, ApiError> {
         let (node, connection) = self.any().await?;
-        let [value] = self.while_running(node, settings(&connection, node, [name])).await?;
+        let [value] = self.while_running(node, config(&connection, node, [name])).await?;
         value.and_then(|value| value.parse().ok()).ok_or_else(|| unreported(node, name))
     }
 
-    /// Asks any stock broker for its own settings with their synonyms. `keys` is `None` for all of them.
+    /// Asks any stock broker for its own configs with their synonyms. `keys` is `None` for all of them.
     ///
     /// # Errors
     /// No stock broker can be reached, or it refuses the request.
@@ -249,8 +249,8 @@ fn resource(node: i32, keys: Option<Vec<StrBytes>>) -> DescribeConfigsResource {
         .with_configuration_keys(keys)
 }
 
-/// Asks a broker for settings. Some have no value.
-async fn settings<const N: usize>(
+/// Asks a broker for configs. Some have no value.
+async fn config<const N: usize>(
     broker: &Connection,
     node: i32,
     names: [&'static str; N],

@@ -28,10 +28,10 @@ use verbatim_protocol::protocol::StrBytes;
 pub(crate) use self::format::{Change, Records, TOPIC};
 use self::format::{Known, batches, parse, unreadable};
 use self::modules::{Entry, ModuleRecords};
+use super::configs::CLEAN_ELECTIONS;
 use super::copy::{CopyRecord, Stage};
 use super::ends::LATEST;
 use super::peers::{Peers, failed};
-use super::settings::CLEAN_ELECTIONS;
 use crate::errors::ApiError;
 
 /// The maximum size of a response in bytes.

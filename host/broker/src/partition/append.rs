@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use tokio::sync::{mpsc, oneshot};
 use verbatim_engine::Poison;
+use verbatim_protocol::clock::now_ms;
 
 pub(crate) use super::failures::report;
 use super::job::{Outcome, Pending, Submission, Waiting};
@@ -17,7 +18,6 @@ use super::local::LocalPartition;
 use super::role::Role;
 use super::worker::{Setup, Worker};
 use crate::catalogue::PartitionId;
-use crate::clock::now_ms;
 use crate::config::FlushPolicy;
 use crate::counters::{ThreadCounters, Work};
 use crate::errors::ApiError;

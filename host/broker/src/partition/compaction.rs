@@ -10,13 +10,13 @@ use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 use verbatim_batch::{Attributes, Codec};
 use verbatim_log::{ApplyError, Compaction, Pass};
+use verbatim_protocol::clock::now_ms;
 
 use super::local::LocalPartition;
 use super::retention::FIRST_CHECK_MAX;
 use super::{Appender, Partitions, Worker};
-use crate::catalogue::settings::number;
+use crate::catalogue::topic_config::number;
 use crate::catalogue::{Catalogue, PartitionId};
-use crate::clock::now_ms;
 use crate::errors::ApiError;
 
 /// Compacts the partitions that are due, periodically while the host runs.
@@ -34,7 +34,7 @@ pub(crate) async fn run_periodically(
     tokio::time::sleep(interval.min(FIRST_CHECK_MAX)).await;
     loop {
         let snapshot = catalogue.snapshot();
-        for topic in snapshot.visible().filter(|topic| topic.settings.compacts) {
+        for topic in snapshot.visible().filter(|topic| topic.config.compacts) {
             for id in (0..topic.partitions).map(|index| PartitionId { topic: topic.id, index }) {
                 let Some(appender) = partitions.upgrade().map(|running| running.appender(id).clone()) else {
                     return;
@@ -77,7 +77,7 @@ impl Worker {
     /// Returns a pass with work to do, if compaction is due.
     fn begin_compaction(&mut self, id: PartitionId) -> Option<Pass> {
         let partition = self.online(id).ok()?;
-        if !partition.topic().settings.compacts || partition.is_sealed() || partition.log().keeps_received() {
+        if !partition.topic().config.compacts || partition.is_sealed() || partition.log().keeps_received() {
             return None;
         }
         let rules = rules(partition).ok()?;
@@ -115,7 +115,7 @@ impl Worker {
     }
 }
 
-/// Returns the compaction settings of a partition.
+/// Returns the compaction configs of a partition.
 fn rules(partition: &LocalPartition) -> Result<Compaction, ApiError> {
     let (values, mut rules) = (&partition.topic().values, Compaction::default());
     rules.min_lag_ms = number(values, "min.compaction.lag.ms")?;

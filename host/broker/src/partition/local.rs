@@ -307,22 +307,22 @@ fn unreadable(error: InflateError) -> Unreadable {
     }
 }
 
-/// Returns the topic's settings for the judge.
+/// Returns the topic's configs for the judge.
 fn policy(topic: &Topic, index: u32, log: &Log, segment_bytes_min: u32) -> Policy {
-    let settings = &topic.settings;
+    let config = &topic.config;
     Policy {
-        exact: settings.exact,
-        rewind_truncate: settings.rewind_truncate,
-        validate_records: !settings.exact || settings.validate_exact_records,
+        exact: config.exact,
+        rewind_truncate: config.rewind_truncate,
+        validate_records: !config.exact || config.validate_exact_records,
         // Retries of a rewritten exact batch are only recognised by the digests of received batches.
-        may_rewrite: settings.may_rewrite && (!settings.exact || log.keeps_received()),
-        compacted: settings.compacted,
-        log_append_time: settings.log_append_time,
-        max_message_bytes: settings.max_message_bytes,
-        segment_bytes: settings.segment_bytes.max(segment_bytes_min),
-        before_max_ms: settings.before_max_ms,
-        after_max_ms: settings.after_max_ms,
-        min_insync: settings.min_insync,
+        may_rewrite: config.may_rewrite && (!config.exact || log.keeps_received()),
+        compacted: config.compacted,
+        log_append_time: config.log_append_time,
+        max_message_bytes: config.max_message_bytes,
+        segment_bytes: config.segment_bytes.max(segment_bytes_min),
+        before_max_ms: config.before_max_ms,
+        after_max_ms: config.after_max_ms,
+        min_insync: config.min_insync,
         topic_id: topic.id.as_u64_pair(),
         partition: index,
         config_generation: topic.generation,

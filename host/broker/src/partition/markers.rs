@@ -2,11 +2,11 @@
 
 use verbatim_batch::{BatchBuilder, ControlType, HEADER_LEN, place};
 use verbatim_log::{ApplyError, Commit, Log, Placed};
+use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::error::ErrorCode;
 
 use super::{LocalPartition, Worker, report};
 use crate::catalogue::PartitionId;
-use crate::clock::now_ms;
 use crate::errors::ApiError;
 
 /// The end of a producer's transaction, as decided by a transaction coordinator or an operator.

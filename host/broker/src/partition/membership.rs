@@ -15,8 +15,8 @@ impl Worker {
     pub(crate) fn may_join(&mut self, id: PartitionId, replica: &Replica, end: i64) -> Result<(), String> {
         let partition = self.partitions.get(&id).ok_or("the partition was removed")?;
         let (topic, position) = (Arc::clone(partition.topic()), partition.log().position());
-        self.start_judges(std::iter::once(&topic.settings.module)).map_err(|failure| failure.to_string())?;
-        let judge = self.judges.get_mut(&topic.settings.module).ok_or("the module is unknown")?;
+        self.start_judges(std::iter::once(&topic.config.module)).map_err(|failure| failure.to_string())?;
+        let judge = self.judges.get_mut(&topic.config.module).ok_or("the module is unknown")?;
         judge.follow();
         judge.may_join(replica, end, &position).map_err(|error| error.to_string())
     }

@@ -103,16 +103,16 @@ impl Worker {
 
 /// Returns the configuration of a topic's logs.
 pub(crate) fn log_config(topic: &Topic, segment_bytes_min: u32) -> LogConfig {
-    let settings = &topic.settings;
+    let config = &topic.config;
     LogConfig {
         exact: topic.is_exact_on_disk(),
-        keeps_received: topic.is_exact_on_disk() && settings.may_rewrite,
+        keeps_received: topic.is_exact_on_disk() && config.may_rewrite,
         topic_id: topic.id.as_u64_pair(),
-        segment_bytes: settings.segment_bytes.max(segment_bytes_min),
-        segment_ms: settings.segment_ms,
-        segment_jitter_ms: settings.segment_jitter_ms,
-        segment_index_bytes: settings.segment_index_bytes,
-        index_interval_bytes: settings.index_interval_bytes,
+        segment_bytes: config.segment_bytes.max(segment_bytes_min),
+        segment_ms: config.segment_ms,
+        segment_jitter_ms: config.segment_jitter_ms,
+        segment_index_bytes: config.segment_index_bytes,
+        index_interval_bytes: config.index_interval_bytes,
         early_rolls_max: EARLY_ROLLS_MAX,
     }
 }

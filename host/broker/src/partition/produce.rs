@@ -81,7 +81,7 @@ impl Worker {
             return (Outcome { tag: tag(&partition, &request, None), ..Outcome::refused(error) }, partition);
         }
         let topic = Arc::clone(partition.topic());
-        match self.start_judges(topic.settings.modules()) {
+        match self.start_judges(topic.config.modules()) {
             Ok(false) => {}
             Ok(true) => since = Instant::now(),
             Err(failure) => {
@@ -370,7 +370,7 @@ fn module_failed(
         topic,
         partition = index,
         offset,
-        module = by.map_or(&partition.topic().settings.module, |by| &by.name),
+        module = by.map_or(&partition.topic().config.module, |by| &by.name),
         digest = stamp.map(|stamp| tracing::field::display(stamp.digest)),
         generation = stamp.map(|stamp| stamp.generation),
         remedy = by.and_then(JudgedBy::rollback),

@@ -9,11 +9,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use verbatim_log::{Reason, Removed, Retention};
+use verbatim_protocol::clock::now_ms;
 
 use super::{Partitions, Worker, report};
-use crate::catalogue::settings::Settings;
+use crate::catalogue::topic_config::TopicConfig;
 use crate::catalogue::{Catalogue, PartitionId, Snapshot};
-use crate::clock::now_ms;
 use crate::errors::ApiError;
 
 /// The maximum number of segments that one call removes.
@@ -42,7 +42,7 @@ pub(crate) async fn run_periodically(
 
 /// Checks all partitions one after the other. Returns an error if the host is shutting down.
 async fn check_all(snapshot: &Snapshot, partitions: &Partitions) -> Result<(), ApiError> {
-    let normal = snapshot.topics.values().filter(|topic| !topic.settings.exact);
+    let normal = snapshot.topics.values().filter(|topic| !topic.config.exact);
     for (topic, index) in normal.flat_map(|topic| (0..topic.partitions).map(move |index| (topic, index))) {
         let id = PartitionId { topic: topic.id, index };
         while partitions.appender(id).call(move |worker| worker.retain(id)).await? {}
@@ -55,10 +55,10 @@ impl Worker {
     fn retain(&mut self, id: PartitionId) -> bool {
         // Skip partitions that are offline or have been deleted in the meantime.
         let Ok(partition) = self.online(id) else { return false };
-        if partition.topic().settings.exact || partition.log().is_exact() || partition.is_sealed() {
+        if partition.topic().config.exact || partition.log().is_exact() || partition.is_sealed() {
             return false;
         }
-        let retention = retention(&partition.topic().settings);
+        let retention = retention(&partition.topic().config);
         match partition.log_mut().retain(now_ms(), &retention) {
             Ok(removed) => {
                 log_removed(&partition.topic().name, id, &removed, &retention);
@@ -74,11 +74,11 @@ impl Worker {
     }
 }
 
-/// Returns the retention settings. Without `delete` in its cleanup policy, a topic keeps all segments above
+/// Returns the retention configs. Without `delete` in its cleanup policy, a topic keeps all segments above
 /// its start.
-fn retention(settings: &Settings) -> Retention {
-    let bytes = u64::try_from(settings.retention_bytes).ok().filter(|_| settings.deletes);
-    let ms = Some(settings.retention_ms).filter(|ms| settings.deletes && *ms >= 0);
+fn retention(config: &TopicConfig) -> Retention {
+    let bytes = u64::try_from(config.retention_bytes).ok().filter(|_| config.deletes);
+    let ms = Some(config.retention_ms).filter(|ms| config.deletes && *ms >= 0);
     Retention { bytes, ms, segments_max: SEGMENTS_MAX }
 }
 
@@ -122,7 +122,7 @@ mod tests {
         let read = |pairs: &[(&str, &str)]| {
             let values: Values =
                 pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-            let kept = retention(&Settings::read(&values).unwrap());
+            let kept = retention(&TopicConfig::read(&values).unwrap());
             (kept.bytes, kept.ms)
         };
         assert_eq!(read(&[]), (None, Some(604_800_000)));

@@ -12,7 +12,7 @@ use verbatim_protocol::error::ErrorCode;
 use super::reader::Reader;
 use crate::errors::ApiError;
 
-/// The settings of a topic in the order of their precedence. Kafka 4.1 has the first one for sizes below 1 MiB.
+/// The configs of a topic in the order of their precedence. Kafka 4.1 has the first one for sizes below 1 MiB.
 const OF_TOPICS: [&str; 2] = ["internal.segment.bytes", "segment.bytes"];
 /// The default of a broker.
 pub(crate) const OF_BROKERS: &str = "log.segment.bytes";

@@ -37,7 +37,7 @@ pub(super) enum Step {
     Forget,
     /// Deletes a topic whose creation as a copy was interrupted before its record.
     DeleteUnfinished,
-    /// Corrects the ACLs and the setting for unclean elections.
+    /// Corrects the ACLs and the config for unclean elections.
     Protect,
 
     /// Asks the other replicas where their logs end.
@@ -69,7 +69,7 @@ pub(super) enum Step {
 
     /// Completes a sealed copy, and records that it belongs to the stock brokers.
     Release,
-    /// Gives a released copy the settings of its source.
+    /// Gives a released copy the configs of its source.
     Restore,
     /// Changes the replicas of a copy that is being promoted. `None` cancels the current move.
     HandOver(Option<Vec<i32>>),

@@ -16,9 +16,9 @@ pub(super) use self::recovery::ALONE_AFTER;
 use super::action::{Action, Step};
 use super::facts::{Facts, Replica, Standing};
 use super::problem::Problem;
+use crate::cluster::configs::{CLEAN_ELECTIONS, describe_configs};
 use crate::cluster::replicas::{is_host, is_running, is_spare, min_insync, spare_of};
-use crate::cluster::settings::{CLEAN_ELECTIONS, describe_settings};
-use crate::cluster::{CopyRecord, Stage, TOPIC, has_settings_of_copies};
+use crate::cluster::{CopyRecord, Stage, TOPIC, has_configs_of_copies};
 use crate::topics::promotion::plan::{Next, Promoted};
 
 /// The first level of `metadata.version` at which brokers can be cordoned.
@@ -118,10 +118,10 @@ impl<'a> Planner<'a> {
         if lacks_protection(self.facts, name) {
             self.push(0, Step::Protect);
         }
-        // Restoring the settings could undo a promotion that another host has recorded a moment ago.
+        // Restoring the configs could undo a promotion that another host has recorded a moment ago.
         let leads = self.topic.partitions.first().is_some_and(|first| first.leader == self.facts.node);
-        if leads && copy.promotion.is_none() && !has_settings_of_copies(image, name) {
-            self.report(0, Problem::Unprotected(describe_settings(&copy.properties)));
+        if leads && copy.promotion.is_none() && !has_configs_of_copies(image, name) {
+            self.report(0, Problem::Unprotected(describe_configs(&copy.properties)));
         }
     }
 

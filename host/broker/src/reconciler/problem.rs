@@ -13,7 +13,7 @@ pub(super) enum Problem {
     Unverified(Vec<i32>),
     /// These brokers with replicas are cordoned, which prevents changes.
     Cordoned(Vec<i32>),
-    /// The settings that protect the copy on stock brokers differ from these.
+    /// The configs that protect the copy on stock brokers differ from these.
     Unprotected(String),
     /// The copy has this number of stock replicas, and should have that one.
     FewReplicas(usize, usize),
@@ -70,7 +70,7 @@ impl Problem {
             | Self::Unavailable(brokers)
             | Self::Unverified(brokers)
             | Self::Cordoned(brokers) => tracing::warn!(topic, partition, ?brokers, "{message}"),
-            Self::Unprotected(settings) => tracing::error!(topic, settings, "{message}"),
+            Self::Unprotected(config) => tracing::error!(topic, config, "{message}"),
             Self::FewReplicas(replicas, wanted) | Self::Reduced(replicas, wanted) => {
                 tracing::warn!(topic, partition, replicas, wanted, "{message}");
             }

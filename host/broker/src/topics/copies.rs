@@ -8,7 +8,7 @@ use verbatim_protocol::error::ErrorCode;
 
 use super::locks::Locked;
 use super::{NewTopic, Topics};
-use crate::catalogue::settings::Settings;
+use crate::catalogue::topic_config::TopicConfig;
 use crate::catalogue::values::Values;
 use crate::catalogue::{PartitionId, Snapshot, Topic};
 use crate::cluster::Cluster;
@@ -139,7 +139,7 @@ impl Topics {
     ) -> Result<(), ApiError> {
         let aligned = Topic {
             partitions: partitions.max(topic.partitions),
-            settings: Settings::read(&values)?,
+            config: TopicConfig::read(&values)?,
             values,
             generation: topic.generation.saturating_add(1),
             ..Topic::clone(topic)

@@ -38,7 +38,7 @@ impl ModuleUsage {
 
     /// Returns the topics that use a module.
     fn chosen(&self, module: &str) -> Vec<Arc<Topic>> {
-        self.all().into_iter().filter(|topic| topic.settings.modules().any(|name| name == module)).collect()
+        self.all().into_iter().filter(|topic| topic.config.modules().any(|name| name == module)).collect()
     }
 
     /// Returns the names of the exact or normal topics that use a module. A topic that is being promoted
@@ -47,7 +47,7 @@ impl ModuleUsage {
     pub fn topics(&self, module: &str, exact: bool) -> Vec<String> {
         let chosen = self.chosen(module).into_iter();
         let of_mode =
-            chosen.filter(|topic| if exact { topic.is_exact_on_disk() } else { !topic.settings.exact });
+            chosen.filter(|topic| if exact { topic.is_exact_on_disk() } else { !topic.config.exact });
         of_mode.map(|topic| topic.name.clone()).collect()
     }
 
@@ -69,7 +69,7 @@ impl ModuleUsage {
             topic: topic.name.clone(),
             read: module_keys::read(&topic.values, &names, described),
             // A rule is not responsible for the keys of the topic's module.
-            unread: match topic.settings.module == module {
+            unread: match topic.config.module == module {
                 true => topic.unsupported_keys(&names, described).map(str::to_owned).collect(),
                 false => Vec::new(),
             },

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Topics;
-use crate::catalogue::settings::{self, Settings};
+use crate::catalogue::topic_config::{self, TopicConfig};
 use crate::catalogue::values::Values;
 use crate::catalogue::{Topic, module_keys, properties};
 use crate::errors::ApiError;
@@ -36,15 +36,15 @@ impl Topics {
 pub(super) fn check_selection(judges: &dyn Judges, topic: &Topic, values: &Values) -> Result<(), ApiError> {
     let (names, change) = (judges.names(), (&topic.values, values));
     module_keys::check_change(&names, change, &topic.known_inactive_keys(&names), false)?;
-    settings::check_lengths(change)?;
-    check_selected(judges, &topic.settings, &Settings::read(values)?)
+    topic_config::check_lengths(change)?;
+    check_selected(judges, &topic.config, &TopicConfig::read(values)?)
 }
 
 /// Checks what a change selects. Modules that were selected before need not be loaded, so that they block no other change.
 pub(super) fn check_selected(
     judges: &dyn Judges,
-    before: &Settings,
-    after: &Settings,
+    before: &TopicConfig,
+    after: &TopicConfig,
 ) -> Result<(), ApiError> {
     if (&before.module, before.exact) != (&after.module, after.exact) {
         check_admission(judges, after)?;
@@ -53,12 +53,12 @@ pub(super) fn check_selected(
 }
 
 /// Checks that the module and the rules of a topic are loaded and judge such topics.
-pub(crate) fn check_module(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiError> {
-    check_admission(judges, settings).and_then(|()| check_rules(judges, &[], &settings.rules))
+pub(crate) fn check_module(judges: &dyn Judges, config: &TopicConfig) -> Result<(), ApiError> {
+    check_admission(judges, config).and_then(|()| check_rules(judges, &[], &config.rules))
 }
 
-fn check_admission(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiError> {
-    let (name, property) = (&settings.module, properties::MODULE);
+fn check_admission(judges: &dyn Judges, config: &TopicConfig) -> Result<(), ApiError> {
+    let (name, property) = (&config.module, properties::MODULE);
     let text = if !judges.knows(name) {
         format!("topic config {property} must name a module that is loaded on this host, value=`{name}`")
     } else if judges.is_rule(name) {
@@ -66,11 +66,11 @@ fn check_admission(judges: &dyn Judges, settings: &Settings) -> Result<(), ApiEr
             "topic config {property} cannot name a rule: put it into {}, value=`{name}`",
             properties::RULES
         )
-    } else if !judges.judges(name, settings.exact) {
-        let (mode, exact) = (if settings.exact { "exact" } else { "normal" }, properties::EXACT);
+    } else if !judges.judges(name, config.exact) {
+        let (mode, exact) = (if config.exact { "exact" } else { "normal" }, properties::EXACT);
         format!(
             "topic config {property} must name a module that supports {mode} topics, value=`{name}`, {exact}=`{}`",
-            settings.exact
+            config.exact
         )
     } else {
         return Ok(());

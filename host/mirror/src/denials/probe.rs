@@ -96,7 +96,7 @@ pub(crate) async fn unwritable(
     Ok(unwritable.filter_map(|one| Some(one.name?.to_string())).collect())
 }
 
-/// Returns false if only super users can access a topic without ACLs. Kafka lists the setting only if it is set, and hides
+/// Returns false if only super users can access a topic without ACLs. Kafka lists the config only if it is set, and hides
 /// its value.
 pub(crate) async fn may_be_open(cluster: &Cluster) -> Result<bool, ClusterError> {
     let node = any_broker(cluster).await?;

@@ -12,12 +12,12 @@ use verbatim_protocol::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
 use super::STATE_TOPIC;
 use super::held::is_held;
-use super::records::{Claim, Promotion, Settings};
+use super::records::{Claim, HeldConfigs, Promotion};
 use super::store::Store;
+use crate::configs::Change;
 use crate::requests::{self, Created, Denied, incomplete, judge};
-use crate::settings::Change;
 
-/// The settings of topics by name. An error of one topic does not affect the others.
+/// The configs of topics by name. An error of one topic does not affect the others.
 pub(crate) type ByTopic = BTreeMap<String, Result<TopicSettings, ClusterError>>;
 
 /// A cluster with its state topic. Cheap to clone.
@@ -58,9 +58,9 @@ impl Claims {
         Ok((current.collect(), claims.into_keys().collect()))
     }
 
-    /// Returns the settings of topics. A direct copy has those that it will have after its promotion, and the configs of
+    /// Returns the configs of topics. A direct copy has those that it will have after its promotion, and the configs of
     /// an exact copy.
-    pub(crate) fn settings<'a>(
+    pub(crate) fn configs<'a>(
         &'a self,
         topics: &'a [&'a str],
     ) -> BoxFuture<'a, Result<ByTopic, ClusterError>> {
@@ -88,8 +88,8 @@ impl Claims {
         self.cluster.has_members(coordinator, STATE_TOPIC).await.unwrap_or(true)
     }
 
-    /// Returns the settings that a topic has now.
-    pub(crate) async fn real_settings(&self, topic: &str) -> Result<TopicSettings, ClusterError> {
+    /// Returns the configs that a topic has now.
+    pub(crate) async fn real_configs(&self, topic: &str) -> Result<TopicSettings, ClusterError> {
         let found = self.cluster.settings(None, &[topic]).await?.remove(topic);
         found.unwrap_or_else(|| Err(ClusterError::Unknown(format!("topic {topic}"))))
     }
@@ -100,16 +100,16 @@ impl Claims {
         // Until the ends are known, the promotion may still be refused.
         let is_promoted = promotion.as_ref().is_some_and(|promotion| promotion.ends.is_some());
         real.recorded = Some(RecordedCopy::new(claim.source_topic_id, replicas, is_promoted));
-        let settings: Settings = self.store.get(claim, None)?.unwrap_or_default();
+        let configs: HeldConfigs = self.store.get(claim, None)?.unwrap_or_default();
         if promotion.is_some_and(|promotion| promotion.is_complete) {
             // They explain the records that a module has changed.
-            let properties = settings.properties();
+            let properties = configs.properties();
             real.all.extend(
                 properties.iter().map(|(name, value)| (name.clone(), Setting::new(Some(value), None))),
             );
             return Ok(());
         }
-        let Settings { overrides, defaults } = settings;
+        let HeldConfigs { overrides, defaults } = configs;
         for (name, setting) in real.all.iter_mut().filter(|(name, _)| is_held(name)) {
             // A default that the target hides may have changed. Without it, the copy gets the source's value as an override.
             *setting = Setting::new(None, setting.default.as_deref());
@@ -149,7 +149,7 @@ impl Claims {
         judge((result.error_code, result.error_message))
     }
 
-    /// Changes real settings of a topic atomically, or only checks whether this is possible.
+    /// Changes real configs of a topic atomically, or only checks whether this is possible.
     pub(crate) fn alter<'a>(
         &'a self,
         topic: &'a str,

@@ -175,7 +175,7 @@ impl Copies {
         })
     }
 
-    /// Gives a continued topic its earlier settings and its [fence], and makes it an ordinary topic. It keeps the copied records.
+    /// Gives a continued topic its earlier configs and its [fence], and makes it an ordinary topic. It keeps the copied records.
     /// No mirror must be running for it.
     ///
     /// # Errors
@@ -192,7 +192,7 @@ impl Copies {
                 ));
             }
             let Origin { overrides, .. } = store.get(&claim, None)?.unwrap_or_default();
-            let real = claims.real_settings(topic).await?;
+            let real = claims.real_configs(topic).await?;
             let present = real.all.iter().filter(|(_, one)| one.is_override && one.value.is_some());
             let names: BTreeSet<&String> = present.map(|(name, _)| name).chain(overrides.keys()).collect();
             let changes = names.into_iter().map(|name| (name.clone(), overrides.get(name).cloned()));

@@ -1,4 +1,4 @@
-//! The settings that a topic has while it is a direct copy. Its promotion replaces them.
+//! The configs that a topic has while it is a direct copy. Its promotion replaces them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use verbatim_client::exact_producer::SourcePosition;
 use verbatim_protocol::topic_properties::REPORT;
 
 use super::Remote;
-use super::records::{Claim, Fillers, Settings};
-use crate::settings::{Change, is_same};
+use super::records::{Claim, Fillers, HeldConfigs};
+use crate::configs::{Change, is_same};
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
 const MESSAGE_BYTES: &str = "max.message.bytes";
@@ -21,7 +21,7 @@ const AFTER_MAX: &str = "message.timestamp.after.max.ms";
 const TOMBSTONES: &str = "delete.retention.ms";
 const UNLIMITED: &str = "9223372036854775807";
 
-/// The values without which the target would change or refuse timestamps. Kafka 4 lacks the last setting.
+/// The values without which the target would change or refuse timestamps. Kafka 4 lacks the last config.
 const TIMESTAMPS: [(&str, &str); 4] = [
     (TIMESTAMP_TYPE, "CreateTime"),
     (AFTER_MAX, UNLIMITED),
@@ -52,7 +52,7 @@ const MERGED_BYTES: usize = 1_000_000;
 /// The source's tombstones must outlast the cleaning of fillers.
 const TOMBSTONES_MIN_MS: i64 = 86_400_000;
 
-/// Returns the names of all settings that may be held.
+/// Returns the names of all configs that may be held.
 fn names() -> impl Iterator<Item = &'static str> {
     let fixed = [&TIMESTAMPS[..], &ALWAYS, &COMPACTED, &CLEANING].concat().into_iter().map(|(name, _)| name);
     fixed.chain([MESSAGE_BYTES, TOMBSTONES])
@@ -66,8 +66,8 @@ pub(crate) fn is_about_timestamps(name: &str) -> bool {
     TIMESTAMPS.iter().any(|(held, _)| *held == name)
 }
 
-impl Settings {
-    /// Returns the effective value of a held setting after the promotion.
+impl HeldConfigs {
+    /// Returns the effective value of a held config after the promotion.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.overrides.get(name).or(self.defaults.get(name)).map(String::as_str)
     }
@@ -86,12 +86,12 @@ impl Settings {
         self.value(CLEANUP_POLICY).is_some_and(|policies| policies.contains("compact"))
     }
 
-    /// Returns the changes that give a topic with the settings `real` those after the promotion.
+    /// Returns the changes that give a topic with the configs `real` those after the promotion.
     pub(crate) fn to_promote(&self, real: &TopicSettings) -> Vec<Change> {
         self.changes(real, &BTreeMap::new())
     }
 
-    /// Returns the changes that give it the settings of a copy whose partitions have these fillers.
+    /// Returns the changes that give it the configs of a copy whose partitions have these fillers.
     pub(crate) fn to_hold(&self, real: &TopicSettings, fillers: &[Fillers]) -> Vec<Change> {
         let mut held = [TIMESTAMPS, ALWAYS].concat();
         held.extend(COMPACTED.into_iter().filter(|_| self.is_compacted()));
@@ -122,7 +122,7 @@ impl Settings {
     }
 }
 
-/// Returns the values that a new topic with these settings needs even if the target never changes a setting. The limit of future
+/// Returns the values that a new topic with these configs needs even if the target never changes a config. The limit of future
 /// timestamps is not among them, because the source has applied it.
 pub(crate) fn lacking(real: &TopicSettings) -> Vec<(&'static str, &'static str)> {
     let is_lacking = |(name, wanted): &(&str, &str)| {
@@ -131,7 +131,7 @@ pub(crate) fn lacking(real: &TopicSettings) -> Vec<(&'static str, &'static str)>
     TIMESTAMPS.into_iter().filter(is_lacking).collect()
 }
 
-/// A copy with the settings that its target has accepted.
+/// A copy with the configs that its target has accepted.
 #[derive(Debug)]
 pub(crate) struct Held {
     pub(crate) claim: Claim,
@@ -151,21 +151,21 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    pub(crate) fn new(claim: Claim, settings: &Settings, real: &TopicSettings) -> Self {
+    pub(crate) fn new(claim: Claim, configs: &HeldConfigs, real: &TopicSettings) -> Self {
         let policy = real.value(CLEANUP_POLICY).unwrap_or("delete");
         let may_delete = policy.contains("delete");
         let size = |value: Option<&str>| value.and_then(|value| value.parse().ok()).unwrap_or(usize::MAX);
         let pass_max = size(real.value(MESSAGE_BYTES)).min(size(real.value(SEGMENT_BYTES)));
-        let promoted_max = size(settings.value(MESSAGE_BYTES)).min(size(settings.value(SEGMENT_BYTES)));
+        let promoted_max = size(configs.value(MESSAGE_BYTES)).min(size(configs.value(SEGMENT_BYTES)));
         Self {
             claim,
-            properties: settings.properties(),
-            is_compacted: settings.is_compacted(),
+            properties: configs.properties(),
+            is_compacted: configs.is_compacted(),
             is_cleaned: policy.contains("compact"),
             has_retention: may_delete
                 && RETENTION.iter().any(|name| real.value(name).is_some_and(|value| value != "-1")),
             may_delete,
-            is_held: settings.value(CLEANUP_POLICY).is_some_and(|promoted| !is_same(promoted, policy)),
+            is_held: configs.value(CLEANUP_POLICY).is_some_and(|promoted| !is_same(promoted, policy)),
             pass_max,
             merge_max: pass_max.min(promoted_max).saturating_sub(HEADER_LEN).min(MERGED_BYTES),
         }

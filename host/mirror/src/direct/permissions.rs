@@ -58,7 +58,7 @@ pub(crate) async fn denied(
     let (codes, created, described, changed) = tokio::join!(
         codes(&connection, &nowhere),
         claims.create(vec![requests::topic(topic, 1, None, [])], true),
-        claims.real_settings(topic),
+        claims.real_configs(topic),
         claims.alter(topic, &change, true),
     );
     let mut denied = Vec::new();

@@ -5,7 +5,7 @@
 //! 1. It is stored without ends. Within [`WRITE_LEASE`], all mirrors stop writing.
 //! 2. The partitions are checked again. After a refusal, the record is removed, and the topic is a copy as before.
 //! 3. It gets the ends. From now on, the promotion cannot be undone.
-//! 4. The topic gets its settings and loses its protection. Then the record is complete.
+//! 4. The topic gets its configs and loses its protection. Then the record is complete.
 
 mod checks;
 mod restore;
@@ -19,9 +19,9 @@ use verbatim_client::cluster::{ClusterConfig, ClusterError, Topics};
 use verbatim_protocol::topic_properties::REPORT;
 
 use super::claims::Claims;
-use super::records::{Checkpoint, Claim, Promotion, Settings};
+use super::records::{Checkpoint, Claim, HeldConfigs, Promotion};
 use super::{STATE_TOPIC, WRITE_LEASE, protection};
-use crate::{concurrently, settings};
+use crate::{concurrently, configs};
 pub use types::{DirectCopy, NotPromoted, Promoted, PromotionOptions, Role};
 
 /// The time that the last write of a mirror may need to reach its broker.
@@ -104,7 +104,7 @@ impl Promoter {
                 topics.iter().copied().filter(|name| !copies.contains_key(*name)).collect();
             for (name, found) in claims.cluster.settings(None, &others).await? {
                 let is_normal =
-                    found.is_ok_and(|found| !settings::is_copy(&found) && !settings::is_protected(&found));
+                    found.is_ok_and(|found| !configs::is_copy(&found) && !configs::is_protected(&found));
                 roles.insert(name, if is_normal { Role::Normal } else { Role::Other });
             }
             Ok(roles)
@@ -127,16 +127,16 @@ impl Promoter {
             run.find(topics).await?;
             run.check().await;
             if options.only_check {
-                run.check_settings().await;
+                run.check_configs().await;
                 run.finish(|_| Promoted::Possible);
                 return Ok(run.results);
             }
             run.stop_mirrors().await;
             run.record_ends().await;
-            run.restore_settings().await;
+            run.restore_configs().await;
             run.remove_protection().await;
-            // A mirror may have changed a held setting once more.
-            run.restore_settings().await;
+            // A mirror may have changed a held config once more.
+            run.restore_configs().await;
             run.open
                 .iter_mut()
                 .flat_map(|open| &mut open.promotion)
@@ -257,6 +257,6 @@ impl Open {
 }
 
 fn report(claims: &Claims, claim: &Claim) -> Result<String, ClusterError> {
-    let stored = claims.store.get::<Settings>(claim, None)?;
+    let stored = claims.store.get::<HeldConfigs>(claim, None)?;
     Ok(stored.and_then(|mut stored| stored.overrides.remove(REPORT)).unwrap_or_default())
 }

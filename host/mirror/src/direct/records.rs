@@ -39,10 +39,10 @@ impl Claim {
 
 /// The configs of a copy that its topic does not have. Written by mirrors.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Settings {
-    /// The overrides of [held](super::held) settings after the promotion, and the configs that Kafka does not know.
+pub(crate) struct HeldConfigs {
+    /// The overrides of [held](super::held) configs after the promotion, and the configs that Kafka does not know.
     pub(crate) overrides: BTreeMap<String, String>,
-    /// The target's defaults of held settings. Kafka does not report all of them while they are overridden.
+    /// The target's defaults of held configs. Kafka does not report all of them while they are overridden.
     pub(crate) defaults: BTreeMap<String, String>,
 }
 
@@ -102,7 +102,7 @@ pub(crate) enum Fillers {
 pub(crate) struct Promotion {
     /// The log end offsets after the last write of a mirror, by partition. `None` until they are known.
     pub(crate) ends: Option<Vec<i64>>,
-    /// True once the topic has its settings, and producers may write.
+    /// True once the topic has its configs, and producers may write.
     pub(crate) is_complete: bool,
 }
 
@@ -130,7 +130,7 @@ impl Record for Verified {
     const KIND: &'static str = "verified";
 }
 
-impl Record for Settings {
+impl Record for HeldConfigs {
     const KIND: &'static str = "settings";
 }
 
@@ -177,7 +177,7 @@ mod tests {
         is_kept::<Claim>(&format!(
             r#"{{"topic":"a","copy_id":"{id}","topic_id":"{id}","source_topic_id":"{id}"}}"#
         ));
-        is_kept::<Settings>(r#"{"overrides":{"retention.ms":"5"},"defaults":{"segment.ms":"6"}}"#);
+        is_kept::<HeldConfigs>(r#"{"overrides":{"retention.ms":"5"},"defaults":{"segment.ms":"6"}}"#);
         is_kept::<Origin>(r#"{"ends":[1,2],"overrides":{"retention.ms":"5"},"reversals":1}"#);
         is_kept::<Verified>(r#"{"ends":{"0":1,"1":2}}"#);
         is_kept::<Fillers>(r#"{"stage":"cleaning"}"#);

@@ -5,8 +5,8 @@ use verbatim_client::cluster::{ClusterError, Topics};
 use super::STATE_TOPIC;
 use super::claims::Claims;
 use super::held::{CLEANUP_POLICY, SEGMENT_BYTES};
+use crate::configs::is_compacted;
 use crate::requests::{self, Denied, incomplete};
-use crate::settings::is_compacted;
 
 /// The replicas of the state topic, if the cluster has that many brokers.
 const STATE_REPLICAS: i16 = 3;
@@ -28,7 +28,7 @@ impl Claims {
         let found = self.cluster.topics(Topics::Named(&[STATE_TOPIC.to_owned()])).await?.pop();
         if let Some(found) = found {
             let is_usable = found.partitions.len() >= 2 && {
-                let real = self.real_settings(STATE_TOPIC).await?;
+                let real = self.real_configs(STATE_TOPIC).await?;
                 is_compacted(&real)
                     && !real.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("delete"))
             };

@@ -9,10 +9,10 @@ use verbatim_client::cluster::{Cluster, ClusterConfig, TopicSettings};
 use verbatim_protocol::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
 use super::partition_error::{FatalError, PartitionError};
+use crate::configs::{AtTarget, MIN_INSYNC};
 use crate::direct::DirectConfig;
 use crate::rename::Renames;
 use crate::selection::{Patterns, Selection};
-use crate::settings::{AtTarget, MIN_INSYNC};
 
 /// The time limits for connecting to one of several hosts and for its responses. The next one is asked afterwards.
 const CONNECT_MAX: Duration = Duration::from_secs(3);
@@ -57,7 +57,7 @@ pub struct MirrorConfig {
     pub users: bool,
     /// True to copy all quotas.
     pub quotas: bool,
-    /// The interval at which the source is checked for new topics, partitions and settings.
+    /// The interval at which the source is checked for new topics, partitions and configs.
     pub refresh: Duration,
     /// Maximum number of bytes that were received from the source but not yet acknowledged by the
     /// target.
@@ -134,12 +134,12 @@ impl MirrorConfig {
     }
 }
 
-/// Configs of the topics that the mirror creates, such as `produce.module` and the settings of that
+/// Configs of the topics that the mirror creates, such as `produce.module` and the configs of that
 /// module.
 ///
 /// The mirror does not change existing topics, except for `produce.at.offset.compaction`. It does not write to a topic that differs in a config that
 /// determines the stored records. These are all configs except Kafka's own and `produce.at.offset.rewind`.
-/// A config in this list takes precedence over the source's setting of the same name.
+/// A config in this list takes precedence over the source's config of the same name.
 ///
 /// ```
 /// use verbatim_mirror::mirror::TargetConfig;

@@ -7,16 +7,16 @@ use verbatim_client::cluster::{Cluster, TopicInfo, Topics};
 use super::config::MirrorConfig;
 use super::error::MirrorError;
 use super::target::Target;
+use crate::configs::is_copy;
 use crate::direct::{Copies, STATE_TOPIC};
 use crate::identity;
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Selection, unmatched};
-use crate::settings::is_copy;
 use crate::verify::Side;
 
 /// The beginning of a note about a pattern without a topic.
 const NO_TOPIC: &str = "no topic of the source matches";
-/// The reason and the remedy for a source that has held settings, and may have fillers.
+/// The reason and the remedy for a source that has held configs, and may have fillers.
 const IS_COPY: &str =
     "at the source, it is a direct copy that is not promoted, and a mirror to its origin would close a loop";
 const PROMOTE: &str = "Promote it first, or mirror its origin instead.";

@@ -20,7 +20,7 @@ use super::task::Task;
 use super::topic::Topic;
 use crate::direct::Remote;
 use crate::direct::claims::Claims;
-use crate::direct::records::{Checkpoint, Settings};
+use crate::direct::records::{Checkpoint, HeldConfigs};
 use crate::inventory::{Inventory, Kind};
 
 /// The source, and the access to the copies.
@@ -206,12 +206,9 @@ async fn direct_evidence(
     }
     let stable = stable(Side::Source, source, &partition).await?;
     let is_compacted = topic.tombstone_retention().is_some();
-    let settings: Settings = store.get(&claim, None).map_err(of_target)?.unwrap_or_default();
-    let remote = Remote {
-        properties: settings.properties(),
-        is_compacted,
-        ..Remote::new(copy.clone(), claim.copy_id)
-    };
+    let configs: HeldConfigs = store.get(&claim, None).map_err(of_target)?.unwrap_or_default();
+    let remote =
+        Remote { properties: configs.properties(), is_compacted, ..Remote::new(copy.clone(), claim.copy_id) };
     let rewriting = direct.config.rewriting(remote);
     let audit = Audit {
         source: (source, &partition),

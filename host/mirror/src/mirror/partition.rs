@@ -28,7 +28,7 @@ use super::tombstones::Tombstones;
 use super::topic::End;
 use super::tries::Tries;
 use crate::backoff::Backoff;
-use crate::settings::is_copy;
+use crate::configs::is_copy;
 
 /// An attempt that lasts longer than this resets the number of consecutive failures, unless it ends with a stall.
 const STEADY: Duration = Duration::from_secs(60);

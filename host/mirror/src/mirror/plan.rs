@@ -21,10 +21,10 @@ use super::status::StatusRegistry;
 use super::target::{Copies, Missing, Target, TopicSync, count, is_promoted};
 use super::topic::Topic;
 use super::{left_out, lineage, security};
+use crate::configs;
 use crate::direct::DirectConfig;
 use crate::direct::permissions::Operation;
 use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
-use crate::settings;
 use direct::Allowed;
 pub use types::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step};
 
@@ -61,7 +61,7 @@ pub fn dry_run(config: &MirrorConfig) -> Planning<'_, (Plan, Inventory)> {
 #[inline(never)]
 pub fn preview(config: &MirrorConfig, will_join: bool) -> Planning<'_, Preview> {
     Box::pin(async move {
-        // Such a cluster treats the settings of a direct copy like those of an exact one after its promotion.
+        // Such a cluster treats the configs of a direct copy like those of an exact one after its promotion.
         let (mut config, mut comparing) = (config.clone(), DirectConfig::default());
         comparing.probes = false;
         if will_join {
@@ -98,7 +98,7 @@ async fn compare(
     let names: Vec<&str> = wanted.iter().map(|topic| topic.name.as_str()).collect();
     let (refused, mut sources) = (
         config.rename.refused(names.iter().copied()),
-        settings::read(&source, &names).await.map_err(MirrorError::Source)?,
+        configs::read(&source, &names).await.map_err(MirrorError::Source)?,
     );
     let first = names.first().map(|name| config.rename.target_name(name));
     let cluster = admin.defaults(first.as_deref()).await.map_err(MirrorError::Target)?;
@@ -172,7 +172,7 @@ impl Planner<'_> {
     async fn topic(
         &mut self,
         info: &TopicInfo,
-        settings: Option<Result<TopicSettings, ClusterError>>,
+        configs: Option<Result<TopicSettings, ClusterError>>,
         refused: Option<&String>,
     ) -> PlannedTopic {
         let topic = Topic::new(&info.name, &self.config.rename.target_name(&info.name), info.id);
@@ -180,7 +180,7 @@ impl Planner<'_> {
             topic: topic.name.clone(),
             target_topic: topic.copy.clone(),
             source_topic_id: id_text(info.id),
-            step: if settings.is_some() { Step::GoOn } else { Step::Pause },
+            step: if configs.is_some() { Step::GoOn } else { Step::Pause },
             copy: None,
             reason: None,
             remedy: None,
@@ -191,7 +191,7 @@ impl Planner<'_> {
         };
         let done = match refused {
             Some(reason) => Err(PartitionError::Fatal(FatalError::not_renamed(reason))),
-            None => self.look(info, &topic, settings, &mut planned).await,
+            None => self.look(info, &topic, configs, &mut planned).await,
         };
         let item = match done {
             Ok(()) => return planned,
@@ -227,7 +227,7 @@ impl Planner<'_> {
             None => None,
         };
         planned.copy = found.as_ref().zip(copy.as_ref()).map(|(found, copy)| PlannedCopy {
-            exact: settings::is_copy(copy) && self.admin.direct().is_none(),
+            exact: configs::is_copy(copy) && self.admin.direct().is_none(),
             partitions: found.partitions.len(),
         });
         planned.partitions = partitions::of((self.source, self.target), info, planned).await?;
@@ -256,7 +256,7 @@ impl Planner<'_> {
             self.check_records((topic, &source), (info, found.as_ref()), planned, &denied).await?;
         let starts = partitions::starts(self.source, planned).await?;
         let source =
-            settings::Topic { settings: &source, replicas: self.source.replication_factor(&info.name) };
+            configs::Topic { configs: &source, replicas: self.source.replication_factor(&info.name) };
         let (copy, replicas) = match copy {
             Some(copy) if is_claimed => self.check_origin(topic, &copy).await.map(|()| (copy, None))?,
             Some(copy) => (copy, self.target.replication_factor(&topic.copy)),
@@ -265,12 +265,12 @@ impl Planner<'_> {
                     topic,
                     partitions: count(info),
                     replicas: source.replicas,
-                    source: Some(source.settings),
+                    source: Some(source.configs),
                 })
                 .await?
             }
         };
-        let mut ours = settings::Topic::copy(&copy, self.cluster.as_ref());
+        let mut ours = configs::Topic::copy(&copy, self.cluster.as_ref());
         ours.replicas = replicas.or(ours.replicas);
         self.settings(planned, source, ours, &denied).await;
         self.records(planned, &copy, starts);
@@ -286,7 +286,7 @@ impl Planner<'_> {
         denied: &[Operation],
     ) -> Result<bool, PartitionError> {
         let Some(direct) = self.admin.direct().filter(|_| !self.is_exact) else {
-            return partitions::check_epochs(self.source, planned, settings::is_copy(source))
+            return partitions::check_epochs(self.source, planned, configs::is_copy(source))
                 .await
                 .map(|()| true);
         };
@@ -299,14 +299,14 @@ impl Planner<'_> {
                 .filter(|_| found.is_some() && is_claimed)
                 .map_or(Ok(()), Err)?;
             let time = allowed
-                .check_gaps((self.source, direct), planned, (settings::is_compacted(source), denied))
+                .check_gaps((self.source, direct), planned, (configs::is_compacted(source), denied))
                 .await?;
             self.filling = self.filling.saturating_add(time);
         }
         Ok(is_claimed)
     }
 
-    /// Returns the settings and the number of replicas that a new copy would have.
+    /// Returns the configs and the number of replicas that a new copy would have.
     async fn new_copy(&self, missing: Missing<'_>) -> Result<(TopicSettings, Option<i16>), PartitionError> {
         self.topic_sync().note_other_copy(missing.topic).await;
         let created = self.topic_sync().try_creation(missing).await?;
@@ -362,42 +362,41 @@ impl Planner<'_> {
     async fn settings(
         &mut self,
         planned: &mut PlannedTopic,
-        source: settings::Topic<'_>,
-        copy: settings::Topic<'_>,
+        source: configs::Topic<'_>,
+        copy: configs::Topic<'_>,
         denied: &[Operation],
     ) {
-        let cluster = self.admin.defaults_of(copy.settings, self.cluster.as_ref());
-        let compared = settings::compare(source, copy, self.config.target(cluster));
+        let cluster = self.admin.defaults_of(copy.configs, self.cluster.as_ref());
+        let compared = configs::compare(source, copy, self.config.target(cluster));
         let mut items = compared.differences;
         for change @ (name, value) in &compared.changes {
             // The target lists every config that it has. Others would have to be keys of a module.
-            let is_unknown = !copy.settings.all.is_empty() && !copy.settings.all.contains_key(name);
+            let is_unknown = !copy.configs.all.is_empty() && !copy.configs.all.contains_key(name);
             let refusal = match self.admin.direct() {
                 Some(direct) if self.allowed.is_some() => {
                     direct::refusal(direct, planned, change, denied).await
                 }
                 Some(_) => None,
-                None => (is_unknown && !settings::shapes_records(name))
+                None => (is_unknown && !configs::shapes_records(name))
                     .then(|| "a host does not have this setting".to_owned()),
             };
             if let Some(reason) = refusal {
-                items.push(settings::refused(change, &reason));
+                items.push(configs::refused(change, &reason));
             } else {
-                items.push(settings::pending(change, source.settings, copy.settings, State::Planned));
+                items.push(configs::pending(change, source.configs, copy.configs, State::Planned));
                 planned.settings.insert(name.clone(), value.clone());
             }
         }
         if planned.step == Step::Create {
-            // A direct copy is created with the source's settings.
-            let copied =
-                copy.settings.all.iter().filter(|(_, one)| one.is_override && self.allowed.is_some());
+            // A direct copy is created with the source's configs.
+            let copied = copy.configs.all.iter().filter(|(_, one)| one.is_override && self.allowed.is_some());
             for (name, one) in copied {
                 planned.settings.entry(name.clone()).or_insert_with(|| one.value.clone());
             }
             let own = self.config.target_config.iter();
             planned.settings.extend(own.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))));
         }
-        let secret = settings::effective(source.settings)
+        let secret = configs::effective(source.configs)
             .into_iter()
             .filter(|(_, one)| one.is_override && one.value.is_none());
         planned.secret = secret.map(|(name, _)| name).collect();

@@ -136,7 +136,7 @@ impl Security {
         self.protected.contains(&topic.copy)
     }
 
-    /// Copies the settings once and reports the results. A failure of one kind does not affect the others.
+    /// Copies the configs once and reports the results. A failure of one kind does not affect the others.
     pub(super) async fn copy(
         &mut self,
         context: &MirrorContext,

@@ -191,7 +191,7 @@ pub struct Skipped {
     pub reason: String,
 }
 
-/// A message for the operator about a topic, such as a setting that is not copied, with the reason.
+/// A message for the operator about a topic, such as a config that is not copied, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct TopicNote {
     /// The topic's name at the source; empty if the note is about all topics.
@@ -307,7 +307,7 @@ pub enum Event {
     Solved(Problem),
     /// A note on a topic.
     Note(TopicNote),
-    /// A topic was created at the target, or its partitions or settings were changed. Without a
+    /// A topic was created at the target, or its partitions or configs were changed. Without a
     /// topic, it reports another change, such as a copied ACL.
     Topic(TopicNote),
 }

@@ -81,9 +81,9 @@ impl Finder {
         promoted_at: Option<&'a [i64]>,
     ) -> BoxFuture<'a, Result<Compared, String>> {
         Box::pin(async move {
-            let settings =
+            let configs =
                 question(Side::Source, self.current.topic_configs(&current.name)).await.map_err(reason)?;
-            let policy = settings.get("cleanup.policy").and_then(|policy| policy.value.as_deref());
+            let policy = configs.get("cleanup.policy").and_then(|policy| policy.value.as_deref());
             let (is_compacted, rename) =
                 (policy.is_some_and(|policy| policy.contains("compact")), &Renames::default());
             let compared = former.partitions.iter().enumerate().map(|(place, info)| {

@@ -12,9 +12,9 @@ use verbatim_client::cluster::{Cluster, ClusterError, TopicSettings};
 use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
 use super::config::MirrorConfig;
+use crate::configs::{self, Change};
 use crate::direct::claims::ByTopic;
 use crate::requests::{Created, Denied};
-use crate::settings::{self, Change};
 use admin::{Admin, NewCopy};
 pub(super) use creation::{Missing, fitting};
 pub(super) use direct::{Direct, of_target};
@@ -48,7 +48,7 @@ impl Target {
         }
     }
 
-    /// Returns the settings of topics. Those of a copy are the ones after its promotion.
+    /// Returns the configs of topics. Those of a copy are the ones after its promotion.
     pub(super) async fn settings(&self, topics: &[&str]) -> Result<ByTopic, ClusterError> {
         match self {
             Self::Host(cluster, _) => cluster.settings(None, topics).await,
@@ -56,15 +56,15 @@ impl Target {
         }
     }
 
-    /// Returns the defaults of the cluster, as far as the settings of a copy do not show them. `None` for a standalone host.
+    /// Returns the defaults of the cluster, as far as the configs of a copy do not show them. `None` for a standalone host.
     pub(super) async fn defaults(&self, copy: Option<&str>) -> Result<Option<TopicSettings>, ClusterError> {
         match self {
-            Self::Host(cluster, _) => settings::cluster_defaults(cluster, copy).await,
+            Self::Host(cluster, _) => configs::cluster_defaults(cluster, copy).await,
             Self::Direct(_) => Ok(Some(TopicSettings::default())),
         }
     }
 
-    /// Returns the settings that contain the defaults for a copy, given those of [`Self::defaults`].
+    /// Returns the configs that contain the defaults for a copy, given those of [`Self::defaults`].
     pub(super) fn defaults_of<'a>(
         &self,
         copy: &'a TopicSettings,
@@ -96,7 +96,7 @@ impl Target {
         }
     }
 
-    /// Changes settings of a copy.
+    /// Changes configs of a copy.
     async fn alter(&self, topic: &str, changes: &[Change]) -> Result<(), Denied> {
         match self {
             Self::Host(_, admin) => admin.alter(topic, changes).await,

@@ -12,9 +12,9 @@ use verbatim_client::cluster::{Partition, TopicSettings, id_text};
 use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
 use super::partition_error::FatalError;
+use crate::configs;
 use crate::direct::held::Held;
 use crate::inventory::{Item, Kind, State};
-use crate::settings;
 
 /// The reason why the partitions of a topic are no longer copied.
 #[derive(Debug, Clone)]
@@ -33,9 +33,9 @@ pub(super) struct Topic {
     /// Its id when the mirror first saw it; nil if the source does not support topic ids.
     pub(super) id: Uuid,
     is_copy: AtomicBool,
-    /// Locked by the partition that temporarily changes settings of the copy.
+    /// Locked by the partition that temporarily changes configs of the copy.
     pub(super) changing: Mutex<()>,
-    /// The last known state of a direct copy, and the time at which its settings were last held, unless they are in doubt.
+    /// The last known state of a direct copy, and the time at which its configs were last held, unless they are in doubt.
     held: std::sync::Mutex<(Option<Arc<Held>>, Option<Instant>)>,
     /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
     tombstones_ms: AtomicI64,
@@ -183,12 +183,12 @@ impl Topic {
         u64::try_from(self.tombstones_ms.load(Ordering::Relaxed)).ok().map(Duration::from_millis)
     }
 
-    /// Updates the facts that depend on the settings of the source.
+    /// Updates the facts that depend on the configs of the source.
     pub(super) fn learn(&self, source: &TopicSettings) {
-        self.is_copy.store(settings::is_copy(source), Ordering::Relaxed);
+        self.is_copy.store(configs::is_copy(source), Ordering::Relaxed);
         let retention = source.value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0);
         self.tombstones_ms
-            .store(if settings::is_compacted(source) { retention } else { -1 }, Ordering::Relaxed);
+            .store(if configs::is_compacted(source) { retention } else { -1 }, Ordering::Relaxed);
     }
 
     /// Ends the copying of all partitions of the topic.
@@ -196,7 +196,7 @@ impl Topic {
         self.end.send_replace(Some(end));
     }
 
-    /// Takes note of the settings of the copy.
+    /// Takes note of the configs of the copy.
     pub(super) fn learn_copy(&self, copy: &TopicSettings) {
         self.is_in_cluster.fetch_or(copy.recorded.is_some(), Ordering::Relaxed);
         let id = copy.all.get(SOURCE_TOPIC_ID).filter(|id| id.is_override).and_then(|id| id.value.as_deref());

@@ -17,7 +17,7 @@ use super::{Options, Verifier};
 use crate::concurrently;
 use crate::identity::Side;
 
-/// Number of topics whose settings are requested at the same time.
+/// Number of topics whose configs are requested at the same time.
 const ASKED_MAX: usize = 32;
 
 /// A verification of single partitions. It keeps its connections, and what it has learnt about their topics.
@@ -86,7 +86,7 @@ impl Incremental {
                 })
             });
             let reports = self.verifier.all(work.collect::<Vec<_>>().into_iter()).await;
-            // Their settings may have changed.
+            // Their configs may have changed.
             for report in reports
                 .iter()
                 .filter(|report| matches!(report.verdict, Verdict::Diverged | Verdict::Undecided))

@@ -24,7 +24,7 @@ use crate::selection::{Selected, Selection};
 
 /// Number of partitions whose bounds are requested at the same time.
 const ASKED_MAX: usize = 32;
-/// The setting for compaction, and the value that enables it.
+/// The config for compaction, and the value that enables it.
 const CLEANUP: (&str, &str) = ("cleanup.policy", "compact");
 
 /// The work to be done, and the results that are already known.
@@ -144,7 +144,7 @@ fn about(topic: Option<&TopicInfo>, index: i32) -> (Uuid, i32) {
 }
 
 impl Permits {
-    /// Requests the settings. A topic whose settings are not available is treated as one that must not be
+    /// Requests the configs. A topic whose configs are not available is treated as one that must not be
     /// rewritten.
     pub(super) async fn ask(
         (source, topic): (&Cluster, &str),
@@ -171,9 +171,9 @@ impl Permits {
         Self { by_records: by_records.includes(copy), continued_at, ..permits }
     }
 
-    fn of(source: &Settings, target: &Settings) -> Self {
-        let compacts = |settings: &Settings| {
-            let policies = value(settings, CLEANUP.0)?;
+    fn of(source: &HeldConfigs, target: &HeldConfigs) -> Self {
+        let compacts = |configs: &HeldConfigs| {
+            let policies = value(configs, CLEANUP.0)?;
             Some(policies.split(',').any(|policy| policy.trim() == CLEANUP.1))
         };
         // Every topic of a Verbatim host has a module.
@@ -198,17 +198,17 @@ impl Permits {
 }
 
 /// Returns the names of the modules that may have rewritten the records of a copy. The default module never does.
-fn rewriters(target: &Settings) -> String {
+fn rewriters(target: &HeldConfigs) -> String {
     let (module, list) =
         (value(target, MODULE).unwrap_or("unknown"), value(target, RULES).unwrap_or_default());
     let is_named = module != DEFAULT_MODULE || rules(list).next().is_none();
     is_named.then_some(module).into_iter().chain(rules(list)).collect::<Vec<_>>().join(", ")
 }
 
-type Settings = BTreeMap<String, TopicConfig>;
+type HeldConfigs = BTreeMap<String, TopicConfig>;
 
-fn value<'a>(settings: &'a Settings, name: &str) -> Option<&'a str> {
-    settings.get(name).and_then(|config| config.value.as_deref())
+fn value<'a>(configs: &'a HeldConfigs, name: &str) -> Option<&'a str> {
+    configs.get(name).and_then(|config| config.value.as_deref())
 }
 
 /// Returns the current bounds of each partition on both sides, or the reason why they are unknown.
@@ -247,7 +247,7 @@ mod tests {
     fn missing_records_are_compacted_only_if_a_side_compacts() {
         let reported = |policy: Option<&str>| {
             let config = |value: &str| TopicConfig { value: Some(value.to_owned()), is_set: true };
-            policy.map(|policy| (CLEANUP.0.to_owned(), config(policy))).into_iter().collect::<Settings>()
+            policy.map(|policy| (CLEANUP.0.to_owned(), config(policy))).into_iter().collect::<HeldConfigs>()
         };
         for (source, target, expected) in [
             (Some("delete"), Some("delete"), Cleanup::Keeps),

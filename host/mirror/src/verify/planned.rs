@@ -28,7 +28,7 @@ pub(super) enum Cleanup {
     Unreported(Side),
 }
 
-/// The differences that the topics' settings permit.
+/// The differences that the topics' configs permit.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Permits {
     pub(super) cleanup: Cleanup,

@@ -15,7 +15,7 @@ use super::report::Difference;
 use super::words;
 use crate::identity::Side;
 
-/// The setting that allows a module to rewrite records, and the value that enables it.
+/// The config that allows a module to rewrite records, and the value that enables it.
 pub(crate) const REWRITE: (&str, &str) = ("produce.at.offset.rewrite", "allow");
 
 /// The reason why a redacted target and a compacted source cannot be distinguished.

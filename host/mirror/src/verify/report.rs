@@ -412,7 +412,7 @@ pub struct Report {
     /// Notes about the whole run, such as omitted topics with the reason.
     pub notes: Vec<String>,
     /// True if a pattern matches no topic or group, so that something expected was not compared, or if
-    /// the settings of a copy are not current.
+    /// the configs of a copy are not current.
     #[serde(default)]
     pub unmatched: bool,
 }

@@ -6,9 +6,9 @@ use verbatim_engine::contract::{Framing, Policy, Position, Request};
 use verbatim_engine::{Call, Incoming, MAX_BATCHES, Plan};
 use verbatim_mirror::direct::{Refusal, Remote};
 use verbatim_protocol::ApiKey;
+use verbatim_protocol::clock::now_ms;
 
 use super::rules::Rules;
-use crate::store::now_ms;
 
 /// The size from which on a call gets no further batch. The engine limits the time and the output of each call.
 const CALL_BYTES: usize = 1 << 20;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 use verbatim_batch::{Batch, BatchBuilder, NewRecord, frames};
+use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::error::ErrorCode;
 
 use super::modules::ModuleRecords;
-use crate::clock::now_ms;
 use crate::cluster::copy::{CopyRecord, VERSION};
 use crate::errors::ApiError;
 

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use verbatim_batch::{Batch, BatchBuilder, NewRecord, frames};
 use verbatim_engine::Digest;
+use verbatim_protocol::clock::now_ms;
 
-use crate::clock::now_ms;
 use crate::errors::ApiError;
 
 /// The length of a piece in bytes, which is well below Kafka's default limit for a batch.

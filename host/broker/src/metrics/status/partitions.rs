@@ -93,7 +93,7 @@ fn row(partition: &PartitionView, state: Shown, lag_records: Option<i64>) -> Par
         Shown::Failing => "failing",
         Shown::Outdated => "outdated",
         Shown::Promoting => "promoting",
-        Shown::Other if partition.topic.settings.exact => "copy",
+        Shown::Other if partition.topic.config.exact => "copy",
         Shown::Other => "normal",
     };
     Partition { topic: partition.topic.name.clone(), partition: partition.index, state, log, lag_records }
@@ -118,7 +118,7 @@ fn problem(host: &Host, partition: &PartitionView) -> Option<Problem> {
     let (topic, index) = (&partition.topic.name, partition.index);
     let repair = || {
         let folder = quoted(&host.partitions.folder.partition_path(topic, index).display().to_string());
-        let copy = if partition.topic.settings.exact { COPY_LACKS } else { "" };
+        let copy = if partition.topic.config.exact { COPY_LACKS } else { "" };
         format!(
             "stop the host and run `verbatim log repair {folder}`, which first shows what it would change.{copy}"
         )
@@ -169,7 +169,7 @@ fn of_topics(host: &Host) -> Vec<Problem> {
 
 /// Returns the reason for which a topic refuses writes, with its remedy.
 fn unwritable(running: &Host, topic: &Topic, names: &BTreeMap<String, String>) -> Option<(String, String)> {
-    let module = &topic.settings.module;
+    let module = &topic.config.module;
     if topic.state == State::Promoting {
         // The command expects a regular expression.
         let pattern = quoted(&topic.name.replace('.', r"\."));
@@ -178,7 +178,7 @@ fn unwritable(running: &Host, topic: &Topic, names: &BTreeMap<String, String>) -
             format!("If this lasts, run `verbatim promote {pattern} --bootstrap-server {address}` again.");
         return Some(("refuses writes until its promotion is complete".to_owned(), remedy));
     }
-    if let Some(missing) = topic.settings.modules().find(|name| !names.contains_key(*name)) {
+    if let Some(missing) = topic.config.modules().find(|name| !names.contains_key(*name)) {
         let remedy = format!(
             "Run `verbatim module deploy FILE --name {missing}`, or restart the host with `--module {missing}=FILE`."
         );

@@ -43,8 +43,8 @@ impl Worker {
 
     /// Returns the plan that remains after all rules, or the first denial.
     pub(super) fn ask_all(&mut self, topic: &Topic, call: Call, partition: LocalPartition) -> Asked {
-        let first = self.ask(&topic.settings.module, call, partition, None);
-        topic.settings.rules.iter().fold(first, |asked, rule| match asked {
+        let first = self.ask(&topic.config.module, call, partition, None);
+        topic.config.rules.iter().fold(first, |asked, rule| match asked {
             (call, partition, Ok(plan)) => self.ask(rule, call, partition, Some(plan)),
             denied => denied,
         })

@@ -8,8 +8,8 @@ use verbatim_metadata::Image;
 use verbatim_metadata::image::Partition;
 
 use crate::catalogue::PartitionId;
+use crate::cluster::configs::CLEAN_ELECTIONS;
 use crate::cluster::replicas::{Place, at, id_of, is_running, known, place};
-use crate::cluster::settings::CLEAN_ELECTIONS;
 use crate::cluster::{CopyRecord, Election, Raise, Refused, TOPIC, release};
 use crate::errors::{ApiError, Failures};
 use crate::reconciler::Reconciler;

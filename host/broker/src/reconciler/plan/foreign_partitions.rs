@@ -9,7 +9,7 @@ use verbatim_metadata::image::Partition;
 use super::Planner;
 use crate::catalogue::PartitionId;
 use crate::cluster::replicas::{self, active_hosts, id_of, is_running, is_spare, spare_of, target};
-use crate::cluster::{has_settings_of_copies, only_host, spread};
+use crate::cluster::{has_configs_of_copies, only_host, spread};
 use crate::reconciler::action;
 use crate::reconciler::facts::Facts;
 use crate::reconciler::problem::Problem;
@@ -61,7 +61,7 @@ impl Planner<'_> {
         }
         // Another host may have recorded a copy, or completed its promotion, a moment ago.
         self.needs_proof =
-            facts.records.contains_key(&self.topic.id) || has_settings_of_copies(image, &self.topic.name);
+            facts.records.contains_key(&self.topic.id) || has_configs_of_copies(image, &self.topic.name);
         if let Some(host) = only_host(image, self.topic).filter(|_| self.replicas.is_empty()) {
             // A host accepts no batch under the first leader epoch, and loses its leadership with the second.
             let is_empty = host == facts.node || self.partitions().all(|(_, one)| one.leader_epoch <= 1);
@@ -94,7 +94,7 @@ impl Planner<'_> {
                 let ends = self.longest(index, partition);
                 if !ends.is_empty()
                     && self.replicas.is_empty()
-                    && !has_settings_of_copies(nodes.image, &self.topic.name)
+                    && !has_configs_of_copies(nodes.image, &self.topic.name)
                 {
                     self.elect_first(index, partition, &ends, evict);
                 }

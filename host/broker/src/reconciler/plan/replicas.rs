@@ -4,7 +4,7 @@ use verbatim_metadata::image::Partition;
 
 use super::Planner;
 use crate::cluster::replicas::{active_hosts, id_of, is_host, is_running, known, spare_in, spare_of, split};
-use crate::cluster::{CopyRecord, has_settings_of_copies, spread};
+use crate::cluster::{CopyRecord, has_configs_of_copies, spread};
 use crate::reconciler::action::Step;
 use crate::reconciler::facts::Standing;
 use crate::reconciler::problem::Problem;
@@ -71,12 +71,12 @@ impl Planner<'_> {
                     && (promotes || copy.promotion.is_none() && is_filled)
                     && self.is_changeable(copy, partition)
             } else {
-                // With other settings, the copy may have accepted records, which a host would remove.
+                // With other configs, the copy may have accepted records, which a host would remove.
                 stock.contains(&partition.leader)
                     && (hosts.len() < HOSTS || hosts.iter().all(|host| !running.contains(host)))
                     && partition.removing.is_empty()
                     && spare_in(image, partition).is_none()
-                    && has_settings_of_copies(image, &self.topic.name)
+                    && has_configs_of_copies(image, &self.topic.name)
             };
             let free: Vec<i32> = running.iter().copied().filter(|host| !hosts.contains(host)).collect();
             // The free hosts take turns by topic, because one host must lead all its partitions.

@@ -9,8 +9,8 @@ use verbatim_metadata::Image;
 use verbatim_metadata::image::{Broker, Partition, Topic};
 
 use crate::catalogue::PartitionId;
+use crate::cluster::configs::CLEAN_ELECTIONS;
 use crate::cluster::replicas::{id_of, is_active, is_settled, target};
-use crate::cluster::settings::CLEAN_ELECTIONS;
 
 /// The way in which a change selects the leader.
 #[derive(Clone, Copy, PartialEq, Eq)]

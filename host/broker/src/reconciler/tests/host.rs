@@ -9,11 +9,11 @@ use verbatim_metadata::Image;
 use verbatim_sim::Random;
 
 use super::controller::Controller;
-use crate::catalogue::settings::Settings;
+use crate::catalogue::topic_config::TopicConfig;
 use crate::catalogue::values::Values;
 use crate::catalogue::{PartitionId, State, Topic};
 use crate::cluster::replicas::is_running;
-use crate::cluster::{CopyRecord, Epochs, Records, settings};
+use crate::cluster::{CopyRecord, Epochs, Records, config};
 use crate::errors::Failures;
 use crate::partition::Assignment;
 use crate::reconciler::action::{Action, Resource, Step};
@@ -215,7 +215,7 @@ impl Host {
                 let is_stored = self.folder.topics.values().any(|topic| topic.name == *name);
                 (shared.controller.image.topic(name).is_none() && !is_stored).then_some(())?;
                 shared.controller.create(name, *id, vec![vec![self.node]; *partitions as usize])?;
-                for (setting, value) in settings::of_copy(&Values::new()) {
+                for (setting, value) in configs::of_copy(&Values::new()) {
                     shared.controller.edit().set_topic_setting(name, setting, Some(value));
                 }
             }
@@ -243,8 +243,8 @@ impl Host {
         shared: &mut Shared,
     ) -> Vec<PartitionId> {
         let (name, values, inactive_keys) = (name.to_owned(), Values::new(), BTreeSet::new());
-        let (settings, state) = (Settings::read(&values).unwrap(), State::Live);
-        let topic = Topic { name, id, partitions, values, settings, inactive_keys, generation: 0, state };
+        let (config, state) = (TopicConfig::read(&values).unwrap(), State::Live);
+        let topic = Topic { name, id, partitions, values, config, inactive_keys, generation: 0, state };
         assert!(self.folder.topics.values().all(|other| other.id == id || other.name != topic.name));
         let present = self.folder.topics.insert(id, Arc::new(topic)).map_or(0, |before| before.partitions);
         let added: Vec<_> = (present..partitions).map(|index| PartitionId { topic: id, index }).collect();

@@ -12,7 +12,7 @@ use super::steps::TOPICS_MAX;
 use crate::catalogue::Topic;
 use crate::catalogue::properties::PROMOTION;
 use crate::cluster::replicas::check_uncordoned;
-use crate::cluster::{Cluster, CopyRecord, PROMOTION_MARGIN, has_settings_of_copies};
+use crate::cluster::{Cluster, CopyRecord, PROMOTION_MARGIN, has_configs_of_copies};
 use crate::errors::ApiError;
 use crate::topics::Topics;
 
@@ -63,7 +63,7 @@ impl Topics {
         let name = one.topic;
         let known = image.topic(name).ok_or_else(|| ApiError::unknown_topic(name))?;
         let Some(copy) = cluster.copy(known.id) else {
-            if cluster.last_record(known.id).is_some() || !has_settings_of_copies(image, name) {
+            if cluster.last_record(known.id).is_some() || !has_configs_of_copies(image, name) {
                 return Ok(None);
             }
             return Err(ApiError::policy(format!(
@@ -112,13 +112,13 @@ impl Topics {
             return ended;
         }
         let refused =
-            cluster.restore_settings(&copies.iter().map(|(_, copy)| copy).collect::<Vec<_>>(), true).await;
+            cluster.restore_configs(&copies.iter().map(|(_, copy)| copy).collect::<Vec<_>>(), true).await;
         let sealed = copies.iter().map(|(topic, copy)| async {
             refused
                 .as_ref()
                 .map_err(Clone::clone)?
                 .get(&topic.name)
-                .map_or(Ok(()), |error| Err(refused_settings(topic, error)))?;
+                .map_or(Ok(()), |error| Err(refused_configs(topic, error)))?;
             self.seal(cluster, topic, copy.clone(), validate_only).await
         });
         let sealed = join_all(sealed).await;
@@ -174,7 +174,7 @@ async fn record(
     Ok(())
 }
 
-fn refused_settings(topic: &Topic, error: &ApiError) -> ApiError {
+fn refused_configs(topic: &Topic, error: &ApiError) -> ApiError {
     if error.code.is_retriable() {
         return error.clone();
     }

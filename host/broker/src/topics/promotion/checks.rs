@@ -29,7 +29,7 @@ impl Topics {
     /// Returns what mirrors have reported about the source of a copy, or `None` for other topics.
     pub(crate) fn source_activity(&self, name: &str) -> Option<SourceActivity> {
         let snapshot = self.catalogue.snapshot();
-        let topic = snapshot.topic(name).filter(|topic| topic.settings.exact)?;
+        let topic = snapshot.topic(name).filter(|topic| topic.config.exact)?;
         let readers = (0..topic.partitions).filter_map(|index| self.partitions.opened(topic, index).ok());
         let times = readers.map(|reader| {
             let silent = reader.unmirrored_for();
@@ -171,7 +171,7 @@ fn check_limits(obstacles: &Obstacles, place: &str) -> Result<(), ApiError> {
 mod tests {
     use super::*;
     use crate::catalogue::State;
-    use crate::catalogue::settings::Settings;
+    use crate::catalogue::topic_config::TopicConfig;
     use crate::catalogue::values::Values;
 
     #[test]
@@ -181,7 +181,7 @@ mod tests {
             id: uuid::Uuid::nil(),
             partitions: 1,
             values: Values::new(),
-            settings: Settings::read(&Values::new()).unwrap(),
+            config: TopicConfig::read(&Values::new()).unwrap(),
             inactive_keys: Default::default(),
             generation: 0,
             state: State::Live,

@@ -28,7 +28,7 @@ pub(crate) enum Next {
     Wait(&'static str, Vec<(usize, Option<Vec<i32>>)>),
     /// Writes the last batches, and records that the data belongs to the stock brokers.
     Release,
-    /// Gives the topic the settings of its source.
+    /// Gives the topic the configs of its source.
     Restore,
     /// Records that the topic is an ordinary one.
     End,

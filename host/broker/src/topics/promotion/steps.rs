@@ -17,9 +17,9 @@ use crate::cluster::{Cluster, CopyRecord, Stage, protection};
 use crate::errors::{ApiError, Failures};
 use crate::topics::Topics;
 
-/// The maximum number of topics in a request about settings. The controller accepts 10,000 changes.
+/// The maximum number of topics in a request about configs. The controller accepts 10,000 changes.
 pub(super) const TOPICS_MAX: usize = 200;
-/// The number of times that brokers are asked whether they apply new settings, and the pause in between.
+/// The number of times that brokers are asked whether they apply new configs, and the pause in between.
 const CONFIRMATIONS: (usize, Duration) = (20, Duration::from_millis(50));
 
 /// A topic with its record.
@@ -128,11 +128,11 @@ impl Topics {
 }
 
 async fn restore(cluster: &Cluster, mut due: Vec<&Due>) -> Result<Failures, ApiError> {
-    // If another host has completed the promotion, an operator may have changed the settings since.
+    // If another host has completed the promotion, an operator may have changed the configs since.
     cluster.refresh().await?;
     due.retain(|(id, _)| cluster.stage(*id) == Some(Stage::Released));
     let mut copies: Vec<&CopyRecord> = due.iter().map(|(_, copy)| &**copy).collect();
-    let mut reasons = step("restore settings", &due, cluster.restore_settings(&copies, false)).await?;
+    let mut reasons = step("restore settings", &due, cluster.restore_configs(&copies, false)).await?;
     copies.retain(|copy| !reasons.contains_key(&copy.name));
     cluster
         .remove_acls(&copies.iter().map(|copy| protection::of_copy(&copy.name)).collect::<Vec<_>>())

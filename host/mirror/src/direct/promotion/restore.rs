@@ -1,4 +1,4 @@
-//! Gives copies their final settings, and removes their protection.
+//! Gives copies their final configs, and removes their protection.
 
 use std::time::Duration;
 
@@ -8,26 +8,26 @@ use verbatim_client::cluster::{ClusterError, TopicSettings};
 
 use super::{ASKED_MAX, NotPromoted, Open, Run};
 use crate::concurrently;
+use crate::configs::{Change, words};
 use crate::direct::claims::Claims;
 use crate::direct::protection;
-use crate::direct::records::Settings;
+use crate::direct::records::HeldConfigs;
 use crate::requests::Denied;
-use crate::settings::{Change, words};
 
-/// The time in which a broker reports changed settings, and the first pause between two looks.
+/// The time in which a broker reports changed configs, and the first pause between two looks.
 const APPLIED_MAX: Duration = Duration::from_secs(30);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 impl Run<'_> {
     /// Refuses the copies whose settings the target would not change.
-    pub(super) async fn check_settings(&mut self) {
+    pub(super) async fn check_configs(&mut self) {
         let altered = self.alter(Instant::now()).await;
         self.keep(altered.into_iter().map(|result| result.map(drop)));
     }
 
-    /// Changes the settings until the cluster reports the final ones.
-    pub(super) async fn restore_settings(&mut self) {
+    /// Changes the configs until the cluster reports the final ones.
+    pub(super) async fn restore_configs(&mut self) {
         let (deadline, mut pause) = (Instant::now() + APPLIED_MAX, PAUSE_MIN);
         loop {
             let altered = self.alter(deadline).await;
@@ -41,7 +41,7 @@ impl Run<'_> {
         }
     }
 
-    /// Makes one attempt. Returns for each copy whether it had its settings before.
+    /// Makes one attempt. Returns for each copy whether it had its configs before.
     async fn alter(&self, deadline: Instant) -> Vec<Result<bool, NotPromoted>> {
         let is_last = Instant::now() >= deadline;
         let names: Vec<&str> = self.open.iter().map(|open| open.claim.topic.as_str()).collect();
@@ -63,7 +63,7 @@ impl Run<'_> {
         is_last: bool,
     ) -> Result<bool, NotPromoted> {
         let (topic, only_check) = (&claim.topic, self.options.only_check);
-        let wanted = self.claims.store.get::<Settings>(claim, None);
+        let wanted = self.claims.store.get::<HeldConfigs>(claim, None);
         let changes = match wanted.and_then(|wanted| Ok(wanted.unwrap_or_default().to_promote(&real?))) {
             Ok(changes) if changes.is_empty() => return Ok(true),
             Ok(changes) => changes,
@@ -81,9 +81,9 @@ impl Run<'_> {
             Ok(()) => "it still reports other values".to_owned(),
             Err(denied) => denied.to_string(),
         };
-        let (settings, command) = (words(&changes), configs_command(&address(self.claims), topic, &changes));
+        let (configs, command) = (words(&changes), configs_command(&address(self.claims), topic, &changes));
         let why = format!(
-            "the target does not accept its settings ({settings}): {why}; change them with `{command}`, and repeat the promotion"
+            "the target does not accept its settings ({configs}): {why}; change them with `{command}`, and repeat the promotion"
         );
         Err(NotPromoted::failed(topic, &why))
     }

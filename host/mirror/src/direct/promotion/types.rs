@@ -28,7 +28,7 @@ pub enum Role {
     Promoted,
     /// It is no copy.
     Normal,
-    /// It is no direct copy, but the copy of a host, or its settings are unknown.
+    /// It is no direct copy, but the copy of a host, or its configs are unknown.
     Other,
 }
 

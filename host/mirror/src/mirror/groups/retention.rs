@@ -10,7 +10,7 @@ use crate::groups::ByGroup;
 use crate::inventory::{ALL, Item, Kind, State};
 
 const SETTING: &str = "offsets.retention.minutes";
-/// The longest interval at which unchanged offsets are committed again, and at which the setting is read.
+/// The longest interval at which unchanged offsets are committed again, and at which the config is read.
 const RENEWAL_MAX: Duration = Duration::from_secs(600);
 
 /// The retention of offsets at the source and at the target in minutes, as far as it is known.
@@ -48,7 +48,7 @@ impl Retention {
     }
 }
 
-/// Returns the setting of a coordinator if this user may read it, or `None` if none answers.
+/// Returns the config of a coordinator if this user may read it, or `None` if none answers.
 async fn minutes((cluster, groups): (&Cluster, &ByGroup)) -> Option<Option<u64>> {
     let node = groups.values().flatten().next()?.node;
     Some(cluster.broker_setting(node, SETTING).await.ok()?.and_then(|minutes| minutes.parse().ok()))

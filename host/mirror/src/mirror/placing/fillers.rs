@@ -21,7 +21,7 @@ use crate::mirror::state::State;
 use crate::mirror::target::of_target;
 use crate::requests::text;
 
-/// The time within which the brokers apply a setting, and other mirrors learn of a stage.
+/// The time within which the brokers apply a config, and other mirrors learn of a stage.
 const SETTLING: Duration = Duration::from_millis(1_500);
 /// The time for which a partition waits while another one begins a segment, and its pause between two checks.
 const ROLLING_MAX: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ const FETCH_FROM: i16 = 11;
 const METADATA_FROM: i16 = 4;
 
 impl Writer<'_> {
-    /// Enters a stage, and gives the topic its settings.
+    /// Enters a stage, and gives the topic its configs.
     pub(super) async fn enter(&mut self, fillers: Option<Fillers>) -> Result<(), Break> {
         if fillers == Some(Fillers::Writing) {
             self.task.handle.enter(State::Aligning, Some("filling the gaps of a compacted topic".to_owned()));
@@ -68,7 +68,7 @@ impl Writer<'_> {
     pub(super) async fn roll(&mut self, step: &Step) -> Result<(), Break> {
         self.enter(Some(Fillers::Rolling)).await?;
         sleep(SETTLING).await;
-        // Another mirror may have restored the setting at the same time.
+        // Another mirror may have restored the config at the same time.
         self.direct.hold(&self.task.topic).await?;
         self.at.segment_ms = None;
         let written = match step {

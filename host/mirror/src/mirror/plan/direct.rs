@@ -10,6 +10,7 @@ use verbatim_client::fetch::Stop;
 use super::types::{PlannedPartition, PlannedTopic, Step};
 use crate::committed::Scan;
 use crate::concurrently;
+use crate::configs::Change;
 use crate::direct::means::{Cost, Gaps, Means};
 use crate::direct::permissions::{self, Operation};
 use crate::direct::records::Checkpoint;
@@ -18,7 +19,6 @@ use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::survey::{CLEANING, Survey, prefers_fillers};
 use crate::mirror::target::{Direct, of_target};
 use crate::requests::Denied;
-use crate::settings::Change;
 
 /// Number of places at which a log is read, and the bytes at each one.
 const SAMPLES: i64 = 6;
@@ -169,7 +169,7 @@ pub(super) fn check_spoiled(direct: &Direct, planned: &PlannedTopic) -> Option<P
     }))
 }
 
-/// Returns the reason why a copy would not get a setting.
+/// Returns the reason why a copy would not get a config.
 pub(super) async fn refusal(
     direct: &Direct,
     planned: &PlannedTopic,
@@ -187,7 +187,7 @@ pub(super) async fn refusal(
             .contains(&Operation::AlterConfigs)
             .then(|| "this user may not change it after the copy".to_owned());
     }
-    // A new topic has all other settings that the target accepts.
+    // A new topic has all other configs that the target accepts.
     change.1.as_ref().map(|_| "it does not create a topic with this value".to_owned())
 }
 

@@ -21,7 +21,7 @@ const FAILED_MAX: usize = 100;
 #[derive(Debug)]
 pub(in crate::mirror) struct StatusRegistry {
     partitions: Mutex<BTreeMap<Partition, Arc<StatusHandle>>>,
-    /// All items except those of partitions, by the main kind of their section. Settings belong to that of topics.
+    /// All items except those of partitions, by the main kind of their section. Configs belong to that of topics.
     sections: Mutex<BTreeMap<Kind, Section>>,
     /// The ids of the mirrored topics at the source.
     topic_ids: Mutex<HashMap<String, Uuid>>,

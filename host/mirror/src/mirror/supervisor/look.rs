@@ -1,4 +1,4 @@
-//! One check of the source for new, changed and deleted topics, their settings, and the security settings.
+//! One check of the source for new, changed and deleted topics, their configs, and the security settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use verbatim_client::cluster::{LEFT_OUT, TopicInfo};
 use verbatim_protocol::names::first_of;
 
 use super::topics::{Facts, Topics};
+use crate::configs;
 use crate::direct::protection;
 use crate::inventory::{Item, Kind};
 use crate::mirror::context::MirrorContext;
@@ -15,7 +16,6 @@ use crate::mirror::discover::{Discovered, check_clusters, discover};
 use crate::mirror::error::MirrorError;
 use crate::mirror::security::{self, Security};
 use crate::selection::Selection;
-use crate::settings;
 
 /// The beginning of all warnings about patterns for topics.
 const WARNING: &str = "warning: ";
@@ -123,7 +123,7 @@ impl Looker {
         }
     }
 
-    /// Reads the settings of both sides, and lets each copy follow its source.
+    /// Reads the configs of both sides, and lets each copy follow its source.
     async fn keep(&mut self, wanted: &[TopicInfo]) -> Result<(), MirrorError> {
         let context = Arc::clone(&self.context);
         let MirrorContext { config, source, admin, .. } = &*context;
@@ -133,8 +133,7 @@ impl Looker {
         let running: Vec<&str> = running.iter().map(String::as_str).collect();
         let mut copies = admin.settings(&running).await.map_err(MirrorError::Target)?;
         let cluster = admin.defaults(running.first().copied()).await.map_err(MirrorError::Target)?;
-        let mut sources: BTreeMap<_, _> =
-            settings::read(source, &names).await.map_err(MirrorError::Source)?;
+        let mut sources: BTreeMap<_, _> = configs::read(source, &names).await.map_err(MirrorError::Source)?;
         let mut topics = Vec::new();
         for info in wanted {
             let Some(source) = sources.remove(&info.name) else { continue };
@@ -192,7 +191,7 @@ impl Looker {
         self.publish();
     }
 
-    /// Updates the items of topics and settings in the inventory, unless they are outdated.
+    /// Updates the items of topics and configs in the inventory, unless they are outdated.
     pub(super) fn publish(&self) {
         if self.is_current {
             let mut items = self.left_out.clone();

@@ -1,4 +1,4 @@
-//! Keeps the report of a copy up to date. It contains what a promotion must know: differences of settings, partitions
+//! Keeps the report of a copy up to date. It contains what a promotion must know: differences of configs, partitions
 //! that lack records, and groups and ACLs that need an operator.
 
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Takes note of the report in the settings of the copy.
+    /// Takes note of the report in the configs of the copy.
     pub(super) fn found(&mut self, copy: &TopicSettings, is_first: bool) {
         self.stored = copy.value(REPORT).map(str::to_owned);
         self.has_failed = false;
@@ -44,7 +44,7 @@ impl Report {
             .any(|item| item.state == inventory::State::Failed && item.name == partition.to_string())
     }
 
-    /// Returns the report if it must be written. `items` are those of its settings, groups and ACLs, and `uncopied`
+    /// Returns the report if it must be written. `items` are those of its configs, groups and ACLs, and `uncopied`
     /// contains all partitions that are currently not copied.
     pub(super) fn changed(
         &mut self,

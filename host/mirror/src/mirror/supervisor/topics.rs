@@ -45,9 +45,9 @@ struct Known {
     /// Number of its partitions that have or had a task.
     running: i32,
     stage: Stage,
-    /// The items of its settings, as of the last check.
-    settings: Vec<Item>,
-    /// The hash of the source's settings at that time.
+    /// The items of its configs, as of the last check.
+    configs: Vec<Item>,
+    /// The hash of the source's configs at that time.
     source_digest: u64,
     report: Report,
     absent: u32,
@@ -56,7 +56,7 @@ struct Known {
 }
 
 enum Stage {
-    /// The copy has all partitions and settings.
+    /// The copy has all partitions and configs.
     Current,
     /// The copy is ready except for its ACLs.
     NeedsAcls,
@@ -226,9 +226,9 @@ impl Topics {
             (self.context.registry.uncopied_items(), self.context.registry.failed_groups_and_acls());
         let (topic_sync, mut updates) = (self.context.topic_sync(), Vec::<BoxFuture<'_, bool>>::new());
         for (name, known) in self.known.iter_mut().filter(|(_, known)| !known.topic.is_promoted()) {
-            let settings = known.settings.iter().filter(|item| item.name != ALL);
+            let configs = known.configs.iter().filter(|item| item.name != ALL);
             let failed = failed.iter().filter(|(_, topics)| topics.is_empty() || topics.contains(name));
-            let items: Vec<Item> = settings.chain(failed.map(|(item, _)| item)).cloned().collect();
+            let items: Vec<Item> = configs.chain(failed.map(|(item, _)| item)).cloned().collect();
             // Other stages have already been retried.
             let is_retry = is_retry && matches!(known.stage, Stage::Current);
             if let Some(report) = known.report.changed(&known.topic, items, &uncopied, is_retry) {
@@ -239,21 +239,21 @@ impl Topics {
         concurrently(AT_ONCE_MAX, updates).await.into_iter().all(|is_decided| is_decided)
     }
 
-    /// Returns the items of all topics and their settings.
+    /// Returns the items of all topics and their configs.
     pub(super) fn items(&self) -> impl Iterator<Item = Item> {
         self.known.iter().flat_map(|(name, known)| {
             let of = |state| Item::topic(name, state);
-            let (topic, mut settings) = match &known.stage {
+            let (topic, mut configs) = match &known.stage {
                 Stage::Current => {
-                    return [vec![of(inventory::State::Copied)], known.settings.clone()].concat();
+                    return [vec![of(inventory::State::Copied)], known.configs.clone()].concat();
                 }
                 Stage::Promoted => return vec![of(inventory::State::Promoted)],
-                Stage::NeedsAcls => (of(inventory::State::Pending), known.settings.clone()),
-                Stage::Waits(pass, _) => (pass.item(name), known.settings.clone()),
+                Stage::NeedsAcls => (of(inventory::State::Pending), known.configs.clone()),
+                Stage::Waits(pass, _) => (pass.item(name), known.configs.clone()),
                 Stage::Stopped(fatal) => (fatal.item(name), Vec::new()),
             };
-            settings.iter_mut().for_each(|item| item.outdate("the topic cannot be checked"));
-            [vec![topic], settings].concat()
+            configs.iter_mut().for_each(|item| item.outdate("the topic cannot be checked"));
+            [vec![topic], configs].concat()
         })
     }
 

@@ -1,4 +1,4 @@
-//! Administrative requests to the target about topics, partitions and settings, with [the
+//! Administrative requests to the target about topics, partitions and configs, with [the
 //! tag](verbatim_protocol::tag).
 
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResour
 use verbatim_protocol::tag::Marked;
 use verbatim_protocol::topic_properties::{EXACT, SOURCE_TOPIC_ID};
 
+use crate::configs::Change;
 use crate::mirror::config::TargetConfig;
 use crate::requests::{self, Created, Denied, TOPIC_RESOURCE, Verdict, incomplete, judge, text};
-use crate::settings::Change;
 
 /// The time after which the next host is asked about a topic.
 const DESCRIPTION_MAX: Duration = Duration::from_secs(8);
@@ -58,8 +58,8 @@ struct Open {
 impl NewCopy<'_> {
     fn creatable(&self) -> CreatableTopic {
         let id = id_text(self.source_id);
-        let settings = [(EXACT, "true"), (SOURCE_TOPIC_ID, &id)].into_iter().chain(self.wanted.iter());
-        let mut topic = requests::topic(self.name, self.partitions, self.replicas, settings);
+        let configs = [(EXACT, "true"), (SOURCE_TOPIC_ID, &id)].into_iter().chain(self.wanted.iter());
+        let mut topic = requests::topic(self.name, self.partitions, self.replicas, configs);
         self.source_replicas.into_iter().for_each(|replicas| set_source_replicas(&mut topic, replicas));
         topic
     }
@@ -99,7 +99,7 @@ impl Admin {
         .await
     }
 
-    /// Changes settings of a topic atomically.
+    /// Changes configs of a topic atomically.
     pub(super) async fn alter(&self, name: &str, changes: &[Change]) -> Result<(), Denied> {
         let mut request = requests::alter(name, changes);
         request.set_mark();

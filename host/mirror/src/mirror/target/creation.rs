@@ -64,7 +64,7 @@ impl TopicSync<'_> {
         results.collect()
     }
 
-    /// Checks whether a copy can be created. Returns its settings and its number of replicas, or `None` if it exists.
+    /// Checks whether a copy can be created. Returns its configs and its number of replicas, or `None` if it exists.
     pub(in crate::mirror) async fn try_creation(
         &self,
         missing: Missing<'_>,

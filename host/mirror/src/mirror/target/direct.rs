@@ -1,4 +1,4 @@
-//! A target that is any Kafka cluster: the resources that its partitions share, and the settings of its copies.
+//! A target that is any Kafka cluster: the resources that its partitions share, and the configs of its copies.
 
 mod claiming;
 mod creation;
@@ -14,11 +14,12 @@ use verbatim_net::client::ClientError;
 use verbatim_protocol::messages::InitProducerIdRequest;
 use verbatim_protocol::topic_properties::{MODULE, PREFIX};
 
+use crate::configs::{Change, is_same};
 use crate::direct::batcher::Batcher;
 use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::held::{self, Held};
 use crate::direct::means::{self, FORBIDDEN, Means};
-use crate::direct::records::{Claim, Fillers, Promotion, Settings};
+use crate::direct::records::{Claim, Fillers, HeldConfigs, Promotion};
 use crate::direct::store::Store;
 use crate::direct::transactions::Coordinators;
 use crate::direct::{Copies, DirectConfig, STATE_TOPIC};
@@ -27,7 +28,6 @@ use crate::mirror::partition_error::{FatalError, PartitionError, RetriableError,
 use crate::mirror::topic::Topic;
 use crate::rename::Renames;
 use crate::requests::Denied;
-use crate::settings::{Change, is_same};
 
 /// The remedy for a missing permission at the target.
 const GRANT: &str = "grant this user All on the copies and on the topic __verbatim_direct, Read on the group __verbatim_direct, \
@@ -154,7 +154,7 @@ impl Direct {
         })
     }
 
-    /// Changes the settings that a copy has after its promotion. The target must accept them now, so that a refusal does not
+    /// Changes the configs that a copy has after its promotion. The target must accept them now, so that a refusal does not
     /// come as late as that.
     pub(super) fn alter<'a>(
         &'a self,
@@ -176,11 +176,11 @@ impl Direct {
                 .partition(|(name, _)| name.starts_with(PREFIX) || held::is_held(name));
             let mut later: Vec<Change> =
                 stored.iter().filter(|(name, _)| held::is_held(name)).cloned().collect();
-            let mut settings: Settings = store.get(&claim, None)?.unwrap_or_default();
+            let mut configs: HeldConfigs = store.get(&claim, None)?.unwrap_or_default();
             if !later.is_empty() {
-                let real = claims.real_settings(topic).await?;
+                let real = claims.real_configs(topic).await?;
                 later.retain(|(name, value)| {
-                    let wanted = value.as_ref().or(settings.defaults.get(name));
+                    let wanted = value.as_ref().or(configs.defaults.get(name));
                     !wanted.zip(real.value(name)).is_some_and(|(wanted, present)| is_same(wanted, present))
                 });
                 claims.alter(topic, &later, true).await?;
@@ -188,18 +188,18 @@ impl Direct {
             claims.alter(topic, &at_once, false).await?;
             for (name, value) in &stored {
                 match value {
-                    Some(value) => settings.overrides.insert(name.clone(), value.clone()),
-                    None => settings.overrides.remove(name),
+                    Some(value) => configs.overrides.insert(name.clone(), value.clone()),
+                    None => configs.overrides.remove(name),
                 };
             }
             if !stored.is_empty() {
-                store.put(&claim, None, Some(&settings)).await?;
+                store.put(&claim, None, Some(&configs)).await?;
             }
             Ok(())
         })
     }
 
-    /// Gives a topic the settings of a copy, as far as the target allows, and tells its partitions the result.
+    /// Gives a topic the configs of a copy, as far as the target allows, and tells its partitions the result.
     pub(in crate::mirror) fn hold<'a>(
         &'a self,
         topic: &'a Topic,
@@ -207,7 +207,7 @@ impl Direct {
         Box::pin(async move {
             let (claims, _turn) = (&self.claims, topic.changing.lock().await);
             topic.doubt_held();
-            let mut real = claims.real_settings(&topic.copy).await.map_err(of_target)?;
+            let mut real = claims.real_configs(&topic.copy).await.map_err(of_target)?;
             let claim = claims.find(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
             let claim = claim.ok_or_else(|| {
                 PartitionError::Retriable(format!("target: {} is no copy", topic.copy).into())
@@ -215,9 +215,9 @@ impl Direct {
             if claims.store.get::<Promotion>(&claim, None).map_err(of_target)?.is_some() {
                 return Ok(());
             }
-            let (settings, fillers) = self.stored(&claim).map_err(of_target)?;
-            for (name, value) in self.try_each(&topic.copy, settings.to_hold(&real, &fillers)).await? {
-                let value = value.as_ref().or(settings.defaults.get(&name));
+            let (configs, fillers) = self.stored(&claim).map_err(of_target)?;
+            for (name, value) in self.try_each(&topic.copy, configs.to_hold(&real, &fillers)).await? {
+                let value = value.as_ref().or(configs.defaults.get(&name));
                 real.all.insert(name, Setting::new(value.map(String::as_str), None));
             }
             if real.value(held::TIMESTAMP_TYPE).is_some_and(|kind| kind != "CreateTime") {
@@ -227,7 +227,7 @@ impl Direct {
                     "Set message.timestamp.type=CreateTime on it, or grant this user AlterConfigs on it.";
                 return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }));
             }
-            let held = Held::new(claim, &settings, &real);
+            let held = Held::new(claim, &configs, &real);
             self.check_properties(&held.properties)?;
             self.config.admission().inspect(|admission| admission.follow(&topic.copy, &held.properties));
             topic.hold(Arc::new(held));
@@ -235,23 +235,23 @@ impl Direct {
         })
     }
 
-    /// Returns true if the target accepts the settings with which its cleaner removes fillers.
+    /// Returns true if the target accepts the configs with which its cleaner removes fillers.
     pub(in crate::mirror) async fn may_clean(&self, claim: &Claim) -> Result<bool, PartitionError> {
-        let real = self.claims.real_settings(&claim.topic).await.map_err(of_target)?;
-        let (settings, _) = self.stored(claim).map_err(of_target)?;
-        let changes = settings.to_hold(&real, &[Fillers::Rolling, Fillers::Cleaning]);
+        let real = self.claims.real_configs(&claim.topic).await.map_err(of_target)?;
+        let (configs, _) = self.stored(claim).map_err(of_target)?;
+        let changes = configs.to_hold(&real, &[Fillers::Rolling, Fillers::Cleaning]);
         match self.claims.alter(&claim.topic, &changes, true).await {
             Err(Denied::Passing(text)) => Err(PartitionError::Retriable(format!("target: {text}").into())),
             checked => Ok(checked.is_ok()),
         }
     }
 
-    fn stored(&self, claim: &Claim) -> Result<(Settings, Vec<Fillers>), ClusterError> {
+    fn stored(&self, claim: &Claim) -> Result<(HeldConfigs, Vec<Fillers>), ClusterError> {
         let store = &self.claims.store;
         Ok((store.get(claim, None)?.unwrap_or_default(), store.all(claim)?.into_values().collect()))
     }
 
-    /// Makes those changes of real settings that the target accepts, and returns them.
+    /// Makes those changes of real configs that the target accepts, and returns them.
     async fn try_each(&self, topic: &str, changes: Vec<Change>) -> Result<Vec<Change>, PartitionError> {
         let (mut groups, mut made) = (vec![changes], Vec::new());
         while let Some(changes) = groups.pop() {

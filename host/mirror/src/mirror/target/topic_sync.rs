@@ -1,4 +1,4 @@
-//! Maintains topics at the target: checks them before the first write, and updates their settings.
+//! Maintains topics at the target: checks them before the first write, and updates their configs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,15 +9,15 @@ use verbatim_client::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, 
 use verbatim_protocol::topic_properties::{EXACT, REPORT, REWIND, REWRITE, RULES, SOURCE_TOPIC_ID, rules};
 
 use super::Target;
+use crate::configs::{self, Change, is_copy, shapes_records, words};
 use crate::inventory::Item;
 use crate::mirror::config::TargetConfig;
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::status::StatusRegistry;
 use crate::mirror::topic::Topic;
 use crate::requests::Denied;
-use crate::settings::{self, Change, is_copy, shapes_records, words};
 
-/// The interval at which a direct copy gets back the settings that someone else has changed.
+/// The interval at which a direct copy gets back the configs that someone else has changed.
 const HOLD_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Maintains topics at the target.
@@ -37,18 +37,18 @@ pub(in crate::mirror) struct TopicSync<'a> {
 pub(in crate::mirror) struct Copies(OnceCell<BTreeMap<String, String>>);
 
 impl TopicSync<'_> {
-    /// Checks that the target has an exact or promoted copy of a source topic. Returns its settings and its number
+    /// Checks that the target has an exact or promoted copy of a source topic. Returns its configs and its number
     /// of partitions.
     pub(in crate::mirror) async fn inspect(
         &self,
         topic: &Topic,
     ) -> Result<(TopicSettings, i32), PartitionError> {
         let found = self.find(topic).await?.ok_or_else(|| absent(topic))?;
-        let settings = self.configs(topic).await?;
-        if !is_promoted(topic, &settings) {
-            self.check(topic, &settings)?;
+        let configs = self.configs(topic).await?;
+        if !is_promoted(topic, &configs) {
+            self.check(topic, &configs)?;
         }
-        Ok((settings, count(&found)))
+        Ok((configs, count(&found)))
     }
 
     /// Makes the topic a direct copy of a source with this number of partitions, unless it is one. An exact copy is one from its
@@ -112,7 +112,7 @@ impl TopicSync<'_> {
         Ok(())
     }
 
-    /// Changes the settings of the copy. Returns an item for each change that the target refuses.
+    /// Changes the configs of the copy. Returns an item for each change that the target refuses.
     pub(in crate::mirror) async fn settle(
         &self,
         topic: &Topic,
@@ -122,7 +122,7 @@ impl TopicSync<'_> {
         if !changes.is_empty() && self.try_changes(topic, changes).await?.is_some() {
             for change in changes {
                 let refusal = self.try_changes(topic, std::slice::from_ref(change)).await?;
-                refused.extend(refusal.map(|denied| settings::refused(change, &denied.to_string())));
+                refused.extend(refusal.map(|denied| configs::refused(change, &denied.to_string())));
             }
         }
         if let Some(direct) =
@@ -151,7 +151,7 @@ impl TopicSync<'_> {
         self.admin.alter(&topic.copy, &[change]).await
     }
 
-    /// Permits truncation of the copy. Returns the change that restores the previous setting, if it was
+    /// Permits truncation of the copy. Returns the change that restores the previous config, if it was
     /// different.
     pub(in crate::mirror) async fn allow_rewind(
         &self,
@@ -246,12 +246,12 @@ impl TopicSync<'_> {
         Ok(found.into_iter().find(|found| found.name == topic.copy))
     }
 
-    /// Returns the settings of the copy.
+    /// Returns the configs of the copy.
     pub(in crate::mirror) async fn configs(&self, topic: &Topic) -> Result<TopicSettings, PartitionError> {
         self.find_configs(topic).await?.ok_or_else(|| absent(topic))
     }
 
-    /// Returns the settings of the topic with the name of the copy, if there is one.
+    /// Returns the configs of the topic with the name of the copy, if there is one.
     pub(in crate::mirror) async fn find_configs(
         &self,
         topic: &Topic,
@@ -279,7 +279,7 @@ fn absent(topic: &Topic) -> PartitionError {
     PartitionError::Retriable(format!("target: there is no topic {}", topic.copy).into())
 }
 
-/// Returns true if a topic with these settings was the copy of this source topic until its promotion.
+/// Returns true if a topic with these configs was the copy of this source topic until its promotion.
 pub(in crate::mirror) fn is_promoted(topic: &Topic, copy: &TopicSettings) -> bool {
     let is_source = |id: &str| topic.id.is_nil() || id == id_text(topic.id) || id == id_text(Uuid::nil());
     let source = copy

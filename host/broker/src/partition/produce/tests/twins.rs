@@ -17,7 +17,7 @@ use verbatim_log::{Commit, Config, Log, LogReader, Placed};
 use verbatim_policy::ExactMirroring;
 use verbatim_test_disk::SimDisk;
 
-use crate::catalogue::settings::Settings;
+use crate::catalogue::topic_config::TopicConfig;
 use crate::catalogue::values::Values;
 use crate::catalogue::{PartitionId, State, Topic};
 use crate::config::FlushPolicy;
@@ -195,9 +195,9 @@ impl Twins {
     }
 }
 
-/// Returns a topic with these settings.
+/// Returns a topic with these configs.
 fn topic(policy: &Policy) -> Topic {
-    let settings = Settings {
+    let config = TopicConfig {
         exact: policy.exact,
         rewind_truncate: policy.rewind_truncate,
         validate_exact_records: policy.validate_records,
@@ -209,11 +209,11 @@ fn topic(policy: &Policy) -> Topic {
         before_max_ms: policy.before_max_ms,
         after_max_ms: policy.after_max_ms,
         min_insync: policy.min_insync,
-        ..Settings::read(&Values::new()).unwrap()
+        ..TopicConfig::read(&Values::new()).unwrap()
     };
     let id = Uuid::from_u64_pair(policy.topic_id.0, policy.topic_id.1);
     let (name, values, inactive_keys) = ("twins".to_owned(), Values::new(), Default::default());
-    Topic { name, id, partitions: 1, values, settings, inactive_keys, generation: 0, state: State::Live }
+    Topic { name, id, partitions: 1, values, config, inactive_keys, generation: 0, state: State::Live }
 }
 
 fn lead(log: &mut Log) -> Role {

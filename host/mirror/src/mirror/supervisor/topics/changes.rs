@@ -13,7 +13,7 @@ use super::{Stage, Topics};
 use crate::mirror::state::{PartitionStatus, State};
 use crate::mirror::status::StatusHandle;
 use crate::mirror::target::count;
-use crate::{concurrently, settings};
+use crate::{concurrently, configs};
 
 /// Number of partitions whose offsets are requested at the same time.
 const ASKING_MAX: usize = 128;
@@ -21,7 +21,7 @@ const ASKING_MAX: usize = 128;
 const POLL: Duration = Duration::from_millis(20);
 
 impl Topics {
-    /// Returns true if a topic of the source has new partitions or other settings.
+    /// Returns true if a topic of the source has new partitions or other configs.
     pub(in super::super) async fn have_changed(&self) -> bool {
         let current = self.known.iter().filter(|(_, known)| matches!(known.stage, Stage::Current));
         let names: Vec<String> = current.map(|(name, _)| name.clone()).collect();
@@ -32,12 +32,12 @@ impl Topics {
         let listed = source.topics(cluster::Topics::Named(&names)).await.unwrap_or_default();
         let is_grown =
             |info: &TopicInfo| self.known.get(&info.name).is_some_and(|known| known.running < count(info));
-        let settings = settings::read(source, &Vec::from_iter(names.iter().map(String::as_str)))
+        let configs = configs::read(source, &Vec::from_iter(names.iter().map(String::as_str)))
             .await
             .unwrap_or_default();
-        let mut settings =
-            settings.iter().filter_map(|(name, found)| Some((self.known.get(name)?, found.as_ref().ok()?)));
-        listed.iter().any(is_grown) || settings.any(|(known, found)| known.source_digest != digest(found))
+        let mut configs =
+            configs.iter().filter_map(|(name, found)| Some((self.known.get(name)?, found.as_ref().ok()?)));
+        listed.iter().any(is_grown) || configs.any(|(known, found)| known.source_digest != digest(found))
     }
 
     /// Returns the topics whose source grows within this time.
@@ -136,9 +136,9 @@ impl Topics {
     }
 }
 
-/// Returns a hash of the effective settings of a source.
+/// Returns a hash of the effective configs of a source.
 pub(super) fn digest(source: &TopicSettings) -> u64 {
     let mut hasher = DefaultHasher::new();
-    settings::effective(source).iter().for_each(|(name, one)| (name, &one.value).hash(&mut hasher));
+    configs::effective(source).iter().for_each(|(name, one)| (name, &one.value).hash(&mut hasher));
     hasher.finish()
 }

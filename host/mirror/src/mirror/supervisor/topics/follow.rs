@@ -1,23 +1,23 @@
-//! Checks the copy of one topic, and lets it follow the partitions and settings of its source.
+//! Checks the copy of one topic, and lets it follow the partitions and configs of its source.
 
 use std::sync::Arc;
 
 use verbatim_client::cluster::{ClusterError, TopicInfo, TopicSettings};
 
 use super::changes::digest;
+use crate::configs::{self, is_copy};
 use crate::inventory::{ALL, Item, Kind, State};
 use crate::mirror::context::MirrorContext;
 use crate::mirror::lineage;
 use crate::mirror::partition_error::{FatalError, PartitionError, RetriableError, Side};
 use crate::mirror::target::{Missing, count, is_promoted};
 use crate::mirror::topic::{End, Topic};
-use crate::settings::{self, is_copy};
 
 /// The responses of both sides about a topic.
 pub(in super::super) struct Facts<'a> {
     pub(in super::super) info: &'a TopicInfo,
     pub(in super::super) source: Result<TopicSettings, ClusterError>,
-    /// The settings of a copy that has been started.
+    /// The configs of a copy that has been started.
     pub(in super::super) copy: Option<TopicSettings>,
     /// The defaults of the target, if it has joined a cluster.
     pub(in super::super) cluster: Option<&'a TopicSettings>,
@@ -38,23 +38,23 @@ pub(super) struct Check<'a> {
 /// The knowledge that a check has gained, even if it has failed.
 #[derive(Default)]
 pub(super) struct Learned {
-    /// The hash of the source's settings.
+    /// The hash of the source's configs.
     pub(super) source_digest: Option<u64>,
-    /// The settings of a copy that belongs to the topic.
+    /// The configs of a copy that belongs to the topic.
     pub(super) copy: Option<TopicSettings>,
-    /// The items of its settings.
-    pub(super) settings: Option<Vec<Item>>,
+    /// The items of its configs.
+    pub(super) configs: Option<Vec<Item>>,
     /// The reason why the copy does not follow a change of its source yet, and its number of partitions.
     pub(super) held: Option<(RetriableError, i32)>,
 }
 
 impl Check<'_> {
-    /// Returns the settings of the source, unless they or the configuration prevent a copy.
+    /// Returns the configs of the source, unless they or the configuration prevent a copy.
     fn source(&self, context: &MirrorContext) -> Result<&TopicSettings, PartitionError> {
         context.config.check_target(self.facts.cluster)?;
         let source =
             self.facts.source.as_ref().map_err(|error| PartitionError::of_cluster(Side::Source, error))?;
-        if settings::is_protected(source) {
+        if configs::is_protected(source) {
             return Err(PartitionError::Retriable(
                 "source: the topic is a copy, and no host leads it".to_owned().into(),
             ));
@@ -76,7 +76,7 @@ impl Check<'_> {
         Missing { topic, partitions: count(info), replicas, source }
     }
 
-    /// Ensures that the copy has the partitions and settings of its source, unless it was promoted.
+    /// Ensures that the copy has the partitions and configs of its source, unless it was promoted.
     pub(super) async fn run(
         &self,
         context: &MirrorContext,
@@ -119,10 +119,10 @@ impl Check<'_> {
         }
         let copy = learned.copy.insert(copy);
         let source =
-            settings::Topic { settings: source, replicas: context.source.replication_factor(&info.name) };
+            configs::Topic { configs: source, replicas: context.source.replication_factor(&info.name) };
         let cluster = context.admin.defaults_of(copy, *cluster);
         let compared =
-            settings::compare(source, settings::Topic::copy(copy, cluster), context.config.target(cluster));
+            configs::compare(source, configs::Topic::copy(copy, cluster), context.config.target(cluster));
         let is_changed = present < count(info) || !compared.changes.is_empty();
         if is_changed && let Some(pass) = self.doubt_source(context).await? {
             learned.held = Some((pass, present));
@@ -132,11 +132,11 @@ impl Check<'_> {
         let refused = topic_sync.settle(topic, &compared.changes).await?;
         let others = Item::new(Kind::Setting, ALL, State::Copied);
         let items = compared.differences.into_iter().chain(refused).chain([others]);
-        learned.settings = Some(items.map(|item| item.of(&info.name)).collect());
+        learned.configs = Some(items.map(|item| item.of(&info.name)).collect());
         Ok(())
     }
 
-    /// Returns the reason why the source's settings and partitions may be those of another topic of the same name. They
+    /// Returns the reason why the source's configs and partitions may be those of another topic of the same name. They
     /// were read before, so a copied batch that the source still has rules this out.
     async fn doubt_source(&self, context: &MirrorContext) -> Result<Option<RetriableError>, PartitionError> {
         if self.is_created || !self.topic.lacks_id() {

@@ -53,7 +53,7 @@ impl Topics {
             topic: Arc::new(Topic::new(&info.name, &copy, info.id)),
             running: 0,
             stage: Stage::Current,
-            settings: Vec::new(),
+            configs: Vec::new(),
             source_digest: 0,
             report: Report::default(),
             absent: 0,
@@ -88,7 +88,7 @@ impl Topics {
         let is_stopped = matches!(known.stage, Stage::Stopped(_));
         known.source_digest = learned.source_digest.unwrap_or(known.source_digest);
         learned.copy.iter().for_each(|copy| known.report.found(copy, check.running == 0));
-        learned.settings.into_iter().for_each(|settings| known.settings = settings);
+        learned.configs.into_iter().for_each(|configs| known.configs = configs);
         known.held = learned.held;
         match result {
             Ok(()) if check.topic.is_promoted() => self.promote(info),

@@ -7,8 +7,9 @@ use verbatim_protocol::topic_properties::REWRITE;
 
 use super::{Direct, of_target};
 use crate::concurrently;
+use crate::configs::is_copy;
 use crate::direct::held::is_held;
-use crate::direct::records::{Checkpoint, Claim, Origin, Promotion, Settings};
+use crate::direct::records::{Checkpoint, Claim, HeldConfigs, Origin, Promotion};
 use crate::direct::{Copies, Described};
 use crate::inventory::now_ms;
 use crate::mirror::config::OnDataLost;
@@ -18,7 +19,6 @@ use crate::mirror::peek::{offset, question};
 use crate::mirror::state::State;
 use crate::mirror::target::topic_sync::{count, refused};
 use crate::mirror::topic::Topic;
-use crate::settings::is_copy;
 
 /// Number of partitions whose ends are requested at the same time, and of those that are compared completely.
 const ASKING_MAX: usize = 64;
@@ -40,7 +40,7 @@ impl Direct {
             if self.is_claimed(topic, found).await? {
                 return Ok(None);
             }
-            let real = self.claims.real_settings(&topic.copy).await.map_err(of_target)?;
+            let real = self.claims.real_configs(&topic.copy).await.map_err(of_target)?;
             let is_new = self.claims.store.intent(&topic.copy).map_err(of_target)? == Some(topic.id)
                 && self.is_empty(found).await?;
             let continued = match is_new {
@@ -54,7 +54,7 @@ impl Direct {
             let continued = continued?;
             self.check_properties(&self.own_properties(&real))?;
             if !is_dry {
-                self.store_claim(topic, found, self.settings_of(&real, is_new), continued).await?;
+                self.store_claim(topic, found, self.configs_of(&real, is_new), continued).await?;
             }
             Ok(Some(!is_new))
         })
@@ -202,26 +202,26 @@ impl Direct {
         Ok(checkpoints)
     }
 
-    /// Returns the record of a topic with these settings.
-    fn settings_of(&self, real: &TopicSettings, is_new: bool) -> Settings {
-        let mut settings = Settings { overrides: self.own_properties(real), ..Settings::default() };
+    /// Returns the record of a topic with these configs.
+    fn configs_of(&self, real: &TopicSettings, is_new: bool) -> HeldConfigs {
+        let mut configs = HeldConfigs { overrides: self.own_properties(real), ..HeldConfigs::default() };
         for (name, setting) in real.all.iter().filter(|(name, _)| is_held(name)) {
             let own = self
                 .wanted
                 .get(name)
                 .filter(|_| is_new)
                 .or(setting.value.as_ref().filter(|_| setting.is_override));
-            settings.overrides.extend(own.map(|value| (name.clone(), value.clone())));
-            settings.defaults.extend(setting.default.clone().map(|value| (name.clone(), value)));
+            configs.overrides.extend(own.map(|value| (name.clone(), value.clone())));
+            configs.defaults.extend(setting.default.clone().map(|value| (name.clone(), value)));
         }
-        settings
+        configs
     }
 
     async fn store_claim(
         &self,
         topic: &Topic,
         found: &TopicInfo,
-        settings: Settings,
+        configs: HeldConfigs,
         continued: Option<Continued>,
     ) -> Result<(), PartitionError> {
         self.create_state_topic()
@@ -246,7 +246,7 @@ impl Direct {
         let stored = (0..).zip(&checkpoints).map(|(index, one)| store.put(&claim, Some(index), Some(one)));
         futures_util::future::try_join_all(stored).await.map_err(of_target)?;
         let records = tokio::try_join!(
-            store.put(&claim, None, Some(&settings)),
+            store.put(&claim, None, Some(&configs)),
             store.put(&claim, None, origin.as_ref())
         );
         records.map_err(of_target)?;

@@ -1,4 +1,4 @@
-//! Creates the topics of direct copies. They get their final settings at once, because some targets never change any.
+//! Creates the topics of direct copies. They get their final configs at once, because some targets never change any.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use verbatim_protocol::topic_properties::PREFIX;
 
 use super::Direct;
 use crate::concurrently;
+use crate::configs::{self, AtTarget, shapes_records};
 use crate::direct::held;
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::target::admin::NewCopy;
 use crate::requests::{self, Created, Denied, incomplete};
-use crate::settings::{self, AtTarget, shapes_records};
 
-/// Number of topics whose settings are validated at the same time.
+/// Number of topics whose configs are validated at the same time.
 const CHECKING_MAX: usize = 32;
 
 /// A topic to create.
@@ -82,9 +82,9 @@ impl Direct {
             TopicSettings::default(),
             AtTarget { cluster: Some(&defaults), chosen: &self.wanted, chosen_replicas: None },
         );
-        let source = settings::Topic { settings: new.source.unwrap_or(&none), replicas: None };
-        let copy = settings::Topic { settings: &defaults, replicas: Some(replicas) };
-        let copied = settings::compare(source, copy, at)
+        let source = configs::Topic { configs: new.source.unwrap_or(&none), replicas: None };
+        let copy = configs::Topic { configs: &defaults, replicas: Some(replicas) };
+        let copied = configs::compare(source, copy, at)
             .changes
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)));
@@ -99,7 +99,7 @@ impl Direct {
         planned
     }
 
-    /// Removes the source's settings that the target refuses. The first look at the copy reports them.
+    /// Removes the source's configs that the target refuses. The first look at the copy reports them.
     async fn accepted<'a>(&self, mut planned: Planned<'a>) -> Result<Planned<'a>, Denied> {
         if let Err(PartitionError::Fatal(fatal)) =
             self.check_properties(&self.own_properties(&planned.defaults))
@@ -126,7 +126,7 @@ impl Direct {
         Ok(planned)
     }
 
-    /// Returns the chosen configs that a topic with these settings cannot store.
+    /// Returns the chosen configs that a topic with these configs cannot store.
     pub(super) fn own_properties(&self, topic: &TopicSettings) -> BTreeMap<String, String> {
         self.wanted.clone().into_iter().filter(|(name, _)| is_own(name, topic)).collect()
     }
@@ -145,22 +145,22 @@ impl Direct {
 
 impl Planned<'_> {
     fn creatable(&self) -> CreatableTopic {
-        let settings = self.overrides.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let configs = self.overrides.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         requests::topic(
             self.new.name,
             self.new.partitions,
             Some(self.replicas).filter(|replicas| *replicas > 0),
-            settings,
+            configs,
         )
     }
 
     fn settings(&self) -> TopicSettings {
-        let mut settings = self.defaults.clone();
+        let mut configs = self.defaults.clone();
         for (name, value) in &self.overrides {
-            let setting = settings.all.entry(name.clone()).or_default();
+            let setting = configs.all.entry(name.clone()).or_default();
             *setting = Setting::new(Some(value), setting.default.as_deref());
         }
-        settings
+        configs
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests that the redaction is stored with the progress while the options and the topic's settings remain the
+//! Tests that the redaction is stored with the progress while the options and the topic's configs remain the
 //! same.
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Compares the effective settings of the topics that both sides have.
+//! Compares the effective configs of the topics that both sides have.
 
 use std::collections::BTreeMap;
 
@@ -8,11 +8,11 @@ use verbatim_protocol::topic_properties::{COMPACTION, REPORT, SOURCE_TOPIC_ID};
 use super::direct::ByRecords;
 use super::plan::TopicsByName;
 use super::report::Both;
+use crate::configs::{self, AtTarget, Topic};
 use crate::direct::claims::ByTopic;
 use crate::inventory::{ALL, Inventory, Item, Kind, State};
-use crate::settings::{self, AtTarget, Topic};
 
-/// Returns the items of all settings.
+/// Returns the items of all configs.
 pub(super) async fn compare(
     clusters: Both<&Cluster>,
     topics: &Both<TopicsByName>,
@@ -23,16 +23,14 @@ pub(super) async fn compare(
     let (ours, theirs): (Vec<&str>, Vec<&str>) =
         pairs.iter().map(|(one, copy)| (one.name.as_str(), copy.name.as_str())).unzip();
     let (source, target) =
-        tokio::join!(settings::read(clusters.source, &ours), of_target(clusters.target, &theirs, direct));
+        tokio::join!(configs::read(clusters.source, &ours), of_target(clusters.target, &theirs, direct));
     if matches!((&source, &target), (Err(ClusterError::Unsupported(_)), Err(ClusterError::Unsupported(_)))) {
-        // Neither side has settings.
+        // Neither side has configs.
         return Vec::new();
     }
-    let has_copies = target.iter().flat_map(BTreeMap::values).flatten().any(settings::is_copy);
+    let has_copies = target.iter().flat_map(BTreeMap::values).flatten().any(configs::is_copy);
     let cluster = match has_copies {
-        true => {
-            settings::cluster_defaults(clusters.target, theirs.first().copied()).await.unwrap_or_default()
-        }
+        true => configs::cluster_defaults(clusters.target, theirs.first().copied()).await.unwrap_or_default(),
         false => None,
     };
     let mut items = Vec::new();
@@ -43,7 +41,7 @@ pub(super) async fn compare(
         };
         let found = match (of(&source, &info.name, "source"), of(&target, &copy.name, "target")) {
             (Some(Ok(source)), Some(Ok(target)))
-                if [&source, &target].into_iter().any(settings::is_protected) =>
+                if [&source, &target].into_iter().any(configs::is_protected) =>
             {
                 vec![
                     Item::new(Kind::Setting, ALL, State::Excluded)
@@ -52,7 +50,7 @@ pub(super) async fn compare(
             }
             (Some(Ok(source)), Some(Ok(target))) => {
                 let source =
-                    Topic { settings: &source, replicas: clusters.source.replication_factor(&info.name) };
+                    Topic { configs: &source, replicas: clusters.source.replication_factor(&info.name) };
                 if is_mirrored(info, &target) {
                     // A direct copy reports the defaults of its cluster itself.
                     let own = direct.copies.contains_key(&copy.name).then_some(&target);
@@ -60,7 +58,7 @@ pub(super) async fn compare(
                 } else {
                     of_topic(
                         source,
-                        Topic { settings: &target, replicas: clusters.target.replication_factor(&copy.name) },
+                        Topic { configs: &target, replicas: clusters.target.replication_factor(&copy.name) },
                     )
                 }
             }
@@ -72,11 +70,11 @@ pub(super) async fn compare(
     items
 }
 
-/// Reads the settings at the target. Those of a direct copy are the ones after its promotion.
+/// Reads the configs at the target. Those of a direct copy are the ones after its promotion.
 async fn of_target(target: &Cluster, topics: &[&str], direct: &ByRecords) -> Result<ByTopic, ClusterError> {
     let (copies, others): (Vec<&str>, Vec<&str>) =
         topics.iter().partition(|topic| direct.copies.contains_key(**topic));
-    let mut all = settings::read(target, &others).await?;
+    let mut all = configs::read(target, &others).await?;
     if !copies.is_empty() {
         all.extend(direct.claims.settings(&copies).await?);
     }
@@ -85,27 +83,27 @@ async fn of_target(target: &Cluster, topics: &[&str], direct: &ByRecords) -> Res
 
 /// Returns true if the target's topic is a copy that a mirror has made of this topic.
 fn is_mirrored(source: &TopicInfo, target: &TopicSettings) -> bool {
-    settings::is_copy(target) && target.value(SOURCE_TOPIC_ID) == Some(&id_text(source.id))
+    configs::is_copy(target) && target.value(SOURCE_TOPIC_ID) == Some(&id_text(source.id))
 }
 
-/// Compares a copy. A setting that a mirror would change is pending, unless the last one has explained the difference.
+/// Compares a copy. A config that a mirror would change is pending, unless the last one has explained the difference.
 fn of_copy(source: Topic<'_>, copy: &TopicSettings, cluster: Option<&TopicSettings>) -> Vec<Item> {
     let report = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
     let target = AtTarget { cluster, chosen: &BTreeMap::new(), chosen_replicas: None };
-    let compared = settings::compare(source, Topic::copy(copy, cluster), target);
+    let compared = configs::compare(source, Topic::copy(copy, cluster), target);
     let pending = compared.changes.iter().map(|change| {
-        let item = settings::pending(change, source.settings, copy, State::Pending);
-        // Hosts of earlier releases store no reports, and none has all settings of Kafka.
+        let item = configs::pending(change, source.configs, copy, State::Pending);
+        // Hosts of earlier releases store no reports, and none has all configs of Kafka.
         if item.state == State::Pending && !copy.all.contains_key(&item.name) {
             let target =
                 if cluster.is_some() && !copy.all.contains_key(COMPACTION) { "the target" } else { "a host" };
-            return settings::refused(change, &format!("{target} does not have this setting"));
+            return configs::refused(change, &format!("{target} does not have this setting"));
         }
         item.remedy("Run the mirror again, with the same --target-config as before.")
     });
     let explained = |item: Item| {
         let source_value =
-            source.settings.value(&item.name).map(str::to_owned).or_else(|| item.source_value.clone());
+            source.configs.value(&item.name).map(str::to_owned).or_else(|| item.source_value.clone());
         let current = Item { source_value, ..item };
         let mut item = report.items.iter().find(|known| known.explains(&current)).cloned().unwrap_or(current);
         item.confirmed_ms = Some(crate::inventory::now_ms());
@@ -115,17 +113,17 @@ fn of_copy(source: Topic<'_>, copy: &TopicSettings, cluster: Option<&TopicSettin
     items.map(explained).chain([Item::new(Kind::Setting, ALL, State::Copied)]).collect()
 }
 
-/// Compares a topic that no mirror maintains. Its operator decides about its settings, so differences are only reported.
+/// Compares a topic that no mirror maintains. Its operator decides about its configs, so differences are only reported.
 fn of_topic(source: Topic<'_>, target: Topic<'_>) -> Vec<Item> {
-    let (theirs, ours) = (settings::effective(source.settings), settings::effective(target.settings));
+    let (theirs, ours) = (configs::effective(source.configs), configs::effective(target.configs));
     let values = theirs
         .iter()
         .filter_map(|(name, one)| Some((name.as_str(), one.value.clone()?, ours.get(name)?.value.clone()?)));
     let replicas = source
         .replicas
         .zip(target.replicas)
-        .map(|(theirs, ours)| (settings::REPLICATION_FACTOR, theirs.to_string(), ours.to_string()));
-    let different = values.chain(replicas).filter(|(_, theirs, ours)| !settings::is_same(theirs, ours)).map(
+        .map(|(theirs, ours)| (configs::REPLICATION_FACTOR, theirs.to_string(), ours.to_string()));
+    let different = values.chain(replicas).filter(|(_, theirs, ours)| !configs::is_same(theirs, ours)).map(
         |(name, theirs, ours)| {
             Item::new(Kind::Setting, name, State::Different)
                 .because(format!("{theirs} at the source, {ours} at the target"))

@@ -1,4 +1,4 @@
-//! Compares the effective settings of a topic with those that its copy will have after a promotion.
+//! Compares the effective configs of a topic with those that its copy will have after a promotion.
 
 mod read;
 #[cfg(test)]
@@ -12,7 +12,7 @@ use verbatim_protocol::topic_properties::{COMPACTION, EXACT, PREFIX, REPORT, REW
 use crate::inventory::{Inventory, Item, Kind, State};
 pub(crate) use read::{cluster_defaults, is_protected, read};
 
-/// The settings that decide which records a topic accepts and keeps. A copy without them is incomplete.
+/// The configs that decide which records a topic accepts and keeps. A copy without them is incomplete.
 const ESSENTIAL: [&str; 11] = [
     CLEANUP_POLICY,
     COMPRESSION_TYPE,
@@ -26,7 +26,7 @@ const ESSENTIAL: [&str; 11] = [
     "retention.bytes",
     "retention.ms",
 ];
-/// Further settings that a copy follows whatever their origin. All others are only copied if the topic overrides them,
+/// Further configs that a copy follows whatever their origin. All others are only copied if the topic overrides them,
 /// because they belong to the operation of a cluster.
 const FOLLOWED: [&str; 6] = [
     "compression.gzip.level",
@@ -36,10 +36,10 @@ const FOLLOWED: [&str; 6] = [
     "segment.bytes",
     "segment.ms",
 ];
-/// Settings that name the brokers of one cluster.
+/// Configs that name the brokers of one cluster.
 const THROTTLES: [&str; 2] =
     ["follower.replication.throttled.replicas", "leader.replication.throttled.replicas"];
-/// The prefixes of Kafka's own settings, which determine how a log is stored but not its contents.
+/// The prefixes of Kafka's own configs, which determine how a log is stored but not its contents.
 const KEEPING: [&str; 17] = [
     "cleanup.",
     "compression.",
@@ -65,7 +65,7 @@ const COMPRESSION_TYPE: &str = "compression.type";
 pub(crate) const MIN_INSYNC: &str = "min.insync.replicas";
 const AFTER_MAX: &str = "message.timestamp.after.max.ms";
 const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
-/// The setting that stands for both limits of timestamps before Kafka 4.
+/// The config that stands for both limits of timestamps before Kafka 4.
 const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
 const UNLIMITED: &str = "9223372036854775807";
 /// The name of the item for the replication factor.
@@ -74,17 +74,17 @@ pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
 /// A topic at one side.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Topic<'a> {
-    pub(crate) settings: &'a TopicSettings,
+    pub(crate) configs: &'a TopicSettings,
     /// Its replication factor, for a copy the one after the promotion.
     pub(crate) replicas: Option<i16>,
 }
 
 impl<'a> Topic<'a> {
-    /// Describes a copy with these settings at its host. `cluster` is that of its [`AtTarget`].
-    pub(crate) fn copy(settings: &'a TopicSettings, cluster: Option<&TopicSettings>) -> Self {
+    /// Describes a copy with these configs at its host. `cluster` is that of its [`AtTarget`].
+    pub(crate) fn copy(configs: &'a TopicSettings, cluster: Option<&TopicSettings>) -> Self {
         Self {
-            settings,
-            replicas: settings.recorded.map(|copy| copy.replicas).or(cluster.is_none().then_some(1)),
+            configs,
+            replicas: configs.recorded.map(|copy| copy.replicas).or(cluster.is_none().then_some(1)),
         }
     }
 }
@@ -101,7 +101,7 @@ pub(crate) struct AtTarget<'a> {
     pub(crate) chosen_replicas: Option<i16>,
 }
 
-/// A setting with its new value, or `None` to remove the override.
+/// A config with its new value, or `None` to remove the override.
 pub(crate) type Change = (String, Option<String>);
 
 /// The result of a comparison.
@@ -115,14 +115,14 @@ pub(crate) struct Comparison {
 
 /// Compares a topic with its copy.
 pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, target: AtTarget<'_>) -> Comparison {
-    let mut chosen = chosen_earlier(copy.settings);
+    let mut chosen = chosen_earlier(copy.configs);
     chosen.extend(target.chosen.clone());
     let (mut found, target) = (Comparison::default(), AtTarget { chosen: &chosen, ..target });
-    let effective = effective(source.settings);
+    let effective = effective(source.configs);
     for (name, theirs) in effective.iter().filter(|(name, _)| !target.chosen.contains_key(*name)) {
         match theirs.value.as_deref() {
             Some(value) if name == MIN_INSYNC => found.min_insync((value, theirs.is_override), copy, target),
-            Some(value) => found.setting((name, value), theirs.is_override, copy.settings, target),
+            Some(value) => found.setting((name, value), theirs.is_override, copy.configs, target),
             None if theirs.is_override => {
                 let item =
                     Item::new(Kind::Setting, name, State::Different).because("the source hides its value");
@@ -137,13 +137,13 @@ pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, target: AtTarget<'_>) 
         found.chosen(
             (name, wanted.trim()),
             effective.get(name).and_then(|one| one.value.as_deref()),
-            copy.settings,
+            copy.configs,
         );
     }
-    found.rules(source.settings, copy.settings, target);
+    found.rules(source.configs, copy.configs, target);
     found.replicas(source.replicas, copy.replicas, target);
     if target.cluster.is_none() {
-        found.standalone(source.settings, copy.settings, target);
+        found.standalone(source.configs, copy.configs, target);
     }
     found
 }
@@ -185,7 +185,7 @@ impl Comparison {
         // The default of the source does not weaken that of the target.
         let ours = if is_override { possible } else { possible.max(default.unwrap_or(1)) };
         let is_needed = at.cluster.is_some() && (is_override || ours != default.unwrap_or(1));
-        self.set(MIN_INSYNC, is_needed.then(|| ours.to_string()).as_deref(), copy.settings);
+        self.set(MIN_INSYNC, is_needed.then(|| ours.to_string()).as_deref(), copy.configs);
         let why =
             if ours < theirs { "the copy has too few replicas" } else { "the target's default is higher" };
         if ours != theirs {
@@ -248,7 +248,7 @@ impl Comparison {
         }
     }
 
-    /// Reports the settings that a standalone host stores but does not apply.
+    /// Reports the configs that a standalone host stores but does not apply.
     fn standalone(&mut self, source: &TopicSettings, copy: &TopicSettings, at: AtTarget<'_>) {
         let value = |name: &str| source.value(name).filter(|_| !at.chosen.contains_key(name));
         if let Some(codec) = value(COMPRESSION_TYPE).filter(|codec| *codec != "producer") {
@@ -327,7 +327,7 @@ pub(crate) fn pending(
     Item { state, ..item.because(format!("{wanted} at the source, {ours} at the target")) }
 }
 
-/// Returns the settings of a source that matter for another cluster, under the names of today's Kafka.
+/// Returns the configs of a source that matter for another cluster, under the names of today's Kafka.
 pub(crate) fn effective(source: &TopicSettings) -> BTreeMap<String, Setting> {
     let mut all = source.all.clone();
     all.retain(|name, _| !name.starts_with(PREFIX) && !THROTTLES.contains(&name.as_str()));
@@ -373,8 +373,8 @@ pub(crate) fn is_compacted(topic: &TopicSettings) -> bool {
         .is_some_and(|policies| policies.split(',').any(|policy| policy.trim() == "compact"))
 }
 
-/// Returns true for settings that determine the stored records, such as a module and its rules. These are all
-/// settings that are not known to be harmless.
+/// Returns true for configs that determine the stored records, such as a module and its rules. These are all
+/// configs that are not known to be harmless.
 pub(crate) fn shapes_records(name: &str) -> bool {
     name != REWIND && name != COMPACTION && !is_kafkas(name)
 }

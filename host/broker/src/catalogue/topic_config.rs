@@ -11,7 +11,7 @@ const SEGMENT_BYTES: &str = "segment.bytes";
 
 /// The configs that affect the host. They are parsed once per change.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Settings {
+pub(crate) struct TopicConfig {
     /// `produce.at.offset`.
     pub(crate) exact: bool,
     /// `produce.at.offset.rewind` = `truncate`.
@@ -58,7 +58,7 @@ pub(crate) struct Settings {
     pub(crate) min_insync: u32,
 }
 
-impl Settings {
+impl TopicConfig {
     /// Parses and checks all configs of a topic.
     ///
     /// # Errors
@@ -71,7 +71,7 @@ impl Settings {
         }
         module_keys::check_form(values)?;
         let compacted = properties::items(text(values, "cleanup.policy")).any(|word| word == "compact");
-        let settings = Self {
+        let config = Self {
             exact: text(values, properties::EXACT) == "true",
             rewind_truncate: text(values, properties::REWIND) == "truncate",
             validate_exact_records: text(values, properties::VALIDATION) == "records",
@@ -96,8 +96,8 @@ impl Settings {
             after_max_ms: number(values, "message.timestamp.after.max.ms")?,
             min_insync: number(values, "min.insync.replicas")?,
         };
-        settings.check_together(values)?;
-        Ok(settings)
+        config.check_together(values)?;
+        Ok(config)
     }
 
     /// Returns the names of the topic's module and rules, in the order in which they judge.
@@ -193,10 +193,10 @@ mod tests {
         for property in properties::PROPERTIES.iter().filter(|property| !property.default.is_empty()) {
             property.check(property.default).unwrap();
         }
-        let settings = Settings::read(&Values::new()).unwrap();
-        assert!(!settings.exact && !settings.compacted && !settings.log_append_time);
-        assert_eq!((settings.max_message_bytes, settings.min_insync), (1_048_588, 1));
-        assert_eq!(settings.module, properties::DEFAULT_MODULE);
+        let config = TopicConfig::read(&Values::new()).unwrap();
+        assert!(!config.exact && !config.compacted && !config.log_append_time);
+        assert_eq!((config.max_message_bytes, config.min_insync), (1_048_588, 1));
+        assert_eq!(config.module, properties::DEFAULT_MODULE);
     }
 
     #[test]
@@ -210,14 +210,14 @@ mod tests {
             ("min.cleanable.dirty.ratio", "1.5", "0 to 1"),
         ];
         for (name, value, expectation) in cases {
-            let error = Settings::read(&values(&[(name, value)])).unwrap_err();
+            let error = TopicConfig::read(&values(&[(name, value)])).unwrap_err();
             assert_eq!(error.code.number(), 40);
             for part in [name, value, expectation] {
                 assert!(error.text.contains(part), "{} lacks {part}", error.text);
             }
         }
         for name in ["nosuch", ".such", "no."] {
-            let error = Settings::read(&values(&[(name, "1")])).unwrap_err();
+            let error = TopicConfig::read(&values(&[(name, "1")])).unwrap_err();
             assert_eq!(error.code.number(), 40);
             assert!(error.text.contains(&format!("`{name}`")), "{}", error.text);
         }
@@ -238,27 +238,27 @@ mod tests {
         assert_eq!(check_lengths((&many, &many)), Ok(()));
 
         let small = values(&[(SEGMENT_BYTES, "999")]);
-        let settings = Settings::read(&small).unwrap();
-        let error = settings.check_segment_bytes((&none, &small), 1_000).unwrap_err();
+        let config = TopicConfig::read(&small).unwrap();
+        let error = config.check_segment_bytes((&none, &small), 1_000).unwrap_err();
         assert!(error.text.contains("at least 1000") && error.text.contains("`999`"), "{}", error.text);
-        assert_eq!(settings.check_segment_bytes((&small, &small), 1_000), Ok(()));
-        assert_eq!(settings.check_segment_bytes((&none, &small), 999), Ok(()));
-        let copy = Settings { exact: true, ..settings };
+        assert_eq!(config.check_segment_bytes((&small, &small), 1_000), Ok(()));
+        assert_eq!(config.check_segment_bytes((&none, &small), 999), Ok(()));
+        let copy = TopicConfig { exact: true, ..config };
         assert_eq!(copy.check_segment_bytes((&none, &small), 1_000), Ok(()));
     }
 
     #[test]
     fn recompression_is_refused_on_normal_topics_only() {
-        let error = Settings::read(&values(&[("compression.type", "zstd")])).unwrap_err();
+        let error = TopicConfig::read(&values(&[("compression.type", "zstd")])).unwrap_err();
         assert!(error.text.contains("compression.type"), "{}", error.text);
         let exact = values(&[("compression.type", "zstd"), (properties::EXACT, "true")]);
-        assert!(Settings::read(&exact).unwrap().exact);
+        assert!(TopicConfig::read(&exact).unwrap().exact);
     }
 
     #[test]
     fn policies_are_lists() {
-        assert!(Settings::read(&values(&[("cleanup.policy", "compact, delete")])).unwrap().compacted);
-        let read = |policy| Settings::read(&values(&[("cleanup.policy", policy)])).unwrap();
+        assert!(TopicConfig::read(&values(&[("cleanup.policy", "compact, delete")])).unwrap().compacted);
+        let read = |policy| TopicConfig::read(&values(&[("cleanup.policy", policy)])).unwrap();
         assert_eq!((read("delete").compacted, read("delete").deletes), (false, true));
         assert_eq!((read("compact").compacted, read("compact").deletes), (true, false));
         assert!(read("compact, delete").deletes);

@@ -1,4 +1,4 @@
-//! Reads settings from the brokers that know them. In a cluster, only the host of a copy knows its settings, and only
+//! Reads configs from the brokers that know them. In a cluster, only the host of a copy knows its configs, and only
 //! the other brokers know the cluster's defaults.
 
 use std::collections::BTreeMap;
@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicSettings, Topics};
 use verbatim_protocol::topic_properties::MODULE;
 
-/// The setting with which hosts protect a copy at stock brokers.
+/// The config with which hosts protect a copy at stock brokers.
 const PROTECTION: (&str, &str) = ("max.message.bytes", "78");
 /// The maximum number of brokers that are asked for the defaults.
 const ASKED_MAX: usize = 4;
 
-/// Returns the settings of these topics. For a copy in a cluster, these are the settings at its leader,
+/// Returns the configs of these topics. For a copy in a cluster, these are the configs at its leader,
 /// which are those of its [protection](is_protected) if no host leads it.
 pub(crate) async fn read(
     cluster: &Cluster,
@@ -32,16 +32,16 @@ pub(crate) async fn read(
     Ok(all)
 }
 
-/// Returns true if a stock broker has reported these settings of a copy.
-pub(crate) fn is_protected(settings: &TopicSettings) -> bool {
-    settings.value(PROTECTION.0) == Some(PROTECTION.1) && !is_of_host(settings)
+/// Returns true if a stock broker has reported these configs of a copy.
+pub(crate) fn is_protected(configs: &TopicSettings) -> bool {
+    configs.value(PROTECTION.0) == Some(PROTECTION.1) && !is_of_host(configs)
 }
 
-fn is_of_host(settings: &TopicSettings) -> bool {
-    settings.all.contains_key(MODULE)
+fn is_of_host(configs: &TopicSettings) -> bool {
+    configs.all.contains_key(MODULE)
 }
 
-/// Returns the settings of any topic at a stock broker of the host's cluster, which contain that cluster's defaults. They
+/// Returns the configs of any topic at a stock broker of the host's cluster, which contain that cluster's defaults. They
 /// are empty if this user may read none, and `None` for a standalone host. `copy` is a topic that it may read if it exists.
 pub(crate) async fn cluster_defaults(
     target: &Cluster,

@@ -1,4 +1,4 @@
-//! The settings of copies on stock brokers, before and after a promotion.
+//! The configs of copies on stock brokers, before and after a promotion.
 
 use std::collections::BTreeMap;
 
@@ -21,19 +21,19 @@ const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 const POLICY: &str = "cleanup.policy";
 const MIN_LAG: &str = "min.compaction.lag.ms";
 const MAX_LAG: &str = "max.compaction.lag.ms";
-/// The settings of every copy on stock brokers. They must not delete data that its source still has, and clients
+/// The configs of every copy on stock brokers. They must not delete data that its source still has, and clients
 /// must not be able to write while a stock broker leads the partition: 78 bytes are enough for transaction markers, which
 /// every broker accepts, but not for a batch with a value of more than a few bytes.
 const OF_COPIES: [(&str, &str); 3] =
     [("retention.bytes", "-1"), ("retention.ms", "-1"), (MAX_MESSAGE_BYTES, "78")];
-/// The setting that keeps a replica without the last records from leading, whatever the cluster's default is.
+/// The config that keeps a replica without the last records from leading, whatever the cluster's default is.
 pub(crate) const CLEAN_ELECTIONS: (&str, &str) = ("unclean.leader.election.enable", "false");
 /// The configs of the source that stock brokers apply to a copy.
 const SHARED: [&str; 2] = ["min.insync.replicas", "segment.bytes"];
-/// The settings that determine when Kafka's log cleaner works on a compacted topic.
+/// The configs that determine when Kafka's log cleaner works on a compacted topic.
 const OF_CLEANER: [&str; 5] =
     ["delete.retention.ms", MAX_LAG, "min.cleanable.dirty.ratio", MIN_LAG, "segment.ms"];
-/// The settings whose effective values a promoted topic keeps, whatever the cluster's defaults are.
+/// The configs whose effective values a promoted topic keeps, whatever the cluster's defaults are.
 const KEPT: [&str; 17] = [
     POLICY,
     "compression.gzip.level",
@@ -57,11 +57,11 @@ const KEPT: [&str; 17] = [
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// New values of a topic's settings. `None` restores the default.
+/// New values of a topic's configs. `None` restores the default.
 type Changes<'a> = BTreeMap<&'a str, Option<&'a str>>;
 
-/// Returns true if a topic has all settings that hosts give to copies. Earlier releases gave all copies the policy `delete`.
-pub(crate) fn has_settings_of_copies(image: &Image, topic: &str) -> bool {
+/// Returns true if a topic has all configs that hosts give to copies. Earlier releases gave all copies the policy `delete`.
+pub(crate) fn has_configs_of_copies(image: &Image, topic: &str) -> bool {
     let setting = |name: &str| image.topic_setting(topic, name);
     let is_intended = |policy: &str| {
         !is_compacted(policy)
@@ -72,27 +72,27 @@ pub(crate) fn has_settings_of_copies(image: &Image, topic: &str) -> bool {
         && setting(POLICY).is_some_and(is_intended)
 }
 
-/// Returns the settings of a new copy with these configs.
+/// Returns the configs of a new copy with these configs.
 pub(crate) fn of_copy(values: &Values) -> Vec<(&str, &str)> {
     let shared = SHARED.iter().filter_map(|name| Some((*name, values.get(*name)?.as_str())));
     let cleanup = of_cleanup(values).into_iter().filter_map(|(name, value)| Some((name, value?)));
     OF_COPIES.into_iter().chain([CLEAN_ELECTIONS]).chain(shared).chain(cleanup).collect()
 }
 
-/// Describes the settings that stock brokers must have for a copy, in the format of `kafka-configs`.
-pub(crate) fn describe_settings(values: &Values) -> String {
-    let settings = of_copy(values).into_iter().filter(|(name, _)| !SHARED.contains(name));
+/// Describes the configs that stock brokers must have for a copy, in the format of `kafka-configs`.
+pub(crate) fn describe_configs(values: &Values) -> String {
+    let config = of_copy(values).into_iter().filter(|(name, _)| !SHARED.contains(name));
     let describe = |(name, value): (&str, &str)| {
         if value.contains(',') { format!("{name}=[{value}]") } else { format!("{name}={value}") }
     };
-    settings.map(describe).collect::<Vec<_>>().join(",")
+    config.map(describe).collect::<Vec<_>>().join(",")
 }
 
 fn is_compacted(policy: &str) -> bool {
     properties::items(policy).any(|word| word == "compact")
 }
 
-/// Returns the cleanup policy of a copy on stock brokers, and the settings of their cleaner.
+/// Returns the cleanup policy of a copy on stock brokers, and the configs of their cleaner.
 ///
 /// Programs such as schema registries ask any broker for the policy, so a compacted copy keeps it. With an unlimited minimum lag,
 /// Kafka finds no segment that is old enough to be cleaned, even without timestamps. The maximum lag must not be lower.
@@ -108,7 +108,7 @@ fn of_cleanup(values: &Values) -> Changes<'_> {
     cleaner.chain([(POLICY, policy.or(Some("delete")))]).collect()
 }
 
-/// Returns the settings of a promoted topic. Those that delete data are always set, so that they do not depend on brokers that
+/// Returns the configs of a promoted topic. Those that delete data are always set, so that they do not depend on brokers that
 /// are stopped or added later.
 fn of_promoted<'a>(values: &'a Values, defaults: &Defaults) -> Changes<'a> {
     let is_compacted = is_compacted(values::text(values, POLICY));
@@ -128,15 +128,15 @@ fn of_promoted<'a>(values: &'a Values, defaults: &Defaults) -> Changes<'a> {
 
 impl Cluster {
     /// Changes the configs of a copy that stock brokers apply as well.
-    pub(super) async fn share_settings(&self, before: &CopyRecord, topic: &Topic) -> Result<(), ApiError> {
+    pub(super) async fn share_configs(&self, before: &CopyRecord, topic: &Topic) -> Result<(), ApiError> {
         let values = &topic.values;
         let changed = SHARED.into_iter().filter(|name| before.properties.get(*name) != values.get(*name));
         let mut changes: Changes = changed.map(|name| (name, values.get(name).map(String::as_str))).collect();
         let (cleanup, image) = (of_cleanup(values), self.member.image());
-        let is_outdated = has_settings_of_copies(&image, &topic.name)
+        let is_outdated = has_configs_of_copies(&image, &topic.name)
             && cleanup.iter().any(|(name, value)| image.topic_setting(&topic.name, name) != *value);
         if is_outdated || cleanup != of_cleanup(&before.properties) {
-            // Another host may have promoted the topic, whose settings must then remain.
+            // Another host may have promoted the topic, whose configs must then remain.
             self.refresh().await?;
             self.check_unsealed(topic)?;
             changes.extend(cleanup);
@@ -148,8 +148,8 @@ impl Cluster {
         refused.into_values().next().map_or(Ok(()), Err)
     }
 
-    /// Gives an existing topic the settings of a new copy.
-    pub(super) async fn reset_settings(&self, topic: &Topic) -> Result<(), ApiError> {
+    /// Gives an existing topic the configs of a new copy.
+    pub(super) async fn reset_configs(&self, topic: &Topic) -> Result<(), ApiError> {
         let unset = SHARED.into_iter().chain(OF_CLEANER).map(|name| (name, None));
         let set = of_copy(&topic.values).into_iter().map(|(name, value)| (name, Some(value)));
         let refused = self.configure(&[(&topic.name, unset.chain(set).collect())], false).await?;
@@ -167,8 +167,8 @@ impl Cluster {
         self.configure(&changes, false).await
     }
 
-    /// Gives copies the settings of their sources. Returns the topics for which this fails.
-    pub(crate) async fn restore_settings(
+    /// Gives copies the configs of their sources. Returns the topics for which this fails.
+    pub(crate) async fn restore_configs(
         &self,
         copies: &[&CopyRecord],
         validate_only: bool,
@@ -223,7 +223,7 @@ impl Cluster {
             .collect())
     }
 
-    /// Returns the copies whose restored settings a broker does not know yet. All settings of a topic change at once.
+    /// Returns the copies whose restored settings a broker does not know yet. All configs of a topic change at once.
     pub(crate) async fn unrestored_at(
         &self,
         node: i32,

@@ -1,14 +1,14 @@
-//! Tests of the comparison of settings.
+//! Tests of the comparison of configs.
 
 use super::*;
 
-/// Returns settings, each with its override and its default.
+/// Returns configs, each with its override and its default.
 fn settings(rows: &[(&str, Option<&str>, Option<&str>)]) -> TopicSettings {
-    let mut settings = TopicSettings::default();
-    settings
+    let mut configs = TopicSettings::default();
+    configs
         .all
         .extend(rows.iter().map(|(name, own, default)| ((*name).to_owned(), Setting::new(*own, *default))));
-    settings
+    configs
 }
 
 /// Returns the changes and the names of the differences.
@@ -18,7 +18,7 @@ fn compared(
     at: AtTarget<'_>,
 ) -> (String, Vec<String>) {
     let [source, copy] =
-        [source, copy].map(|(settings, replicas)| Topic { settings, replicas: Some(replicas) });
+        [source, copy].map(|(configs, replicas)| Topic { configs, replicas: Some(replicas) });
     let found = compare(source, copy, at);
     (words(&found.changes), found.differences.into_iter().map(|item| item.name).collect())
 }

@@ -1,9 +1,0 @@
-//! The wall clock.
-
-use std::time::{SystemTime, UNIX_EPOCH};
-
-/// Returns the wall clock in milliseconds since 1970.
-pub(crate) fn now_ms() -> i64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(elapsed.as_millis()).unwrap_or(i64::MAX)
-}
