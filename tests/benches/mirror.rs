@@ -1,7 +1,8 @@
 //! Measures the throughput of `verbatim mirror` from Kafka into a standalone host, with and without flushes, and with TLS to the
-//! source. The reference is a Java consumer that only reads. All of them take turns three times, and the medians are printed.
+//! source. The references are a Java consumer that only reads, and the loops of `support/relay.rs`. All of them take turns five
+//! times, and the medians are printed.
 //!
-//! The processor time is that of the mirror or the consumer alone. The mirror's time includes its start, the consumer's does not.
+//! The mirror's processor time includes that of the host. Its time includes its start, the consumer's does not.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
@@ -11,10 +12,11 @@ use std::process::Command;
 use verbatim_tests::bench::{self, Topic, median, megabytes};
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::secured::{STORE_PASSWORD, Secured};
-use verbatim_tests::run::{Cost, measure};
+use verbatim_tests::relay::FetchLoop;
+use verbatim_tests::run::{Cost, cpu_seconds, measure};
 use verbatim_tests::{programs, workspace};
 
-const ROUNDS: usize = 3;
+const ROUNDS: usize = 5;
 
 /// The program that copies or reads the topic.
 #[derive(Debug, Clone, Copy)]
@@ -27,14 +29,18 @@ enum Way {
     Consumer {
         protocol: &'static str,
     },
+    Relay,
+    Discard,
 }
 
-const WAYS: [(&str, Way); 5] = [
+const WAYS: [(&str, Way); 7] = [
     ("verbatim mirror, host with flush = always", Way::Mirror { protocol: "PLAINTEXT", flush: "always" }),
     ("verbatim mirror, host with flush = never", Way::Mirror { protocol: "PLAINTEXT", flush: "never" }),
     ("the same over TLS", Way::Mirror { protocol: "SSL", flush: "never" }),
     ("Java consumer", Way::Consumer { protocol: "PLAINTEXT" }),
     ("Java consumer over TLS", Way::Consumer { protocol: "SSL" }),
+    ("bare relay", Way::Relay),
+    ("loop that fetches and discards", Way::Discard),
 ];
 
 fn main() -> anyhow::Result<()> {
@@ -45,6 +51,8 @@ fn main() -> anyhow::Result<()> {
 
 fn compare(source: &Secured, topic: &Topic) -> anyhow::Result<()> {
     let bytes = topic.fill(&source.kafka)?;
+    let address = source.address("PLAINTEXT").parse()?;
+    let fetch_loop = || FetchLoop::connect(address, topic.name, topic.partitions);
     let mut runs = WAYS.map(|_| Vec::new());
     for _ in 0..ROUNDS {
         for ((_, way), runs) in WAYS.iter().zip(&mut runs) {
@@ -52,6 +60,8 @@ fn compare(source: &Secured, topic: &Topic) -> anyhow::Result<()> {
             runs.push(match way {
                 Way::Mirror { protocol, flush } => mirrored(source, topic, (protocol, flush), bytes)?,
                 Way::Consumer { protocol } => consumed(source, topic, protocol)?,
+                Way::Relay => fetch_loop()?.relay(topic.records)?,
+                Way::Discard => fetch_loop()?.discard(topic.records)?,
             });
         }
     }
@@ -59,14 +69,14 @@ fn compare(source: &Secured, topic: &Topic) -> anyhow::Result<()> {
     println!(
         "\n{name}: {records} records of {record_bytes} bytes in {partitions} partitions, {megabytes:.0} MB"
     );
-    println!("{:<44} {:>8} {:>12} {:>8}", "medians", "MB/s", "records/s", "CPU s");
+    println!("{:<44} {:>8} {:>12} {:>8}", "medians", "MB/s", "records/s", "CPU s/GB");
     let seconds = runs.each_ref().map(|runs| median(runs.iter().map(|run| run.seconds)));
     for (((name, _), runs), seconds) in WAYS.iter().zip(&runs).zip(seconds) {
-        let cpu_seconds = median(runs.iter().map(|run| run.cpu_seconds));
+        let cpu_seconds = median(runs.iter().map(|run| run.cpu_seconds)) * 1e3 / megabytes;
         let rates = (megabytes / seconds, f64::from(*records) / seconds);
         println!("{name:<44} {:>8.1} {:>12.0} {cpu_seconds:>8.2}", rates.0, rates.1);
     }
-    let [_, never, encrypted, consumer, encrypted_consumer] = seconds;
+    let [_, never, encrypted, consumer, encrypted_consumer, ..] = seconds;
     println!(
         "TLS to plaintext: {:.2} (mirror), {:.2} (consumer); mirror to consumer over TLS: {:.2}",
         never / encrypted,
@@ -84,7 +94,9 @@ fn mirrored(source: &Secured, topic: &Topic, way: (&str, &str), bytes: u64) -> a
     let mut command = Command::new(programs::verbatim()?);
     command.args(["mirror", "--source", &source.address(protocol), "--target", &host.bootstrap()]);
     command.args(["--source-command-config", &properties(source, protocol)?]);
-    let run = measure(command.args(["--topics", topic.name, "--once"]))?.0;
+    let before = cpu_seconds(host.process())?;
+    let mut run = measure(command.args(["--topics", topic.name, "--once"]))?.0;
+    run.cpu_seconds += cpu_seconds(host.process())? - before;
     ensure!(
         topic.log_bytes(&home.data(), topic.name)? == bytes,
         "the size of the copy differs from its source"

@@ -68,26 +68,35 @@ impl Topic {
     /// # Errors
     /// Fails if the topic exists or the producer fails.
     pub fn fill(&self, kafka: &Kafka) -> anyhow::Result<u64> {
+        create_topic(&client(kafka)?, self.name, self.partitions)?;
+        self.produce(&kafka.bootstrap(), None)?;
+        self.log_bytes(&kafka.data(), self.name)
+    }
+
+    /// Writes the records with Kafka's producer, at this number per second or as fast as possible.
+    ///
+    /// # Errors
+    /// Fails if the producer fails.
+    pub fn produce(&self, bootstrap: &str, rate: Option<u32>) -> anyhow::Result<()> {
         let producer = tools::find("kafka-producer-perf-test")?.context("no kafka-producer-perf-test")?;
         let payloads = tempfile::NamedTempFile::new()?;
         fs::write(&payloads, self.values())?;
-        create_topic(&client(kafka)?, self.name, self.partitions)?;
         producer.succeed(&[
             "--topic",
             self.name,
             "--num-records",
             &self.records.to_string(),
             "--throughput",
-            "-1",
+            &rate.map_or(-1, i64::from).to_string(),
             "--payload-file",
             &payloads.path().display().to_string(),
             "--bootstrap-server",
-            &kafka.bootstrap(),
+            bootstrap,
             "--command-property",
             &format!("compression.type={}", self.codec),
             &format!("batch.size={}", self.batch_bytes),
         ])?;
-        self.log_bytes(&kafka.data(), self.name)
+        Ok(())
     }
 
     /// Returns the size of the logs of the topic, or of a copy with another name, in a data folder.

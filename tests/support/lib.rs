@@ -16,6 +16,7 @@ pub mod migration;
 pub mod parts;
 pub mod programs;
 pub mod proxy;
+pub mod relay;
 pub mod responses;
 pub mod run;
 pub mod script;

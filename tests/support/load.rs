@@ -111,6 +111,14 @@ impl Worker {
 #[derive(Debug, Default, Clone)]
 pub struct Times(Vec<f64>);
 
+impl FromIterator<f64> for Times {
+    fn from_iter<T: IntoIterator<Item = f64>>(times: T) -> Self {
+        let mut times = Vec::from_iter(times);
+        times.sort_by(f64::total_cmp);
+        Self(times)
+    }
+}
+
 impl Times {
     /// Returns the number of latencies.
     pub fn count(&self) -> usize {

@@ -12,6 +12,8 @@ extern crate alloc;
 mod callbacks;
 mod epochs;
 mod facts;
+#[doc(hidden)]
+pub mod packed;
 mod producer;
 mod refusal;
 

@@ -10,12 +10,14 @@ pub mod rule;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use verbatim_contract::packed::{APPEND_WORDS, Arguments, Packed as _};
 use verbatim_contract::{Configuration, Membership, ProducePath};
 
 pub use bindings::exports::verbatim::produce::produce_path;
 pub use bindings::verbatim::produce::types;
 pub use bindings::with_configuration::exports::verbatim::produce::configuration;
 pub use bindings::with_membership::exports::verbatim::produce::membership;
+pub use bindings::with_packed::exports::verbatim::produce::packed_path;
 
 use imports::Imports;
 
@@ -41,9 +43,26 @@ pub fn produce(
             &convert::request(request),
             &entries,
             &batches,
-            &mut Imports,
+            &mut Imports::default(),
         )
         .map_err(convert::refusal)
+}
+
+/// Implements `produce` of `packed-path`.
+///
+/// # Errors
+/// Returns the policy's refusal.
+pub fn produce_packed(judge: &impl ProducePath, call: &[i64]) -> Result<Vec<i64>, types::Refusal> {
+    panics::install_hook();
+    let Some((policy, (position, (request, (entries, batches))))) = Arguments::unpack(call) else {
+        // The host has broken the contract.
+        core::arch::wasm32::unreachable()
+    };
+    let mut log = Imports { appends: Vec::with_capacity(batches.len()) };
+    judge.produce(&policy, &position, &request, &entries, &batches, &mut log).map_err(convert::refusal)?;
+    let mut words = Vec::with_capacity(1 + APPEND_WORDS * log.appends.len());
+    log.appends.pack(&mut words);
+    Ok(words)
 }
 
 /// Implements the export `describe`.

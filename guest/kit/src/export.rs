@@ -74,7 +74,16 @@ macro_rules! __produce_path {
             }
         }
 
+        impl $crate::component::packed_path::Guest for $exports {
+            fn produce(call: Vec<i64>) -> Result<Vec<i64>, $crate::component::types::Refusal> {
+                $crate::component::produce_packed(&$policy, &call)
+            }
+        }
+
         $crate::component::bindings::export_module!($exports with_types_in $crate::component::bindings);
+        $crate::component::bindings::with_packed::export_packed!(
+            $exports with_types_in $crate::component::bindings::with_packed
+        );
     };
 }
 

@@ -24,6 +24,10 @@ const EXPORTS: &str = "
     world configuration {
         export verbatim:produce/configuration@1.1.0;
     }
+
+    world packed {
+        export verbatim:produce/packed-path@1.1.0;
+    }
 ";
 
 /// The types that all files share are those of the world `module`.
@@ -34,7 +38,7 @@ const TYPES: (&str, &str) =
 fn are_those_of_the_contract() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/component/generated");
     let update = std::env::var_os("VERBATIM_UPDATE_BINDINGS").is_some();
-    for world in ["module", "membership", "configuration", "rule"] {
+    for world in ["module", "membership", "configuration", "packed", "rule"] {
         let path = folder.join(world).with_extension("rs");
         let generated = generate(world);
         if update {
@@ -58,7 +62,7 @@ fn generate(world: &str) -> String {
         let exports = UnresolvedPackageGroup::parse("exports.wit", EXPORTS).unwrap();
         package = resolve.push_group(exports).unwrap();
     }
-    if world == "membership" {
+    if ["membership", "packed"].contains(&world) {
         with.push((TYPES.0.to_owned(), WithOption::Path(TYPES.1.to_owned())));
     }
     let id = resolve.select_world(&[package], Some(world)).unwrap();

@@ -190,10 +190,7 @@ pub(crate) fn read(
         return Err(ApiError::new(ErrorCode::UnsupportedCompressionType, text));
     }
     let aborted = ask.committed.then(|| reader.log.aborted(ask.offset, end));
-    // The buffer also holds the bytes that were read beyond the bound. Copy a small remainder to release it.
-    let wasteful = bytes.len() < ask.max_bytes / 4;
-    let records = if wasteful { Bytes::copy_from_slice(&bytes) } else { bytes };
-    Ok(Part { view: fetched.view, records, aborted, diverging: None })
+    Ok(Part { view: fetched.view, records: bytes, aborted, diverging: None })
 }
 
 fn out_of_range(view: &View, offset: i64) -> ApiError {

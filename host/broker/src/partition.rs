@@ -10,6 +10,7 @@ mod assign;
 pub(crate) mod compaction;
 mod disk;
 mod failures;
+mod flush;
 mod health;
 pub(crate) mod job;
 pub(crate) mod judges;

@@ -124,6 +124,7 @@ enum Command {
 /// Runs the command and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
+    reuse_large_buffers();
     let matches = values::path::expand_arguments(Cli::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match execute(cli) {
@@ -174,6 +175,12 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         }
     };
     done.map(|()| ExitCode::SUCCESS)
+}
+
+/// Lets glibc reuse the memory of large frames. It returns a freed block to the kernel unless it has freed a larger one before
+/// (`M_MMAP_THRESHOLD` in mallopt(3)), and getting new pages for each frame would cost as much as receiving it.
+fn reuse_large_buffers() {
+    drop(std::hint::black_box(Vec::<u8>::with_capacity(24 << 20)));
 }
 
 /// Runs the future of a client command to completion.

@@ -1,9 +1,8 @@
 //! Fetches raw batches from many partitions of a cluster.
 //!
 //! A [`Fetcher`] uses two connections of its own to each broker that leads a followed partition. One of them
-//! fetches, without waiting, new partitions and those that returned data last time. The other one waits for
-//! data of all others, so a long wait does not delay partitions that have data. A partition changes
-//! connections when it returns data or runs out of it.
+//! fetches new partitions and those that returned data within [`FetchConfig::wait_max`], and waits for at most 10 ms. The
+//! other one waits for data of all others, so a long wait does not delay partitions that have data.
 //!
 //! Each [followed](Fetcher::follow) partition is fetched with its current and its last fetched leader epoch,
 //! at read_uncommitted unless the fetcher was created with [`Fetcher::start_committed`]. A partition that

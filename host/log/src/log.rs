@@ -312,7 +312,7 @@ impl Log {
             last.write_indexes(&*self.io)?;
         }
         self.write_snapshot(&Names::new(&self.folder, self.end).producers)?;
-        self.source.sync()?;
+        self.source.sync(&*self.io)?;
         let checkpoint = Checkpoint { end: self.end, segment: last.base, length: last.length() };
         let facts = PartitionCheckpoint { checkpoint: Some(checkpoint), ..self.facts.clone() };
         facts.write(&*self.io, &self.folder)?;

@@ -25,25 +25,24 @@ mod tls;
 mod transport;
 mod unlisted;
 mod versions;
+mod waiting;
 
-use std::collections::HashMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
-use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use bytes::{Buf, Bytes};
+use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest, ProduceRequest, ProduceResponse};
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{RwLock, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout};
-use tokio_rustls::rustls::AlertDescription;
 use verbatim_protocol::api::{self, ApiKey, RequestBody};
 use verbatim_protocol::error::ErrorCode;
-use verbatim_protocol::frame::{self, FrameError};
+use verbatim_protocol::outgoing::Outgoing;
 use verbatim_protocol::response;
 
 pub use crate::properties::PropertyError;
@@ -54,6 +53,7 @@ use first_exchange::of_first_exchange;
 pub use security::Security;
 pub(crate) use tls::Tls;
 pub use versions::BrokerVersions;
+use waiting::{ENDED_HERE, Waiting, WriteGuard, close, closed, read_responses};
 
 /// Apache Kafka lets a client re-authenticate only once a second. If sessions are shorter, requests wait.
 const RENEWAL_PAUSE: Duration = Duration::from_secs(1);
@@ -81,15 +81,6 @@ struct Session {
     due: Instant,
     /// The time before which the broker refuses re-authentication.
     renewable: Instant,
-}
-
-/// The callers that wait for responses or, once the connection is closed, the reason.
-#[derive(Debug, Default)]
-struct Waiting {
-    responses: HashMap<i32, oneshot::Sender<Bytes>>,
-    closed: Option<String>,
-    /// The TLS alert that closed the connection.
-    alert: Option<AlertDescription>,
 }
 
 impl Connection {
@@ -241,6 +232,22 @@ impl Connection {
         Ok(async move { Ok(response::decode::<R>(version, response.await?, limits)?) })
     }
 
+    /// Performs [`Connection::submit`] for a Produce request, without copying its records.
+    ///
+    /// # Errors
+    /// As [`Connection::submit`].
+    pub async fn submit_produce(
+        &self,
+        version: i16,
+        request: ProduceRequest,
+    ) -> Result<impl Future<Output = Result<ProduceResponse, ClientError>> + Send + use<>, ClientError> {
+        let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
+        let frame = Outgoing::produce(version, correlation_id, Some(&self.config.client_id), request)?;
+        let response = self.submit_frame(correlation_id, frame).await?;
+        let limits = self.config.limits;
+        Ok(async move { Ok(response::decode::<ProduceRequest>(version, response.await?, limits)?) })
+    }
+
     /// Sends a request while no other request uses the connection.
     async fn exchange<R: RequestBody>(&self, request: &R) -> Result<R::Response, ClientError> {
         let version = self.version_of(R::KEY)?;
@@ -250,7 +257,7 @@ impl Connection {
     }
 
     /// Writes a frame as soon as the session permits it, and returns a future for the response's frame.
-    fn submit_frame(&self, correlation_id: i32, frame: Bytes) -> Boxed<'_, Boxed<'static, Bytes>> {
+    fn submit_frame(&self, correlation_id: i32, frame: Outgoing) -> Boxed<'_, Boxed<'static, Bytes>> {
         Box::pin(async move {
             let mut session = self.session.read().await;
             while let Some(ending) = session.filter(|session| session.due <= Instant::now()) {
@@ -265,7 +272,7 @@ impl Connection {
     async fn submit_now(
         &self,
         correlation_id: i32,
-        frame: Bytes,
+        frame: Outgoing,
     ) -> Result<Boxed<'static, Bytes>, ClientError> {
         let (sender, response) = oneshot::channel();
         {
@@ -275,7 +282,7 @@ impl Connection {
             }
             waiting.responses.insert(correlation_id, sender);
         }
-        self.send_raw(&frame).await?;
+        self.write(frame).await?;
         let (waiting, wait) = (Arc::clone(&self.waiting), self.config.answer_max);
         Ok(Box::pin(async move {
             let response = within("answer", wait, response).await?;
@@ -293,7 +300,7 @@ impl Connection {
         request: &R,
     ) -> Result<(), ClientError> {
         let (_, frame) = self.encode(version, request)?;
-        self.send_raw(&frame).await
+        self.write(frame).await
     }
 
     /// Sends a flexible request of an API that is not in [`ApiKey`]. Returns the response with its header.
@@ -306,7 +313,7 @@ impl Connection {
         let request =
             [&key.to_be_bytes()[..], &version.to_be_bytes(), &id.to_be_bytes(), &[0; 3], body].concat();
         let length = u32::try_from(request.len()).unwrap_or(u32::MAX).to_be_bytes();
-        self.submit_frame(id, [&length[..], &request].concat().into()).await?.await
+        self.submit_frame(id, Bytes::from([&length[..], &request].concat()).into()).await?.await
     }
 
     /// Writes raw bytes, for tests of a broker's reaction.
@@ -314,12 +321,16 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Closed`].
     pub async fn send_raw(&self, bytes: &[u8]) -> Result<(), ClientError> {
+        self.write(bytes).await
+    }
+
+    async fn write(&self, mut bytes: impl Buf) -> Result<(), ClientError> {
         let mut writer = self.writer.lock().await;
         let mut guard = WriteGuard {
             waiting: &self.waiting,
             reason: Some("a write was cancelled before it was complete".to_owned()),
         };
-        let written = match writer.write_all(bytes).await {
+        let written = match writer.write_all_buf(&mut bytes).await {
             // TLS may buffer the last bytes.
             Ok(()) => writer.flush().await,
             failed => failed,
@@ -359,13 +370,13 @@ impl Connection {
         }
     }
 
-    fn encode<R: RequestBody>(&self, version: i16, request: &R) -> Result<(i32, Bytes), ClientError> {
+    fn encode<R: RequestBody>(&self, version: i16, request: &R) -> Result<(i32, Outgoing), ClientError> {
         let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
         let client_id = Some(self.config.client_id.as_str());
         let frame = api::encode_with(R::KEY, version, correlation_id, client_id, &|out| {
             request.encode_body(version, out)
         })?;
-        Ok((correlation_id, frame))
+        Ok((correlation_id, frame.into()))
     }
 }
 
@@ -380,23 +391,6 @@ impl Drop for Connection {
         self.reading.abort();
     }
 }
-
-/// Closes the connection unless the write was completed. The bytes after a partial frame would be
-/// misinterpreted.
-struct WriteGuard<'a> {
-    waiting: &'a Mutex<Waiting>,
-    reason: Option<String>,
-}
-
-impl Drop for WriteGuard<'_> {
-    fn drop(&mut self) {
-        if let Some(reason) = &self.reason {
-            close(self.waiting, reason);
-        }
-    }
-}
-
-const ENDED_HERE: &str = "ended on this side";
 
 async fn within<T>(
     what: &'static str,
@@ -440,46 +434,4 @@ fn connect(address: String, config: ClientConfig) -> Boxed<'static, Connection> 
         let nothing = MetadataRequest::default().with_topics(Some(Vec::new()));
         connection.exchange(&nothing).await.map(|_| connection).map_err(|_| refusal)
     })
-}
-
-async fn read_responses(
-    mut reader: crate::transport::Reader,
-    waiting: Arc<Mutex<Waiting>>,
-    bytes_max: usize,
-) {
-    let reason = loop {
-        let frame = match frame::read(&mut reader, bytes_max).await {
-            Ok(Some(frame)) => frame,
-            Ok(None) => break "by the broker".to_owned(),
-            Err(error) => {
-                if let FrameError::Io(error) = &error {
-                    let alert = diagnosis::alert(error);
-                    waiting.lock().unwrap_or_else(PoisonError::into_inner).alert = alert;
-                }
-                break error.to_string();
-            }
-        };
-        let Some(correlation_id) = response::correlation_id(&frame) else {
-            break format!("a response of {} bytes has no correlation id", frame.len());
-        };
-        let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        match waiting.responses.remove(&correlation_id) {
-            // The caller may have stopped waiting.
-            Some(sender) => drop(sender.send(frame)),
-            None => break format!("a response to correlation id {correlation_id}, which was not requested"),
-        }
-    };
-    close(&waiting, &reason);
-}
-
-/// Marks the connection as closed for the first reason, and wakes all callers that wait.
-fn close(waiting: &Mutex<Waiting>, reason: &str) {
-    let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
-    waiting.closed.get_or_insert_with(|| reason.to_owned());
-    waiting.responses.clear();
-}
-
-fn closed(waiting: &Mutex<Waiting>) -> ClientError {
-    let waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
-    ClientError::Closed { reason: waiting.closed.clone().unwrap_or_else(|| ENDED_HERE.to_owned()) }
 }

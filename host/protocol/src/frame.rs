@@ -1,7 +1,8 @@
 //! Reads and writes frames: a four-byte big-endian length, followed by this number of bytes.
 //!
 //! The length cannot be trusted. The buffer grows with the received bytes, so a peer that announces 100 MiB
-//! but sends nothing uses only a small buffer.
+//! but sends nothing uses only a small buffer. Growing copies the bytes, so a buffer may begin with the size of the
+//! largest frame that the peer has sent before.
 
 use std::io;
 
@@ -47,12 +48,22 @@ pub async fn read<R: AsyncRead + Unpin>(
     reader: &mut R,
     bytes_max: usize,
 ) -> Result<Option<Bytes>, FrameError> {
+    read_next(reader, bytes_max, 0).await
+}
+
+/// Performs [`read`] for a peer whose largest frame so far had this size.
+#[doc(hidden)]
+pub async fn read_next<R: AsyncRead + Unpin>(
+    reader: &mut R,
+    bytes_max: usize,
+    largest: usize,
+) -> Result<Option<Bytes>, FrameError> {
     let mut length = Length::default();
     loop {
         match length.read(reader, bytes_max).await? {
             LengthRead::Closed => return Ok(None),
             LengthRead::Begun => {}
-            LengthRead::Whole(length) => return read_body(reader, length).await.map(Some),
+            LengthRead::Whole(length) => return read_body(reader, length, largest).await.map(Some),
         }
     }
 }
@@ -108,23 +119,27 @@ impl Length {
 }
 
 /// Reads a frame's bytes. Doubles the buffer whenever it is full.
-async fn read_body<R: AsyncRead + Unpin>(reader: &mut R, length: usize) -> Result<Bytes, FrameError> {
+async fn read_body<R: AsyncRead + Unpin>(
+    reader: &mut R,
+    length: usize,
+    largest: usize,
+) -> Result<Bytes, FrameError> {
     let mut body = BytesMut::new();
     while body.len() < length {
-        body.reserve(growth(&body, length));
+        body.reserve(growth(&body, length, largest));
         read_some(reader, &mut body, length).await?;
     }
     Ok(body.freeze())
 }
 
-/// Returns by how much to grow the buffer before the next read: not at all while it has space, a little at
-/// first, then by its current size.
+/// Returns by how much to grow the buffer before the next read: not at all while it has space, by a little or
+/// twice the `largest` earlier frame at first, then by its current size.
 #[doc(hidden)]
-pub fn growth(body: &BytesMut, length: usize) -> usize {
+pub fn growth(body: &BytesMut, length: usize, largest: usize) -> usize {
     if body.len() < body.capacity() {
         return 0;
     }
-    body.len().max(FIRST_BYTES).min(length.saturating_sub(body.len()))
+    body.len().max(FIRST_BYTES).max(largest.saturating_mul(2)).min(length.saturating_sub(body.len()))
 }
 
 /// Reads once into the available space, but not beyond the end of the frame. Returns the number of bytes.
@@ -200,11 +215,13 @@ mod tests {
     #[test]
     fn the_buffer_grows_with_what_arrived_not_with_what_was_claimed() {
         let mut body = BytesMut::new();
-        assert_eq!(growth(&body, FRAME_BYTES_MAX), FIRST_BYTES);
+        assert_eq!(growth(&body, FRAME_BYTES_MAX, 0), FIRST_BYTES);
         body.reserve(FIRST_BYTES);
-        assert_eq!(growth(&body, FRAME_BYTES_MAX), 0, "there is room");
+        assert_eq!(growth(&body, FRAME_BYTES_MAX, 0), 0, "there is room");
         body.resize(body.capacity(), 0);
-        assert_eq!(growth(&body, FRAME_BYTES_MAX), body.len());
-        assert_eq!(growth(&body, body.len() + 5), 5, "never beyond the frame");
+        assert_eq!(growth(&body, FRAME_BYTES_MAX, 0), body.len());
+        assert_eq!(growth(&body, body.len() + 5, 0), 5, "never beyond the frame");
+        assert_eq!(growth(&BytesMut::new(), FRAME_BYTES_MAX, 1 << 20), 2 << 20, "after a frame of 1 MiB");
+        assert_eq!(growth(&BytesMut::new(), 5, 1 << 20), 5);
     }
 }

@@ -3,7 +3,7 @@
 //! - [`frame`] reads and writes length-prefixed frames.
 //! - [`shape`] checks the lengths in a message before it is decoded, so that they cannot exhaust memory.
 //! - [`api`] contains the table of APIs and versions, and the message enums that are generated from it.
-//! - [`request`] and [`response`] convert frames to messages and back.
+//! - [`request`] and [`response`] convert frames to messages and back. [`outgoing`] does so without copying records.
 //! - [`tag`] defines the exact-produce tag, [`error`] the error codes, [`names`] the valid topic names, and [`topic_id`] the text
 //!   of an id.
 //! - [`topic_properties`], [`promotion`] and [`in_cluster`] contain the names and fields that hosts and their clients share.
@@ -18,6 +18,7 @@ pub mod files;
 pub mod frame;
 pub mod in_cluster;
 pub mod names;
+pub mod outgoing;
 pub mod promotion;
 pub mod request;
 pub mod response;

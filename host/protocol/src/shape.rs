@@ -32,6 +32,7 @@ mod users;
 mod walk;
 pub mod write;
 
+pub(crate) use walk::lengths_of_bytes;
 #[doc(hidden)]
 pub use walk::{Walked, walk};
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Bindings generated from `wit/`. They contain the only unsafe code of a module.
 //!
 //! `tests/bindings.rs` generates the files and checks that they are current. All worlds share one set of types. The world
-//! `module` is generated as a whole. The additional exports of the other worlds, `membership` and `configuration`, are
+//! `module` is generated as a whole. The additional exports of the other worlds, `membership`, `configuration` and `packed-path`, are
 //! generated separately and merged when the component is built.
 #![expect(missing_docs, reason = "these items are documented in `wit/`")]
 #![allow(unsafe_code, unused_qualifications, unreachable_pub, reason = "the generator's style")]
@@ -16,6 +16,11 @@ pub mod with_membership {
 /// Bindings for the export `configuration` alone.
 pub mod with_configuration {
     include!("generated/configuration.rs");
+}
+
+/// Bindings for the export `packed-path` alone.
+pub mod with_packed {
+    include!("generated/packed.rs");
 }
 
 /// Bindings for the world `rule`.

@@ -2,17 +2,26 @@
 
 use alloc::{string::String, vec::Vec};
 
+use verbatim_contract::packed::Appends;
 use verbatim_contract::{Callbacks, Comparison, CutPreview, Placement, ProducerState, Replica, Unreadable};
 
 use super::bindings::verbatim::produce::{config, log, trace};
 use super::convert;
 
 /// Callbacks that call the host.
-pub(crate) struct Imports;
+#[derive(Default)]
+pub(crate) struct Imports {
+    /// Appends are collected here as long as there is spare capacity.
+    pub(crate) appends: Appends,
+}
 
 impl Callbacks for Imports {
     fn append(&mut self, index: u32, placement: Placement) {
-        log::append(index, convert::placement(placement));
+        if self.appends.len() < self.appends.capacity() {
+            self.appends.push((index, placement));
+        } else {
+            log::append(index, convert::placement(placement));
+        }
     }
 
     fn duplicate(&mut self, index: u32, base_offset: i64) {

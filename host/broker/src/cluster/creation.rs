@@ -22,7 +22,7 @@ use verbatim_protocol::messages::{
 use super::placement::{ATTEMPTS, WAIT_MS, code, count, is_cordoned, refused, text, unavailable};
 use super::records::TOPIC;
 use super::replicas::{id_of, spare_in, split};
-use super::{Cluster, CopyRecord, config, spread};
+use super::{Cluster, CopyRecord, configs, spread};
 use crate::catalogue::Topic;
 use crate::errors::ApiError;
 

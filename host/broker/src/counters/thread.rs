@@ -117,13 +117,9 @@ impl ThreadCounters {
         self.batches_per_call.record(wide(batches));
     }
 
-    /// Measures a flush of a partition.
-    pub(crate) fn flushed<T>(&self, id: PartitionId, flush: impl FnOnce() -> T) -> T {
-        let since = Instant::now();
-        self.duty.begin(Work::Flush(id), since);
-        let done = flush();
-        self.flushes.record(nanoseconds(since.elapsed()));
-        done
+    /// Records the duration of a partition's flush.
+    pub(crate) fn flushed(&self, duration: Duration) {
+        self.flushes.record(nanoseconds(duration));
     }
 
     /// Records the number of requests that are answered together.

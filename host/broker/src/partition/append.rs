@@ -169,20 +169,18 @@ impl Worker {
     pub(crate) fn settle(&mut self, pending: Vec<Pending>) {
         self.counters.group(pending.len());
         let touched: BTreeSet<PartitionId> = pending.iter().map(|one| one.id).collect();
-        let mut failed = HashMap::new();
-        for id in touched {
-            let Some(partition) = self.partitions.get_mut(&id) else { continue };
-            if let Role::Leader(_) = partition.role() {
-                // Followers fetch the data while this host makes it durable.
+        let flushes = self.setup.flush == FlushPolicy::Always;
+        for id in &touched {
+            let Some(partition) = self.partitions.get_mut(id) else { continue };
+            if !flushes {
+                partition.advance();
+            }
+            // Followers fetch the data while this host makes it durable.
+            if !flushes || matches!(partition.role(), Role::Leader(_)) {
                 partition.announce();
             }
-            if self.setup.flush != FlushPolicy::Always {
-                partition.advance();
-            } else if let Err(error) = self.counters.flushed(id, || partition.flush()) {
-                failed.insert(id, report(partition.topic(), id, &error));
-            }
-            partition.announce();
         }
+        let failed = if flushes { self.flush(touched) } else { HashMap::new() };
         for one in pending {
             let outcome = match failed.get(&one.id) {
                 Some(error) if one.outcome.is_done() => {
@@ -211,12 +209,7 @@ impl Worker {
     /// Makes all partitions durable, regardless of the flush policy. An error is logged and takes the
     /// partition offline.
     pub(crate) fn flush_all(&mut self) {
-        for (id, partition) in &mut self.partitions {
-            if let Err(error) = self.counters.flushed(*id, || partition.flush()) {
-                report(partition.topic(), *id, &error);
-            }
-            partition.announce();
-        }
+        self.flush(self.partitions.keys().copied().collect::<Vec<_>>());
     }
 
     /// Removes producers that have been idle for longer than the expiration time. Omits partitions with ids from `reserved` on,

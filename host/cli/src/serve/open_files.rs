@@ -1,11 +1,11 @@
-//! The limit of open files. Each connection requires one, each partition that is being written about two, and all
+//! The limit of open files. Each connection requires one, each partition one or two, and all
 //! older segments together up to 512.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The number of other files: 512 for older segments, and those of the process itself.
 const OTHERS: u64 = 600;
-/// The last segment, and a file that is created or synced while it is written.
+/// The last segment, and the digests of received batches if records may be changed.
 const EACH_PARTITION: u64 = 2;
 
 /// Raises the soft limit to the hard limit.

@@ -13,8 +13,7 @@ pub struct Config {
     pub in_flight_requests_max: usize,
     /// Maximum number of unsettled bytes for all partitions together. Each write counts in KiB and with at
     /// least one. If the limit is reached, [`ExactPartition::write`](super::ExactPartition::write) waits. A
-    /// single larger write is permitted while there are no others. The producer uses about twice this amount
-    /// of memory, because requests are copied into frames.
+    /// single larger write is permitted while there are no others.
     pub in_flight_bytes_max: usize,
     /// Maximum size of the batches in one request, in bytes. Larger writes are split between batches, and a
     /// larger batch is sent on its own. Small pieces of several partitions share a request.

@@ -176,7 +176,7 @@ impl Driver {
         reply: oneshot::Sender<Result<TargetState, ExactError>>,
     ) {
         let same = |open: &PartitionQueue| {
-            !open.closed && open.target.topic == target.topic && open.target.partition == target.partition
+            open.target.partition == target.partition && !open.closed && open.target.topic == target.topic
         };
         if self.queues.values().any(same) {
             let message = format!("{}-{} is already open", target.topic, target.partition);
@@ -356,7 +356,7 @@ impl Driver {
             let request = check::request(topics, self.timeout_ms());
             // If the host reads no data for this time, the connection is considered lost.
             let waited = self.config.client.answer_max;
-            let submitted = timeout(waited, connection.submit(version, &request)).await;
+            let submitted = timeout(waited, connection.submit_produce(version, request)).await;
             match submitted.unwrap_or(Err(ClientError::Timeout { what: "room for a request", waited })) {
                 Ok(response) => self.flights.push_back(Flight { parts, response: Box::pin(response) }),
                 Err(error) => return self.lose(&error.to_string()),

@@ -1,8 +1,9 @@
 //! A broker's task: one connection fetches partitions with data, another one waits for data of the others.
 //!
 //! Kafka answers the requests of a connection in order, so a waiting request would delay all later ones. This
-//! is why there are two connections. Partitions that run out of data while the other request waits are
-//! checked every tenth of the wait time, so that their data is not delayed by a request that was sent before.
+//! is why there are two connections. A partition that had data a moment ago stays with the first one, whose requests wait
+//! only briefly. Partitions that leave it while the other request waits are checked every tenth of the wait time, so that
+//! their data is not delayed by a request that was sent before.
 //! A third connection is opened for partitions whose data is in remote storage.
 
 use std::sync::Arc;
@@ -30,6 +31,8 @@ const COLD_BYTES: usize = 256 * 1024;
 const COLD_PART: usize = 8;
 /// If memory runs short, pieces that were not taken for this time are dropped.
 const PARK_AFTER: Duration = Duration::from_millis(500);
+/// The longest wait of a request for partitions that had data a moment ago. It delays the partitions that join them.
+const HOT_WAIT: Duration = Duration::from_millis(10);
 /// The shortest interval between checks of partitions without data.
 const LOOK_MIN: Duration = Duration::from_millis(10);
 
@@ -86,7 +89,8 @@ impl FetchConnection {
         let look = (self.shared.config.wait_max / 10).max(LOOK_MIN);
         loop {
             let bytes_max = self.shared.config.partition_bytes_max.min(self.paced_bytes());
-            let Picked { asks, is_alone } = self.shared.states().pick_hot(self.node, bytes_max, look);
+            let Picked { asks, is_alone, may_wait } =
+                self.shared.states().pick_hot(self.node, bytes_max, look);
             if asks.is_empty() {
                 let look_at = self.shared.states().look_at(self.node);
                 tokio::select! {
@@ -99,7 +103,10 @@ impl FetchConnection {
             let sum = asks.iter().fold(0_usize, |sum, ask| sum.saturating_add(ask.bytes_max));
             let largest = asks.iter().map(|ask| ask.bytes_max).max().unwrap_or(0);
             let bytes = sum.min(self.response_bytes().max(if is_alone { largest } else { 0 })).max(1);
-            self.ask(asks, Duration::ZERO, i32::from(!is_alone), bytes, is_alone).await;
+            let wait = if may_wait { HOT_WAIT.min(self.shared.config.wait_max) } else { Duration::ZERO };
+            self.ask(asks, wait, i32::from(!is_alone), bytes, is_alone).await;
+            // The readers take their pieces first, so that their partitions are part of the next request.
+            tokio::task::yield_now().await;
         }
     }
 

@@ -12,7 +12,7 @@ use super::incarnation::Sent;
 use super::memory::Reserved;
 use super::once::{old_format, starved};
 use super::shared::Shared;
-use super::states::{PartitionStates, Phase, Raw};
+use super::states::{ASKED_MAX, PartitionStates, Phase, Raw};
 use super::{FetchPosition, Leader, Stop};
 use crate::cluster::{Allowance, ClusterError, Fault};
 
@@ -35,6 +35,8 @@ pub(super) struct Circumstances {
     is_full: bool,
     is_throttled: bool,
     is_alone: bool,
+    /// A further request could hold all of these partitions, and more.
+    is_small: bool,
 }
 
 impl Shared {
@@ -59,6 +61,7 @@ impl Shared {
             is_full: response.bytes >= full_from,
             is_throttled,
             is_alone,
+            is_small: asks.len() < ASKED_MAX,
         };
         let batches = |found: &PartitionResult| match found {
             PartitionResult::Data { whole, .. } => Some(whole.batches.clone()),
@@ -153,10 +156,12 @@ impl Shared {
         let reported_for = self.config.wait_max.mul_f32(0.75);
         let is_news =
             line.reported.is_none_or(|(reported, at)| reported != leader || now - at >= reported_for);
+        let is_lively = line.data_at.is_some_and(|at| now - at < self.config.wait_max);
+        let stays_hot = is_lively && about.is_small && ask.place.offset >= readable_end;
         if is_news {
             line.give(Raw::empty(ask.place, leader, false));
         }
-        self.queue(states, ask.line, Phase::Cold, false);
+        self.queue(states, ask.line, if stays_hot { Phase::Hot } else { Phase::Cold }, false);
     }
 
     /// Handles all results other than data and its absence.
@@ -245,7 +250,7 @@ impl Shared {
 fn data(states: &mut PartitionStates, ask: &PartitionFetch, next: FetchPosition, piece: Raw) {
     let Some(line) = states.line(ask.line, ask.generation) else { return };
     (line.failures, line.bytes_wanted) = (0, 0);
-    line.place = next;
+    (line.place, line.data_at) = (next, Some(Instant::now()));
     line.phase = Phase::Full;
     line.give(piece);
 }

@@ -93,6 +93,7 @@ impl Shared {
             piece: None,
             stop: None,
             reported: None,
+            data_at: None,
             failures: 0,
             bytes_wanted: 0,
             damaged: None,

@@ -20,21 +20,21 @@ use crate::cluster::Partition;
 
 /// Maximum number of partitions in a request for data. A response could not hold data of more, and each one
 /// adds about 50 bytes to every request.
-const ASKED_MAX: usize = 256;
+pub(super) const ASKED_MAX: usize = 256;
 
 /// The phase of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     /// The leader is being looked up.
     Finding,
-    /// Will be fetched immediately: the partition is new or returned data last time.
+    /// Will be fetched immediately: the partition is new or returned data a moment ago.
     Hot,
     /// Will be fetched in a request of its own, because a full response may have omitted it, or to prove that
     /// it has no data.
     Alone,
     /// Will be fetched in a request of its own that waits, because its data may be in remote storage.
     Patient,
-    /// Will be fetched by the request that waits for data: the partition had no data last time.
+    /// Will be fetched by the request that waits for data: the partition has had no data for a while.
     Cold,
     /// Part of a request in flight.
     Asked,
@@ -62,6 +62,8 @@ pub(super) struct Line {
     pub(super) stop: Option<Stop>,
     /// The state of the log that the reader received last, and when.
     pub(super) reported: Option<(Leader, Instant)>,
+    /// The time of the last response with data.
+    pub(super) data_at: Option<Instant>,
     /// Number of consecutive failures.
     pub(super) failures: u32,
     /// Number of bytes to request, if a batch was incomplete in a smaller response.
@@ -148,6 +150,8 @@ pub(super) struct PartitionStates {
 pub(super) struct Picked {
     pub(super) asks: Vec<PartitionFetch>,
     pub(super) is_alone: bool,
+    /// True if one of them has had data, and no other partition waits for the connection.
+    pub(super) may_wait: bool,
 }
 
 impl PartitionStates {
@@ -201,11 +205,14 @@ impl PartitionStates {
             let asks = take(lines, &mut node.alone, Phase::Alone, bytes_max, 1);
             if !asks.is_empty() {
                 node.was_alone = true;
-                return Picked { asks, is_alone: true };
+                return Picked { asks, is_alone: true, may_wait: false };
             }
         }
         node.was_alone = false;
         let mut asks = take(lines, &mut node.hot, Phase::Hot, bytes_max, ASKED_MAX);
+        let has_had_data =
+            |ask: &PartitionFetch| lines.get(&ask.line).is_some_and(|line| line.data_at.is_some());
+        let may_wait = node.hot.is_empty() && node.alone.is_empty() && asks.iter().any(has_had_data);
         let now = Instant::now();
         if node.look_at.is_some_and(|at| at <= now) {
             let rest = ASKED_MAX.saturating_sub(asks.len());
@@ -215,8 +222,7 @@ impl PartitionStates {
         if node.is_waiting && node.look_at.is_none() {
             node.look_at = Some(now + look);
         }
-        let is_alone = false;
-        Picked { asks, is_alone }
+        Picked { asks, is_alone: false, may_wait }
     }
 
     /// Selects a partition whose data is slow to read, with its wait time.

@@ -2,7 +2,7 @@
 
 wasmtime::component::bindgen!({
     path: "../../wit",
-    world: "module-with-all",
+    world: "module-with-packed-path",
     imports: { default: trappable },
 });
 

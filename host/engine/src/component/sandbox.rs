@@ -5,11 +5,13 @@
 
 use std::sync::Arc;
 
-use verbatim_contract::{Batch, Description, EpochEntry, Position, Refusal, Replica};
+use verbatim_contract::packed::{APPEND_WORDS, Appends, Packed as _, pack_list};
+use verbatim_contract::{Batch, Callbacks as _, Description, EpochEntry, Position, Refusal, Replica};
 use wasmtime::Store;
 use wasmtime::component::InstancePre;
 
-use super::bindings::exports::verbatim::produce::{configuration, membership, produce_path};
+use super::bindings::exports::verbatim::produce::{configuration, membership, packed_path, produce_path};
+use super::bindings::verbatim::produce::types;
 use super::state::State;
 use super::store::{Handed, NotStarted, begin, bounded, failure, instantiate};
 use super::{Engine, LoadError, convert};
@@ -21,6 +23,7 @@ use crate::{Call, Failure, Judged, Misconfigured, NotJoined, Partition, may_join
 pub(super) struct Linked {
     pre: InstancePre<State>,
     produce_path: produce_path::GuestIndices,
+    packed_path: Option<packed_path::GuestIndices>,
     pub(super) membership: Option<membership::GuestIndices>,
     pub(super) configuration: Option<configuration::GuestIndices>,
 }
@@ -34,7 +37,9 @@ impl Linked {
         let configuration =
             has("configuration").then(|| configuration::GuestIndices::new(&pre).map_err(missing));
         let (membership, configuration) = (membership.transpose()?, configuration.transpose()?);
-        Ok(Self { pre, produce_path, membership, configuration })
+        let packed_path =
+            has("packed-path").then(|| packed_path::GuestIndices::new(&pre).map_err(missing)).transpose()?;
+        Ok(Self { pre, produce_path, packed_path, membership, configuration })
     }
 }
 
@@ -53,6 +58,9 @@ struct Live {
     engine: Engine,
     store: Store<State>,
     produce_path: produce_path::Guest,
+    packed_path: Option<packed_path::Guest>,
+    /// The packed arguments of the last call. Their memory is used again.
+    words: Vec<i64>,
     membership: Option<membership::Guest>,
     configuration: Option<configuration::Guest>,
 }
@@ -154,10 +162,13 @@ impl Live {
         // These functions compare types and call nothing.
         let membership = linked.membership.as_ref().map(|indices| indices.load(&mut store, &instance));
         let configuration = linked.configuration.as_ref().map(|indices| indices.load(&mut store, &instance));
+        let packed_path = linked.packed_path.as_ref().map(|indices| indices.load(&mut store, &instance));
         let other_types = |error: wasmtime::Error| NotStarted::OtherTypes(format!("{error:#}"));
         Ok(Self {
             engine: engine.clone(),
             produce_path: linked.produce_path.load(&mut store, &instance).map_err(other_types)?,
+            packed_path: packed_path.transpose().map_err(other_types)?,
+            words: Vec::new(),
             membership: membership.transpose().map_err(other_types)?,
             configuration: configuration.transpose().map_err(other_types)?,
             store,
@@ -176,32 +187,28 @@ impl Live {
 
     /// Calls the module. Returns the stage, which contains the partition, even after a trap.
     fn produce(&mut self, stage: Stage) -> (Stage, Result<Result<(), Refusal>, Failure>) {
+        let Self { engine, store, produce_path, packed_path, words, .. } = self;
         let call = stage.call();
-        let (policy, position, request) = (
-            convert::policy(&call.policy),
-            convert::position(&call.position),
-            convert::request(&call.request),
-        );
-        let entries: Vec<_> = call.entries.iter().copied().map(convert::epoch_entry).collect();
-        let batches: Vec<_> = call.batches.iter().map(|batch| convert::batch(&batch.facts)).collect();
-        let lists = size_of::<Batch>() * batches.len() + size_of::<EpochEntry>() * entries.len();
-
-        let rewritten = if call.policy.may_rewrite { MAX_REWRITTEN_LEN } else { 0 };
+        let lists = size_of::<Batch>() * call.batches.len() + size_of::<EpochEntry>() * call.entries.len();
         let handed = Handed { bytes: u64::try_from(lists).unwrap_or(u64::MAX), records: call.record_count() };
-        let _running = begin(&self.engine, &mut self.store, handed, rewritten);
-        self.store.data_mut().stage = Some(stage);
-        let answer =
-            self.produce_path.call_produce(&mut self.store, policy, position, request, &entries, &batches);
+        let rewritten = if call.policy.may_rewrite { MAX_REWRITTEN_LEN } else { 0 };
+        let appends =
+            packed_path.as_ref().map_or(0, |_| size_of::<i64>() * APPEND_WORDS * call.batches.len());
+        let _running = begin(engine, store, handed, rewritten + appends);
+        let answer = match packed_path {
+            Some(path) => call_packed(path, store, stage, words),
+            None => call_typed(produce_path, store, stage),
+        };
         let answer = answer
             .and_then(|answer| match answer {
                 Err(refusal) => {
-                    self.store.data().check_text(&refusal.text).map(|()| Err(convert::refusal(refusal)))
+                    store.data().check_text(&refusal.text).map(|()| Err(convert::refusal(refusal)))
                 }
                 Ok(()) => Ok(Ok(())),
             })
-            .map_err(|error| failure(self.store.data(), &error));
-        #[expect(clippy::expect_used, reason = "put there a few lines above, and nothing else takes it")]
-        let stage = self.store.data_mut().stage.take().expect("the stage is where it was put");
+            .map_err(|error| failure(store.data(), &error));
+        #[expect(clippy::expect_used, reason = "both calls put it there, and nothing else takes it")]
+        let stage = store.data_mut().stage.take().expect("the stage is where it was put");
         (stage, answer)
     }
 
@@ -234,4 +241,42 @@ impl Live {
         let answer = configuration.call_check(&mut self.store, keys);
         answer.map(|answer| answer.map_err(bounded)).map_err(|error| failure(self.store.data(), &error))
     }
+}
+
+/// The verdict of a module, or its trap.
+type Answer = wasmtime::Result<Result<(), types::Refusal>>;
+
+fn call_typed(path: &produce_path::Guest, store: &mut Store<State>, stage: Stage) -> Answer {
+    let call = stage.call();
+    let (policy, position, request) =
+        (convert::policy(&call.policy), convert::position(&call.position), convert::request(&call.request));
+    let entries: Vec<_> = call.entries.iter().copied().map(convert::epoch_entry).collect();
+    let batches: Vec<_> = call.batches.iter().map(|batch| convert::batch(&batch.facts)).collect();
+    store.data_mut().stage = Some(stage);
+    path.call_produce(store, policy, position, request, &entries, &batches)
+}
+
+fn call_packed(
+    path: &packed_path::Guest,
+    store: &mut Store<State>,
+    stage: Stage,
+    words: &mut Vec<i64>,
+) -> Answer {
+    let call = stage.call();
+    words.clear();
+    call.policy.pack(words);
+    call.position.pack(words);
+    call.request.pack(words);
+    call.entries.pack(words);
+    pack_list(call.batches.iter().map(|batch| &batch.facts), words);
+    store.data_mut().stage = Some(stage);
+    let appends = match path.call_produce(&mut *store, words)? {
+        Ok(result) => Appends::unpack(&result),
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    let appends =
+        appends.ok_or_else(|| wasmtime::format_err!("the result of packed-path is no list of appends"))?;
+    let stage = store.data_mut().stage()?;
+    appends.into_iter().for_each(|(index, placement)| stage.append(index, placement));
+    Ok(Ok(()))
 }

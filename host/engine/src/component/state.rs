@@ -44,7 +44,7 @@ impl State {
         Ok(())
     }
 
-    fn stage(&mut self) -> wasmtime::Result<&mut Stage> {
+    pub(super) fn stage(&mut self) -> wasmtime::Result<&mut Stage> {
         self.stage.as_mut().ok_or_else(|| wasmtime::format_err!("the log is available only during `produce`"))
     }
 }

@@ -47,7 +47,7 @@ impl From<NotStarted> for LoadError {
             NotStarted::Failed(failure) => Self::Failed(failure),
             NotStarted::OtherTypes(text) => Self::MissingExport {
                 symbol: format!(
-                    "produce-path, membership, configuration or record-path of the contract's type, {text}"
+                    "produce-path, packed-path, membership, configuration or record-path of the contract's type, {text}"
                 ),
             },
         }
@@ -93,16 +93,16 @@ pub(super) struct Handed {
     pub(super) records: u64,
 }
 
-/// Starts a call. `rewritten` is the number of bytes of rewritten records that a callback may pass to the
-/// host. The deadline counts from the next tick on, until the returned guard is dropped.
+/// Starts a call. `more` is the number of bytes, such as rewritten records, that the module may pass to the
+/// host beyond its limit. The deadline counts from the next tick on, until the returned guard is dropped.
 pub(super) fn begin<'a>(
     engine: &'a Engine,
     store: &mut Store<State>,
     handed: Handed,
-    rewritten: usize,
+    more: usize,
 ) -> Running<'a> {
     store.set_epoch_deadline(1);
-    store.set_hostcall_fuel(store.data().handover_bytes.saturating_add(rewritten));
+    store.set_hostcall_fuel(store.data().handover_bytes.saturating_add(more));
     let state = store.data_mut();
     state.deadline.begin(handed.bytes, handed.records);
     state.limiter.begin();

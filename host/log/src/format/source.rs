@@ -2,7 +2,8 @@
 //!
 //! Almost every request of a mirror changes the position, so it is written in place and becomes durable only
 //! when the log is closed. A process crash loses nothing. After a power loss the position may be outdated or
-//! missing until the mirror declares it again, which it does every second.
+//! missing until the mirror declares it again, which it does every second. The file is not kept open, because that would double
+//! the open files of a host.
 
 use std::io::IoSlice;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,7 @@ const USED_LEN: usize = 32;
 
 pub(crate) struct SourceFile {
     path: PathBuf,
-    file: Option<Arc<dyn File>>,
+    is_written: bool,
     count: u64,
     position: Option<SourcePosition>,
     /// Whether the last commit could not store its position.
@@ -38,7 +39,7 @@ impl SourceFile {
         let count = newest.map_or(0, |(count, _)| count);
         Ok(Self {
             path,
-            file: None,
+            is_written: false,
             count,
             position: newest.map(|(_, position)| position),
             has_failed: false,
@@ -55,11 +56,8 @@ impl SourceFile {
             return Ok(());
         }
         self.position = Some(position);
-        let file = match &self.file {
-            Some(file) => Arc::clone(file),
-            None => io.open(&self.path, true).map_err(LogError::io("open", &self.path))?,
-        };
-        self.file = Some(Arc::clone(&file));
+        let file = self.open(io)?;
+        self.is_written = true;
         let count = self.count.saturating_add(1);
         let slot = if count.is_multiple_of(2) { 0 } else { SLOT_LEN };
         let slot = u64::try_from(slot).unwrap_or(0);
@@ -81,13 +79,17 @@ impl SourceFile {
         }
     }
 
-    pub(crate) fn sync(&self) -> Result<(), LogError> {
-        self.file.as_ref().map_or(Ok(()), |file| file.sync().map_err(LogError::io("sync", &self.path)))
+    pub(crate) fn sync(&self, io: &dyn Io) -> Result<(), LogError> {
+        if self.is_written { self.open(io)?.sync().map_err(LogError::io("sync", &self.path)) } else { Ok(()) }
+    }
+
+    fn open(&self, io: &dyn Io) -> Result<Arc<dyn File>, LogError> {
+        io.open(&self.path, true).map_err(LogError::io("open", &self.path))
     }
 
     /// Discards the position in memory and in the file.
     pub(crate) fn forget(&mut self, io: &dyn Io) -> Result<(), LogError> {
-        (self.position, self.file, self.count) = (None, None, 0);
+        (self.position, self.is_written, self.count) = (None, false, 0);
         crate::format::checked::remove_file(io, &self.path)
     }
 }

@@ -189,7 +189,7 @@ async fn still_copies(round: &Round<'_>, topics: &[Arc<Topic>]) -> Result<Names,
         None => (round.target.property(EXACT).await?, round.target.property(SOURCE_TOPIC_ID).await?),
         Some(claims) => {
             let names: Vec<&str> = topics.iter().map(|topic| topic.copy.as_str()).collect();
-            let all = claims.settings(&names).await?;
+            let all = claims.configs(&names).await?;
             let property = |key| {
                 let value = |(name, found): (&String, &Result<TopicSettings, _>)| {
                     Some((name.clone(), found.as_ref().ok()?.value(key)?.to_owned()))

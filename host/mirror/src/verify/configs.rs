@@ -76,7 +76,7 @@ async fn of_target(target: &Cluster, topics: &[&str], direct: &ByRecords) -> Res
         topics.iter().partition(|topic| direct.copies.contains_key(**topic));
     let mut all = configs::read(target, &others).await?;
     if !copies.is_empty() {
-        all.extend(direct.claims.settings(&copies).await?);
+        all.extend(direct.claims.configs(&copies).await?);
     }
     Ok(all)
 }

@@ -155,7 +155,7 @@ impl Permits {
             if !by_records.copies.contains_key(copy) {
                 return target.topic_configs(copy).await.ok();
             }
-            let all = by_records.claims.settings(&[copy]).await.ok()?.remove(copy)?.ok()?.all.into_iter();
+            let all = by_records.claims.configs(&[copy]).await.ok()?.remove(copy)?.ok()?.all.into_iter();
             Some(
                 all.map(|(name, one)| (name, TopicConfig { value: one.value, is_set: one.is_override }))
                     .collect(),

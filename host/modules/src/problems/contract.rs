@@ -10,11 +10,12 @@ use wit_parser::{Function, Resolve, SourceMap, Type, TypeDefKind, World, WorldIt
 use super::{PACKAGE, Problem, foreign_imports};
 
 /// The contract as defined in `wit/`.
-const SOURCES: [(&str, &str); 9] = [
+const SOURCES: [(&str, &str); 10] = [
     ("config.wit", include_str!("../../../../wit/config.wit")),
     ("configuration.wit", include_str!("../../../../wit/configuration.wit")),
     ("log.wit", include_str!("../../../../wit/log.wit")),
     ("membership.wit", include_str!("../../../../wit/membership.wit")),
+    ("packed-path.wit", include_str!("../../../../wit/packed-path.wit")),
     ("produce-path.wit", include_str!("../../../../wit/produce-path.wit")),
     ("record-path.wit", include_str!("../../../../wit/record-path.wit")),
     ("trace.wit", include_str!("../../../../wit/trace.wit")),
@@ -22,7 +23,7 @@ const SOURCES: [(&str, &str); 9] = [
     ("worlds.wit", include_str!("../../../../wit/worlds.wit")),
 ];
 /// The world with all interfaces of the contract.
-const WORLD: &str = "module-with-all";
+const WORLD: &str = "module-with-packed-path";
 /// The export that every module must have.
 const REQUIRED: &str = "produce-path";
 /// The world of rules, and their export.
@@ -239,6 +240,6 @@ mod tests {
             .collect();
         files.sort();
         assert_eq!(files, SOURCES.map(|(name, _)| name));
-        assert_eq!(contract().unwrap().world.exports.len(), 3);
+        assert_eq!(contract().unwrap().world.exports.len(), 4);
     }
 }

@@ -20,6 +20,7 @@ use super::error::ClientError;
 use crate::properties::stores::{self, Reloaded, Store};
 use crate::properties::{Properties, PropertyError};
 use crate::tls::{Identities, Protocols, Role, Trust};
+use crate::transport::{Buffered, buffered};
 
 /// Encrypts connections, and sends the client's certificate to servers that request it. Files that were
 /// replaced are reloaded for the next connection.
@@ -78,14 +79,14 @@ impl Tls {
         &self,
         address: &str,
         stream: TcpStream,
-    ) -> Result<TlsStream<TcpStream>, ClientError> {
+    ) -> Result<TlsStream<Buffered>, ClientError> {
         let host = host(address).to_owned();
         let name = ServerName::try_from(host).map_err(|_| ClientError::Denied {
             problem: format!("no certificate can be issued for the host of {address}"),
             remedy: "use the DNS name or IP address".to_owned(),
         })?;
         let connected = TlsConnector::from(self.config.get(self.stores.all(), || self.stores.load()))
-            .connect(name, stream)
+            .connect(name, buffered(stream))
             .await;
         let error = match connected {
             Ok(stream) => return Ok(stream),

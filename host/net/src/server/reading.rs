@@ -38,7 +38,7 @@ pub(super) async fn read_requests<S: Service>(
     mut stopped: watch::Receiver<bool>,
     (mut login, handshake): (Login, Instant),
 ) -> Result<(), Ended> {
-    let mut handshake = Some(handshake);
+    let (mut handshake, mut largest) = (Some(handshake), 0);
     if !login.is_complete() {
         link.account.move_to(&link.shared.login_budget);
     }
@@ -51,9 +51,10 @@ pub(super) async fn read_requests<S: Service>(
         let taken = tokio::select! {
             biased;
             _ = stopped.wait_for(|stop| *stop) => return Ok(()),
-            taken = take_frame(link, &mut reader, handshake, is_known) => taken?,
+            taken = take_frame(link, &mut reader, handshake, is_known, largest) => taken?,
         };
         let Some(taken) = taken else { return Ok(()) };
+        largest = largest.max(taken.frame.len());
         // Boxed, because the service's future may be large, and most connections are idle.
         let (pending, refusal) = Box::pin(admit(link, &mut login, taken)).await?;
         if login.is_complete() && handshake.take().is_some() {
@@ -74,16 +75,17 @@ pub(super) async fn read_requests<S: Service>(
 }
 
 /// Reads one frame. Returns `None` if the peer closed the connection between frames. A client is known if it is
-/// authenticated, or need not be.
+/// authenticated, or need not be. `largest` is the size of its largest frame so far.
 async fn take_frame<S>(
     link: &Link<'_, S>,
     reader: &mut (impl AsyncRead + Unpin),
     handshake: Option<Instant>,
     is_known: bool,
+    largest: usize,
 ) -> Result<Option<Taken>, Ended> {
     let Some(length) = read_length(link, reader, handshake, is_known).await? else { return Ok(None) };
     link.mute.over().await;
-    let taken = Box::pin(read_body(link, reader, length, handshake)).await?;
+    let taken = Box::pin(read_body(link, reader, length, handshake, largest)).await?;
     // The connection may have been muted while the frame was received.
     link.mute.over().await;
     Ok(Some(taken))
@@ -125,13 +127,14 @@ async fn read_body<S>(
     reader: &mut (impl AsyncRead + Unpin),
     length: usize,
     handshake: Option<Instant>,
+    largest: usize,
 ) -> Result<Taken, Ended> {
     let config = &link.shared.config;
     let mut body = BytesMut::new();
     let mut held = 0_usize;
     let mut pace = Pace::new(config.stall_max, length);
     while body.len() < length {
-        let room = frame::growth(&body, length);
+        let room = frame::growth(&body, length, largest);
         if room > 0 {
             let since = Instant::now();
             link.account.take(room, held, config.room_wait_max).await?;

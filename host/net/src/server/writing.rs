@@ -2,16 +2,16 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::pin;
 use std::task::Poll;
 
-use bytes::Bytes;
+use bytes::Buf;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 use verbatim_protocol::api::ApiKey;
+use verbatim_protocol::outgoing::Outgoing;
 use verbatim_protocol::request::RequestHead;
-use verbatim_protocol::response;
 
 use super::account::FREE_BYTES;
 use super::connection::{Link, Pending};
@@ -29,8 +29,8 @@ pub(super) async fn write_responses<S: Service>(
     while let Some(next) = pending.recv().await {
         let held = match *next {
             Pending::Ready { key, response, held } => {
-                write_all(link, &mut writer, &response, true).await?;
                 let bytes = response.len();
+                write_all(link, &mut writer, response.into(), true).await?;
                 if let Some(key) = key {
                     link.shared.service.observe(Event::Sent { key, bytes });
                 }
@@ -43,9 +43,10 @@ pub(super) async fn write_responses<S: Service>(
                 // duration counts from then on.
                 link.mute.begin(mute);
                 if let Some(response) = encode(&head, made)? {
+                    let bytes = response.remaining();
                     // The service accounts for the records of a Fetch response until the reply is dropped.
-                    write_all(link, &mut writer, &response, head.key != ApiKey::Fetch).await?;
-                    link.shared.service.observe(Event::Sent { key: head.key, bytes: response.len() });
+                    write_all(link, &mut writer, response, head.key != ApiKey::Fetch).await?;
+                    link.shared.service.observe(Event::Sent { key: head.key, bytes });
                 }
                 link.mute.begin(mute);
                 held
@@ -60,10 +61,10 @@ pub(super) async fn write_responses<S: Service>(
     })
 }
 
-fn encode(head: &RequestHead, reply: Reply) -> Result<Option<Bytes>, Ended> {
+fn encode(head: &RequestHead, reply: Reply) -> Result<Option<Outgoing>, Ended> {
     match reply {
         Reply::Answer(response) if response.key() == head.key => {
-            Ok(Some(response::encode(head.version, head.correlation_id, &response)?))
+            Ok(Some(Outgoing::response(head.version, head.correlation_id, response)?))
         }
         Reply::Answer(response) => Err(Ended::WrongApi { asked: head.key, answered: response.key() }),
         Reply::Silent => Ok(None),
@@ -77,23 +78,23 @@ fn encode(head: &RequestHead, reply: Reply) -> Result<Option<Bytes>, Ended> {
 async fn write_all<S>(
     link: &Link<'_, S>,
     writer: &mut (impl AsyncWrite + Unpin),
-    mut bytes: &[u8],
+    mut bytes: Outgoing,
     is_counted: bool,
 ) -> Result<(), Ended> {
     let config = &link.shared.config;
-    let mut pace = Pace::new(config.stall_max, bytes.len());
+    let mut pace = Pace::new(config.stall_max, bytes.remaining());
     let mut held = 0;
-    while !bytes.is_empty() {
-        let written = match write_now(writer, bytes).await {
+    while bytes.has_remaining() {
+        let written = match write_now(writer, &mut bytes).await {
             Some(written) => written,
             None => {
-                if is_counted && held == 0 && bytes.len() > FREE_BYTES {
+                if is_counted && held == 0 && bytes.remaining() > FREE_BYTES {
                     let since = Instant::now();
-                    link.account.take_response(bytes.len(), config.room_wait_max).await?;
-                    held = bytes.len();
+                    link.account.take_response(bytes.remaining(), config.room_wait_max).await?;
+                    held = bytes.remaining();
                     pace.waited(since);
                 }
-                match timeout_at(pace.due(), writer.write(bytes)).await {
+                match timeout_at(pace.due(), writer.write_buf(&mut bytes)).await {
                     Ok(written) => written,
                     Err(_) => return Err(Ended::NotTaken(config.stall_max)),
                 }
@@ -101,10 +102,7 @@ async fn write_all<S>(
         };
         match written.map_err(Ended::Write)? {
             0 => return Err(Ended::Write(io::ErrorKind::WriteZero.into())),
-            written => {
-                pace.moved(written);
-                bytes = bytes.get(written..).unwrap_or_default();
-            }
+            written => pace.moved(written),
         }
     }
     // TLS may have buffered the last bytes.
@@ -117,8 +115,12 @@ async fn write_all<S>(
 }
 
 /// Writes the bytes that can be written without waiting. Returns `None` if there are none.
-async fn write_now(writer: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> Option<io::Result<usize>> {
-    poll_fn(|context| match Pin::new(&mut *writer).poll_write(context, bytes) {
+async fn write_now(
+    writer: &mut (impl AsyncWrite + Unpin),
+    bytes: &mut Outgoing,
+) -> Option<io::Result<usize>> {
+    let mut write = pin!(writer.write_buf(bytes));
+    poll_fn(|context| match write.as_mut().poll(context) {
         Poll::Ready(written) => Poll::Ready(Some(written)),
         Poll::Pending => Poll::Ready(None),
     })

@@ -1,5 +1,7 @@
 //! Checks a message against its shape. Allocates memory only for errors.
 
+use std::ops::Range;
+
 use super::{Field, Kind, Limits, Message, Problem, ShapeError};
 
 /// The result of a check.
@@ -16,13 +18,17 @@ pub struct Walked {
 /// # Errors
 /// The first field that does not match the shape. The caller must check for remaining bytes.
 pub fn walk(message: Message, version: i16, body: &[u8], limits: Limits) -> Result<Walked, ShapeError> {
-    let flexible = version >= message.flexible_from;
-    let mut walker =
-        Walker { rest: body, total: body.len(), version, flexible, elements: 0, limit: limits.elements_max };
-    match walker.fields(message.fields) {
-        Ok(()) => Ok(Walked { bytes: walker.at(), elements: walker.elements }),
-        Err(fault) => Err(ShapeError { field: fault.path, offset: fault.offset, problem: fault.problem }),
-    }
+    let walker = Walker::run(message, version, body, limits.elements_max, None)?;
+    Ok(Walked { bytes: walker.at(), elements: walker.elements })
+}
+
+/// Returns the positions of the lengths of all byte fields that are not null, in a message of this program.
+pub(crate) fn lengths_of_bytes(
+    message: Message,
+    version: i16,
+    body: &[u8],
+) -> Result<Vec<Range<usize>>, ShapeError> {
+    Ok(Walker::run(message, version, body, usize::MAX, Some(Vec::new()))?.lengths.unwrap_or_default())
 }
 
 struct Walker<'a> {
@@ -32,6 +38,8 @@ struct Walker<'a> {
     flexible: bool,
     elements: usize,
     limit: usize,
+    /// Collects the result of [`lengths_of_bytes`].
+    lengths: Option<Vec<Range<usize>>>,
 }
 
 /// An error while it is returned through the levels of the message. Each level adds its name to the path.
@@ -50,6 +58,22 @@ impl Fault {
 }
 
 impl<'a> Walker<'a> {
+    fn run(
+        message: Message,
+        version: i16,
+        body: &'a [u8],
+        limit: usize,
+        lengths: Option<Vec<Range<usize>>>,
+    ) -> Result<Self, ShapeError> {
+        let flexible = version >= message.flexible_from;
+        let mut walker =
+            Self { rest: body, total: body.len(), version, flexible, elements: 0, limit, lengths };
+        match walker.fields(message.fields) {
+            Ok(()) => Ok(walker),
+            Err(fault) => Err(ShapeError { field: fault.path, offset: fault.offset, problem: fault.problem }),
+        }
+    }
+
     fn at(&self) -> usize {
         self.total.saturating_sub(self.rest.len())
     }
@@ -83,7 +107,12 @@ impl<'a> Walker<'a> {
                 std::str::from_utf8(text).map(drop).map_err(|_| self.fault(Problem::Utf8))
             }
             Kind::Bytes => {
+                let start = self.at();
                 let Some(length) = self.length(self.flexible, Self::i32, nullable)? else { return Ok(()) };
+                let field = start..self.at();
+                if let Some(lengths) = &mut self.lengths {
+                    lengths.push(field);
+                }
                 self.take(length).map(drop)
             }
             Kind::Array(element) => self.array(*element, nullable),

@@ -125,7 +125,7 @@ impl<V: Values> Writer<'_, V> {
 }
 
 /// Writes a length, or null for `None`: compact, or in this number of bytes.
-fn length(length: Option<usize>, plain_bytes: usize, compact: bool, out: &mut Vec<u8>) {
+pub(crate) fn length(length: Option<usize>, plain_bytes: usize, compact: bool, out: &mut Vec<u8>) {
     if compact {
         return varint(length.map_or(0, |length| length.saturating_add(1)), out);
     }

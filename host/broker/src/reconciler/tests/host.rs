@@ -13,7 +13,7 @@ use crate::catalogue::topic_config::TopicConfig;
 use crate::catalogue::values::Values;
 use crate::catalogue::{PartitionId, State, Topic};
 use crate::cluster::replicas::is_running;
-use crate::cluster::{CopyRecord, Epochs, Records, config};
+use crate::cluster::{CopyRecord, Epochs, Records, configs};
 use crate::errors::Failures;
 use crate::partition::Assignment;
 use crate::reconciler::action::{Action, Resource, Step};

@@ -15,7 +15,7 @@ use verbatim_log::DeferredSync;
 use verbatim_policy::ExactMirroring;
 use verbatim_test_disk::SimDisk;
 
-use crate::catalogue::settings::Settings;
+use crate::catalogue::topic_config::TopicConfig;
 use crate::catalogue::values::Values;
 use crate::catalogue::{PartitionId, State, Topic};
 use crate::config::FlushPolicy;
@@ -71,18 +71,18 @@ impl Debug for Stored {
 impl Host {
     /// Creates a host that runs and has an empty partition.
     pub(super) fn new(node: i32, min_insync: usize) -> Self {
-        let settings = Settings {
+        let config = TopicConfig {
             exact: true,
             rewind_truncate: true,
             min_insync: u32::try_from(min_insync).unwrap(),
-            ..Settings::read(&Values::new()).unwrap()
+            ..TopicConfig::read(&Values::new()).unwrap()
         };
         let topic = Topic {
             name: "copy".to_owned(),
             id: Uuid::from_u128(1),
             partitions: 1,
             values: Values::new(),
-            settings,
+            config,
             inactive_keys: Default::default(),
             generation: 0,
             state: State::Live,

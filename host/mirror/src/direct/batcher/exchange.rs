@@ -97,8 +97,10 @@ async fn append(connection: &Connection, jobs: &[Job], responses: &mut Responses
         Request::Append(batch) => Some((&*job.led.partition, batch.clone())),
         _ => None,
     });
-    let response =
-        connection.send(requests::produce_version(connection)?, &requests::produce(batches)).await?;
+    let response = connection
+        .submit_produce(requests::produce_version(connection)?, requests::produce(batches))
+        .await?
+        .await?;
     responses.throttled(response.throttle_time_ms);
     for topic in response.responses {
         for one in topic.partition_responses {

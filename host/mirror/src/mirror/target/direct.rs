@@ -93,7 +93,7 @@ impl Direct {
             }),
             false => error,
         })?;
-        self.claims.settings(topics).await
+        self.claims.configs(topics).await
     }
 
     pub(super) async fn sources(&self) -> Result<BTreeMap<String, String>, ClusterError> {

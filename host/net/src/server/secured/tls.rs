@@ -20,6 +20,7 @@ use super::names::Rules;
 use crate::properties::stores::{self, Reloaded, Store};
 use crate::properties::{Properties, PropertyError};
 use crate::tls::{self, Identities, Protocols, Refusal, Role, Trust};
+use crate::transport::{Buffered, buffered};
 
 const CLIENTS: &str = "ssl.client.auth";
 
@@ -91,9 +92,9 @@ impl Tls {
     }
 
     /// Encrypts a connection, and returns it with the client's identity according to its certificate.
-    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Principal)> {
+    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<Buffered>, Principal)> {
         let config = self.config.get(self.stores.all(), || self.stores.load());
-        let stream = TlsAcceptor::from(config).accept(stream).await.map_err(explained)?;
+        let stream = TlsAcceptor::from(config).accept(buffered(stream)).await.map_err(explained)?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let principal = certificate.map_or_else(|| Ok(Principal::anonymous()), |one| self.principal(one))?;
         Ok((stream, principal))
