@@ -10,6 +10,8 @@ use std::time::Duration;
 use anyhow::Context;
 use tempfile::TempDir;
 use verbatim_tests::BesideLog as _;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host, free_address};
 
 /// The time limit for a line in the log.
@@ -33,6 +35,20 @@ fn a_host_with_too_few_open_files_logs_the_remedy() -> anyhow::Result<()> {
     // The result of the command does not matter; the log must contain the reason.
     host.verbatim(&["topic", "create", "wide", "--partitions", "300"], b"")?;
     logged(&host, &["Too many open files", "raise the process's hard limit of open files"])?;
+    Ok(())
+}
+
+#[test]
+fn a_copied_partition_keeps_one_file_open() -> anyhow::Result<()> {
+    let home = Home::new()?.open_files(250, 250).arguments(&["--flush", "never"]);
+    let host = home.start()?;
+    host.create_topic("wide", 150, &[EXACT])?;
+    let (client, records) = (Client::connect(host.address())?, batch(0, 0, &["a"])?);
+    for index in 0..150 {
+        let response = client.produce(("wide", index), Some(&order((0, -1), (0, 1), 0)), &records)?;
+        anyhow::ensure!(response.error_code == 0, "{response:?}");
+    }
+    anyhow::ensure!(!host.log().contains("Too many open files"), "{}", host.log());
     Ok(())
 }
 

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use verbatim_test_disk::{Fault, Kind, Operation, SimDisk};
+use verbatim_test_disk::{Fault, Kind, Loss, Operation, SimDisk};
 
-use crate::support::{Fetch, Host, answer_tag, batch, order};
+use crate::support::{Fetch, Host, answer_tag, batch, order, produce_request};
 
 /// The active faults. They only affect segments of the topic `bad`.
 #[derive(Default)]
@@ -88,6 +88,31 @@ async fn a_failed_flush_is_answered_with_a_tag_too() {
         let response = host.produce("bad", &batch(11, 4, &["b"]), Some(&order((11, 3), (12, 4)))).await;
         assert_eq!((response.error_code, answer_tag(&response).diverged), (56, None));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn partitions_that_are_flushed_together_have_their_own_results() {
+    let disk = SimDisk::default();
+    let host = Host::on(disk.process()).await;
+    host.create("wide", 40, &[]).await;
+    let is_bad = |index: i32| index % 7 == 2;
+    disk.set_rule(move |operation| {
+        let index = operation.path.parent()?.to_str()?.rsplit_once("wide-")?.1.parse().ok()?;
+        (operation.kind == Kind::Sync && is_bad(index)).then_some(Fault::Fail)
+    });
+    let mut request = produce_request("wide", batch(0, 0, &["a"]));
+    let first = request.topic_data[0].partition_data[0].clone();
+    request.topic_data[0].partition_data = (0..40).map(|index| first.clone().with_index(index)).collect();
+    let response = host.connect().await.send(12, &request).await.unwrap();
+    let codes = Vec::from_iter(response.responses[0].partition_responses.iter().map(|one| one.error_code));
+    assert_eq!(codes, Vec::from_iter((0..40).map(|index| if is_bad(index) { 56 } else { 0 })));
+
+    disk.power_loss(Loss::Everything);
+    disk.clear_faults();
+    let host = host.crash(disk.process()).await;
+    let response = host.connect().await.send(12, &request).await.unwrap();
+    let ends = Vec::from_iter(response.responses[0].partition_responses.iter().map(|one| one.base_offset));
+    assert_eq!(ends, Vec::from_iter((0..40).map(|index| i64::from(!is_bad(index)))));
 }
 
 async fn offline_until_restart(fault: impl Fn(&Faults, bool)) {

@@ -131,6 +131,22 @@ async fn waiting_for_one_partition_does_not_delay_others() {
 }
 
 #[tokio::test]
+async fn a_partition_that_had_data_a_moment_ago_is_waited_for_briefly() {
+    let brokers = Brokers::start(1, vec![Log::new(1).filled(1, 100)]).await;
+    let config = FetchConfig { wait_max: Duration::from_secs(2), ..fetch_config() };
+    let mut followed = Fetcher::start(cluster(&brokers), config).follow(partition(0), place(0), 0);
+    read_to(&mut followed, 1).await;
+    let waits = || Vec::from_iter(brokers.state().fetches.iter().map(|fetch| fetch.max_wait_ms));
+    while waits().last() != Some(&2_000) {
+        followed.next().await.unwrap();
+    }
+    let mut waits = waits();
+    assert!((4..=203).contains(&waits.len()), "each brief request waits: {}", waits.len());
+    waits.dedup();
+    assert_eq!(waits, [0, 10, 2_000]);
+}
+
+#[tokio::test]
 async fn memory_is_bounded_and_idle_readers_do_not_block_others() {
     let logs = (0..60).map(|_| Log::new(1).filled(20, 10_000)).collect();
     let brokers = Brokers::start(1, logs).await;
