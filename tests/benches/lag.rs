@@ -1,5 +1,6 @@
 //! Measures how much later a consumer gets a record from a copy than from its source, while Kafka's producer writes 10,000 records
-//! per second. The source is Kafka, and the copy is in a standalone host, with and without flushes.
+//! per second. The source is Kafka, and the copy is in a standalone host, with and without flushes. A record that arrives from the copy
+//! first has a lag of 0.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
@@ -70,7 +71,9 @@ fn lags(source: &Kafka, flush: &'static str) -> anyhow::Result<Times> {
 /// Produces the records, and returns their arrivals from the source and from the copy.
 fn observe(source: &Kafka, host: SocketAddr, topic: &Topic) -> anyhow::Result<(Arrivals, Arrivals)> {
     let client = Client::connect(host)?;
-    wait_for("copy", PATIENCE, || Ok(client.latest((topic.name, 0)).ok()))?;
+    for index in 0..i32::try_from(topic.partitions)? {
+        wait_for("copy", PATIENCE, || Ok(client.latest((topic.name, index)).ok()))?;
+    }
     let broker = *source.addresses().first().context("no broker")?;
     thread::scope(|scope| {
         let [original, copy] = [broker, host].map(|address| scope.spawn(move || arrivals(address, topic)));

@@ -16,8 +16,8 @@ use verbatim_protocol::shape::Limits;
 use verbatim_protocol::{request, response};
 
 /// The sizes of a response and of a partition in it, which are those of a mirror.
-const RESPONSE_BYTES: i32 = 8 << 20;
-const PARTITION_BYTES: i32 = 1 << 20;
+const RESPONSE_BYTES: i32 = 16 << 20;
+const PARTITION_BYTES: i32 = 4 << 20;
 
 /// Fetches all partitions of a topic from their beginning.
 #[derive(Debug)]
@@ -60,7 +60,9 @@ impl FetchLoop {
         let version = FETCH_VERSIONS.1;
         self.stream.write_all(&request::encode(version, 0, None, &fetch.with_topics(vec![topic]).into())?)?;
         let fetched = response::decode::<FetchRequest>(version, self.receive()?, Limits::RESPONSE)?;
+        ensure!(fetched.error_code == 0, "Fetch answered {}", fetched.error_code);
         for partition in fetched.responses.iter().flat_map(|topic| &topic.partitions) {
+            ensure!(partition.error_code == 0, "Fetch answered {}", partition.error_code);
             let (index, records) =
                 (usize::try_from(partition.partition_index)?, partition.records.as_deref());
             let Some(last) = frames(records.unwrap_or_default()).last() else { continue };

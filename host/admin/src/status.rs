@@ -168,6 +168,16 @@ impl CopyStatus {
         }
     }
 
+    /// Returns a problem if a stock broker leads although all replicas are well, for example because the host's disk is full.
+    fn unwritable(&self, brokers: &[BrokerStatus]) -> Option<String> {
+        let kind = |id: i32| brokers.iter().find(|broker| broker.id == id).map(|broker| broker.kind);
+        let host = self.replicas.iter().find(|replica| kind(replica.broker) == Some(Kind::Verbatim))?.broker;
+        let Self { topic, partition, leader, .. } = self;
+        (kind(*leader) == Some(Kind::Kafka) && self.problem(brokers).is_none()).then(|| {
+            format!("{topic}-{partition} is led by stock broker {leader}, so no mirror can write to it; if this lasts, see the log of host {host}")
+        })
+    }
+
     /// Returns the reason why the partition needs attention.
     fn problem(&self, brokers: &[BrokerStatus]) -> Option<String> {
         let of = |id: i32| brokers.iter().find(|broker| broker.id == id);
@@ -210,6 +220,7 @@ impl Status {
         copies.iter_mut().for_each(CopyStatus::set_lags);
         let mut status = Self { cluster_id, problems: Vec::new(), command: None, brokers, copies };
         status.problems = status.problems_of(|_| true);
+        status.problems.extend(status.copies.iter().filter_map(|copy| copy.unwritable(&status.brokers)));
         status
     }
 
@@ -278,6 +289,7 @@ mod tests {
             copy(1, 4, &[(4, true, 100), (1, false, 60), (2, false, -1)]),
             copy(2, -1, &[(4, false, 100), (2, false, -1)]),
             copy(3, 4, &[(4, true, 0), (1, true, 0)]),
+            copy(4, 1, &[(4, true, 0), (1, true, 0), (3, true, 0)]),
         ];
         let mut status = Status::new("id".to_owned(), brokers, copies);
         status.advise("elect");
@@ -285,6 +297,7 @@ mod tests {
             "orders-2 has no leader; replicas: 4 (ends at 100), 2 (not running)",
             "orders-1 has 1 of 3 replicas in sync; missing: 1 (40 offsets behind), 2 (not running)",
             "orders-3 has 1 of 2 requested replicas on stock brokers; brokers that are not running: 2",
+            "orders-4 is led by stock broker 1, so no mirror can write to it; if this lasts, see the log of host 4",
         ];
         assert_eq!(status.problems, expected);
         assert_eq!(status.command.as_deref(), Some("elect --allow-unresponsive-brokers"));

@@ -1,8 +1,9 @@
 //! Fetches raw batches from many partitions of a cluster.
 //!
 //! A [`Fetcher`] uses two connections of its own to each broker that leads a followed partition. One of them
-//! fetches new partitions and those that returned data within [`FetchConfig::wait_max`], and waits for at most 10 ms. The
-//! other one waits for data of all others, so a long wait does not delay partitions that have data.
+//! fetches new partitions and those that returned data within [`FetchConfig::wait_max`], and waits for at most 10 ms. It
+//! gives them up after 30 ms without any data. The other one waits for data of all others, so a long wait
+//! does not delay partitions that have data.
 //!
 //! Each [followed](Fetcher::follow) partition is fetched with its current and its last fetched leader epoch,
 //! at read_uncommitted unless the fetcher was created with [`Fetcher::start_committed`]. A partition that

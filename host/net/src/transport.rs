@@ -14,7 +14,7 @@ pub(crate) type Buffered = BufReader<TcpStream>;
 
 /// Adds a buffer to a socket, because rustls reads only 4 KiB at a time.
 pub(crate) fn buffered(stream: TcpStream) -> Buffered {
-    BufReader::with_capacity(64 * 1024, stream)
+    BufReader::with_capacity(32 * 1024, stream)
 }
 
 /// Returns the algorithms for TLS.

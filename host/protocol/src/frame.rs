@@ -1,7 +1,7 @@
 //! Reads and writes frames: a four-byte big-endian length, followed by this number of bytes.
 //!
 //! The length cannot be trusted. The buffer grows with the received bytes, so a peer that announces 100 MiB
-//! but sends nothing uses only a small buffer. Growing copies the bytes, so a buffer may begin with the size of the
+//! but sends nothing uses only a small buffer. Growing copies the bytes, so a buffer may begin with twice the size of the
 //! largest frame that the peer has sent before.
 
 use std::io;

@@ -70,7 +70,7 @@ impl Problem {
             | Self::Unavailable(brokers)
             | Self::Unverified(brokers)
             | Self::Cordoned(brokers) => tracing::warn!(topic, partition, ?brokers, "{message}"),
-            Self::Unprotected(config) => tracing::error!(topic, config, "{message}"),
+            Self::Unprotected(configs) => tracing::error!(topic, settings = configs, "{message}"),
             Self::FewReplicas(replicas, wanted) | Self::Reduced(replicas, wanted) => {
                 tracing::warn!(topic, partition, replicas, wanted, "{message}");
             }

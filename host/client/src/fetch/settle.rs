@@ -35,8 +35,8 @@ pub(super) struct Circumstances {
     is_full: bool,
     is_throttled: bool,
     is_alone: bool,
-    /// A further request could hold all of these partitions, and more.
-    is_small: bool,
+    /// More data is likely to arrive soon, and one request can wait for all of these partitions.
+    is_busy: bool,
 }
 
 impl Shared {
@@ -61,7 +61,7 @@ impl Shared {
             is_full: response.bytes >= full_from,
             is_throttled,
             is_alone,
-            is_small: asks.len() < ASKED_MAX,
+            is_busy: self.states().is_busy_after(sent.node, response.bytes) && asks.len() < ASKED_MAX,
         };
         let batches = |found: &PartitionResult| match found {
             PartitionResult::Data { whole, .. } => Some(whole.batches.clone()),
@@ -157,7 +157,7 @@ impl Shared {
         let is_news =
             line.reported.is_none_or(|(reported, at)| reported != leader || now - at >= reported_for);
         let is_lively = line.data_at.is_some_and(|at| now - at < self.config.wait_max);
-        let stays_hot = is_lively && about.is_small && ask.place.offset >= readable_end;
+        let stays_hot = is_lively && about.is_busy && ask.place.offset >= readable_end;
         if is_news {
             line.give(Raw::empty(ask.place, leader, false));
         }

@@ -21,6 +21,8 @@ use crate::cluster::Partition;
 /// Maximum number of partitions in a request for data. A response could not hold data of more, and each one
 /// adds about 50 bytes to every request.
 pub(super) const ASKED_MAX: usize = 256;
+/// The time without data after which all partitions of a broker become cold. It limits the empty requests after a single record.
+const BUSY_FOR: Duration = Duration::from_millis(30);
 
 /// The phase of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -128,6 +130,8 @@ pub(super) struct Node {
     /// The time at which cold partitions are fetched without waiting, although another request waits for
     /// data.
     look_at: Option<Instant>,
+    /// The time of the last response with data of any partition.
+    data_at: Option<Instant>,
     /// The end of the broker's throttle time (KIP-219).
     quiet_until: Option<Instant>,
     pub(super) wake_hot: Arc<Notify>,
@@ -255,6 +259,15 @@ impl PartitionStates {
     pub(super) fn look_at(&self, node: i32) -> Option<Instant> {
         let node = self.nodes.get(&node)?;
         node.look_at.filter(|_| !node.cold.is_empty())
+    }
+
+    /// Records a response of this size, and returns true if the broker has sent data within [`BUSY_FOR`].
+    pub(super) fn is_busy_after(&mut self, node: i32, bytes: usize) -> bool {
+        let Some(node) = self.nodes.get_mut(&node) else { return false };
+        if bytes > 0 {
+            node.data_at = Some(Instant::now());
+        }
+        node.data_at.is_some_and(|at| at.elapsed() < BUSY_FOR)
     }
 
     pub(super) fn quiet_until(&self, node: i32) -> Option<Instant> {

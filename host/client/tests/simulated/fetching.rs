@@ -141,7 +141,7 @@ async fn a_partition_that_had_data_a_moment_ago_is_waited_for_briefly() {
         followed.next().await.unwrap();
     }
     let mut waits = waits();
-    assert!((4..=203).contains(&waits.len()), "each brief request waits: {}", waits.len());
+    assert!(waits.len() <= 6, "each brief request waits, and few are sent: {waits:?}");
     waits.dedup();
     assert_eq!(waits, [0, 10, 2_000]);
 }

@@ -121,7 +121,7 @@ async fn read_length<S>(
     }
 }
 
-/// Reads a frame's bytes into a buffer that grows with the received data.
+/// Reads a frame's bytes into a buffer that grows with the received data, from up to twice the `largest` earlier frame.
 async fn read_body<S>(
     link: &Link<'_, S>,
     reader: &mut (impl AsyncRead + Unpin),
