@@ -8,11 +8,12 @@
 use anyhow::{Context as _, ensure};
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{MetadataRequest, TopicName};
-use verbatim_tests::bench::Topic;
+use verbatim_tests::bench::{Topic, median, megabytes};
 use verbatim_tests::client::Client;
 use verbatim_tests::comparison::{Comparison, Filled, PATIENCE, Run};
 use verbatim_tests::exact::EXACT;
 use verbatim_tests::host::{Home, Host};
+use verbatim_tests::relay::FetchLoop;
 use verbatim_tests::{BesideLog as _, wait_for};
 
 /// The last two are unfavourable for Verbatim: it keeps each small batch, and flushes each partition.
@@ -27,11 +28,18 @@ fn main() -> anyhow::Result<()> {
     let Some(bench) = Comparison::start()? else { return Ok(()) };
     let home = Home::new()?.arguments(&["--join", &bench.target.bootstrap(), "--node-id", "100"]);
     let host = home.start()?;
+    let source = *bench.source.addresses().first().context("no broker")?;
     let mut cases = Vec::new();
     for topic in TOPICS {
-        let case = bench.compare(topic, |filled, name| copy(&bench, &host, filled, name));
+        let mut rates = Vec::new();
+        let case = bench.compare(topic, |filled, name| {
+            let discarded =
+                FetchLoop::connect(source, topic.name, topic.partitions)?.discard(filled.topic.records)?;
+            rates.push(megabytes(filled.bytes) / discarded.seconds);
+            copy(&bench, &host, filled, name)
+        });
         let case = case.beside("the host", || home.log())?;
-        println!("{case}");
+        println!("{case}a loop that fetches and discards: {:.0} MB/s\n", median(rates));
         cases.push(case);
     }
     println!("The results are in {}", bench.save("mirrormaker", &cases, &[])?.display());

@@ -15,7 +15,7 @@ use crate::{BesideLog as _, programs, segments, tools, wait_for, workspace};
 use anyhow::{Context as _, anyhow, ensure};
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fmt, fs, thread};
@@ -259,7 +259,7 @@ impl Comparison {
         let mut results = json!({
             "processor": processor.map_or(std::env::consts::ARCH, |(_, name)| name),
             "cores": thread::available_parallelism()?,
-            "profile": programs::profile_folder()?.file_name().map(|name| name.to_string_lossy()),
+            "profile": programs::verbatim()?.parent().and_then(Path::file_name).map(|name| name.to_string_lossy()),
             "rounds": self.rounds,
             "cases": cases,
         });
