@@ -24,14 +24,20 @@
 //! ```
 
 mod abort;
+mod actions;
+mod backlog;
 mod check;
 mod clusters;
 mod config;
-mod cut_over;
+mod deletion;
 mod estimate;
+mod fencing;
 mod finish;
 mod groups;
 mod host;
+mod last_look;
+mod machine;
+mod observers;
 mod plan;
 mod positions;
 mod readiness;
@@ -39,6 +45,7 @@ mod report;
 mod rhythm;
 mod roles;
 mod run;
+mod seen;
 mod source;
 mod status;
 mod target;

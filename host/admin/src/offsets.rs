@@ -37,7 +37,14 @@ pub(crate) async fn ends(cluster: &Cluster, topics: &[TopicInfo]) -> Result<Ends
         .collect())
 }
 
-/// Returns their log start offsets.
+/// Returns the log end offsets by topic and partition.
+pub(crate) fn by_topic(ends: &Ends) -> BTreeMap<String, Vec<i64>> {
+    let mut topics = BTreeMap::<String, Vec<i64>>::new();
+    ends.iter().for_each(|(of, end)| topics.entry(of.topic.clone()).or_default().push(end.written));
+    topics
+}
+
+/// Returns the log start offsets of all partitions of these topics.
 pub(crate) async fn starts(
     cluster: &Cluster,
     topics: &[TopicInfo],

@@ -1,8 +1,8 @@
 //! Repeats requests to a Kafka cluster while their failure may pass, for example during the restart of a broker.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use verbatim_client::cluster::ClusterError;
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::ApiKey;
@@ -46,6 +46,12 @@ impl Patience {
     pub(crate) fn pause(&mut self) -> Option<Duration> {
         let waited = self.first.get_or_insert_with(Instant::now).elapsed();
         (waited < PATIENCE).then(|| waited.clamp(PAUSE_MIN, PAUSE_MAX))
+    }
+
+    /// Pauses after an error of any kind, or returns it if the time is over.
+    pub(crate) async fn wait(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
+        sleep(self.pause().ok_or(error)?).await;
+        Ok(())
     }
 
     pub(crate) fn has_failed(&self) -> bool {

@@ -19,9 +19,11 @@ mod identity;
 pub(crate) mod link;
 mod many_groups;
 mod metadata;
+mod permit;
 mod probe;
 mod share_groups;
 mod sizes;
+mod swap;
 pub(crate) mod tries;
 pub(crate) mod types;
 mod users;
@@ -49,6 +51,8 @@ pub use identity::check_member;
 use link::Link;
 pub use many_groups::{GroupListing, ListedGroup};
 use metadata::Asked;
+#[doc(hidden)]
+pub use permit::Permit;
 use tries::Tries;
 pub use types::{
     At, Broker, ClusterConfig, ClusterError, ListedOffset, Partition, PartitionInfo, Producer, TopicConfig,
@@ -71,6 +75,7 @@ const TOPICS_MAX: usize = 1_000;
 #[derive(Debug, Clone)]
 pub struct Cluster {
     inner: Arc<Inner>,
+    permit: Option<permit::Shared>,
 }
 
 #[derive(Debug)]
@@ -109,7 +114,7 @@ impl Cluster {
         let (identity, has_stale_epochs, allowance) = Default::default();
         let inner =
             Inner { config, bootstrap, known, asked, identity, turn, has_stale_epochs, allowance, formats };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(inner), permit: None }
     }
 
     /// Returns the configuration.

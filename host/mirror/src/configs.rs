@@ -342,6 +342,13 @@ pub(crate) fn effective(source: &TopicSettings) -> BTreeMap<String, Setting> {
     all
 }
 
+/// Returns the values of a source that a copy gets whatever the target's defaults are.
+pub(crate) fn followed(source: &TopicSettings) -> BTreeMap<String, String> {
+    let is_followed = |name: &str| ESSENTIAL.contains(&name) || FOLLOWED.contains(&name);
+    let all = effective(source).into_iter().filter(|(name, one)| one.is_override || is_followed(name));
+    all.filter_map(|(name, one)| Some((name, one.value?))).collect()
+}
+
 /// Returns true if two texts are the same value.
 pub(crate) fn is_same(one: &str, other: &str) -> bool {
     let words = |text: &str| {

@@ -4,12 +4,17 @@
 //! if it uses up the offsets in between. [`TargetConfig::set_direct`](crate::mirror::TargetConfig::set_direct) lets a mirror
 //! do this. The state of the copies is in the topic [`STATE_TOPIC`] of the target.
 
+mod aborting;
 mod additions;
 mod admission;
+mod altering;
 pub(crate) mod batcher;
+mod changes;
 pub(crate) mod claims;
 mod copies;
+mod foreign;
 pub(crate) mod held;
+pub(crate) mod mandate;
 pub(crate) mod means;
 pub(crate) mod permissions;
 mod promotion;
@@ -30,6 +35,10 @@ pub use verbatim_protocol::names::STATE_TOPIC;
 pub use additions::Additions;
 pub use admission::{Admission, Refusal, Remote};
 pub use copies::{Copies, Described};
+#[doc(hidden)]
+pub use mandate::{Mandate, Overtaken};
+#[doc(hidden)]
+pub use promotion::Sealed;
 pub use promotion::{DirectCopy, NotPromoted, Promoted, Promoter, PromotionOptions, Promotions, Role};
 
 /// A mirror writes only while its view of the state topic is younger than this, so that it cannot miss a promotion.
@@ -45,13 +54,20 @@ pub struct DirectConfig {
     pub markers_max: u64,
     /// False lets a dry run only compare both sides, for a user who may not write.
     pub probes: bool,
-    admission: Option<Shared>,
+    admission: Option<Shared<Arc<dyn Admission>>>,
+    mandate: Option<Shared<Mandate>>,
 }
 
 impl Default for DirectConfig {
     /// Returns the defaults: only new topics, gaps of up to ten million markers, and no modules.
     fn default() -> Self {
-        Self { continues_existing: false, markers_max: 10_000_000, probes: true, admission: None }
+        Self {
+            continues_existing: false,
+            markers_max: 10_000_000,
+            probes: true,
+            admission: None,
+            mandate: None,
+        }
     }
 }
 
@@ -59,6 +75,16 @@ impl DirectConfig {
     /// Lets modules judge each batch before it is sent. Without them, a topic with a module is refused.
     pub fn set_admission(&mut self, admission: Arc<dyn Admission>) {
         self.admission = Some(Shared(Arc::new(AssertUnwindSafe(admission))));
+    }
+
+    /// Lets the mirror change the target only under this mandate.
+    #[doc(hidden)]
+    pub fn set_mandate(&mut self, mandate: Mandate) {
+        self.mandate = Some(Shared(Arc::new(AssertUnwindSafe(mandate))));
+    }
+
+    pub(crate) fn mandate(&self) -> Mandate {
+        self.mandate.as_ref().map(|shared| shared.0.0.clone()).unwrap_or_default()
     }
 
     /// Returns the module of a partition if it may change or drop records.
@@ -74,12 +100,12 @@ impl DirectConfig {
 
 /// Keeps a configuration comparable.
 #[derive(Debug, Clone)]
-struct Shared(Arc<AssertUnwindSafe<Arc<dyn Admission>>>);
+struct Shared<T>(Arc<AssertUnwindSafe<T>>);
 
-impl PartialEq for Shared {
+impl<T> PartialEq for Shared<T> {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl Eq for Shared {}
+impl<T> Eq for Shared<T> {}

@@ -57,10 +57,9 @@ pub fn set<'a>(cluster: &'a Cluster, topics: &'a [&'a str]) -> BoxFuture<'a, Res
     Box::pin(async move {
         let found = cluster.acls().await?;
         let open = topics.iter().filter(|topic| !found.contains(&denial(topic)));
-        let (markers, denials): (Vec<_>, Vec<_>) = open.map(|topic| (marker(topic), denial(topic))).unzip();
-        change(cluster, true, &markers).await?;
-        change(cluster, true, &denials).await?;
-        probe::await_change(cluster, &denials, true).await;
+        let acls: Vec<Acl> = open.flat_map(|topic| [marker(topic), denial(topic)]).collect();
+        change(cluster, true, &acls).await?;
+        probe::await_change(cluster, &acls, true).await;
         Ok(())
     })
 }
@@ -73,12 +72,17 @@ pub fn lift<'a>(cluster: &'a Cluster, topics: &'a [&'a str]) -> BoxFuture<'a, Re
     Box::pin(async move {
         let all = fenced(cluster).await?;
         let fenced = topics.iter().filter(|topic| all.contains(**topic));
-        let (markers, denials): (Vec<_>, Vec<_>) = fenced.map(|topic| (marker(topic), denial(topic))).unzip();
-        change(cluster, false, &denials).await?;
-        change(cluster, false, &markers).await?;
-        probe::await_change(cluster, &markers, false).await;
+        let acls: Vec<Acl> = fenced.flat_map(|topic| [denial(topic), marker(topic)]).collect();
+        change(cluster, false, &acls).await?;
+        probe::await_change(cluster, &acls, false).await;
         Ok(())
     })
+}
+
+/// Returns true if these ACLs deny all producers to write to a topic, by a fence or otherwise.
+#[doc(hidden)]
+pub fn denies(acls: &BTreeSet<Acl>, topic: &str) -> bool {
+    acls.contains(&denial(topic))
 }
 
 /// Removes all fences from a list of ACLs.
@@ -97,7 +101,9 @@ pub(crate) fn denial(topic: &str) -> Acl {
     denials::denial(topic, EVERYONE)
 }
 
-fn marked(acls: &BTreeSet<Acl>) -> BTreeSet<String> {
+/// Returns the topics that these ACLs mark as fenced.
+#[doc(hidden)]
+pub fn marked(acls: &BTreeSet<Acl>) -> BTreeSet<String> {
     acls.iter()
         .filter(|acl| acl.principal == MARKER && **acl == marker(&acl.name))
         .map(|acl| acl.name.clone())

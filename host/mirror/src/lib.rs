@@ -21,6 +21,8 @@ mod identity;
 pub mod inventory;
 pub mod metrics;
 pub mod mirror;
+#[doc(hidden)]
+pub mod mutant;
 mod old_formats;
 mod outages;
 pub mod rename;

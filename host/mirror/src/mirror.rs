@@ -51,6 +51,7 @@ mod copying;
 mod discover;
 mod error;
 mod groups;
+mod inspector;
 mod left_out;
 mod lineage;
 mod monitor;
@@ -83,6 +84,8 @@ use tokio_util::sync::CancellationToken;
 
 pub use config::{MirrorConfig, OnDataLost, OnDivergence, TargetConfig, TargetConfigError};
 pub use error::MirrorError;
+#[doc(hidden)]
+pub use inspector::Inspector;
 pub use plan::{
     OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step, dry_run, plan, preview,
 };
@@ -143,6 +146,12 @@ impl Mirror {
             };
             self.stop.run_until_cancelled(async { tokio::join!(looks.next(), committed) }).await;
         })
+    }
+
+    /// Returns a view of both clusters that outlasts the mirror.
+    #[doc(hidden)]
+    pub fn inspector(&self) -> Inspector {
+        Inspector(Arc::clone(&self.context))
     }
 
     /// Returns the current state of all topics and partitions.

@@ -52,6 +52,8 @@ pub use error::ClientError;
 use first_exchange::of_first_exchange;
 pub use security::Security;
 pub(crate) use tls::Tls;
+#[doc(hidden)]
+pub use transport::{Dial, dial_with};
 pub use versions::BrokerVersions;
 use waiting::{ENDED_HERE, Waiting, WriteGuard, close, closed, read_responses};
 
@@ -248,6 +250,24 @@ impl Connection {
         Ok(async move { Ok(response::decode::<ProduceRequest>(version, response.await?, limits)?) })
     }
 
+    /// Sends two requests with one write. A broker handles them in order, and no pause of this process lies between them.
+    ///
+    /// # Errors
+    /// As [`Connection::send`].
+    #[doc(hidden)]
+    pub async fn send_pair<A: RequestBody, B: RequestBody>(
+        &self,
+        first: (i16, &A),
+        second: (i16, &B),
+    ) -> Result<(A::Response, B::Response), ClientError> {
+        let ((one, head), (other, tail)) = (self.encode(first.0, first.1)?, self.encode(second.0, second.1)?);
+        let (mut both, limits) = (head.chain(tail), self.config.limits);
+        let earlier = self.response_to(one)?;
+        let later = self.submit_frame(other, both.copy_to_bytes(both.remaining()).into()).await?;
+        let earlier = response::decode::<A>(first.0, earlier.await?, limits)?;
+        Ok((earlier, response::decode::<B>(second.0, later.await?, limits)?))
+    }
+
     /// Sends a request while no other request uses the connection.
     async fn exchange<R: RequestBody>(&self, request: &R) -> Result<R::Response, ClientError> {
         let version = self.version_of(R::KEY)?;
@@ -274,6 +294,13 @@ impl Connection {
         correlation_id: i32,
         frame: Outgoing,
     ) -> Result<Boxed<'static, Bytes>, ClientError> {
+        let response = self.response_to(correlation_id)?;
+        self.write(frame).await?;
+        Ok(response)
+    }
+
+    /// Returns a future for the frame of a response, whose request is written next.
+    fn response_to(&self, correlation_id: i32) -> Result<Boxed<'static, Bytes>, ClientError> {
         let (sender, response) = oneshot::channel();
         {
             let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -282,7 +309,6 @@ impl Connection {
             }
             waiting.responses.insert(correlation_id, sender);
         }
-        self.write(frame).await?;
         let (waiting, wait) = (Arc::clone(&self.waiting), self.config.answer_max);
         Ok(Box::pin(async move {
             let response = within("answer", wait, response).await?;

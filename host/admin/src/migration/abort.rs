@@ -1,59 +1,38 @@
 //! Undoes a migration whose copies are not promoted.
+//!
+//! It first decides that the direct copies are never promoted, then lifts the fence, and deletes last. The roles of the topics
+//! show each step, so that a repetition continues.
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+mod checks;
+mod traces;
+
+use std::collections::BTreeMap;
 
 use anyhow::{bail, ensure};
-use regex::Regex;
-use tokio::time::{Instant, sleep};
-use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError, Outcome, id_text};
-use verbatim_mirror::direct::Role as DirectRole;
+use verbatim_client::cluster::{Cluster, ClusterConfig, TopicInfo};
 use verbatim_mirror::fence;
-use verbatim_mirror::mirror::stranded::Finder;
-use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
+use verbatim_mirror::mutant::Mutant;
 
 use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;
+use super::groups::Groups;
 use super::report::{MovedTopic, Report};
-use super::roles::{self, Role, Roles};
-use super::{finish, groups, host};
+use super::roles::{self, AsFound, Home, Role, Roles};
+use super::{deletion, fencing, finish, host};
+use crate::offsets::{Ends, ends};
 
-/// The time in which the session of a killed mirror expires, and the pause between two questions.
-const SESSION_MAX: Duration = Duration::from_secs(15);
-const SESSION_PAUSE: Duration = Duration::from_millis(250);
-/// The maximum number of ACLs in one request.
-const CHANGES_MAX: usize = 500;
+/// The copies before anything was changed.
+struct Examined {
+    /// The ends up to which the direct copies were searched for records of other clients.
+    ends: Ends,
+    /// The copies that must remain, each with the reason.
+    kept: BTreeMap<String, String>,
+    groups: Groups,
+}
 
 pub(super) async fn abort(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<Report> {
     let roles = roles::find(config, clusters).await?;
-    ensure!(
-        roles.unmatched.is_empty(),
-        "nothing was changed: no topic matches {}",
-        roles.unmatched.join(", ")
-    );
-    let mut promoted = having(&roles, |role| {
-        matches!(role, Role::Promoting { .. } | Role::Promoted(_) | Role::SourceIsCopy(true))
-    });
-    // No record shows the promotion of an exact copy.
-    let finder = Finder::new(&config.mirror.source, &config.mirror.target);
-    for topic in roles.topics.iter().filter(|topic| topic.role == Role::Unrecorded) {
-        let compared =
-            finder.compare((&topic.source, topic.target.as_ref().unwrap_or(&topic.source)), None).await;
-        let is_unrelated =
-            compared.is_ok_and(|one| !one.is_promoted && (one.stranded.is_empty() || !one.is_related));
-        promoted.extend((!is_unrelated && !config.is_back).then_some(topic.source.name.as_str()));
-    }
-    ensure!(
-        promoted.is_empty(),
-        "nothing was changed: the promotion of {} cannot be undone; complete the migration and return with --back, or exclude these topics",
-        named(&promoted)
-    );
-    let exact = having(&roles, |role| *role == Role::ExactCopy);
-    ensure!(
-        exact.is_empty() || config.direct().is_none(),
-        "nothing was changed: {} has exact copies; omit --direct and --back",
-        named(&exact)
-    );
+    checks::check_roles(config, &roles).await?;
     let host = match roles.has_records && !roles.is_host {
         true => Some(host::derive(config, clusters).await?.start(&clusters.target).await?),
         false => None,
@@ -70,15 +49,6 @@ pub(super) async fn abort(config: &MigrationConfig, clusters: &Clusters) -> anyh
     undone
 }
 
-fn having(roles: &Roles, is_meant: impl Fn(&Role) -> bool) -> Vec<&str> {
-    roles
-        .topics
-        .iter()
-        .filter(|topic| is_meant(&topic.role))
-        .map(|topic| topic.source.name.as_str())
-        .collect()
-}
-
 async fn undo(
     config: &MigrationConfig,
     clusters: &Clusters,
@@ -86,155 +56,143 @@ async fn undo(
     hosts: &Cluster,
 ) -> anyhow::Result<Report> {
     let Clusters { source, target } = clusters;
-    let (created, continued) = (
-        having(roles, |role| matches!(role, Role::ExactCopy | Role::DirectCopy(false))),
-        having(roles, |role| *role == Role::DirectCopy(true)),
-    );
-    check_sources((target, hosts), roles).await?;
-    await_mirrors(target, &having(roles, |role| matches!(role, Role::DirectCopy(_)))).await?;
+    checks::check_sources(target, hosts, roles).await?;
+    checks::await_mirrors(target, &having(roles, |role| matches!(role, Role::DirectCopy(_)))).await?;
+    let examined = examine(config, target, roles).await?;
+    let direct = roles.topics.iter().filter(|topic| {
+        matches!(topic.role, Role::DirectCopy(_)) && !examined.kept.contains_key(topic.name())
+    });
+    let direct: Vec<_> = direct.filter_map(|topic| Some((topic.target.as_ref()?, topic.source.id))).collect();
+    target.asked(target.copies.abort(&direct, &roles.mandate).await)?;
+    let fenced = match fence::fenced(&source.cluster).await {
+        Err(error) if !error.is_temporary() => Vec::new(),
+        _ => fencing::lift(config, clusters, &roles.names(|_| true)).await?,
+    };
     let mut report = Report {
         is_aborted: true,
         source: source.address().to_owned(),
         target: target.address().to_owned(),
         ..Report::default()
     };
-    delete_groups(config, target, &created, &mut report).await?;
-    // The fence of a topic that has moved must remain.
-    let unmoved = [&created[..], &continued, &having(roles, |role| *role == Role::Absent)].concat();
-    match fence::fenced(&source.cluster).await {
-        Ok(fenced) if unmoved.iter().any(|topic| fenced.contains(*topic)) => {
-            source.asked(fence::lift(&source.cluster, &unmoved).await)?
-        }
-        Err(error) if config.fences && error.is_temporary() => source.asked(Err(error))?,
-        _ => {}
-    }
-    target.delete(&created).await?;
-    for topic in &continued {
-        target.asked(target.copies.release(topic).await)?;
-    }
-    if !continued.is_empty() {
-        report.notes.push(format!(
-            "{} keeps the records and offsets that were copied into {}",
+    let now = roles::find_again(config, clusters).await?;
+    let changed = now.names(|topic| {
+        matches!(topic.role, Role::DirectCopy(_)) && !examined.kept.contains_key(topic.name())
+            || roles.get(topic.name()).is_some_and(|before| before.home == Home::Source)
+                && topic.home == Home::Target
+    });
+    ensure!(
+        changed.is_empty(),
+        "another command has migrated {} meanwhile; stop it, and repeat this one",
+        named(&changed)
+    );
+    remove_copies(config, clusters, &now, &examined, &mut report).await?;
+    if let Some((topic, why)) = examined.kept.first_key_value() {
+        bail!(
+            "applications can use {} again, but {} keeps {}: {topic}, {why}",
+            source.address(),
             target.address(),
-            named(&continued)
-        ));
+            named(&Vec::from_iter(examined.kept.keys()))
+        );
     }
-    target.asked(target.copies.forget(&unmoved).await)?;
-    // Excluded topics may have been promoted, and need them.
-    if config.mirror.exclude.is_empty() {
-        delete_additions(target, &finish::name(config, clusters).await?).await?;
-    } else if config.mirror.acls || config.mirror.quotas {
-        report
-            .notes
-            .push(format!("{} keeps the copied ACLs and quotas, because of --exclude", target.address()));
-    }
-    if let Err(error) = finish::remove_state(config, clusters).await {
-        report.notes.push(format!("{error:#}"));
-    }
+    remove_additions(config, clusters, &now, &mut report).await?;
     let others = having(roles, |role| matches!(role, Role::Unrecorded | Role::OtherCopy));
     report.notes.extend((!others.is_empty()).then(|| {
         format!("{} keeps {}, which is no copy of this migration", target.address(), named(&others))
+    }));
+    report.notes.extend((!fenced.is_empty()).then(|| {
+        format!(
+            "writes to {} remain denied at {}, because it may have moved",
+            named(&fenced),
+            source.address()
+        )
+    }));
+    report.tasks.push(format!("Start stopped applications with bootstrap.servers={}.", source.address()));
+    Ok(report)
+}
+
+async fn examine(config: &MigrationConfig, target: &Client, roles: &Roles) -> anyhow::Result<Examined> {
+    let created = roles
+        .topics
+        .iter()
+        .filter(|topic| matches!(topic.role, Role::DirectCopy(false) | Role::Aborted(false)));
+    let created: Vec<TopicInfo> = created.filter_map(|topic| topic.target.clone()).collect();
+    let (ends, mut kept) = (target.asked(ends(&target.cluster, &created).await)?, BTreeMap::new());
+    if !Mutant::BlindAbort.is_active() {
+        for (topic, found) in target.asked(target.copies.foreign_records(&created).await)? {
+            kept.insert(topic, format!("{found}; these records exist nowhere else, so find their producer, or leave the topic out with --exclude"));
+        }
+    }
+    for topic in having(roles, |role| *role == Role::DirectCopy(true)) {
+        kept.extend(
+            target.copies.check_releasable(topic).err().map(|error| (topic.to_owned(), error.to_string())),
+        );
+    }
+    let mut deleted = having(roles, |role| {
+        matches!(role, Role::ExactCopy | Role::DirectCopy(false) | Role::Aborted(false))
+    });
+    deleted.retain(|topic| !kept.contains_key(*topic));
+    Ok(Examined { ends, kept, groups: traces::idle_groups(config, target, &deleted).await? })
+}
+
+/// Deletes the copies that a mirror has created, and releases the topics that it has continued.
+async fn remove_copies(
+    config: &MigrationConfig,
+    clusters: &Clusters,
+    roles: &Roles,
+    examined: &Examined,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let target = &clusters.target;
+    let mut created = having(roles, |role| matches!(role, Role::ExactCopy | Role::Aborted(false)));
+    created.retain(|topic| !examined.kept.contains_key(*topic));
+    let continued = having(roles, |role| *role == Role::Aborted(true));
+    let found = AsFound::new(config, clusters, roles, &created);
+    // The mandate is much faster to check, but knows nothing of exact copies.
+    let cluster = match config.direct() {
+        Some(_) => target.cluster.with_permit(roles.mandate.clone()),
+        None => target.cluster.with_permit(found.clone()),
+    };
+    traces::delete_groups(&Client { cluster, ..target.clone() }, &examined.groups, &created, report).await?;
+    deletion::delete_topics(&found, &examined.ends).await?;
+    for topic in &continued {
+        target.asked(target.copies.release(topic).await)?;
+    }
+    report.notes.extend((!continued.is_empty()).then(|| {
+        format!(
+            "{} keeps the records and offsets that were copied into {}",
+            target.address(),
+            named(&continued)
+        )
     }));
     let undone = created.iter().chain(&continued);
     report.topics = undone
         .map(|topic| MovedTopic { topic: (*topic).to_owned(), ends: Vec::new(), records: 0, bytes: 0 })
         .collect();
-    report.tasks.push(format!("Start stopped applications with bootstrap.servers={}.", source.address()));
-    Ok(report)
+    target.asked(target.copies.forget(&roles.names(|topic| topic.home == Home::Source)).await)
 }
 
-/// Checks that the exact copies belong to these topics of the source.
-async fn check_sources((target, hosts): (&Client, &Cluster), roles: &Roles) -> anyhow::Result<()> {
-    let names = having(roles, |role| *role == Role::ExactCopy);
-    let settings = target.asked(hosts.settings(None, &names).await)?;
-    for topic in roles.topics.iter().filter(|topic| topic.role == Role::ExactCopy) {
-        let found = settings.get(&topic.source.name).and_then(|found| found.as_ref().ok());
-        let recorded = found.and_then(|found| Some(id_text(found.recorded?.source_topic_id)));
-        ensure!(
-            recorded.as_deref().or(found.and_then(|found| found.value(SOURCE_TOPIC_ID)))
-                == Some(&id_text(topic.source.id)),
-            "nothing was changed: {} is not known to be a copy of this source; exclude it, or delete it with kafka-topics.sh",
-            topic.source.name
-        );
-    }
-    Ok(())
-}
-
-/// Waits until no mirror writes to these direct copies.
-async fn await_mirrors(target: &Client, topics: &[&str]) -> anyhow::Result<()> {
-    let (promoter, begun) = (target.copies.promoter(), Instant::now());
-    while !topics.is_empty() {
-        let roles = target.asked(promoter.roles(topics).await)?;
-        if !roles.values().any(|role| matches!(role, DirectRole::Copy(copy) if copy.is_observed)) {
-            break;
-        }
-        ensure!(
-            begun.elapsed() < SESSION_MAX,
-            "nothing was changed: a migration or a mirror still writes to {}; stop it first",
-            target.address()
-        );
-        sleep(SESSION_PAUSE).await;
-    }
-    Ok(())
-}
-
-/// Deletes the groups that exist only because of these copies.
-async fn delete_groups(
+async fn remove_additions(
     config: &MigrationConfig,
-    target: &Client,
-    copies: &[&str],
+    clusters: &Clusters,
+    before: &Roles,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let copies: BTreeSet<&str> = copies.iter().copied().collect();
-    let mut all = target.asked(groups::read(&target.cluster, &config.mirror.groups, true).await)?;
-    all.retain(|_, group| group.reads(|topic| copies.contains(topic)));
-    // Groups that are not selected may be hidden from this user.
-    let others = groups::read(&target.cluster, &[Regex::new(".*")?], false).await.unwrap_or_default();
-    let readers = others
-        .iter()
-        .filter(|(id, group)| !all.contains_key(*id) && group.reads(|topic| copies.contains(topic)));
-    let active: Vec<&String> =
-        all.iter().chain(readers).filter(|(_, group)| group.has_members).map(|(id, _)| id).collect();
-    ensure!(
-        active.is_empty(),
-        "nothing was changed: consumers of {} read the copies; stop them first",
-        named(&active)
-    );
-    for (id, group) in &all {
-        if group.is_used {
-            report.tasks.push(format!(
-                "Group {id} has been used at {}: set its offsets at the source, or it reads records again.",
-                target.address()
-            ));
-        } else if !group.reads(|topic| !copies.contains(topic)) {
-            match target.cluster.delete_group(group.coordinator, id).await {
-                // It expires, because its offsets end with their topics.
-                Err(error) if error.is_unauthorized() => {}
-                deleted => target.asked(deleted)?,
-            }
-        }
+    let target = &clusters.target;
+    let additions = target.asked(target.copies.additions(&finish::name(config, clusters).await?).await)?;
+    // Excluded topics may have been promoted, and need them.
+    if config.mirror.exclude.is_empty() {
+        let topics =
+            having(before, |role| matches!(role, Role::Absent | Role::ExactCopy | Role::Aborted(false)));
+        traces::delete_additions(&AsFound::new(config, clusters, before, &topics), additions).await?;
+    } else if config.mirror.acls || config.mirror.quotas {
+        report
+            .notes
+            .push(format!("{} keeps the copied ACLs and quotas, because of --exclude", target.address()));
     }
+    report.notes.extend(finish::remove_state(config, clusters).await.err().map(|error| format!("{error:#}")));
     Ok(())
 }
 
-/// Deletes the ACLs and quotas that the migration has created.
-async fn delete_additions(target: &Client, name: &str) -> anyhow::Result<()> {
-    let additions = target.asked(target.copies.additions(name).await)?;
-    let check = |outcomes: Result<Vec<Outcome>, ClusterError>| match target
-        .asked(outcomes)?
-        .into_iter()
-        .find_map(Result::err)
-    {
-        Some(reason) => {
-            bail!("{} keeps a copied ACL or quota: {reason}; repeat the command", target.address())
-        }
-        None => Ok(()),
-    };
-    for acls in Vec::from_iter(additions.acls).chunks(CHANGES_MAX) {
-        check(target.cluster.delete_acls(acls).await)?;
-    }
-    for quota in additions.quotas {
-        check(target.cluster.alter_quotas(&[(quota, None)], false).await)?;
-    }
-    Ok(())
+fn having(roles: &Roles, is_meant: impl Fn(&Role) -> bool) -> Vec<&str> {
+    roles.names(|topic| is_meant(&topic.role))
 }

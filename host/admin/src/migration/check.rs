@@ -15,7 +15,7 @@ use verbatim_protocol::error::ErrorCode;
 use super::clusters::{Clusters, named};
 use super::config::MigrationConfig;
 use super::plan::{Plan, PlannedTopic, Step};
-use super::roles::{self, Role, Roles};
+use super::roles::{self, AsFound, Role, Roles};
 use super::{estimate, groups, host};
 use crate::connect::connect;
 
@@ -59,6 +59,11 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
         plan.problems.push("all matching topics are excluded; change --topics or --exclude".to_owned());
     }
     choose_kind(roles, plan);
+    if plan.is_direct {
+        plan.mandate = roles.mandate.clone();
+    }
+    let replaced = plan.with(&[Step::Replace]);
+    plan.replaced = (!replaced.is_empty()).then(|| AsFound::new(config, clusters, roles, &replaced));
     if !plan.is_direct && !roles.is_host && (roles.has_records || !plan.pending().is_empty()) {
         match host::derive(config, clusters).await {
             Ok(derived) => {

@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use verbatim_mirror::direct::Additions;
+use verbatim_mirror::direct::{Additions, Mandate};
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::mirror::stranded::Stranded;
 
 use super::clusters::patterns;
 use super::config::MigrationConfig;
 use super::host::{Derived, PlannedHost};
+use super::roles::AsFound;
 use crate::offsets::Ends;
+
+/// The steps of topics that no mirror copies.
+pub(super) const MOVED: [Step; 2] = [Step::Promote, Step::Done];
 
 /// The actions of a migration.
 #[derive(Debug, Default, Serialize)]
@@ -42,6 +46,12 @@ pub struct Plan {
     pub(super) derived: Option<Derived>,
     #[serde(skip)]
     pub(super) additions: Additions,
+    /// The right to act on the direct copies as they were found.
+    #[serde(skip)]
+    pub(super) mandate: Mandate,
+    /// The topics that are deleted first.
+    #[serde(skip)]
+    pub(super) replaced: Option<AsFound>,
     /// The ends of the target's topics before their stranded records were saved.
     #[serde(skip)]
     pub(super) saved_ends: Ends,
@@ -102,6 +112,7 @@ impl Plan {
         if self.is_direct {
             let mut direct = config.direct().cloned().unwrap_or_default();
             direct.continues_existing |= !self.with(&[Step::Continue]).is_empty();
+            direct.set_mandate(self.mandate.clone());
             mirror.target_config.set_direct(direct);
         }
         mirror

@@ -1,29 +1,67 @@
 //! Decides from the last observations whether the cut-over can begin, and whether the copies can be promoted. Makes no request.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use tokio::time::Instant;
 use verbatim_client::cluster::Partition;
+use verbatim_mirror::direct::Overtaken;
 use verbatim_mirror::inventory::{Inventory, Note, State};
 use verbatim_mirror::mirror::state::{self, Snapshot};
 
+use super::backlog::Lag;
 use super::clusters::named;
 use super::groups::{Group, Groups};
 use super::rhythm::Rule;
-use super::source::Seen;
+use super::seen::Seen;
 use super::target::Standing;
 use super::verification::{Verified, place};
 use crate::offsets::Ends;
 
+const CHANGED: &str = "the source has changed";
+
 /// The last observations.
 pub(super) struct Facts<'a> {
+    pub(super) now: Instant,
+    pub(super) is_confirmed: bool,
+    pub(super) is_stopped: bool,
+    /// The state of the mirror, or its last one before it was stopped.
     pub(super) snapshot: &'a Snapshot,
     pub(super) inventory: &'a Inventory,
     pub(super) topics: &'a Seen<Ends>,
     pub(super) groups: &'a Seen<Groups>,
     pub(super) verified: &'a Verified,
     pub(super) target: &'a Standing,
+    pub(super) lag: &'a Lag,
+    pub(super) others: Others,
     pub(super) rule: Rule,
+}
+
+/// What other commands have done with the direct copies.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Others {
+    pub(super) overtaken: Option<Overtaken>,
+    pub(super) has_sealed: bool,
+}
+
+/// The configs that copies follow, by topic and name.
+pub(super) type Configs = BTreeMap<String, BTreeMap<String, String>>;
+
+/// Everything that the selection matches at the source, including topics and groups that are new.
+#[derive(Debug, Default)]
+pub(super) struct LastLook {
+    pub(super) ends: Ends,
+    pub(super) groups: Groups,
+    pub(super) configs: Configs,
+    pub(super) lacks_fence: bool,
+    /// A config, an ACL or a committed offset that is not right at the target.
+    pub(super) difference: Option<Obstacle>,
+}
+
+impl LastLook {
+    pub(super) fn topics(&self) -> Vec<&str> {
+        Vec::from_iter(self.ends.keys().map(|partition| partition.topic.as_str()).collect::<BTreeSet<_>>())
+    }
 }
 
 /// The reason why the next step is not possible.
@@ -40,7 +78,7 @@ impl<T: Into<String>> From<T> for Obstacle {
     }
 }
 
-fn lasting(text: String) -> Obstacle {
+pub(super) fn lasting(text: String) -> Obstacle {
     Obstacle { text, is_lasting: true }
 }
 
@@ -49,8 +87,19 @@ fn unless<T: Into<Obstacle>>(obstacle: Option<T>) -> Result<(), Obstacle> {
 }
 
 impl Facts<'_> {
+    pub(super) fn has_passed(&self, time: Duration, since: Option<Instant>) -> bool {
+        since.is_some_and(|since| self.now.saturating_duration_since(since) > time)
+    }
+
+    /// Returns the decision of another command. Only the mirror shows that of exact copies.
+    pub(super) fn overtaken(&self) -> Option<Overtaken> {
+        let all = &self.snapshot.partitions;
+        let are_promoted = !all.is_empty() && all.iter().all(|one| one.is_promoted());
+        self.others.overtaken.or(are_promoted.then_some(Overtaken::Promoted))
+    }
+
     /// Checks that nothing has failed.
-    pub(super) fn are_healthy(&self) -> Result<(), Obstacle> {
+    fn are_healthy(&self) -> Result<(), Obstacle> {
         let mut problems = self.snapshot.problems();
         problems.sort_by_key(|problem| !problem.state.is_stopped());
         unless(
@@ -66,7 +115,7 @@ impl Facts<'_> {
         unless(Note::worst(failed).map(lasting))?;
         let differs = self.verified.failures.iter().find(|(_, (differs, _))| *differs);
         unless(differs.map(|(partition, (_, reason))| {
-            lasting(format!("{partition} differs from its source: {reason}; --abort deletes the copies"))
+            lasting(format!("{partition} differs from its source: {reason}; --abort undoes the migration"))
         }))?;
         unless(self.topics.failure.clone().or(self.groups.failure.clone()))
     }
@@ -74,10 +123,8 @@ impl Facts<'_> {
     /// Checks that only the last records remain.
     pub(super) fn are_ready(&self) -> Result<(), Obstacle> {
         self.are_healthy()?;
-        let all = &self.snapshot.partitions;
-        let behind = all.iter().filter(|one| one.state != state::State::CaughtUp).count();
-        unless(all.is_empty().then_some("the copies are being created"))?;
-        unless((behind > 0).then(|| format!("{behind} of {} partitions are still being copied", all.len())))?;
+        unless(self.snapshot.partitions.is_empty().then_some("the copies are being created"))?;
+        unless(self.lag.obstacle.clone())?;
         unless(Note::worst(self.inventory.missing().filter(|item| item.state == State::Unknown)))?;
         self.are_comparable()?;
         unless((!self.verified.is_current).then_some("the copies are being verified"))?;
@@ -115,19 +162,24 @@ impl Facts<'_> {
         all
     }
 
-    /// Checks that the source will be quiet at this time if nothing changes, and that the copies have all its records.
-    pub(super) fn are_quiet(&self, at: Instant) -> Result<(), Obstacle> {
+    /// Checks that the source will be quiet within this time if nothing changes, and that the copies have all its records.
+    pub(super) fn are_quiet(&self, within: Duration) -> Result<(), Obstacle> {
         self.are_healthy()?;
+        self.groups.are_current(self.now)?;
+        // A silence counts only as far as it was observed.
+        let at = self.topics.are_current(self.now)? + within;
         let (written, groups) = (self.written(at), self.active_groups(at));
         let active = [
             (!written.is_empty()).then(|| format!("producers still write to {}", named(&written))),
             (!groups.is_empty()).then(|| format!("consumers are still active in {}", named(&groups))),
         ];
         unless(active.into_iter().flatten().reduce(|one, other| format!("{one}, and {other}")))?;
-        let is_new = self.topics.at.is_none()
-            || self.groups.at.is_none()
-            || self.topics.rhythms.values().any(|one| one.quiet_at(self.rule) > at);
+        let is_new = self.topics.rhythms.values().any(|one| one.quiet_at(self.rule) > at);
         unless(is_new.then_some("the source has not been quiet for long enough"))?;
+        let is_back = self.topics.recovered_at(self.rule).is_none_or(|recovered| recovered <= at);
+        unless(
+            (!is_back).then_some("the source was not observed for a while, so its silence is timed anew"),
+        )?;
         let open = self.topics.last.iter().find(|(_, end)| end.stable < end.written);
         unless(open.map(|(partition, end)| {
             format!(
@@ -142,20 +194,33 @@ impl Facts<'_> {
         let caught_up = self.snapshot.partitions.iter().filter(|one| one.state == state::State::CaughtUp);
         let copied: BTreeMap<Partition, i64> = caught_up.map(|one| (place(one), one.end)).collect();
         let behind = ends.iter().find(|(partition, end)| copied.get(partition) != Some(&end.written));
-        unless(behind.map(|(partition, _)| format!("{partition} is still being copied")))?;
+        unless(behind.map(|(partition, _)| {
+            self.lag.obstacle.clone().unwrap_or_else(|| format!("{partition} is still being copied"))
+        }))?;
         let gone = self.snapshot.partitions.iter().map(place).find(|partition| !ends.contains_key(partition));
         unless(gone.map(|partition| format!("the source does not report {partition}")))
     }
 
+    pub(super) fn have_ends(&self, ends: &Ends) -> Result<(), Obstacle> {
+        unless((self.topics.last != *ends).then_some(CHANGED))
+    }
+
+    /// Returns true if the silence has its length, and the comparison up to these ends has a result.
+    pub(super) fn are_settled(&self, ends: &Ends) -> bool {
+        self.are_quiet(Duration::ZERO).is_ok()
+            && (self.are_verified(ends) || !self.verified.failures.is_empty())
+    }
+
     /// Returns true if all records up to these ends were compared.
-    pub(super) fn are_verified(&self, ends: &Ends) -> bool {
+    fn are_verified(&self, ends: &Ends) -> bool {
         ends.iter().all(|(partition, end)| self.verified.ends.get(partition) == Some(&end.written))
     }
 
-    /// Checks that the target has everything of a source with these ends and groups.
-    pub(super) fn are_complete(&self, ends: &Ends, groups: &Groups) -> Result<(), Obstacle> {
-        self.are_healthy()?;
-        self.are_copied(ends)?;
+    /// Checks that the target has everything of a source that still has these ends.
+    pub(super) fn are_complete(&self, ends: &Ends, look: &LastLook) -> Result<(), Obstacle> {
+        unless((look.ends != *ends).then_some(CHANGED))?;
+        self.have_ends(ends)?;
+        self.are_quiet(Duration::ZERO)?;
         self.are_comparable()?;
         unless((!self.are_verified(ends)).then_some("the last records are being verified"))?;
         unless(Note::worst(self.inventory.missing()))?;
@@ -172,6 +237,9 @@ impl Facts<'_> {
                     copied.get(&(*id, &one.partition.topic, one.partition.index)) != Some(&one.offset)
                 })
         };
-        unless(groups.iter().find(is_changed).map(|(id, _)| format!("consumers are still active in {id}")))
+        unless(
+            look.groups.iter().find(is_changed).map(|(id, _)| format!("consumers are still active in {id}")),
+        )?;
+        unless(look.difference.clone())
     }
 }

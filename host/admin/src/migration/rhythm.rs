@@ -10,7 +10,7 @@ const INTERVALS_MAX: usize = 5;
 const INTERVALS_MIN: usize = 3;
 /// The limits of the silence after a known rhythm, and the silence without one.
 pub(super) const QUIET_MIN: Duration = Duration::from_secs(1);
-const QUIET_MAX: Duration = Duration::from_secs(10);
+pub(super) const QUIET_MAX: Duration = Duration::from_secs(10);
 pub(super) const QUIET_UNKNOWN: Duration = Duration::from_secs(5);
 /// The time by which a write may be late.
 const SLACK: Duration = Duration::from_millis(500);
@@ -44,8 +44,13 @@ impl Rhythm {
         self.since = now;
     }
 
-    /// Returns the time from which on it counts as quiet. A fence does not stop super users, so a rhythm counts behind one too.
+    /// Returns the time from which on it counts as quiet.
     pub(super) fn quiet_at(&self, rule: Rule) -> Instant {
+        later(self.since, self.silence(rule))
+    }
+
+    /// Returns how long it must not change. A fence does not stop super users, so a rhythm counts behind one too.
+    pub(super) fn silence(&self, rule: Rule) -> Duration {
         let mut intervals = Vec::from(self.intervals.clone());
         intervals.sort_unstable();
         let usual = intervals.get(intervals.len() / 2).filter(|_| intervals.len() >= INTERVALS_MIN);
@@ -54,7 +59,7 @@ impl Rhythm {
             None if rule.is_fenced => QUIET_MIN,
             None => QUIET_UNKNOWN,
         };
-        later(self.since, rule.chosen.unwrap_or(derived))
+        rule.chosen.unwrap_or(derived)
     }
 }
 

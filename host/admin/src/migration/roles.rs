@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, ensure};
-use verbatim_client::cluster::{TopicInfo, Topics, id_text};
-use verbatim_mirror::direct::Described;
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{ClusterError, Permit, TopicInfo, Topics, id_text};
+use verbatim_mirror::direct::{Described, Mandate};
 use verbatim_mirror::selection::Selection;
 use verbatim_protocol::topic_properties::EXACT;
 
 use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;
 use crate::connect::{self, connect, is_host};
+use crate::patience::Patience;
 use crate::status::survey::promoting;
 
 /// The setting with which hosts protect a copy at stock brokers.
@@ -24,6 +26,8 @@ pub(super) enum Role {
     ExactCopy,
     /// The target has a direct copy. The flag is true if its topic existed before.
     DirectCopy(bool),
+    /// The abort of such a copy has begun, and cannot be undone.
+    Aborted(bool),
     /// The target has a copy of another topic.
     OtherCopy,
     /// The promotion of an exact or a direct copy has begun, and cannot be undone.
@@ -46,6 +50,17 @@ pub(super) struct Topic {
     pub(super) source: TopicInfo,
     pub(super) target: Option<TopicInfo>,
     pub(super) role: Role,
+    pub(super) home: Home,
+    /// The target's topic, if it is or was a direct copy.
+    pub(super) copy: Option<Described>,
+}
+
+/// The cluster in which applications are to write to a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Home {
+    Source,
+    /// Also if that is only possible, because no record shows the promotion of an exact copy.
+    Target,
 }
 
 /// The selected topics, and the hosts at the target.
@@ -57,6 +72,17 @@ pub(super) struct Roles {
     /// True if the target's address is that of a host, and if a host has joined its cluster and not left.
     pub(super) is_host: bool,
     pub(super) has_records: bool,
+    /// Ends when one of the topics is promoted or aborted as a direct copy.
+    pub(super) mandate: Mandate,
+}
+
+/// The right to change a cluster while some topics have the roles that were found, or are deleted at the target.
+#[derive(Debug, Clone)]
+pub(super) struct AsFound {
+    config: MigrationConfig,
+    pub(super) clusters: Clusters,
+    pub(super) topics: Vec<Topic>,
+    mandate: Mandate,
 }
 
 /// The copies in one cluster.
@@ -67,14 +93,79 @@ struct Copies {
     hidden: Vec<String>,
 }
 
+impl Topic {
+    pub(super) fn name(&self) -> &str {
+        &self.source.name
+    }
+
+    pub(super) fn is_sealed(&self) -> bool {
+        self.copy.as_ref().is_some_and(|copy| copy.is_sealed)
+    }
+}
+
+impl Roles {
+    pub(super) fn names(&self, is_meant: impl Fn(&Topic) -> bool) -> Vec<&str> {
+        self.topics.iter().filter(|topic| is_meant(topic)).map(Topic::name).collect()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Topic> {
+        self.topics.get(self.topics.binary_search_by(|topic| topic.name().cmp(name)).ok()?)
+    }
+}
+
+impl AsFound {
+    pub(super) fn new(config: &MigrationConfig, clusters: &Clusters, roles: &Roles, names: &[&str]) -> Self {
+        let topics = names.iter().filter_map(|name| roles.get(name).cloned()).collect();
+        Self { config: config.clone(), clusters: clusters.clone(), topics, mandate: roles.mandate.clone() }
+    }
+}
+
+impl Permit for AsFound {
+    fn check(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async {
+            let roles = find(&self.config, &self.clusters)
+                .await
+                .map_err(|error| ClusterError::withheld(format!("{error:#}")))?;
+            let identity =
+                |topic: &Topic| (topic.role.clone(), topic.home, topic.target.as_ref().map(|info| info.id));
+            for found in &self.topics {
+                if roles
+                    .get(found.name())
+                    .is_none_or(|now| now.role != Role::Absent && identity(now) != identity(found))
+                {
+                    return Err(ClusterError::withheld(format!(
+                        "another command has changed topic {}; repeat this one",
+                        found.name()
+                    )));
+                }
+            }
+            self.mandate.check().await
+        })
+    }
+}
+
+/// Does the same as [`find`], for clusters that have answered before.
+pub(super) async fn find_again(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<Roles> {
+    let mut patience = Patience::default();
+    loop {
+        match find(config, clusters).await {
+            Ok(roles) => return Ok(roles),
+            Err(error) => patience.wait(error).await?,
+        }
+    }
+}
+
 pub(super) async fn find(
     config: &MigrationConfig,
     Clusters { source, target }: &Clusters,
 ) -> anyhow::Result<Roles> {
     let all = source.asked(source.cluster.topics(Topics::All).await)?;
-    let there = target.asked(target.cluster.topics(Topics::All).await)?;
+
     let selection = Selection::new(&config.mirror.topics, &config.mirror.exclude);
     let selected = selection.select(all.iter().map(|topic| (topic.name.as_str(), topic.internal)));
+    let mandate = target
+        .asked(target.copies.mandate(&Vec::from_iter(selected.topics.iter().map(String::as_str))).await)?;
+    let there = target.asked(target.cluster.topics(Topics::All).await)?;
     let mut there: BTreeMap<String, TopicInfo> = there
         .into_iter()
         .filter(|topic| selected.topics.contains(&topic.name))
@@ -113,11 +204,14 @@ pub(super) async fn find(
                 role = Role::DirectCopy(false);
             }
         }
-        topics.push(Topic { source: info, target: found, role });
+        let home =
+            home(&role, ours.direct.get(&info.name), target.copies.was_unpromoted(&info.name, info.id));
+        let copy = theirs.direct.get(&info.name).cloned();
+        topics.push(Topic { source: info, target: found, role, home, copy });
     }
     topics.sort_by(|one, other| one.source.name.cmp(&other.source.name));
     let is_host = is_host(&first, controller).await? == Some(true);
-    Ok(Roles { topics, unmatched: selected.unmatched, is_host, has_records: begun.is_some() })
+    Ok(Roles { topics, unmatched: selected.unmatched, is_host, has_records: begun.is_some(), mandate })
 }
 
 async fn copies(client: &Client, names: impl Iterator<Item = &String>) -> anyhow::Result<Copies> {
@@ -146,10 +240,26 @@ fn role(source: &TopicInfo, target: Option<&TopicInfo>, (ours, theirs): (&Copies
     match (own, other) {
         _ if theirs.exact.contains(&source.name) => Role::ExactCopy,
         (_, Some(copy)) if !copy.is_promoted && copy.source_topic_id != source.id => Role::OtherCopy,
+        (_, Some(copy)) if copy.is_aborted => Role::Aborted(copy.continued_at.is_some()),
         (_, Some(copy)) if copy.promoted_at.is_none() => Role::DirectCopy(copy.continued_at.is_some()),
         (_, Some(copy)) if !copy.is_promoted => Role::Promoting { is_direct: true },
         (Some(own), _) if own.replaces(source.id, (target.id, other)) => Role::Replaced(ends(own)),
         (_, Some(copy)) if copy.source_topic_id == source.id => Role::Promoted(ends(copy)),
         _ => Role::Unrecorded,
+    }
+}
+
+/// `own` describes the source's topic as a copy. `had_copy` is true if the target's last copy of it was never promoted.
+fn home(role: &Role, own: Option<&Described>, had_copy: bool) -> Home {
+    match role {
+        Role::Unrecorded if had_copy => Home::Source,
+        Role::SourceIsCopy(_) if own.is_some_and(|own| own.promoted_at.is_some()) => Home::Source,
+        Role::Promoting { .. } | Role::Promoted(_) | Role::Unrecorded | Role::SourceIsCopy(_) => Home::Target,
+        Role::Absent
+        | Role::ExactCopy
+        | Role::DirectCopy(_)
+        | Role::Aborted(_)
+        | Role::OtherCopy
+        | Role::Replaced(_) => Home::Source,
     }
 }

@@ -1,161 +1,259 @@
-//! The steps of a migration in their order.
+//! Runs the state machine: gives it the facts, performs its actions, and owns the host and the mirror meanwhile.
 
-use anyhow::{Context as _, ensure};
-use tokio::time::Instant;
-use verbatim_client::cluster::Topics;
-use verbatim_mirror::fence;
-use verbatim_mirror::selection::Selection;
+use std::collections::BTreeSet;
+use std::future::{pending, ready};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use futures_util::{FutureExt as _, TryFutureExt as _};
+use tokio::time::{Instant, sleep};
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::Acl;
+use verbatim_mirror::direct::Sealed;
+use verbatim_mirror::mirror::{Inspector, Mirror, MirrorConfig};
 
 use super::Migration;
-use super::clusters::Clusters;
-use super::cut_over::{self, Reached};
+use super::actions::{Actions, Undo};
 use super::finish::{self, Promoted};
 use super::host::Host;
-use super::plan::{Plan, Step};
-use super::report::{Report, Stopped};
+use super::last_look::{self, Copied};
+use super::machine::{Action, Machine, Outcome, Route};
+use super::observers::Observers;
+use super::plan::{MOVED, Plan, Step};
+use super::readiness::Obstacle;
+use super::report::Report;
 use super::source::Source;
 use super::status::Phase;
 use super::target::Target;
-use crate::connect::Bootstrap;
-use crate::offsets::ends;
 
-/// The steps of topics that no mirror copies.
-const MOVED: [Step; 2] = [Step::Promote, Step::Done];
+/// The intervals between two decisions, before the cut-over and during it.
+const TICKS: [Duration; 2] = [Duration::from_millis(200), Duration::from_millis(20)];
+/// An interval is at least this multiple of the time that a decision takes, up to a limit.
+const TICK_FACTOR: u32 = 10;
+const TICK_MAX: Duration = Duration::from_secs(2);
+
+/// The result of an action, with what later ones need.
+enum Product {
+    Outcome(Outcome),
+    Host(Option<Box<Host>>),
+    Unsealed,
+    Permissions(BTreeSet<Acl>),
+    Sealed(Option<Sealed>),
+    End(anyhow::Result<Report>),
+}
+
+type Work<'a> = BoxFuture<'a, anyhow::Result<Product>>;
+
+/// The resources of a migration.
+struct Run<'a> {
+    migration: &'a Migration,
+    plan: &'a Plan,
+    config: MirrorConfig,
+    observers: Observers,
+    observing: Option<BoxFuture<'a, ()>>,
+    work: Option<Work<'a>>,
+    host: Option<Host>,
+    /// Shared only with the work.
+    mirror: Option<Arc<Mirror>>,
+    inspector: Option<Inspector>,
+    permissions: Arc<BTreeSet<Acl>>,
+    /// The topics that this run has tried to fence.
+    fenced: BTreeSet<String>,
+    sealed: Option<Sealed>,
+    promoted: Option<Promoted>,
+}
 
 pub(super) async fn run(migration: &Migration, plan: Plan) -> anyhow::Result<Report> {
     ensure!(plan.problems.is_empty(), "nothing was changed: {}", plan.problems.join("; "));
-    migration.enter(
-        Phase::Preparing,
-        Some(if plan.host.is_some() { "the host joins the cluster" } else { "the target is being prepared" }),
-    );
-    let prepared = migration.stop.run_until_cancelled(prepare(migration, &plan)).await;
-    let host = match prepared.unwrap_or_else(|| Err(Stopped.into())) {
-        Ok(host) => host,
-        Err(error) => return Err(lift_fence(migration, &plan, error).await),
-    };
-    let failed = async {
-        match &host {
-            Some(host) => host.failed().await,
-            None => std::future::pending().await,
+    let (mut machine, first) = Machine::start(Route {
+        has_pending: !plan.pending().is_empty(),
+        has_begun_promotions: !plan.with(&[Step::Promote]).is_empty(),
+        is_direct: plan.is_direct,
+        fences: migration.config.fences,
+        timeout: migration.config.timeout,
+    });
+    let (mut run, mut outcome) = (Run::new(migration, &plan), None);
+    run.begin(first);
+    loop {
+        let (begun, [slow, fast]) = (Instant::now(), TICKS);
+        if let Some(action) = run.decide(&mut machine, outcome) {
+            run.begin(action);
         }
-    };
-    let promoted = tokio::select! {
-        promoted = copy_and_promote(migration, &plan, host.as_ref()) => promoted,
-        failure = failed => Err(failure),
-    };
-    match (promoted, host) {
-        (Ok(promoted), host) => {
-            migration.enter(Phase::Finishing, None);
-            Ok(finish::finish(migration, &plan, promoted, host).await)
-        }
-        (Err(error), host) => {
-            let error = lift_fence(migration, &plan, error).await;
-            if let Some(host) = host {
-                host.stop().await;
+        let tick = if machine.phase() == Some(Phase::CuttingOver) { fast } else { slow };
+        outcome = match run.wait(begun.elapsed().saturating_mul(TICK_FACTOR).clamp(tick, TICK_MAX)).await {
+            Some(Ok(Product::End(result))) => return result,
+            ended => {
+                ended.map(|ended| ended.and_then(|product| run.keep(product)).unwrap_or_else(Outcome::Failed))
             }
-            Err(error)
+        };
+    }
+}
+
+impl<'a> Run<'a> {
+    fn new(migration: &'a Migration, plan: &'a Plan) -> Self {
+        let config = plan.mirror(&migration.config, &MOVED);
+        let (observers, observing, work, host, mirror) = Default::default();
+        let (inspector, permissions, fenced, sealed, promoted) = Default::default();
+        Self {
+            migration,
+            plan,
+            config,
+            observers,
+            observing,
+            work,
+            host,
+            mirror,
+            inspector,
+            permissions,
+            fenced,
+            sealed,
+            promoted,
         }
     }
-}
 
-/// Starts the host, removes what would stop the mirror, and fences the topics that have moved.
-async fn prepare(
-    Migration { config, clusters, .. }: &Migration,
-    plan: &Plan,
-) -> anyhow::Result<Option<Host>> {
-    let (target, replaced) = (&clusters.target, plan.with(&[Step::Replace]));
-    let host = match &plan.derived {
-        Some(derived) => Some(derived.start(target).await?),
-        None => None,
-    };
-    let name = finish::name(config, clusters).await?;
-    target.asked(target.copies.record_additions(&name, plan.additions.clone()).await)?;
-    if !replaced.is_empty() {
-        let names = Vec::from_iter(replaced.iter().map(|name| (*name).to_owned()));
-        let listed = target.asked(target.cluster.topics(Topics::Named(&names)).await)?;
-        for (partition, end) in target.asked(ends(&target.cluster, &listed).await)? {
-            ensure!(
-                plan.saved_ends.get(&partition) == Some(&end),
-                "nothing was deleted: {partition} is still written to at {}; stop its producers, and repeat the command",
-                target.address()
-            );
+    /// Lets the machine move on, and shows its status.
+    fn decide(&mut self, machine: &mut Machine, outcome: Option<Outcome>) -> Option<Action> {
+        self.mirror.iter().for_each(|mirror| self.observers.look_at(mirror));
+        let mut status = self.migration.status.borrow().clone();
+        let action = self.observers.with_facts(self.migration, machine.is_fenced(), |facts| {
+            self.observers.describe(facts, &mut status);
+            machine.next(facts, outcome)
+        });
+        if let Some(phase) = machine.phase() {
+            status.obstacle = match phase {
+                Phase::Preparing if self.plan.host.is_some() => Some("the host joins the cluster".to_owned()),
+                Phase::Preparing => Some("the target is being prepared".to_owned()),
+                _ => machine.obstacle.as_ref().map(|obstacle| obstacle.text.clone()),
+            };
+            (status.phase, status.is_fenced) = (phase, machine.is_fenced());
+            self.migration.status.send_replace(status);
         }
-        target.delete(&replaced).await?;
-    }
-    let moved = plan.with(&MOVED);
-    if config.fences && !config.accepts_standby && !moved.is_empty() {
-        clusters.source.asked(fence::set(&clusters.source.cluster, &moved).await)?;
-    }
-    if plan.is_direct && !plan.with(&[Step::Resume]).is_empty() {
-        target.asked(target.copies.withdraw_promotions(&plan.with(&[Step::Resume])).await)?;
-    }
-    Ok(host)
-}
-
-async fn copy_and_promote(
-    migration: &Migration,
-    plan: &Plan,
-    host: Option<&Host>,
-) -> anyhow::Result<Option<Promoted>> {
-    let (Clusters { source, target: client }, mut config) =
-        (&migration.clusters, plan.mirror(&migration.config, &MOVED));
-    host.iter().for_each(|host| config.target.bootstrap = vec![host.address.clone()]);
-    let exact = Some(Bootstrap::of(&config.target, client.bootstrap.side));
-    let target = Target { client: client.clone(), host: exact.clone().filter(|_| !plan.is_direct) };
-    let begun = plan.with(&[Step::Promote]);
-    if !begun.is_empty() {
-        // The command for hosts also completes the promotions of direct copies.
-        promote(migration, &Target { host: exact, ..target.clone() }, &begun).await?;
-    }
-    let pending = plan.pending();
-    let watched = Source {
-        client: source.clone(),
-        topics: Selection::new(&config.topics, &config.exclude),
-        groups: Vec::new(),
-    };
-    while !pending.is_empty() {
-        let reached = cut_over::reach(migration, config.clone(), &target, &pending).await?;
-        if source.asked(watched.ends(Topics::All).await)? == reached.ends {
-            promote(migration, &target, &topics(&reached)).await?;
-            return Ok(Some(Promoted { reached, at: Instant::now() }));
+        if machine.awaits_verification() {
+            self.observers.hurry();
         }
+        action
     }
-    Ok(None)
-}
 
-async fn promote(migration: &Migration, target: &Target, topics: &[&str]) -> anyhow::Result<()> {
-    migration.enter(Phase::Promoting, None);
-    let promoted = target.promote(topics, &|step| tracing::debug!(step, "promotion")).await;
-    promoted.context("the promotion is not complete, and the same command continues it")
-}
-
-fn topics(reached: &Reached) -> Vec<&str> {
-    let mut topics: Vec<&str> = reached.ends.keys().map(|partition| partition.topic.as_str()).collect();
-    topics.dedup();
-    topics
-}
-
-/// Lets producers write to the source again, unless a promotion may have begun. Adds the result to the error.
-async fn lift_fence(migration: &Migration, plan: &Plan, error: anyhow::Error) -> anyhow::Error {
-    let (source, status) = (&migration.clusters.source, migration.status.borrow().clone());
-    if !migration.config.fences || status.phase == Phase::Promoting {
-        return error;
+    /// Waits for the end of the action, or for a failure of the mirror or the host, at most for this time.
+    async fn wait(&mut self, time: Duration) -> Option<anyhow::Result<Product>> {
+        let is_idle = self.work.is_none();
+        let mirror = self.mirror.as_mut().and_then(Arc::get_mut).filter(|_| is_idle);
+        let ended = tokio::select! {
+            biased;
+            product = if_any(self.work.as_mut()) => product,
+            () = if_any(self.observing.as_mut()) => Err(anyhow!("the source is no longer watched")),
+            failure = if_any(self.host.as_ref().map(Host::failed)) => Err(failure),
+            ended = if_any(mirror.map(Mirror::ended)) => {
+                Err(ended.map_or_else(|error| anyhow!("{error}"), |_| anyhow!("the mirror has ended")))
+            }
+            () = sleep(time) => return None,
+        };
+        self.work = None;
+        Some(ended)
     }
-    let mut topics: Vec<&str> =
-        status.snapshot.partitions.iter().map(|one| one.topic.as_str()).chain(plan.pending()).collect();
-    topics.sort_unstable();
-    topics.dedup();
-    // Another command may have promoted them.
-    let promoted = status.snapshot.partitions.iter().any(|one| one.is_promoted());
-    match source.asked(if promoted { Ok(()) } else { fence::lift(&source.cluster, &topics).await }) {
-        Ok(()) => error,
-        Err(failure) => error.context(format!("the source may still be fenced ({failure:#})")),
+
+    fn keep(&mut self, product: Product) -> anyhow::Result<Outcome> {
+        match product {
+            Product::Outcome(outcome) => return Ok(outcome),
+            Product::Host(Some(host)) => {
+                self.config.target.bootstrap = vec![host.address.clone()];
+                self.host = Some(*host);
+            }
+            Product::Unsealed => {
+                if self.observing.is_none() {
+                    self.observing = Some(self.observers.start(self.migration, self.plan, &self.config)?);
+                }
+                let mirror = self.mirror.get_or_insert_with(|| Arc::new(Mirror::start(self.config.clone())));
+                self.inspector = Some(mirror.inspector());
+            }
+            Product::Permissions(permissions) => self.permissions = Arc::new(permissions),
+            Product::Sealed(sealed) => self.sealed = sealed,
+            Product::Host(None) | Product::End(_) => {}
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Abandons the action that runs, and begins this one.
+    fn begin(&mut self, action: Action) {
+        self.work = None;
+        if matches!(action, Action::Complete | Action::Undo { .. }) {
+            (self.observing, self.inspector) = (None, None);
+        }
+        let (migration, plan) = (self.migration, self.plan);
+        let actions =
+            Actions { migration, plan, target: Target::new(&migration.clusters.target, &self.config) };
+        let done = |()| Product::Outcome(Outcome::Done);
+        self.work = Some(match action {
+            Action::Wait => return,
+            Action::Prepare => actions.prepare().map_ok(|host| Product::Host(host.map(Box::new))).boxed(),
+            Action::Resume => actions.resume().map_ok(done).boxed(),
+            Action::Open => actions.unseal(self.topics()).map_ok(|()| Product::Unsealed).boxed(),
+            Action::Fence(topics) => {
+                self.fenced.extend(topics.iter().cloned());
+                actions.fence(topics).map_ok(done).boxed()
+            }
+            Action::Refresh => attempt(actions.refresh(self.mirror.clone()).map_ok(Product::Permissions)),
+            Action::Look => self.look().unwrap_or_else(|error| ready(Err(error)).boxed()),
+            Action::Stop => actions.stop(self.mirror.take().and_then(Arc::into_inner)).map_ok(done).boxed(),
+            Action::Seal(look) => {
+                attempt(actions.seal(look).map_ok(|sealed| sealed.map_or_else(blocked, Product::Sealed)))
+            }
+            Action::Promote(look) => {
+                let (snapshot, inventory) =
+                    (Arc::clone(&self.observers.snapshot), Arc::clone(&self.observers.inventory));
+                let last_write = self.observers.last_write();
+                self.promoted = Some(Promoted { source: Arc::clone(&look), snapshot, inventory, last_write });
+                actions.promote(look, self.sealed.take()).map_ok(Product::Outcome).boxed()
+            }
+            Action::Complete => {
+                let look = self.promoted.as_ref().map(|promoted| Arc::clone(&promoted.source));
+                actions.complete(look.unwrap_or_default()).map_ok(done).boxed()
+            }
+            Action::Finish => {
+                let report = finish::finish(migration, plan, self.promoted.take(), self.host.take());
+                report.map(|report| Ok(Product::End(Ok(report)))).boxed()
+            }
+            Action::Undo { cause, unseals, lifts_fence } => {
+                let (mirror, host) = (self.mirror.take().and_then(Arc::into_inner), self.host.take());
+                let undo = Undo { cause, unseals, lifts_fence, topics: self.topics(), mirror, host };
+                actions.undo(undo).map(|error| Ok(Product::End(Err(error)))).boxed()
+            }
+        });
+    }
+
+    fn look(&self) -> anyhow::Result<Work<'a>> {
+        let (migration, source) =
+            (self.migration, Source::new(&self.migration.clusters.source, &self.config));
+        let copied = Copied {
+            inspector: self.inspector.clone().context("no mirror has run")?,
+            snapshot: Arc::clone(&self.observers.snapshot),
+            inventory: Arc::clone(&self.observers.inventory),
+            permissions: Arc::clone(&self.permissions),
+        };
+        let look = async move { last_look::look(migration, &source, &copied).await };
+        Ok(attempt(look.map_ok(|look| Product::Outcome(Outcome::Looked(Arc::new(look))))))
+    }
+
+    /// Returns the topics that this run moves, including those that were created after the plan.
+    fn topics(&self) -> BTreeSet<String> {
+        let mirrored = self.observers.snapshot.partitions.iter().map(|one| one.topic.as_str());
+        mirrored.chain(self.plan.pending()).map(str::to_owned).chain(self.fenced.clone()).collect()
     }
 }
 
-impl Migration {
-    fn enter(&self, phase: Phase, obstacle: Option<&str>) {
-        self.status
-            .send_modify(|status| (status.phase, status.obstacle) = (phase, obstacle.map(str::to_owned)));
+/// Lets the error of some work end only this attempt to cut over.
+fn attempt<'a>(work: impl Future<Output = anyhow::Result<Product>> + Send + 'a) -> Work<'a> {
+    work.map(|result| Ok(result.unwrap_or_else(|error| blocked(format!("{error:#}").into())))).boxed()
+}
+
+const fn blocked(obstacle: Obstacle) -> Product {
+    Product::Outcome(Outcome::Blocked(obstacle))
+}
+
+async fn if_any<T>(work: Option<impl Future<Output = T>>) -> T {
+    match work {
+        Some(work) => work.await,
+        None => pending().await,
     }
 }

@@ -1,17 +1,18 @@
 //! Watches the source: which topics are written to, and which groups are active.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use regex::Regex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use verbatim_client::cluster::{ClusterError, Topics};
+use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError, Topics};
+use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::selection::Selection;
 
 use super::clusters::Client;
 use super::groups::{self, Groups};
-use super::rhythm::{Rhythm, Rule};
+use super::seen::{Seen, Timing};
 use super::status::{Phase, Status};
 use crate::offsets::{Ends, ends};
 
@@ -21,16 +22,6 @@ const GROUP_INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_m
 /// The interval is at least this multiple of the time that a look takes.
 const INTERVAL_FACTOR: u32 = 3;
 
-/// The last responses of the source about topics or groups, and the times at which each has changed.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Seen<T> {
-    pub(super) last: T,
-    pub(super) rhythms: BTreeMap<String, Rhythm>,
-    /// The time at which the last successful look began.
-    pub(super) at: Option<Instant>,
-    pub(super) failure: Option<String>,
-}
-
 /// The source, and the patterns of a mirror.
 #[derive(Debug, Clone)]
 pub(super) struct Source {
@@ -39,29 +30,15 @@ pub(super) struct Source {
     pub(super) groups: Vec<Regex>,
 }
 
-impl<T> Seen<T> {
-    /// Returns the topics or groups that have changed, and are not quiet at this time.
-    pub(super) fn active(&self, rule: Rule, now: Instant) -> impl Iterator<Item = &String> {
-        let active =
-            self.rhythms.iter().filter(move |(_, rhythm)| rhythm.has_changed && rhythm.quiet_at(rule) > now);
-        active.map(|(name, _)| name)
-    }
-
-    fn record(&mut self, begun: Instant, names: BTreeSet<&String>, changed: &BTreeSet<&String>) {
-        let now = Instant::now();
-        self.rhythms.retain(|name, _| names.contains(name));
-        for name in names {
-            match self.rhythms.get_mut(name) {
-                Some(rhythm) if changed.contains(name) => rhythm.change(now),
-                Some(_) => {}
-                None => _ = self.rhythms.insert(name.clone(), Rhythm::new(now)),
-            }
-        }
-        (self.at, self.failure) = (Some(begun), None);
-    }
-}
-
 impl Source {
+    pub(super) fn new(client: &Client, config: &MirrorConfig) -> Self {
+        Self {
+            client: client.clone(),
+            topics: Selection::new(&config.topics, &config.exclude),
+            groups: config.groups.clone(),
+        }
+    }
+
     /// Returns the ends of the selected topics among these.
     pub(super) async fn ends(&self, among: Topics<'_>) -> Result<Ends, ClusterError> {
         let mut topics = self.client.cluster.topics(among).await?;
@@ -93,21 +70,26 @@ impl Source {
         status: watch::Receiver<Status>,
         seen: &watch::Sender<Seen<Ends>>,
     ) {
+        // A request that is repeated would hide an outage.
+        let mut once = self.clone();
+        once.client.cluster =
+            Cluster::new(ClusterConfig { attempts_max: 1, ..self.client.cluster.config().clone() });
         loop {
             let (begun, names) = (Instant::now(), Vec::from_iter(mirrored(first, &status)));
-            let found = self.client.asked(self.ends(Topics::Named(&names)).await);
+            let found = self.client.asked(once.ends(Topics::Named(&names)).await);
+            let timing = timing(begun, TOPIC_INTERVALS, &status);
             seen.send_modify(|seen| match found {
                 Ok(ends) => {
                     let changed = ends
                         .iter()
                         .filter(|(of, end)| seen.last.get(of).map(|last| last.written) != Some(end.written));
                     let changed = changed.map(|(of, _)| &of.topic).collect();
-                    seen.record(begun, ends.keys().map(|of| &of.topic).collect(), &changed);
+                    seen.record(timing, ends.keys().map(|of| &of.topic).collect(), &changed);
                     seen.last = ends;
                 }
                 Err(error) => seen.failure = Some(format!("{error:#}")),
             });
-            pause(begun, TOPIC_INTERVALS, &status).await;
+            sleep_until(timing.next).await;
         }
     }
 
@@ -121,6 +103,7 @@ impl Source {
         loop {
             let (begun, names) = (Instant::now(), mirrored(first, &status));
             let found = self.client.asked(self.groups(&names).await);
+            let timing = timing(begun, GROUP_INTERVALS, &status);
             seen.send_modify(|seen| match found {
                 Ok(groups) => {
                     // The end of a group with members is known without waiting.
@@ -129,12 +112,12 @@ impl Source {
                         is_lone(id) && !group.has_members && seen.last.get(*id) != Some(group)
                     });
                     let changed = changed.map(|(id, _)| id).collect();
-                    seen.record(begun, groups.keys().collect(), &changed);
+                    seen.record(timing, groups.keys().collect(), &changed);
                     seen.last = groups;
                 }
                 Err(error) => seen.failure = Some(format!("{error:#}")),
             });
-            pause(begun, GROUP_INTERVALS, &status).await;
+            sleep_until(timing.next).await;
         }
     }
 }
@@ -146,10 +129,10 @@ fn mirrored(first: &[&str], status: &watch::Receiver<Status>) -> BTreeSet<String
     names.into_iter().map(str::to_owned).collect()
 }
 
-async fn pause(begun: Instant, [slow, fast]: [Duration; 2], status: &watch::Receiver<Status>) {
+/// Returns the times of a look that has just ended.
+fn timing(begun: Instant, [slow, fast]: [Duration; 2], status: &watch::Receiver<Status>) -> Timing {
     let interval = if status.borrow().phase == Phase::CuttingOver { fast } else { slow };
-    sleep_until(
-        begun + interval.max(begun.elapsed().saturating_mul(INTERVAL_FACTOR).min(slow.saturating_mul(10))),
-    )
-    .await;
+    let next =
+        begun + interval.max(begun.elapsed().saturating_mul(INTERVAL_FACTOR).min(slow.saturating_mul(10)));
+    Timing { begun, ended: Instant::now(), next }
 }

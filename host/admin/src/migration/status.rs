@@ -59,6 +59,8 @@ pub struct Status {
     pub is_fenced: bool,
     /// The part of the source's offsets that was compared with the copies.
     pub verified_percent: u8,
+    /// The time by which the copies are at least behind the source, rounded down to a multiple of 5.
+    pub lag_seconds: u64,
     /// The replicas, once they are known.
     pub replicas: Option<Replicas>,
     /// The state of the mirror.
@@ -80,6 +82,7 @@ impl Status {
             active_groups: Vec::new(),
             is_fenced: false,
             verified_percent: 0,
+            lag_seconds: 0,
             replicas: None,
             snapshot: Arc::default(),
             inventory: Arc::default(),
@@ -94,6 +97,10 @@ impl Status {
         match self.phase {
             Phase::Checking => "The cut-over cannot begin yet: the clusters are being checked".to_owned(),
             Phase::Preparing | Phase::Copying => because("The cut-over cannot begin yet"),
+            Phase::Waiting if self.lag_seconds > 0 => format!(
+                "The cut-over can begin, but must wait for copies that are {} seconds behind",
+                self.lag_seconds
+            ),
             Phase::Waiting => "The cut-over can begin".to_owned(),
             Phase::CuttingOver if self.obstacle.is_some() => because("The cut-over waits"),
             Phase::CuttingOver => "The cut-over copies and verifies the rest".to_owned(),

@@ -7,6 +7,7 @@ use anyhow::bail;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use verbatim_mirror::direct::PromotionOptions;
+use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::mirror::state::State;
 use verbatim_mirror::selection::Selection;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -42,17 +43,30 @@ pub(super) struct Standing {
 }
 
 impl Target {
-    /// Promotes these topics, or completes their promotions.
-    pub(super) async fn promote(&self, topics: &[&str], notify: Notify<'_>) -> anyhow::Result<()> {
-        self.ask(topics, false, notify).await
+    /// Returns the target of this mirror.
+    pub(super) fn new(client: &Client, mirror: &MirrorConfig) -> Self {
+        let host = mirror
+            .target_config
+            .direct()
+            .is_none()
+            .then(|| Bootstrap::of(&mirror.target, client.bootstrap.side));
+        Self { client: client.clone(), host }
+    }
+
+    /// Promotes the copies of a host, or completes the promotions of any. A direct copy is never promoted without its seal.
+    pub(super) async fn promote(&self, topics: &[&str]) -> anyhow::Result<()> {
+        if self.host.is_some() {
+            return self.ask(topics, false, &|step| tracing::debug!(step, "promotion")).await;
+        }
+        let results = self.client.asked(self.client.copies.promoter().complete(topics).await)?;
+        Ok(results.into_values().try_for_each(|result| result.map(drop))?)
     }
 
     /// Promotes the topics or, with `only_check`, checks everything except whether they lack records.
     async fn ask(&self, topics: &[&str], only_check: bool, notify: Notify<'_>) -> anyhow::Result<()> {
         let Some(host) = self.host.as_ref().filter(|_| !topics.is_empty()) else {
             let mut options = PromotionOptions::default();
-            (options.only_check, options.allows_missing_records, options.ignores_report) =
-                (only_check, only_check, true);
+            (options.only_check, options.allows_missing_records, options.ignores_report) = (true, true, true);
             let results = self.client.asked(self.client.copies.promoter().promote(topics, &options).await)?;
             return Ok(results.into_values().try_for_each(|result| result.map(drop))?);
         };

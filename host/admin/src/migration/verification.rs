@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use verbatim_client::cluster::Partition;
-use verbatim_mirror::direct::Copies;
+use verbatim_mirror::direct::{Copies, Mandate};
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::mirror::state::{PartitionStatus, Snapshot, State};
 use verbatim_mirror::verify::{Both, Incremental, Options, PartitionReport, Verdict, Verifier};
@@ -40,6 +40,7 @@ pub(super) struct Verification {
     /// The state of direct copies, with the time and the contents of the last update.
     copies: Option<Copies>,
     stored: (Instant, BTreeMap<Partition, i64>),
+    mandate: Mandate,
     /// The topics whose stored progress was read.
     known: BTreeSet<String>,
     verified: Verified,
@@ -57,18 +58,22 @@ impl Verified {
             all += from_start(one.source_end);
         }
         let percent = (done * 100).checked_div(all).unwrap_or(0).min(99);
-        if self.is_current { 100 } else { u8::try_from(percent).unwrap_or(0) }
+        if self.is_current && self.failures.is_empty() { 100 } else { u8::try_from(percent).unwrap_or(0) }
     }
 }
 
 impl Verification {
-    pub(super) fn new(mirror: &MirrorConfig, copies: Option<Copies>) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        mirror: &MirrorConfig,
+        copies: Option<Copies>,
+        mandate: Mandate,
+    ) -> anyhow::Result<Self> {
         let mut options = Options::new(mirror.source.clone(), mirror.target.clone(), Vec::new());
         (options.concurrency, options.bytes_per_second) =
             (CONCURRENCY, mirror.bytes_per_second.map(|rate| rate.saturating_add(rate.get())));
         let (stored, known, verified) =
             ((Instant::now(), BTreeMap::new()), BTreeSet::new(), Verified::default());
-        Ok(Self { incremental: Incremental::new(options)?, copies, stored, known, verified })
+        Ok(Self { incremental: Incremental::new(options)?, copies, stored, mandate, known, verified })
     }
 
     pub(super) fn verifier(&self) -> Verifier {
@@ -80,13 +85,13 @@ impl Verification {
         mut self,
         status: watch::Receiver<Status>,
         hurry: &Notify,
+        are_near: impl Fn() -> bool,
         published: &watch::Sender<Verified>,
     ) {
         let mut last = Duration::MAX;
         loop {
             let (begun, snapshot) = (Instant::now(), status.borrow().snapshot.clone());
-            let is_caught_up =
-                snapshot.partitions.iter().all(|one| one.state == State::CaughtUp || one.is_promoted());
+            let is_caught_up = are_near();
             if let Err(error) = self.round(&snapshot).await {
                 let failure = (false, format!("{error:#}"));
                 self.verified.failures.extend(snapshot.partitions.first().map(|one| (place(one), failure)));
@@ -94,7 +99,11 @@ impl Verification {
             let took = begun.elapsed();
             let is_whole =
                 is_caught_up && !snapshot.partitions.is_empty() && self.verified.failures.is_empty();
-            self.verified.is_current = is_whole && (took <= SHORT || took >= last);
+            // Rounds take varying times while the source is busy.
+            self.verified.is_current = match self.verified.is_current {
+                true => is_caught_up || took <= SHORT,
+                false => is_whole && (took <= SHORT || took >= last),
+            };
             self.verified.counted = self.incremental.verifier().progress().offsets;
             last = if is_whole { took } else { Duration::MAX };
             published.send_replace(self.verified.clone());
@@ -184,7 +193,8 @@ impl Verification {
             topics.entry(partition.topic.clone()).or_default().insert(partition.index, *end);
         }
         // Without it, the next run compares more.
-        if copies.record_verified(topics).await.is_ok() {
+        if matches!(self.mandate.overtaken().await, Ok(None)) && copies.record_verified(topics).await.is_ok()
+        {
             self.stored = (Instant::now(), ends.clone());
         }
     }

@@ -42,6 +42,9 @@ impl<'a> Summarized<'a> {
         let is_standby = role == Role::Standby;
         let summary = match (status.phase, &status.obstacle) {
             _ if !is_standby => status.summary(),
+            (Phase::Waiting, _) if status.lag_seconds > 0 => {
+                format!("The standby at {} is {} seconds behind", status.target, status.lag_seconds)
+            }
             (Phase::Waiting, _) => format!("The standby at {} is up to date", status.target),
             (_, obstacle) => format!(
                 "The standby at {} is behind: {}",

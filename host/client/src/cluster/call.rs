@@ -109,11 +109,7 @@ impl Cluster {
     ) -> Result<R::Response, ClusterError> {
         let code = &code;
         self.repeat(what.to_owned(), |refresh| async move {
-            let known = self.known().node(node);
-            if known.is_err() || refresh {
-                self.ask_topics(Topics::Named(&[])).await?;
-            }
-            let link = self.known().node(node)?;
+            let link = self.broker(node, refresh).await?;
             passing(what, self.ask(&link, version_min, request).await?, code)
         })
         .await
@@ -125,10 +121,7 @@ impl Cluster {
     /// As [`Cluster::call_broker`].
     pub fn version_of(&self, node: i32, api: ApiKey) -> crate::BoxFuture<'_, Result<i16, ClusterError>> {
         Box::pin(self.repeat(format!("versions of broker {node}"), move |refresh| async move {
-            if self.known().node(node).is_err() || refresh {
-                self.ask_topics(Topics::Named(&[])).await?;
-            }
-            let link = self.known().node(node)?;
+            let link = self.broker(node, refresh).await?;
             Ok(link.connection(&self.inner).await?.version_of(api)?)
         }))
     }
@@ -213,7 +206,38 @@ impl Cluster {
         request: &R,
     ) -> Result<R::Response, Fault> {
         let (connection, version) = self.reach::<R>(link, version_min).await?;
+        self.check_permit(R::KEY).await.map_err(Fault::Final)?;
         send(link, &connection, version, request).await
+    }
+
+    /// Sends a request that reads, which `read` creates for a version, and a change right behind it. They go to a broker, or
+    /// else to the controller.
+    pub(super) async fn read_and_change<A: RequestBody, B: RequestBody>(
+        &self,
+        (node, what): (Option<i32>, &str),
+        read: impl Fn(i16) -> A,
+        (version_min, change): (i16, &B),
+    ) -> Result<(A::Response, B::Response), ClusterError> {
+        let read = &read;
+        self.repeat(what.to_owned(), |refresh| async move {
+            let link = match node {
+                Some(node) => self.broker(node, refresh).await?,
+                None => self.controller(refresh).await?,
+            };
+            let (connection, version) = self.reach::<B>(&link, version_min).await?;
+            let first = connection.version_of(A::KEY)?;
+            self.check_permit(B::KEY).await.map_err(Fault::Final)?;
+            let responses = connection.send_pair((first, &read(first)), (version, change)).await;
+            received(&link, &connection, responses).await
+        })
+        .await
+    }
+
+    async fn broker(&self, node: i32, refresh: bool) -> Result<Arc<Link>, Fault> {
+        if self.known().node(node).is_err() || refresh {
+            self.ask_topics(Topics::Named(&[])).await?;
+        }
+        self.known().node(node)
     }
 
     /// Returns a connection and the version for a request.
@@ -237,7 +261,14 @@ async fn send<R: RequestBody>(
     version: i16,
     request: &R,
 ) -> Result<R::Response, Fault> {
-    let response = connection.send(version, request).await;
+    received(link, connection, connection.send(version, request).await).await
+}
+
+async fn received<T>(
+    link: &Link,
+    connection: &Arc<Connection>,
+    response: Result<T, ClientError>,
+) -> Result<T, Fault> {
     if matches!(response, Err(ClientError::Timeout { .. })) {
         link.forget(connection).await;
     }

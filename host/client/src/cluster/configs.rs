@@ -79,7 +79,7 @@ impl TopicSettings {
         Self { all: configs.into_iter().map(setting).collect(), recorded: None }
     }
 
-    fn of(topic: &str, result: Option<DescribeConfigsResult>) -> Result<Self, ClusterError> {
+    pub(super) fn of(topic: &str, result: Option<DescribeConfigsResult>) -> Result<Self, ClusterError> {
         let refused =
             |code| ClusterError::Refused { what: format!("DescribeConfigs of topic {topic}"), code };
         let result = result.ok_or_else(|| refused(NOT_ANSWERED))?;

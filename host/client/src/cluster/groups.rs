@@ -10,7 +10,8 @@ use verbatim_protocol::messages::offset_delete_request::{
 use verbatim_protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use verbatim_protocol::messages::{
     DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest,
-    OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse, TopicName,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetFetchRequest, OffsetFetchResponse,
+    TopicName,
 };
 use verbatim_protocol::protocol::StrBytes;
 
@@ -24,7 +25,7 @@ pub(super) const GROUPS_FROM: i16 = 8;
 /// The first version of OffsetFetch that can request all topics.
 const ALL_TOPICS_FROM: i16 = 2;
 /// The first version of OffsetCommit with leader epochs.
-const EPOCHS_FROM: i16 = 6;
+pub(super) const EPOCHS_FROM: i16 = 6;
 
 /// An offset that a group committed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -154,33 +155,9 @@ impl Cluster {
         offsets: &'a [GroupOffset],
     ) -> BoxFuture<'a, Result<Vec<i16>, ClusterError>> {
         Box::pin(async move {
-            let topic = |one: &GroupOffset| {
-                let partition = OffsetCommitRequestPartition::default()
-                    .with_partition_index(one.partition.index)
-                    .with_committed_offset(one.offset)
-                    .with_committed_leader_epoch(one.leader_epoch)
-                    .with_committed_metadata(Some(StrBytes::from_string(one.metadata.clone())));
-                OffsetCommitRequestTopic::default()
-                    .with_name(TopicName(StrBytes::from_string(one.partition.topic.clone())))
-                    .with_partitions(vec![partition])
-            };
-            let request = OffsetCommitRequest::default()
-                .with_group_id(group_id(group))
-                .with_generation_id_or_member_epoch(-1)
-                .with_topics(offsets.iter().map(topic).collect());
             let what = format!("OffsetCommit of group {group}");
-            let response = self.call_broker(node, &what, EPOCHS_FROM, &request, |_| 0).await?;
-            let codes: Vec<i16> = response
-                .topics
-                .iter()
-                .flat_map(|topic| &topic.partitions)
-                .map(|one| one.error_code)
-                .collect();
-            if codes.len() == offsets.len() {
-                return Ok(codes);
-            }
-            refuse(&what, codes.into_iter().find(|code| *code != 0).unwrap_or(-1))?;
-            Ok(Vec::new())
+            let response = self.call_broker(node, &what, EPOCHS_FROM, &commit(group, offsets), |_| 0).await?;
+            commit_codes(&what, &response, offsets.len())
         })
     }
 }
@@ -194,7 +171,7 @@ impl Cluster {
         Box::pin(async move {
             let what = format!("deletion of group {group}");
             let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
-            let response = self.call_broker(node, &what, 0, &request, |_| 0).await?;
+            let response = self.delete_offsets((node, group), &what, &request).await?;
             refuse_unless_absent(&what, response.results.first().map_or(NOT_ANSWERED, |one| one.error_code))
         })
     }
@@ -221,7 +198,7 @@ impl Cluster {
             };
             let topics = partitions.chunk_by(|one, other| one.topic == other.topic).map(topic).collect();
             let request = OffsetDeleteRequest::default().with_group_id(group_id(group)).with_topics(topics);
-            let response = self.call_broker(node, &what, 0, &request, |_| 0).await?;
+            let response = self.delete_offsets((node, group), &what, &request).await?;
             let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
             [response.error_code]
                 .into_iter()
@@ -229,6 +206,37 @@ impl Cluster {
                 .try_for_each(|code| refuse_unless_absent(&what, code))
         })
     }
+}
+
+pub(super) fn commit(group: &str, offsets: &[GroupOffset]) -> OffsetCommitRequest {
+    let topic = |one: &GroupOffset| {
+        let partition = OffsetCommitRequestPartition::default()
+            .with_partition_index(one.partition.index)
+            .with_committed_offset(one.offset)
+            .with_committed_leader_epoch(one.leader_epoch)
+            .with_committed_metadata(Some(StrBytes::from_string(one.metadata.clone())));
+        OffsetCommitRequestTopic::default()
+            .with_name(TopicName(StrBytes::from_string(one.partition.topic.clone())))
+            .with_partitions(vec![partition])
+    };
+    OffsetCommitRequest::default()
+        .with_group_id(group_id(group))
+        .with_generation_id_or_member_epoch(-1)
+        .with_topics(offsets.iter().map(topic).collect())
+}
+
+/// Returns the error codes of this number of commits.
+pub(super) fn commit_codes(
+    what: &str,
+    response: &OffsetCommitResponse,
+    count: usize,
+) -> Result<Vec<i16>, ClusterError> {
+    let codes: Vec<i16> =
+        response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code).collect();
+    if codes.len() != count {
+        refuse(what, codes.iter().copied().find(|code| *code != 0).unwrap_or(-1))?;
+    }
+    Ok(codes)
 }
 
 pub(super) fn group_id(group: &str) -> GroupId {

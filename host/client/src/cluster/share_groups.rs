@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use verbatim_net::client::{ClientError, Connection};
+use verbatim_protocol::ApiKey;
 use verbatim_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -89,7 +90,9 @@ impl Cluster {
             let request =
                 &AlterShareGroupOffsetsRequest::default().with_group_id(group_id(group)).with_topics(topics);
             let ask = |_| async move {
-                let response = self.coordinating(node).await?.alter_share_offsets(request).await;
+                let connection = self.coordinating(node).await?;
+                self.check_permit(ApiKey::OffsetCommit).await.map_err(Fault::Final)?;
+                let response = connection.alter_share_offsets(request).await;
                 response.map_err(|error| fault(what, error))
             };
             let response = self.repeat(what.to_owned(), ask).await?;

@@ -204,6 +204,7 @@ impl ClusterError {
     /// problem.
     pub fn cause(&self) -> String {
         match self {
+            Self::Unavailable { attempts: 0, last, .. } => last.clone(),
             Self::Unavailable { attempts, last, .. } => format!("{last} ({attempts} attempts)"),
             Self::Refused { code, .. } if let Some(name) = unauthorized(*code) => {
                 format!("this user is not authorized there: {name} ({code})")
@@ -218,13 +219,19 @@ impl ClusterError {
             Self::Unavailable { last, .. } if last.contains(ClientError::LOGIN_FAILED) => {
                 Some(ClientError::LOGIN_REMEDY)
             }
-            Self::Unavailable { .. } => Some("start the cluster, or correct the address"),
+            Self::Unavailable { attempts: 1.., .. } => Some("start the cluster, or correct the address"),
             Self::Refused { code, .. } if *code == ErrorCode::GroupAuthorizationFailed.number() => {
                 Some(GROUP_PERMISSIONS)
             }
             _ if self.is_unauthorized() => Some(PERMISSIONS),
             _ => None,
         }
+    }
+
+    /// Creates the error of a change that was not attempted, because its reasons are outdated.
+    #[doc(hidden)]
+    pub fn withheld(why: String) -> Self {
+        Self::Unavailable { what: "a change".to_owned(), attempts: 0, last: why }
     }
 
     /// Returns true if the user lacks a permission.

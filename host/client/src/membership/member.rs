@@ -25,6 +25,8 @@ use super::session::{Beat, MARGIN};
 use super::shared::{Shared, State};
 use crate::cluster::{ClusterError, Fault};
 
+/// The size of all subscriptions below which their assignment is not worth another thread.
+const INLINE_BYTES: usize = 4096;
 /// The interval between heartbeats. It is short because members learn of a rebalance from their responses.
 const BEAT_EVERY: Duration = Duration::from_millis(300);
 /// The time for which changes are collected for one rebalance.
@@ -126,7 +128,10 @@ impl Member {
     async fn round(&self, line: &mut Line) -> Result<(), Setback> {
         let (joined, patience) = self.join(line).await?;
         let JoinGroupResponse { member_id, generation_id, members, .. } = joined;
-        let assignments = tokio::task::spawn_blocking(|| assignments(members)).await;
+        let assignments = match members.iter().map(|member| member.metadata.len()).sum::<usize>() {
+            ..INLINE_BYTES => Ok(assignments(members)),
+            _ => tokio::task::spawn_blocking(|| assignments(members)).await,
+        };
         let request = SyncGroupRequest::default()
             .with_group_id(self.coordinator.group.clone())
             .with_generation_id(generation_id)

@@ -107,7 +107,7 @@ impl Copies {
     /// # Errors
     /// The state topic cannot be written.
     pub fn forget_additions<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
-        Box::pin(async move { self.claims.store.forget(&owner(name).topic).await })
+        Box::pin(async move { self.claims.store.forget(&owner(name)).await })
     }
 }
 

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::error::describe;
@@ -29,6 +30,8 @@ pub(crate) struct Led {
     pub(crate) partition: Arc<Partition>,
     pub(crate) node: i32,
     pub(crate) epoch: i32,
+    /// The id of its topic; nil if it is unknown.
+    pub(crate) topic_id: Uuid,
 }
 
 /// A request about one partition. Each one results in an offset.
@@ -123,7 +126,12 @@ impl Batcher {
     /// Returns the present leader of a partition.
     pub(crate) async fn lead(&self, partition: &Partition, refresh: bool) -> Result<Led, ClusterError> {
         let info = self.cluster.partition(partition, refresh).await?;
-        Ok(Led { partition: Arc::new(partition.clone()), node: info.leader, epoch: info.leader_epoch })
+        Ok(Led {
+            partition: Arc::new(partition.clone()),
+            node: info.leader,
+            epoch: info.leader_epoch,
+            topic_id: info.topic_id,
+        })
     }
 
     /// Returns the distance of the cluster; zero until it has answered.

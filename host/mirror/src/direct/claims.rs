@@ -1,36 +1,43 @@
 //! Finds the direct copies of a cluster, and describes them as a host describes its copies.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{
     Cluster, ClusterConfig, ClusterError, Setting, TopicSettings, Topics, id_text,
 };
 use verbatim_protocol::in_cluster::RecordedCopy;
-use verbatim_protocol::messages::{CreatePartitionsResponse, IncrementalAlterConfigsResponse};
+use verbatim_protocol::messages::CreatePartitionsResponse;
 use verbatim_protocol::topic_properties::{EXACT, REPORT, SOURCE_TOPIC_ID};
 
 use super::STATE_TOPIC;
+use super::changes::Changes;
 use super::held::is_held;
-use super::records::{Claim, HeldConfigs, Promotion};
+use super::records::{Claim, CopyState, HeldConfigs, Stage};
 use super::store::Store;
-use crate::configs::Change;
 use crate::requests::{self, Created, Denied, incomplete, judge};
 
 /// The configs of topics by name. An error of one topic does not affect the others.
 pub(crate) type ByTopic = BTreeMap<String, Result<TopicSettings, ClusterError>>;
+
+pub(crate) type States = BTreeMap<String, Arc<CopyState>>;
 
 /// A cluster with its state topic. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Claims {
     pub(crate) cluster: Cluster,
     pub(crate) store: Store,
+    pub(crate) changes: Changes,
 }
 
 impl Claims {
     pub(crate) fn new(config: &ClusterConfig) -> Self {
-        let cluster = Cluster::converting(ClusterConfig { only_bootstrap: false, ..config.clone() });
-        Self { store: Store::new(config), cluster }
+        Self::of(Cluster::converting(ClusterConfig { only_bootstrap: false, ..config.clone() }))
+    }
+
+    pub(crate) fn of(cluster: Cluster) -> Self {
+        Self { store: Store::new(cluster.config()), cluster, changes: Changes::default() }
     }
 
     /// Returns the claims of those of these topics that are or were direct copies.
@@ -38,24 +45,37 @@ impl Claims {
         &'a self,
         topics: &'a [&'a str],
     ) -> BoxFuture<'a, Result<BTreeMap<String, Claim>, ClusterError>> {
-        Box::pin(async move { Ok(self.look(topics).await?.0) })
+        Box::pin(async move {
+            Ok(self
+                .states(topics)
+                .await?
+                .into_iter()
+                .map(|(name, state)| (name, state.claim.clone()))
+                .collect())
+        })
+    }
+
+    /// Returns their states.
+    pub(crate) async fn states(&self, topics: &[&str]) -> Result<States, ClusterError> {
+        Ok(self.look(topics).await?.0)
     }
 
     /// Does the same, and also returns the claimed names that the cluster does not list.
-    async fn look(&self, topics: &[&str]) -> Result<(BTreeMap<String, Claim>, Vec<String>), ClusterError> {
+    async fn look(&self, topics: &[&str]) -> Result<(States, Vec<String>), ClusterError> {
         self.store.sync().await?;
-        let mut claims = BTreeMap::new();
+        let mut states = States::new();
         for topic in topics {
-            claims.extend(self.store.claim(topic)?.map(|claim| ((*topic).to_owned(), claim)));
+            let state = self.store.state(topic)?;
+            states.extend((state.stage != Stage::Vacant).then(|| ((*topic).to_owned(), state)));
         }
-        if claims.is_empty() {
+        if states.is_empty() {
             return Ok(Default::default());
         }
-        let listed = self.cluster.topics(Topics::Named(&Vec::from_iter(claims.keys().cloned()))).await?;
-        let current = listed.into_iter().filter_map(|topic| {
-            claims.remove_entry(&topic.name).filter(|(_, claim)| claim.topic_id == topic.id)
-        });
-        Ok((current.collect(), claims.into_keys().collect()))
+        let listed = self.cluster.topics(Topics::Named(&Vec::from_iter(states.keys().cloned()))).await?;
+        let current = listed
+            .into_iter()
+            .filter_map(|topic| states.remove_entry(&topic.name).filter(|(_, state)| state.is_of(topic.id)));
+        Ok((current.collect(), states.into_keys().collect()))
     }
 
     /// Returns the configs of topics. A direct copy has those that it will have after its promotion, and the configs of
@@ -65,7 +85,7 @@ impl Claims {
         topics: &'a [&'a str],
     ) -> BoxFuture<'a, Result<ByTopic, ClusterError>> {
         Box::pin(async move {
-            let (claims, unlisted) = self.look(topics).await?;
+            let (states, unlisted) = self.look(topics).await?;
             let mut all = self.cluster.settings(None, topics).await?;
             // One broker may know a new copy that another does not. It must not look like an ordinary topic.
             all.extend(
@@ -73,9 +93,9 @@ impl Claims {
                     .into_iter()
                     .map(|name| (name.clone(), Err(ClusterError::Unknown(format!("topic {name}"))))),
             );
-            for (name, claim) in &claims {
+            for (name, state) in &states {
                 if let Some(Ok(real)) = all.get_mut(name) {
-                    self.describe(claim, real)?;
+                    self.describe(state, real)?;
                 }
             }
             Ok(all)
@@ -94,14 +114,15 @@ impl Claims {
         found.unwrap_or_else(|| Err(ClusterError::Unknown(format!("topic {topic}"))))
     }
 
-    fn describe(&self, claim: &Claim, real: &mut TopicSettings) -> Result<(), ClusterError> {
-        let promotion = self.store.get::<Promotion>(claim, None)?;
+    fn describe(
+        &self,
+        CopyState { claim, stage, .. }: &CopyState,
+        real: &mut TopicSettings,
+    ) -> Result<(), ClusterError> {
         let replicas = self.cluster.replication_factor(&claim.topic).unwrap_or(1);
-        // Until the ends are known, the promotion may still be refused.
-        let is_promoted = promotion.as_ref().is_some_and(|promotion| promotion.ends.is_some());
-        real.recorded = Some(RecordedCopy::new(claim.source_topic_id, replicas, is_promoted));
-        let configs: HeldConfigs = self.store.get(claim, None)?.unwrap_or_default();
-        if promotion.is_some_and(|promotion| promotion.is_complete) {
+        real.recorded = Some(RecordedCopy::new(claim.source_topic_id, replicas, stage.ends().is_some()));
+        let configs = self.store.held_configs(claim)?;
+        if stage.is_complete() {
             // They explain the records that a module has changed.
             let properties = configs.properties();
             real.all.extend(
@@ -147,24 +168,5 @@ impl Claims {
             self.cluster.call_controller("CreatePartitions", 0, &request, |_| 0).await?;
         let result = response.results.into_iter().next().ok_or_else(incomplete)?;
         judge((result.error_code, result.error_message))
-    }
-
-    /// Changes real configs of a topic atomically, or only checks whether this is possible.
-    pub(crate) fn alter<'a>(
-        &'a self,
-        topic: &'a str,
-        changes: &'a [Change],
-        only_check: bool,
-    ) -> BoxFuture<'a, Result<(), Denied>> {
-        Box::pin(async move {
-            if changes.is_empty() {
-                return Ok(());
-            }
-            let request = requests::alter(topic, changes).with_validate_only(only_check);
-            let response: IncrementalAlterConfigsResponse =
-                self.cluster.call_controller("IncrementalAlterConfigs", 0, &request, |_| 0).await?;
-            let result = response.responses.into_iter().next().ok_or_else(incomplete)?;
-            judge((result.error_code, result.error_message))
-        })
     }
 }

@@ -1,16 +1,16 @@
-//! Describes direct copies, and turns them back into what they were before.
+//! Describes direct copies, and stores what a migration knows about them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{At, ClusterConfig, ClusterError, Partition, TopicInfo, Topics};
+use verbatim_client::cluster::{At, ClusterConfig, ClusterError, Partition, TopicInfo};
 
 use super::claims::Claims;
-use super::records::{Claim, Fillers, Origin, Promotion, Verified};
-use super::{Promoter, protection};
-use crate::requests::Denied;
-use crate::{concurrently, fence};
+use super::records::{CopyState, Origin, Record, Repeated, SourceConfigs, Stage, Verified};
+use super::{Mandate, Promoter};
+use crate::concurrently;
 
 /// The number of topics whose records share a request.
 const WRITTEN_MAX: usize = 1_000;
@@ -35,6 +35,18 @@ pub struct Described {
     pub is_promoted: bool,
     /// The offsets of [`Copies::record_verified`].
     pub verified: BTreeMap<i32, i64>,
+    /// True while a promotion checks it, and mirrors do not write.
+    #[doc(hidden)]
+    pub is_sealed: bool,
+    /// True if an abort has begun, which cannot be undone.
+    #[doc(hidden)]
+    pub is_aborted: bool,
+    /// The configs of [`Copies::record_source_configs`].
+    #[doc(hidden)]
+    pub source_configs: Option<BTreeMap<String, String>>,
+    /// The offsets of records that a paused mirror has stored a second time, by partition.
+    #[doc(hidden)]
+    pub repeated: BTreeMap<i32, Range<i64>>,
     pub(crate) reversals: u32,
 }
 
@@ -65,6 +77,15 @@ impl Copies {
         Promoter { claims: self.claims.clone() }
     }
 
+    /// Returns a mandate for these topics. It covers what is read about them afterwards.
+    ///
+    /// # Errors
+    /// As [`Self::describe`].
+    #[doc(hidden)]
+    pub fn mandate<'a>(&'a self, topics: &'a [&'a str]) -> BoxFuture<'a, Result<Mandate, ClusterError>> {
+        Box::pin(Mandate::new(&self.claims, topics))
+    }
+
     /// Returns false if it is certain that no mirror makes direct copies in this cluster.
     pub fn has_mirror(&self) -> BoxFuture<'_, bool> {
         Box::pin(self.claims.has_mirror())
@@ -83,28 +104,41 @@ impl Copies {
             if topics.is_empty() || !claims.has_state_topic().await? {
                 return Ok(all);
             }
-            let found = match claims.find(topics).await {
+            let found = match claims.states(topics).await {
                 Err(error) if error.is_unauthorized() => return Ok(all),
                 found => found?,
             };
-            for (name, claim) in found {
-                all.insert(name, self.described(&claim)?);
+            for (name, state) in found {
+                all.insert(name, self.described(&state)?);
             }
             Ok(all)
         })
     }
 
-    fn described(&self, claim: &Claim) -> Result<Described, ClusterError> {
+    fn described(&self, CopyState { claim, stage, .. }: &CopyState) -> Result<Described, ClusterError> {
         let store = &self.claims.store;
         let (origin, verified) = (store.get::<Origin>(claim, None)?, store.get::<Verified>(claim, None)?);
-        let Promotion { ends, is_complete } = store.get(claim, None)?.unwrap_or_default();
         Ok(Described {
             source_topic_id: claim.source_topic_id,
             reversals: origin.as_ref().map_or(0, |origin| origin.reversals),
             continued_at: origin.map(|origin| origin.ends),
-            promoted_at: ends,
-            is_promoted: is_complete,
+            promoted_at: stage.ends().cloned(),
+            is_promoted: stage.is_complete(),
+            is_sealed: *stage == Stage::Sealed,
+            is_aborted: *stage == Stage::Aborted,
+            source_configs: store.get::<SourceConfigs>(claim, None)?.map(|configs| configs.0),
+            repeated: store.all::<Repeated>(claim)?.into_iter().map(|(index, one)| (index, one.0)).collect(),
             verified: verified.unwrap_or_default().ends,
+        })
+    }
+
+    /// Returns true if the last copy with this name had this source and was never promoted, as of [`Self::describe`].
+    #[doc(hidden)]
+    pub fn was_unpromoted(&self, topic: &str, source: Uuid) -> bool {
+        self.claims.store.state(topic).is_ok_and(|state| {
+            !state.claim.copy_id.is_nil()
+                && state.claim.source_topic_id == source
+                && matches!(state.stage, Stage::Copy | Stage::Sealed | Stage::Aborted)
         })
     }
 
@@ -145,18 +179,41 @@ impl Copies {
         &self,
         ends: BTreeMap<String, BTreeMap<i32, i64>>,
     ) -> BoxFuture<'_, Result<(), ClusterError>> {
+        self.record(ends.into_iter().map(|(topic, ends)| (topic, Some(Verified { ends }))).collect())
+    }
+
+    /// Stores or removes the configs that the sources of copies have at their promotion.
+    ///
+    /// # Errors
+    /// The state topic cannot be written.
+    #[doc(hidden)]
+    pub fn record_source_configs(
+        &self,
+        configs: BTreeMap<String, Option<BTreeMap<String, String>>>,
+    ) -> BoxFuture<'_, Result<(), ClusterError>> {
+        self.record(configs.into_iter().map(|(topic, configs)| (topic, configs.map(SourceConfigs))).collect())
+    }
+
+    fn record<R: Record + Send + Sync + 'static>(
+        &self,
+        records: Vec<(String, Option<R>)>,
+    ) -> BoxFuture<'_, Result<(), ClusterError>> {
         let store = &self.claims.store;
-        let writes = ends.into_iter().map(|(topic, ends)| {
+        let writes = records.into_iter().map(|(topic, record)| {
             Box::pin(async move {
-                let Some(claim) = store.claim(&topic)? else { return Ok(()) };
-                store.put(&claim, None, Some(&Verified { ends })).await
+                let state = store.state(&topic)?;
+                if state.stage == Stage::Vacant {
+                    Ok(())
+                } else {
+                    store.put(&state.claim, None, record.as_ref()).await
+                }
             }) as BoxFuture<'_, _>
         });
         let writes = writes.collect();
         Box::pin(async { concurrently(WRITTEN_MAX, writes).await.into_iter().collect() })
     }
 
-    /// Lets mirrors continue those of these copies whose promotion was interrupted while it could still be refused.
+    /// Lets mirrors continue those of these copies whose promotion could still be refused. That promotion then fails.
     ///
     /// # Errors
     /// The state topic cannot be read or written.
@@ -165,72 +222,25 @@ impl Copies {
         topics: &'a [&'a str],
     ) -> BoxFuture<'a, Result<(), ClusterError>> {
         Box::pin(async move {
-            let store = &self.claims.store;
-            for claim in self.claims.find(topics).await?.values() {
-                if store.get::<Promotion>(claim, None)?.is_some_and(|promotion| promotion.ends.is_none()) {
-                    store.put::<Promotion>(claim, None, None).await?;
-                }
-            }
-            Ok(())
-        })
-    }
-
-    /// Gives a continued topic its earlier configs and its [fence], and makes it an ordinary topic. It keeps the copied records.
-    /// No mirror must be running for it.
-    ///
-    /// # Errors
-    /// The cluster refuses a change, or consumers would see fillers.
-    pub fn release<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
-        Box::pin(async move {
-            let (claims, store) = (&self.claims, &self.claims.store);
-            let Some(claim) = claims.find(&[topic]).await?.remove(topic) else { return Ok(()) };
-            let refused =
-                |last: String| ClusterError::Contradictory(format!("topic {topic} remains a copy: {last}"));
-            if !store.all::<Fillers>(&claim)?.is_empty() {
-                return Err(refused(
-                    "consumers can see fillers; let the mirror remove them first".to_owned(),
-                ));
-            }
-            let Origin { overrides, .. } = store.get(&claim, None)?.unwrap_or_default();
-            let real = claims.real_configs(topic).await?;
-            let present = real.all.iter().filter(|(_, one)| one.is_override && one.value.is_some());
-            let names: BTreeSet<&String> = present.map(|(name, _)| name).chain(overrides.keys()).collect();
-            let changes = names.into_iter().map(|name| (name.clone(), overrides.get(name).cloned()));
-            let changes: Vec<_> =
-                changes.filter(|(name, value)| value.as_deref() != real.value(name)).collect();
-            claims
-                .alter(topic, &changes, false)
-                .await
-                .map_err(|denied: Denied| refused(denied.to_string()))?;
-            if protection::added(claims, topic)?.contains(&fence::denial(topic))
-                && fence::fenced(&claims.cluster).await?.contains(topic)
-            {
-                fence::set(&claims.cluster, &[topic]).await?;
-                protection::disown(claims, &fence::denial(topic)).await?;
-            }
-            protection::remove(claims, &[topic]).await?;
-            store.forget(topic).await
-        })
-    }
-
-    /// Removes the records and the protection of those of these topics that were deleted.
-    ///
-    /// # Errors
-    /// The cluster refuses a change.
-    pub fn forget<'a>(&'a self, topics: &'a [&'a str]) -> BoxFuture<'a, Result<(), ClusterError>> {
-        Box::pin(async move {
-            let claims = &self.claims;
-            if !claims.has_state_topic().await? {
+            if !self.claims.has_state_topic().await? {
                 return Ok(());
             }
-            claims.store.sync().await?;
-            let listed = claims.cluster.topics(Topics::All).await?;
-            let listed: BTreeSet<&str> = listed.iter().map(|topic| topic.name.as_str()).collect();
-            let deleted: Vec<&str> = topics.iter().copied().filter(|name| !listed.contains(name)).collect();
-            protection::remove(claims, &deleted).await?;
-            let removals = deleted.iter().map(|name| Box::pin(claims.store.forget(name)) as BoxFuture<'_, _>);
-            concurrently(WRITTEN_MAX, removals.collect()).await.into_iter().collect()
+            let sealed =
+                self.claims.states(topics).await?.into_values().filter(|state| state.stage == Stage::Sealed);
+            self.advance_all(sealed.map(|state| state.then(Stage::Copy)).collect()).await.map(drop)
         })
+    }
+
+    /// Proposes these states, and returns those that have won.
+    pub(crate) async fn advance_all(
+        &self,
+        proposals: Vec<CopyState>,
+    ) -> Result<Vec<CopyState>, ClusterError> {
+        let writes = proposals.into_iter().map(|next| {
+            Box::pin(async move { Ok(self.claims.store.advance(&next).await?.then_some(next)) })
+                as BoxFuture<'_, _>
+        });
+        concurrently(WRITTEN_MAX, writes.collect()).await.into_iter().filter_map(Result::transpose).collect()
     }
 
     /// Returns true if the state topic exists, but has no records and no mirror.

@@ -62,6 +62,14 @@ pub(crate) fn is_held(name: &str) -> bool {
     names().any(|held| held == name)
 }
 
+/// Returns true for a value that mirrors give a config until the promotion.
+pub(crate) fn is_temporary(name: &str, value: &str) -> bool {
+    let fixed = [&TIMESTAMPS[..], &ALWAYS, &COMPACTED, &CLEANING, &[ROLLING]].concat();
+    fixed.iter().any(|(held, temporary)| *held == name && is_same(temporary, value))
+        || [(MESSAGE_BYTES, Ok(MESSAGE_BYTES_MIN)), (TOMBSTONES, Ok(TOMBSTONES_MIN_MS))]
+            .contains(&(name, value.parse()))
+}
+
 pub(crate) fn is_about_timestamps(name: &str) -> bool {
     TIMESTAMPS.iter().any(|(held, _)| *held == name)
 }

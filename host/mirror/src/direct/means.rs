@@ -150,6 +150,7 @@ async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), String
         partition: Arc::new(Partition { topic: STATE_TOPIC.to_owned(), index: i32::MAX }),
         node,
         epoch: -1,
+        topic_id: uuid::Uuid::nil(),
     };
     let mut reason = String::new();
     for _ in 0..ATTEMPTS {

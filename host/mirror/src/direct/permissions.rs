@@ -59,7 +59,7 @@ pub(crate) async fn denied(
         codes(&connection, &nowhere),
         claims.create(vec![requests::topic(topic, 1, None, [])], true),
         claims.real_configs(topic),
-        claims.alter(topic, &change, true),
+        claims.validate(topic, &change),
     );
     let mut denied = Vec::new();
     let may_not_create = created.iter().any(|one| one.as_ref().is_err_and(Denied::is_unauthorized));

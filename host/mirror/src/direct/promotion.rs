@@ -1,25 +1,27 @@
 //! Turns direct copies into ordinary topics.
 //!
-//! The record [`Promotion`] leads through the steps, so that any later call continues them:
+//! The [`Stage`] of a copy leads through the steps, so that any later call continues them:
 //!
-//! 1. It is stored without ends. Within [`WRITE_LEASE`], all mirrors stop writing.
-//! 2. The partitions are checked again. After a refusal, the record is removed, and the topic is a copy as before.
-//! 3. It gets the ends. From now on, the promotion cannot be undone.
-//! 4. The topic gets its configs and loses its protection. Then the record is complete.
+//! 1. It is sealed. Within [`WRITE_LEASE`], all mirrors stop writing.
+//! 2. The partitions are checked again. After a refusal, the topic is a copy as before.
+//! 3. It is promoted with its ends, unless someone has unsealed it meanwhile. This cannot be undone.
+//! 4. The topic gets its configs and loses its protection. Then the promotion is complete.
 
 mod checks;
 mod restore;
 mod types;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{ClusterConfig, ClusterError, Topics};
+use verbatim_client::cluster::{ClusterConfig, ClusterError, Permit as _, Topics};
 use verbatim_protocol::topic_properties::REPORT;
 
 use super::claims::Claims;
-use super::records::{Checkpoint, Claim, HeldConfigs, Promotion};
+use super::mandate::{Mandate, closed};
+use super::records::{Checkpoint, Claim, CopyState, HeldConfigs, Stage};
 use super::{STATE_TOPIC, WRITE_LEASE, protection};
 use crate::{concurrently, configs};
 pub use types::{DirectCopy, NotPromoted, Promoted, PromotionOptions, Role};
@@ -52,11 +54,18 @@ pub struct Promoter {
     pub(super) claims: Claims,
 }
 
+/// Copies that are sealed and checked, but not promoted.
+#[derive(Debug)]
+pub struct Sealed(Vec<Open>);
+
 /// A copy whose promotion is not complete.
+#[derive(Debug)]
 struct Open {
-    claim: Claim,
+    /// The state on which all decisions about it are based.
+    state: Arc<CopyState>,
     partitions: i32,
-    promotion: Option<Promotion>,
+    /// The stage that the checks of the sealed copy propose.
+    proposal: Option<Stage>,
 }
 
 /// The topics of one call. Each is either open or has its result.
@@ -92,11 +101,10 @@ impl Promoter {
                     source_ends: checkpoints.iter().map(|(index, one)| (*index, one.source_end)).collect(),
                     is_observed: has_mirror && checkpoints.values().any(|one| one.is_open),
                 };
-                let role = match claims.store.get::<Promotion>(claim, None)? {
-                    None => Role::Copy(copy),
-                    Some(Promotion { ends: None, .. }) => Role::Copy(copy),
-                    Some(Promotion { is_complete: false, .. }) => Role::Promoting,
-                    Some(_) => Role::Promoted,
+                let role = match claims.store.stage(claim)? {
+                    Stage::Promoted { is_complete: true, .. } => Role::Promoted,
+                    Stage::Promoted { .. } => Role::Promoting,
+                    _ => Role::Copy(copy),
                 };
                 roles.insert(name.clone(), role);
             }
@@ -123,140 +131,256 @@ impl Promoter {
         options: &'a PromotionOptions,
     ) -> BoxFuture<'a, Result<Promotions, ClusterError>> {
         Box::pin(async move {
-            let mut run = Run { claims: &self.claims, options, open: Vec::new(), results: Promotions::new() };
+            let mut run = Run::new(&self.claims, options);
             run.find(topics).await?;
             run.check().await;
             if options.only_check {
                 run.check_configs().await;
-                run.finish(|_| Promoted::Possible);
+                run.finish(&Promoted::Possible);
                 return Ok(run.results);
             }
-            run.stop_mirrors().await;
-            run.record_ends().await;
-            run.restore_configs().await;
-            run.remove_protection().await;
-            // A mirror may have changed a held config once more.
-            run.restore_configs().await;
-            run.open
-                .iter_mut()
-                .flat_map(|open| &mut open.promotion)
-                .for_each(|record| record.is_complete = true);
-            run.store(|_| true).await;
-            run.finish(|ends| Promoted::Now { ends });
+            run.seal().await;
+            run.find_ends().await;
+            run.commit().await;
+            run.complete().await;
+            Ok(run.results)
+        })
+    }
+
+    /// Takes the steps of a promotion that can be taken back, so that the caller can look at the source once more.
+    ///
+    /// # Errors
+    /// The mandate has ended, or a topic cannot be promoted. Others may be sealed.
+    #[doc(hidden)]
+    pub async fn seal(
+        &self,
+        topics: &[&str],
+        mandate: &Mandate,
+    ) -> Result<Result<Sealed, NotPromoted>, ClusterError> {
+        let options = PromotionOptions { ignores_report: true, ..PromotionOptions::default() };
+        let mut run = Run::new(&self.claims, &options);
+        run.find(topics).await?;
+        mandate.check().await?;
+        run.check().await;
+        if run.results.is_empty() {
+            run.seal().await;
+            run.find_ends().await;
+        }
+        Ok(match run.results.pop_first() {
+            Some((topic, result)) => Err(result.err().unwrap_or_else(|| NotPromoted::overtaken(&topic))),
+            None => Ok(Sealed(run.open)),
+        })
+    }
+
+    /// Promotes sealed copies, unless they have changed since. Returns the number of those that this call has promoted.
+    /// [`Self::complete`] completes them.
+    ///
+    /// # Errors
+    /// It is unknown whether a topic is promoted.
+    #[doc(hidden)]
+    pub async fn commit(&self, Sealed(open): Sealed) -> Result<usize, ClusterError> {
+        let store = &self.claims.store;
+        store.sync().await?;
+        let mut proposals = Vec::new();
+        for Open { state, proposal, .. } in open {
+            let is_same = store.state(&state.claim.topic)? == state && state.stage == Stage::Sealed;
+            match proposal {
+                Some(Stage::Promoted { ref configs, .. })
+                    if is_same && *configs == final_configs(&self.claims, &state.claim)? =>
+                {
+                    proposals.extend(proposal.map(|stage| state.then(stage)));
+                }
+                _ => return Ok(0),
+            }
+        }
+        let writes = proposals
+            .iter()
+            .map(|next| Box::pin(store.advance(next)) as BoxFuture<'_, Result<bool, ClusterError>>);
+        concurrently(WRITTEN_MAX, writes.collect())
+            .await
+            .into_iter()
+            .map(|has_won| has_won.map(usize::from))
+            .sum()
+    }
+
+    /// Completes the promotions of these topics, and refuses copies that are not promoted.
+    ///
+    /// # Errors
+    /// As [`Self::promote`].
+    #[doc(hidden)]
+    pub fn complete<'a>(&'a self, topics: &'a [&'a str]) -> BoxFuture<'a, Result<Promotions, ClusterError>> {
+        Box::pin(async move {
+            let options = PromotionOptions::default();
+            let mut run = Run::new(&self.claims, &options);
+            run.find(topics).await?;
+            run.require(vec![Ok(()); run.open.len()], |stage| stage.ends().is_some());
+            run.complete().await;
             Ok(run.results)
         })
     }
 }
 
-impl Run<'_> {
+impl Sealed {
+    /// Returns the ends of each topic by partition.
+    pub fn ends(&self) -> BTreeMap<String, Vec<i64>> {
+        let ends =
+            |open: &Open| Some((open.state.claim.topic.clone(), open.proposal.as_ref()?.ends()?.clone()));
+        self.0.iter().filter_map(ends).collect()
+    }
+}
+
+impl<'a> Run<'a> {
+    const fn new(claims: &'a Claims, options: &'a PromotionOptions) -> Self {
+        Self { claims, options, open: Vec::new(), results: Promotions::new() }
+    }
+
     async fn find(&mut self, topics: &[&str]) -> Result<(), ClusterError> {
-        let mut copies = self.claims.find(topics).await?;
+        let mut copies = self.claims.states(topics).await?;
         let names: Vec<String> = topics.iter().map(ToString::to_string).collect();
         let listed = self.claims.cluster.topics(Topics::Named(&names)).await?;
         let listed: BTreeMap<&str, usize> =
             listed.iter().map(|one| (&*one.name, one.partitions.len())).collect();
         for name in names.into_iter().collect::<BTreeSet<_>>() {
             let result = match (copies.remove(&name), listed.get(&*name)) {
-                (Some(claim), Some(&count)) => match self.claims.store.get::<Promotion>(&claim, None)? {
-                    Some(Promotion { is_complete: true, ends }) => {
-                        Ok(Promoted::Earlier { ends: ends.unwrap_or_default() })
-                    }
-                    promotion => {
-                        self.open.push(Open {
-                            claim,
-                            partitions: count.try_into().unwrap_or(i32::MAX),
-                            promotion,
-                        });
-                        continue;
-                    }
-                },
+                (Some(state), Some(&count)) => {
+                    self.open.push(Open {
+                        state,
+                        partitions: count.try_into().unwrap_or(i32::MAX),
+                        proposal: None,
+                    });
+                    continue;
+                }
                 (_, None) => Err(NotPromoted::failed(&name, "it does not exist")),
                 (None, _) if self.options.only_check => Ok(Promoted::NoCopy),
                 // The ACLs of a deleted copy apply to a new topic with its name.
-                (None, _) => match protection::remove(self.claims, &[&name]).await {
-                    Ok(()) => Ok(Promoted::NoCopy),
-                    Err(error) => Err(restore::still_protected(self.claims, &name, &error)),
-                },
+                (None, _) => {
+                    match protection::remove(self.claims, &[self.claims.store.state(&name)?]).await {
+                        Ok(()) => Ok(Promoted::NoCopy),
+                        Err(error) => Err(restore::still_protected(self.claims, &name, &error)),
+                    }
+                }
             };
             self.results.insert(name, result);
         }
+        self.keep([]);
         Ok(())
     }
 
-    /// Stores the beginning of the promotions, and waits until no mirror writes.
-    async fn stop_mirrors(&mut self) {
-        let new: Vec<String> = self
-            .open
-            .iter()
-            .filter(|open| open.promotion.is_none())
-            .map(|open| open.claim.topic.clone())
-            .collect();
-        self.open.iter_mut().for_each(|open| _ = open.promotion.get_or_insert_default());
-        self.store(|open| new.binary_search(&open.claim.topic).is_ok()).await;
-        // A mirror that opens a checkpoint later reads the promotion before it writes.
+    /// Seals the copies, and waits until no mirror writes.
+    async fn seal(&mut self) {
+        let results = self.advance(|open| (open.state.stage == Stage::Copy).then_some(Stage::Sealed)).await;
+        self.require(results, |stage| *stage != Stage::Copy);
+        // A mirror that opens a checkpoint later reads the seal before it writes.
         let is_written = |open: &Open| {
-            let checkpoints = self.claims.store.all::<Checkpoint>(&open.claim);
+            let checkpoints = self.claims.store.all::<Checkpoint>(&open.state.claim);
             !checkpoints.is_ok_and(|all| all.values().all(|one| !one.is_open))
         };
-        let stopping: Vec<&Open> = self.open.iter().filter(|open| open.ends().is_none()).collect();
+        let stopping: Vec<&Open> =
+            self.open.iter().filter(|open| open.state.stage == Stage::Sealed).collect();
         if !stopping.is_empty() && (stopping.into_iter().any(is_written) || self.claims.has_mirror().await) {
             tokio::time::sleep(WRITE_LEASE + TRANSIT).await;
         }
     }
 
-    /// Stores the records of some copies, and gives up those for which this fails.
-    async fn store(&mut self, is_due: impl Fn(&Open) -> bool) {
-        let store = &self.claims.store;
-        let writes = self.open.iter().map(|open| {
-            let is_due = is_due(open);
-            Box::pin(async move {
-                let stored =
-                    if is_due { store.put(&open.claim, None, open.promotion.as_ref()).await } else { Ok(()) };
-                stored.map_err(|error| {
-                    NotPromoted::failed(
-                        &open.claim.topic,
-                        &format!(
-                            "{STATE_TOPIC} cannot be written: {}; repeat the promotion",
-                            error.explained()
-                        ),
-                    )
-                })
-            }) as BoxFuture<'_, _>
-        });
-        let results = concurrently(WRITTEN_MAX, writes.collect()).await;
-        self.keep(results);
+    async fn commit(&mut self) {
+        let results =
+            self.advance(|open| open.proposal.clone().filter(|_| open.state.stage == Stage::Sealed)).await;
+        self.require(results, |stage| stage.ends().is_some());
     }
 
-    /// Ends the topics that have failed. The results are in the order of the open topics.
+    async fn complete(&mut self) {
+        self.restore_configs().await;
+        self.remove_protection().await;
+        // A mirror may have changed a held config once more.
+        self.restore_configs().await;
+        let completed = |open: &Open| match open.state.stage.clone() {
+            Stage::Promoted { ends, configs, .. } => {
+                Some(Stage::Promoted { ends, configs, is_complete: true })
+            }
+            _ => None,
+        };
+        let results = self.advance(completed).await;
+        let now = self.open.iter().filter(|open| open.state.stage.is_complete());
+        let now: Vec<_> = now
+            .map(|open| (open.state.claim.topic.clone(), Ok(Promoted::Now { ends: open.ends() })))
+            .collect();
+        self.require(results, Stage::is_complete);
+        self.results.extend(now);
+    }
+
+    /// Proposes the next stage of some copies. Each of them then has the state that has won.
+    async fn advance(&mut self, next: impl Fn(&Open) -> Option<Stage>) -> Vec<Result<(), ClusterError>> {
+        let store = &self.claims.store;
+        let writes = self.open.iter_mut().map(|open| {
+            let next = next(open).map(|stage| open.state.then(stage));
+            Box::pin(async move {
+                let Some(next) = next else { return Ok(()) };
+                store.advance(&next).await?;
+                let current = store.state(&next.claim.topic)?;
+                if current.claim == next.claim {
+                    open.state = current;
+                }
+                Ok(())
+            }) as BoxFuture<'_, _>
+        });
+        concurrently(WRITTEN_MAX, writes.collect()).await
+    }
+
+    /// Ends the topics that have not reached a stage.
+    fn require(&mut self, results: Vec<Result<(), ClusterError>>, is_reached: fn(&Stage) -> bool) {
+        let judged = self.open.iter().zip(results).map(|(Open { state, .. }, result)| match result {
+            Ok(()) if is_reached(&state.stage) => Ok(()),
+            Ok(()) => Err(NotPromoted::overtaken(&state.claim.topic)),
+            Err(error) => {
+                let why =
+                    format!("{STATE_TOPIC} cannot be written: {}; repeat the promotion", error.explained());
+                Err(NotPromoted::failed(&state.claim.topic, &why))
+            }
+        });
+        self.keep(judged.collect::<Vec<_>>());
+    }
+
+    /// Ends the topics that have failed, and those that another call has completed or aborted. The results are in the order of
+    /// the open topics.
     fn keep(&mut self, results: impl IntoIterator<Item = Result<(), NotPromoted>>) {
         let mut results = results.into_iter();
         for open in std::mem::take(&mut self.open) {
-            match results.next() {
-                Some(Err(failure)) => {
-                    let has_begun =
-                        self.claims.store.get::<Promotion>(&open.claim, None).is_ok_and(|one| one.is_some());
-                    self.results.insert(open.claim.topic, Err(NotPromoted { has_begun, ..failure }));
+            let (result, claim) = (results.next(), &open.state.claim);
+            let result = match (self.claims.store.stage(claim), result) {
+                (Ok(Stage::Promoted { ends, is_complete: true, .. }), _) => Ok(Promoted::Earlier { ends }),
+                (Ok(stage @ (Stage::Aborted | Stage::Vacant)), _) => {
+                    Err(NotPromoted::failed(&claim.topic, closed(&stage).unwrap_or_default()))
                 }
-                _ => self.open.push(open),
-            }
+                (stage, Some(Err(failure))) => {
+                    Err(NotPromoted { has_begun: stage.is_ok_and(|stage| stage != Stage::Copy), ..failure })
+                }
+                _ => {
+                    self.open.push(open);
+                    continue;
+                }
+            };
+            self.results.insert(claim.topic.clone(), result);
         }
     }
 
-    fn finish(&mut self, result: impl Fn(Vec<i64>) -> Promoted) {
-        for open in self.open.drain(..) {
-            let ends = open.ends().cloned().unwrap_or_default();
-            self.results.insert(open.claim.topic, Ok(result(ends)));
-        }
+    fn finish(&mut self, result: &Promoted) {
+        self.results
+            .extend(self.open.drain(..).map(|open| (open.state.claim.topic.clone(), Ok(result.clone()))));
     }
 }
 
 impl Open {
-    fn ends(&self) -> Option<&Vec<i64>> {
-        self.promotion.as_ref()?.ends.as_ref()
+    fn ends(&self) -> Vec<i64> {
+        self.state.stage.ends().cloned().unwrap_or_default()
     }
 }
 
+fn final_configs(claims: &Claims, claim: &Claim) -> Result<HeldConfigs, ClusterError> {
+    let mut configs = claims.store.held_configs(claim)?;
+    configs.overrides.remove(REPORT);
+    Ok(configs)
+}
+
 fn report(claims: &Claims, claim: &Claim) -> Result<String, ClusterError> {
-    let stored = claims.store.get::<HeldConfigs>(claim, None)?;
-    Ok(stored.and_then(|mut stored| stored.overrides.remove(REPORT)).unwrap_or_default())
+    Ok(claims.store.held_configs(claim)?.overrides.remove(REPORT).unwrap_or_default())
 }

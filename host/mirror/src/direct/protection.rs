@@ -4,6 +4,7 @@
 //! denies it to each user whom an ACL allows to write, except its own. A topic without ACLs gets none, because the first one
 //! would close it for readers too where `allow.everyone.if.no.acl.found` is set.
 
+mod removal;
 #[cfg(test)]
 mod tests;
 
@@ -15,9 +16,12 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Acl, ClusterError};
 
 use super::claims::Claims;
-use super::records::{Claim, Promotion, Record};
+use super::mandate::Unchanged;
+use super::records::{Claim, Record, Stage};
 use crate::denials::{ALL, ANY, CHANGES_MAX, EVERYONE, change, denial, lacks_authorizer, probe};
 use crate::{concurrently, fence};
+pub(crate) use removal::remove;
+use removal::{mend_fences, take_back};
 
 /// An addition to the protection of a topic. Each has a random number in its key, so that mirrors do not overwrite each other.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,7 +45,7 @@ struct Guarded<'a> {
 
 /// Protects copies that are not being promoted. Returns those to which others can still write, with the reason.
 pub(crate) async fn protect(claims: &Claims, copies: &[Claim]) -> BTreeMap<String, String> {
-    let copies: Vec<&Claim> = copies.iter().filter(|copy| !is_promoted(claims, copy)).collect();
+    let copies: Vec<&Claim> = copies.iter().filter(|copy| !is_closed(claims, copy)).collect();
     if copies.is_empty() {
         return BTreeMap::new();
     }
@@ -62,8 +66,9 @@ fn adjust<'a>(
     copies: &'a [&'a Claim],
 ) -> BoxFuture<'a, Result<BTreeMap<String, String>, ClusterError>> {
     Box::pin(async move {
-        let cluster = &claims.cluster;
-        let found = cluster.acls().await?;
+        let states = copies.iter().map(|copy| claims.store.state(&copy.topic)).collect::<Result<_, _>>()?;
+        let (cluster, permit) = (&claims.cluster.without_permit(), Unchanged(claims.store.clone(), states));
+        let (permitted, found) = (&cluster.with_permit(permit), cluster.acls().await?);
         change(cluster, false, &probe::abandoned(&found)).await?;
         adopt_fences(claims, copies, &found).await?;
         let mut all = guarded(claims, copies, &found)?;
@@ -83,15 +88,20 @@ fn adjust<'a>(
         let writes =
             additions.iter().map(|(topic, addition)| put(claims, topic, new_number(), Some(addition)));
         concurrently(CHANGES_MAX, writes.collect()).await.into_iter().collect::<Result<(), _>>()?;
-        change(cluster, true, &created).await?;
-        change(cluster, false, &lifted).await?;
+        let _change = claims.changes.begin().await;
+        let made = async {
+            change(permitted, true, &created).await?;
+            change(permitted, false, &lifted).await
+        };
+        let made = made.await;
         if !created.is_empty() {
             // A promotion that has begun meanwhile may have missed these ACLs.
             claims.store.sync().await?;
-            created
-                .retain(|acl| copies.iter().any(|copy| copy.topic == acl.name && is_promoted(claims, copy)));
-            change(cluster, false, &created).await?;
+            created.retain(|acl| copies.iter().any(|copy| copy.topic == acl.name && is_closed(claims, copy)));
+            take_back(claims, created).await?;
         }
+        mend_fences(claims, &lifted).await?;
+        made?;
         let may_be_open = all.iter().any(|one| one.acls.is_empty()) && probe::may_be_open(cluster).await?;
         Ok(all
             .iter()
@@ -205,28 +215,6 @@ pub(crate) async fn disown(claims: &Claims, acl: &Acl) -> Result<(), ClusterErro
     Ok(())
 }
 
-/// Deletes the ACLs that mirrors have added to these topics, and then their records.
-pub(crate) async fn remove(claims: &Claims, topics: &[&str]) -> Result<(), ClusterError> {
-    let (mut acls, mut removals) = (Vec::new(), Vec::new());
-    for topic in topics {
-        for (number, addition) in claims.store.all::<Protection>(&owner(topic))? {
-            acls.extend(addition.denied.iter().map(|principal| denial(topic, principal)));
-            acls.extend(addition.denied.contains(EVERYONE).then(|| fence::marker(topic)));
-            removals.push(put(claims, topic, number, None));
-        }
-    }
-    if let Err(error) = change(&claims.cluster, false, &acls).await {
-        // An operator may have deleted them, or the authorizer.
-        match claims.cluster.acls().await {
-            Ok(found) if !acls.iter().any(|acl| found.contains(acl)) => {}
-            Err(error) if lacks_authorizer(&error) => {}
-            _ => return Err(error),
-        }
-    }
-    probe::await_change(&claims.cluster, &acls, false).await;
-    concurrently(CHANGES_MAX, removals).await.into_iter().collect()
-}
-
 fn recorded(claims: &Claims, topic: &str) -> Result<Protection, ClusterError> {
     let mut all = Protection::default();
     claims.store.all(&owner(topic))?.into_values().for_each(|addition| all.add(addition));
@@ -251,6 +239,7 @@ fn new_number() -> i32 {
     Uuid::new_v4().as_fields().0.cast_signed() & i32::MAX
 }
 
-fn is_promoted(claims: &Claims, copy: &Claim) -> bool {
-    !matches!(claims.store.get::<Promotion>(copy, None), Ok(None))
+/// Returns true unless mirrors may write to the copy.
+fn is_closed(claims: &Claims, copy: &Claim) -> bool {
+    !matches!(claims.store.stage(copy), Ok(Stage::Copy))
 }

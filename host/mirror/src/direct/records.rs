@@ -1,4 +1,4 @@
-//! The records in the state topic. Each kind has one writer, so that none overwrites the changes of another.
+//! The records in the state topic. Decisions are made only by [`CopyState`]; each other kind has one writer.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,7 @@ pub(crate) trait Record: Serialize + DeserializeOwned {
 pub(crate) struct Claim {
     /// The name at the target.
     pub(crate) topic: String,
-    /// Distinguishes the records of this copy from those of earlier ones with its name. It is the topic's id, if the target
-    /// has ids.
+    /// Distinguishes the records of this copy from those of earlier ones with its name.
     #[serde(with = "text")]
     pub(crate) copy_id: Uuid,
     /// The topic's id at the target; nil if it has none.
@@ -27,13 +26,16 @@ pub(crate) struct Claim {
     /// The topic's id at the source; nil if it has none.
     #[serde(with = "text")]
     pub(crate) source_topic_id: Uuid,
+    /// The producer ids of records and of markers, on which all mirrors agree. Claims of format 1 have none.
+    #[serde(default)]
+    pub(crate) producers: Option<(i64, i64)>,
 }
 
 impl Claim {
     /// Returns the owner of records that belong to no copy. The name must not be that of a topic.
     pub(crate) fn owner(name: String) -> Self {
         let nil = Uuid::nil();
-        Self { topic: name, copy_id: nil, topic_id: nil, source_topic_id: nil }
+        Self { topic: name, copy_id: nil, topic_id: nil, source_topic_id: nil, producers: None }
     }
 }
 
@@ -97,14 +99,82 @@ pub(crate) enum Fillers {
     Cleaning,
 }
 
-/// The end of a copy. Mirrors write nothing once it exists. Written by the promotion.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Promotion {
-    /// The log end offsets after the last write of a mirror, by partition. `None` until they are known.
-    pub(crate) ends: Option<Vec<i64>>,
-    /// True once the topic has its configs, and producers may write.
-    pub(crate) is_complete: bool,
+/// The state of a topic name at the target. It changes only by compare-and-set, so a writer with old knowledge changes nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CopyState {
+    /// The number of changes so far.
+    pub(crate) step: u64,
+    /// The number of promotions and aborts of all copies with this name.
+    pub(crate) decisions: u32,
+    pub(crate) claim: Claim,
+    pub(crate) stage: Stage,
 }
+
+/// The stages of a copy. Only `Sealed` can be taken back.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Stage {
+    /// The name has no copy.
+    Vacant,
+    /// Mirrors may write.
+    Copy,
+    /// Mirrors stop writing, so that a promotion can check the copy.
+    Sealed,
+    Promoted {
+        /// The log end offsets after the last write of a mirror, by partition.
+        ends: Vec<i64>,
+        /// The configs at that time, which no late record of a mirror can replace.
+        configs: HeldConfigs,
+        /// True once the topic has them, and producers may write.
+        is_complete: bool,
+    },
+    /// The copy is being deleted or released, and can never be promoted.
+    Aborted,
+}
+
+impl CopyState {
+    pub(crate) fn vacant(topic: &str) -> Self {
+        Self { step: 0, decisions: 0, claim: Claim::owner(topic.to_owned()), stage: Stage::Vacant }
+    }
+
+    /// Returns the state that follows this one.
+    pub(crate) fn then(&self, stage: Stage) -> Self {
+        let is_decision = stage == Stage::Aborted || stage.ends().is_some() && self.stage.ends().is_none();
+        let decisions = self.decisions.saturating_add(is_decision.into());
+        Self { step: self.step.saturating_add(1), decisions, claim: self.claim.clone(), stage }
+    }
+
+    /// Returns true if the name is claimed for the topic with this id.
+    pub(crate) fn is_of(&self, topic_id: Uuid) -> bool {
+        self.stage != Stage::Vacant && self.claim.topic_id == topic_id
+    }
+}
+
+impl Stage {
+    /// Returns the ends of a promoted copy.
+    pub(crate) const fn ends(&self) -> Option<&Vec<i64>> {
+        if let Self::Promoted { ends, .. } = self { Some(ends) } else { None }
+    }
+
+    pub(crate) const fn is_complete(&self) -> bool {
+        matches!(self, Self::Promoted { is_complete: true, .. })
+    }
+}
+
+/// The stage of a copy in format 1, where it could be overwritten. It is only read.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Promotion {
+    pub(super) ends: Option<Vec<i64>>,
+    pub(super) is_complete: bool,
+}
+
+/// The configs of the source that a promoted copy has got. Written by a migration, and removed after its last comparison.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SourceConfigs(pub(crate) BTreeMap<String, String>);
+
+/// Records that a paused mirror has stored a second time, after the copy was sealed. Written by that mirror.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Repeated(pub(crate) std::ops::Range<i64>);
 
 /// The state of a topic before it became a copy. Written by the mirror that continues it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -124,6 +194,14 @@ pub(crate) struct Verified {
 
 impl Record for Origin {
     const KIND: &'static str = "origin";
+}
+
+impl Record for SourceConfigs {
+    const KIND: &'static str = "source-configs";
+}
+
+impl Record for Repeated {
+    const KIND: &'static str = "repeated";
 }
 
 impl Record for Verified {

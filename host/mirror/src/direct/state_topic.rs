@@ -23,6 +23,18 @@ impl Claims {
         }
     }
 
+    /// Reads the state topic, unless there is none that this user may read.
+    pub(crate) async fn sync_if_readable(&self) -> Result<(), ClusterError> {
+        let is_known = !self.store.is_empty();
+        if !is_known && !self.has_state_topic().await? {
+            return Ok(());
+        }
+        match self.store.sync().await {
+            Err(error) if error.is_unauthorized() && !is_known => Ok(()),
+            synced => synced,
+        }
+    }
+
     /// Checks the state topic, or else creates it or checks whether that is possible.
     pub(crate) async fn prepare_state_topic(&self, only_check: bool) -> Result<(), Denied> {
         let found = self.cluster.topics(Topics::Named(&[STATE_TOPIC.to_owned()])).await?.pop();

@@ -1,7 +1,9 @@
 //! Reads and writes the state topic, whose first partition is a table of JSON records.
 //!
-//! The keys are `TOPIC/intent`, `TOPIC/claim`, `TOPIC/COPY-ID/KIND`, and `TOPIC/COPY-ID/KIND/PARTITION`. Each value is
-//! `{"version":1,"record":…}`. The second partition is for experiments whose results no one reads.
+//! The keys are `TOPIC/intent`, `TOPIC/COPY-ID/KIND`, `TOPIC/COPY-ID/KIND/PARTITION`, and those of the [states]. Each value
+//! is `{"version":1,"record":…}`. The second partition is for experiments whose results no one reads.
+
+mod states;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,7 +21,7 @@ use verbatim_client::cluster::{At, Cluster, ClusterConfig, ClusterError, Partiti
 use verbatim_protocol::messages::ProduceResponse;
 
 use super::STATE_TOPIC;
-use super::records::{Claim, Record};
+use super::records::{Claim, CopyState, Record};
 use crate::committed::{self, Scan};
 use crate::inventory::now_ms;
 use crate::requests::{self, NOT_ANSWERED};
@@ -46,6 +48,8 @@ struct Inner {
 #[derive(Debug, Default)]
 struct Table {
     values: BTreeMap<String, Box<[u8]>>,
+    /// The current step of each name, with its state unless that is unreadable.
+    states: BTreeMap<String, (u64, Option<Arc<CopyState>>)>,
     /// A time before which all acknowledged records are included.
     as_of: Option<Instant>,
 }
@@ -94,6 +98,10 @@ impl Store {
         })
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        lock(&self.0.table).values.is_empty()
+    }
+
     /// Returns true if the table was complete at most this long ago.
     pub(crate) fn is_newer_than(&self, age: Duration) -> bool {
         lock(&self.0.table).as_of.is_some_and(|as_of| as_of.elapsed() < age)
@@ -105,31 +113,29 @@ impl Store {
         let end = cluster.list_offset(&partition, At::Latest, false).await?.map_or(0, |end| end.offset);
         let is_new = id != position.0 || end < position.1;
         let mut scan = Scan::new(cluster, &partition, if is_new { 0 } else { position.1 }..end);
-        let mut read = BTreeMap::new();
+        let mut read = Table::default();
+        let mut removed = Vec::new();
         while let Some(batch) = scan.next().await.map_err(|stop| committed::failure(&partition, stop))? {
             for record in batch.records().map_err(damaged)? {
                 let record = record.map_err(damaged)?;
                 let key = String::from_utf8_lossy(record.key().unwrap_or_default()).into_owned();
-                read.insert(key, record.value().map(Box::from));
+                match record.value() {
+                    Some(value) => read.insert(key, value.into()),
+                    None => {
+                        read.values.remove(&key);
+                        removed.push(key);
+                    }
+                }
             }
         }
-        let values = &mut lock(&self.0.table).values;
+        let table = &mut *lock(&self.0.table);
         if is_new {
-            values.clear();
+            *table = Table::default();
         }
-        for (key, value) in read {
-            match value {
-                Some(value) => values.insert(key, value),
-                None => values.remove(&key),
-            };
-        }
+        removed.iter().for_each(|key| _ = table.values.remove(key));
+        table.append(read);
         *position = (id, end);
         Ok(())
-    }
-
-    /// Returns the last claim of a name, which may belong to a deleted topic.
-    pub(crate) fn claim(&self, topic: &str) -> Result<Option<Claim>, ClusterError> {
-        self.value(&format!("{topic}/claim"))
     }
 
     /// Returns the source of a topic that a mirror was about to create.
@@ -141,43 +147,15 @@ impl Store {
     pub(crate) async fn put_intents(&self, topics: &[(&str, Uuid)]) -> Result<(), ClusterError> {
         let mut records = Vec::new();
         for &(topic, source_topic_id) in topics {
-            let (copy_id, topic_id) = (Uuid::nil(), Uuid::nil());
-            let intent = Claim { topic: topic.to_owned(), copy_id, topic_id, source_topic_id };
+            let intent = Claim { source_topic_id, ..Claim::owner(topic.to_owned()) };
             records.push((format!("{topic}/intent"), Some(encode(&intent)?)));
-            // Without ids, the claim of a deleted topic would fit the new one.
-            if self.claim(topic)?.is_some_and(|claim| claim.topic_id.is_nil()) {
-                records.push((format!("{topic}/claim"), None));
-            }
         }
         self.write(records).await
     }
 
-    /// Returns the names of all claims.
-    pub(crate) fn claimed(&self) -> Vec<String> {
-        let table = lock(&self.0.table);
-        table.values.keys().filter_map(|key| key.strip_suffix("/claim")).map(str::to_owned).collect()
-    }
-
-    /// Stores a claim, and removes the records of earlier copies with its name.
-    pub(crate) async fn put_claim(&self, claim: &Claim) -> Result<(), ClusterError> {
-        let (own, current) =
-            (format!("{}/claim", claim.topic), format!("{}/{}/", claim.topic, claim.copy_id));
-        let mut earlier = self.keys(&format!("{}/", claim.topic));
-        earlier.retain(|key| *key != own && !key.starts_with(&current));
-        let removed = earlier.into_iter().map(|key| (key, None));
-        self.write([(own, Some(encode(claim)?))].into_iter().chain(removed).collect()).await
-    }
-
-    /// Removes all records with this name.
-    pub(crate) async fn forget(&self, name: &str) -> Result<(), ClusterError> {
-        // Without its claim, the other records of a topic have no effect.
-        let mut keys = self.keys(&format!("{name}/"));
-        keys.sort_by_key(|key| !key.ends_with("/claim"));
-        self.write(keys.into_iter().map(|key| (key, None)).collect()).await
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        lock(&self.0.table).values.is_empty()
+    /// Removes all records of an [owner](Claim::owner).
+    pub(crate) async fn forget(&self, owner: &Claim) -> Result<(), ClusterError> {
+        self.write(self.keys(&format!("{}/", owner.topic)).into_iter().map(|key| (key, None)).collect()).await
     }
 
     /// Returns a record of a copy, or of one of its partitions.
@@ -213,10 +191,7 @@ impl Store {
 
     fn value<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, ClusterError> {
         let Some(value) = lock(&self.0.table).values.get(key).cloned() else { return Ok(None) };
-        match serde_json::from_slice::<Versioned<T>>(&value) {
-            Ok(Versioned { version: VERSION, record }) => Ok(Some(record)),
-            _ => Err(damaged(format!("its record {key:?} is damaged, or needs a later release of Verbatim"))),
-        }
+        decode(&value).map(Some).ok_or_else(|| unreadable(key))
     }
 
     fn write(&self, records: Vec<(String, Option<Vec<u8>>)>) -> BoxFuture<'_, Result<(), ClusterError>> {
@@ -261,14 +236,7 @@ impl Store {
     }
 
     async fn produce(&self, records: &[Queued]) -> Result<(), ClusterError> {
-        let now = i64::try_from(now_ms()).unwrap_or(i64::MAX);
-        let batch = (0..).zip(records).fold(BatchBuilder::new(0), |batch, (delta, one)| {
-            batch.record(NewRecord {
-                value: one.value.as_deref(),
-                ..NewRecord::new(delta, now).key(one.key.as_bytes())
-            })
-        });
-        let (batch, partition) = (Bytes::from(batch.build().map_err(damaged)?), partition());
+        let partition = partition();
         let read = |response: ProduceResponse| {
             let mut results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
             match results.next().map_or(NOT_ANSWERED, |result| result.error_code) {
@@ -277,12 +245,26 @@ impl Store {
             }
         };
         let build = |leader: &PartitionInfo, _| {
-            let mut request = requests::produce([(&partition, batch.clone())]);
+            // The leader refuses a request without a batch.
+            let mut request = requests::produce([(&partition, batch(records).unwrap_or_default())]);
             request.topic_data.iter_mut().for_each(|topic| topic.topic_id = leader.topic_id);
             request
         };
         self.0.cluster.call_leader(&format!("Produce to {STATE_TOPIC}"), &partition, 3, build, read).await
     }
+}
+
+/// Returns the batch for one attempt to write these records.
+fn batch(records: &[Queued]) -> Option<Bytes> {
+    let (now, attempt) = (i64::try_from(now_ms()).unwrap_or(i64::MAX), Uuid::new_v4());
+    let keys = Vec::from_iter(records.iter().map(|one| states::key_of_attempt(&one.key, attempt)));
+    let batch = (0..).zip(records).zip(&keys).fold(BatchBuilder::new(0), |batch, ((delta, one), key)| {
+        batch.record(NewRecord {
+            value: one.value.as_deref(),
+            ..NewRecord::new(delta, now).key(key.as_bytes())
+        })
+    });
+    batch.build().ok().map(Bytes::from)
 }
 
 fn partition() -> Partition {
@@ -299,6 +281,15 @@ fn key<R: Record>(copy: &Claim, index: Option<i32>) -> String {
 
 fn encode(record: &impl Serialize) -> Result<Vec<u8>, ClusterError> {
     serde_json::to_vec(&Versioned { version: VERSION, record }).map_err(damaged)
+}
+
+fn decode<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
+    let Versioned { version, record } = serde_json::from_slice(value).ok()?;
+    (version == VERSION).then_some(record)
+}
+
+fn unreadable(key: &str) -> ClusterError {
+    damaged(format!("its record {key:?} is damaged, or needs a later release of Verbatim"))
 }
 
 fn damaged(reason: impl std::fmt::Display) -> ClusterError {

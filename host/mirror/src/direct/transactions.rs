@@ -28,6 +28,8 @@ const BUSY_MAX: Duration = Duration::from_secs(30);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, CONCURRENT_TRANSACTIONS.
 const BUSY: [i16; 3] = [14, 15, 51];
+/// The response of a broker that has not loaded the transactions yet, or no longer has them.
+const NOT_COORDINATOR: i16 = 16;
 /// The key type of transactional ids, and the versions of FindCoordinator that have it with a single key.
 const TRANSACTION: i8 = 1;
 const FIND_VERSIONS: (i16, i16) = (1, 3);
@@ -65,6 +67,18 @@ impl Coordinators {
     /// Takes over the transactional id with this suffix, asking `node` for its coordinator. Afterwards, no earlier transaction
     /// of this id can write a marker.
     pub(crate) async fn init(&self, node: i32, suffix: &str) -> Result<Transactor, ClusterError> {
+        let begun = Instant::now();
+        loop {
+            match self.try_init(node, suffix).await {
+                Err(ClusterError::Refused { code: NOT_COORDINATOR, .. }) if begun.elapsed() < BUSY_MAX => {
+                    sleep(PAUSE_MAX).await
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_init(&self, node: i32, suffix: &str) -> Result<Transactor, ClusterError> {
         let id = text(&format!("{STATE_TOPIC}.{suffix}"));
         let find = FindCoordinatorRequest::default().with_key(id.clone()).with_key_type(TRANSACTION);
         let found = self.until_free("FindCoordinator", node, |connection| {

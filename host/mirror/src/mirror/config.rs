@@ -69,8 +69,11 @@ pub struct MirrorConfig {
 impl MirrorConfig {
     /// Returns clients for source and target.
     pub(super) fn clusters(&self) -> (Cluster, Cluster) {
-        match self.target_config.direct {
-            Some(_) => (Cluster::converting(self.source.clone()), Cluster::converting(self.target.clone())),
+        match &self.target_config.direct {
+            Some(direct) => (
+                Cluster::converting(self.source.clone()),
+                Cluster::converting(self.target.clone()).with_permit(direct.mandate()),
+            ),
             None => (Cluster::new(self.source.clone()), Cluster::new(self.hosts())),
         }
     }

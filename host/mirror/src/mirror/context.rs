@@ -1,5 +1,6 @@
 //! The resources that all tasks of a mirror share: the two clusters, the fetcher and the producers.
 
+use std::pin::Pin;
 use std::time::Duration;
 
 use tokio::sync::{Notify, Semaphore};
@@ -92,6 +93,26 @@ impl MirrorContext {
             target,
             config,
             registry,
+        }
+    }
+
+    /// Does some work until `end` completes. A change of a direct copy that is in flight then may still be checked.
+    pub(super) async fn until<T, E>(
+        &self,
+        end: impl Future<Output = E>,
+        work: Pin<&mut impl Future<Output = T>>,
+    ) -> Result<T, E> {
+        let ended = async {
+            let reason = end.await;
+            if let Some(direct) = self.admin.direct() {
+                direct.claims.changes.ended().await;
+            }
+            reason
+        };
+        tokio::select! {
+            biased;
+            reason = ended => Err(reason),
+            done = work => Ok(done),
         }
     }
 

@@ -10,9 +10,11 @@ mod retention;
 mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use verbatim_client::cluster::Cluster;
@@ -64,6 +66,7 @@ impl Carrier {
 
     /// Copies offsets periodically until `stop` is cancelled.
     pub(super) async fn run(mut self, stop: CancellationToken) -> Self {
+        let context = Arc::clone(&self.context);
         let rounds = async {
             let mut backoff = Backoff::default();
             let mut pause = if self.context.config.once { INTERVAL } else { FIRST_PAUSE };
@@ -80,7 +83,7 @@ impl Carrier {
                 self.context.commits.complete(begun);
             }
         };
-        stop.run_until_cancelled(rounds).await;
+        let _ = context.until(stop.cancelled(), pin!(rounds)).await;
         self
     }
 
@@ -108,7 +111,10 @@ impl Carrier {
         let MirrorContext { registry, config, .. } = &*self.context;
         let (mut decisions, gap) = self.groups.decide(&self.source, || Copies::of_board(registry)).await;
         confirm::confirm(&self.groups.source, &mut decisions, || Copies::of_board(registry)).await;
+        let change =
+            OptionFuture::from(self.context.admin.direct().map(|direct| direct.claims.changes.begin())).await;
         write::write(&self.groups.target, &mut decisions, &mut self.groups.memories).await;
+        drop(change);
         let (items, statuses) = self.groups.results(&self.source, gap, decisions, config.once);
         let unknown = items.iter().find(|item| item.state == State::Unknown);
         match unknown {
@@ -158,7 +164,7 @@ impl Groups {
         Self {
             patterns: Patterns::new(&config.groups),
             source: client(source.config()),
-            target: client(target.config()),
+            target: client(target.config()).with_permit_of(&target),
             memories: BTreeMap::new(),
             retention: Retention::default(),
             never_matched: None,

@@ -195,8 +195,9 @@ async fn direct_evidence(
     topic: &Topic,
     (index, is_present): (i32, bool),
 ) -> Result<Evidence, PartitionError> {
-    let (Claims { cluster: target, store }, [partition, copy]) = (&direct.claims, partitions(topic, index));
-    let Some(claim) = store.claim(&topic.copy).map_err(of_target)? else { return Ok(Evidence::Empty) };
+    let (Claims { cluster: target, store, .. }, [partition, copy]) =
+        (&direct.claims, partitions(topic, index));
+    let claim = store.state(&topic.copy).map_err(of_target)?.claim.clone();
     let checkpoint = store.get::<Checkpoint>(&claim, Some(index)).map_err(of_target)?;
     let Some(last) = checkpoint.and_then(|checkpoint| checkpoint.last_record) else {
         return Ok(Evidence::Empty);

@@ -11,6 +11,7 @@
 //!                a permanent state: see `partition_error.rs`
 //! ```
 
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
@@ -61,18 +62,18 @@ impl Task {
         let (mut backoff, mut has_missed_copy, mut memory) = (Backoff::default(), false, Memory::default());
         loop {
             let begun = Instant::now();
-            let partition_error = tokio::select! {
-                biased;
-                end = self.topic.ended() => return Err(end),
-                ended = self.attempt_checked((&mut tries, &mut memory), &mut has_missed_copy) => match ended {
-                    Ok(()) => return Ok(()),
-                    Err(PartitionError::Fatal(fatal)) if fatal.may_heal && fatal.state == State::TargetNotExact => {
-                        has_missed_copy = true;
-                        self.without_copy(fatal, tries.progress || backoff.failures() == 0).await
-                    }
-                    Err(PartitionError::Fatal(fatal)) => self.confirmed(fatal).await,
-                    Err(partition_error) => partition_error,
-                },
+            let attempt = self.attempt_checked((&mut tries, &mut memory), &mut has_missed_copy);
+            let ended = self.context.until(self.topic.ended(), pin!(attempt)).await?;
+            let partition_error = match ended {
+                Ok(()) => return Ok(()),
+                Err(PartitionError::Fatal(fatal))
+                    if fatal.may_heal && fatal.state == State::TargetNotExact =>
+                {
+                    has_missed_copy = true;
+                    self.without_copy(fatal, tries.progress || backoff.failures() == 0).await
+                }
+                Err(PartitionError::Fatal(fatal)) => self.confirmed(fatal).await,
+                Err(partition_error) => partition_error,
             };
             if !matches!(partition_error, PartitionError::Realign(_)) && self.is_promoted().await {
                 return Err(End::Promoted);

@@ -113,7 +113,7 @@ fn show_difference(Task { topic, partition, context, handle, .. }: &Task, differ
 
 /// Describes a copy in which a record cannot get its offset.
 fn spoiled(reason: &str, end: i64) -> PartitionError {
-    let remedy = "A client cannot truncate a log. Stop other producers at the target, delete the copy, and start the mirror again.";
+    let remedy = "A client cannot truncate a log. Stop other producers at the target, and save their records, which exist only there. Then delete the copy, and start the mirror again.";
     let reason =
         format!("{reason}; the copy is right below offset {end}, and must not be used from there on");
     PartitionError::Fatal(FatalError { state: State::Diverged, remedy, ..FatalError::failed(reason) })

@@ -4,6 +4,7 @@ mod look;
 mod reports;
 mod topics;
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -81,7 +82,8 @@ impl Supervisor {
     /// Runs until the mirror stops or, with `once`, until everything is copied or has failed.
     pub(super) async fn run(mut self) -> Result<(), MirrorError> {
         let monitors = monitor::start(&self.context);
-        let ended = self.stop.clone().run_until_cancelled(self.work()).await;
+        let (context, stop) = (Arc::clone(&self.context), self.stop.clone());
+        let ended = context.until(stop.cancelled(), pin!(self.work())).await.ok();
         if ended.is_none() && self.context.config.once {
             let cause = Item::new(Kind::Topic, ALL, State::Unknown)
                 .because("the mirror was stopped before its last look");

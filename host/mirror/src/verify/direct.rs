@@ -9,7 +9,7 @@ use super::report::{Both, Difference, PartitionReport, Verdict};
 use super::shared::Shared;
 use crate::direct::STATE_TOPIC;
 use crate::direct::claims::Claims;
-use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
+use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 
 /// The topics that are compared record by record.
 #[derive(Debug)]
@@ -68,7 +68,7 @@ impl ByRecords {
         let spoiled =
             spoiled.map(|why| Difference::new(end, format!("the mirror has stopped for good: {why}")));
         // No mirror updates the record after a promotion.
-        let is_promoted = store.get::<Promotion>(claim, None)?.is_some();
+        let is_promoted = store.stage(claim)? != Stage::Copy;
         let fillers = store.get(claim, index)?.filter(|stage| !is_promoted || *stage == Fillers::Start);
         Ok(Recorded { spoiled, fillers })
     }

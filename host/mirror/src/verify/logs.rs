@@ -16,6 +16,7 @@ use super::head::Head;
 use super::report::{Both, Bounds, Difference, Range};
 use crate::direct::records::Fillers;
 use crate::identity::Side;
+use crate::mutant::Mutant;
 
 /// The reason why reading a log stopped.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,17 +99,22 @@ pub(super) async fn both_bounds<L: Logs>(logs: &L) -> Result<Both<Bounds>, (Side
     Ok(Both { source, target })
 }
 
-/// Returns the bounds of a side's log. Requests the last stable offset before the end, so that it is never
-/// newer than the end.
+/// Returns the bounds of a side's log. Requests the end before the last stable offset, so that a write in between does not
+/// look like an open transaction.
 pub(super) async fn bounds<L: Logs>(logs: &L, side: Side) -> Result<Bounds, ClusterError> {
     let offset = |listed: Option<ListedOffset>| listed.map_or(0, |listed| listed.offset);
     let start = offset(logs.offset(side, At::Earliest, false).await?);
+    let end = offset(logs.offset(side, At::Latest, false).await?);
     let stable = match logs.offset(side, At::Latest, true).await {
         Ok(stable) => Some(offset(stable)),
         Err(ClusterError::Unsupported(_)) => None,
         Err(error) => return Err(error),
     };
-    let end = offset(logs.offset(side, At::Latest, false).await?);
+    let end = if Mutant::FalseTransaction.is_active() {
+        offset(logs.offset(side, At::Latest, false).await?)
+    } else {
+        end
+    };
     Ok(Bounds { start, end, last_stable_offset: stable.unwrap_or(end).min(end) })
 }
 

@@ -1,13 +1,31 @@
 //! Opens connections, with TLS if it is configured.
 
+use std::io;
+use std::sync::OnceLock;
+
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use super::error::ClientError;
 use super::tls::Tls;
 use crate::transport::{Reader, Writer};
 
+/// A replacement for TCP, which returns both directions of a connection to an address.
+pub type Dial =
+    fn(&str) -> io::Result<(Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Sync + Unpin>)>;
+
+static DIAL: OnceLock<Dial> = OnceLock::new();
+
+/// Lets all clients of this process reach simulated brokers instead of the network.
+pub fn dial_with(dial: Dial) {
+    DIAL.get_or_init(|| dial);
+}
+
 /// Connects to an address. Encrypts the connection if `tls` is set.
 pub(super) async fn open(address: &str, tls: Option<&Tls>) -> Result<(Reader, Writer), ClientError> {
+    if let Some(dial) = DIAL.get() {
+        return dial(address).map_err(ClientError::Connect);
+    }
     let stream = TcpStream::connect(address).await.map_err(ClientError::Connect)?;
     stream.set_nodelay(true).map_err(ClientError::Connect)?;
     let Some(tls) = tls else {

@@ -119,9 +119,10 @@ async fn decide(
         Role::SourceIsCopy(false) => Err(anyhow!(
             "{from} has a copy that is not promoted, so this could close a loop of mirrors; complete or --abort its migration, or promote it"
         )),
-        Role::OtherCopy => {
-            Err(anyhow!("{to} has a copy of another topic with this name; delete it, or exclude the topic"))
-        }
+        Role::Aborted(_) => Err(anyhow!("an abort was interrupted; repeat the command with --abort first")),
+        Role::OtherCopy => Err(anyhow!(
+            "{to} has a copy of another topic with this name, which may be the last one of its records; exclude the topic"
+        )),
         Role::Replaced(ends) => continued(back, topic, Some(ends)).await,
         Role::Unrecorded if config.is_back || continues => continued(back, topic, None).await,
         Role::Unrecorded => moved(forward, topic, to).await,
@@ -143,7 +144,7 @@ async fn continued(back: &Finder, topic: &Topic, promoted_at: Option<&[i64]>) ->
 /// Decides about an ordinary topic of the target, which may be a promoted exact copy.
 async fn moved(forward: &Finder, topic: &Topic, to: &str) -> anyhow::Result<Decision> {
     let current = topic.target.as_ref().unwrap_or(&topic.source);
-    let remedy = "delete it there, or add --direct --continue-existing if it has only the first records";
+    let remedy = "add --direct --continue-existing if it has only the first records";
     let compared = forward.compare((&topic.source, current), None).await;
     let compared = compared.map_err(|error| {
         anyhow!("{to} has a topic with this name, which cannot be compared: {error}; {remedy}")
@@ -153,6 +154,6 @@ async fn moved(forward: &Finder, topic: &Topic, to: &str) -> anyhow::Result<Deci
         (true, false) => Err(anyhow!(
             "{to} has this topic, but lacks its last records; if it was promoted, --back --dry-run shows them; otherwise, {remedy}"
         )),
-        _ => Err(anyhow!("{to} has a topic with this name already; exclude it if it has moved, {remedy}")),
+        _ => Err(anyhow!("{to} has a topic with this name already; exclude it, or {remedy}")),
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use uuid::Uuid;
 use verbatim_client::cluster::Partition;
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::ApiKey;
@@ -97,12 +98,22 @@ async fn append(connection: &Connection, jobs: &[Job], responses: &mut Responses
         Request::Append(batch) => Some((&*job.led.partition, batch.clone())),
         _ => None,
     });
-    let response = connection
-        .submit_produce(requests::produce_version(connection)?, requests::produce(batches))
-        .await?
-        .await?;
+    // With its id, a write that comes late cannot reach a later topic of the same name.
+    let ids: HashMap<&str, _> =
+        jobs.iter().map(|job| (job.led.partition.topic.as_str(), job.led.topic_id)).collect();
+    let version = match ids.values().any(Uuid::is_nil) {
+        true => requests::produce_version(connection)?,
+        false => connection.version_of(ApiKey::Produce)?,
+    };
+    let (mut request, mut names) = (requests::produce(batches), HashMap::new());
+    for topic in &mut request.topic_data {
+        topic.topic_id = ids.get(topic.name.as_str()).copied().unwrap_or_default();
+        names.insert(topic.topic_id, topic.name.clone());
+    }
+    let response = connection.submit_produce(version, request).await?.await?;
     responses.throttled(response.throttle_time_ms);
     for topic in response.responses {
+        let name = names.get(&topic.topic_id).filter(|_| topic.name.is_empty()).unwrap_or(&topic.name);
         for one in topic.partition_responses {
             let message = one.record_errors.into_iter().find_map(|error| error.batch_index_error_message);
             let result = match one.error_code {
@@ -110,7 +121,7 @@ async fn append(connection: &Connection, jobs: &[Job], responses: &mut Responses
                 0 => Ok(one.base_offset),
                 code => Err((code, message.or(one.error_message))),
             };
-            responses.add(END, (&topic.name, one.index), result);
+            responses.add(END, (name, one.index), result);
         }
     }
     Ok(())

@@ -5,17 +5,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use verbatim_batch::Header;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
-use verbatim_client::fetch::Stop;
 use verbatim_protocol::promotion::Obstacle;
 
-use super::{ASKED_MAX, NotPromoted, Open, PromotionOptions, Run, WRITTEN_MAX, report};
-use crate::committed::Scan;
+use super::{ASKED_MAX, NotPromoted, Open, PromotionOptions, Run, final_configs, report};
 use crate::concurrently;
 use crate::direct::claims::Claims;
-use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
+use crate::direct::foreign::{self, offset};
+use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 use crate::inventory::{Inventory, Note};
 
 const ALLOW_MISSING: &str = "--allow-missing-records or --force";
@@ -55,7 +53,9 @@ impl Reason {
     fn remedy(self) -> String {
         match self {
             Self::Diverged => {
-                format!("delete the copy and mirror it again, or accept wrong records with {ALLOW_WRONG}")
+                format!(
+                    "stop other producers, save their records, and mirror into a new copy, or accept wrong records with {ALLOW_WRONG}"
+                )
             }
             Self::Fillers => format!("let the mirror remove them, or accept them with {ALLOW_WRONG}"),
             Self::Behind => format!(
@@ -71,39 +71,31 @@ impl Reason {
 impl Run<'_> {
     /// Refuses copies before their promotion begins.
     pub(super) async fn check(&mut self) {
-        let inspected = self.inspect(|open| open.promotion.is_none(), false).await;
+        let inspected = self.inspect(|open| open.state.stage == Stage::Copy, false).await;
         self.keep(inspected.into_iter().map(|ends| ends.map(drop)));
     }
 
-    /// Checks the copies again after the last write of a mirror, and stores their ends.
-    pub(super) async fn record_ends(&mut self) {
-        let due: Vec<String> = self
-            .open
-            .iter()
-            .filter(|open| open.ends().is_none())
-            .map(|open| open.claim.topic.clone())
-            .collect();
-        let inspected = self.inspect(|open| open.ends().is_none(), true).await;
-        let store = &self.claims.store;
-        let decided = self.open.iter_mut().zip(inspected).map(|(open, ends)| {
-            Box::pin(async move {
-                // Another call may be promoting the same topic, and producers may already write to it.
-                match (ends, store.get::<Promotion>(&open.claim, None)) {
-                    (_, Ok(Some(theirs @ Promotion { ends: Some(_), .. }))) => open.promotion = Some(theirs),
-                    (Ok(None), _) => {}
-                    (Ok(ends), _) => open.promotion = Some(Promotion { ends, is_complete: false }),
-                    (Err(refusal), _) => {
-                        // If this fails, the result shows that the promotion has begun.
-                        let _ = store.put::<Promotion>(&open.claim, None, None).await;
-                        return Err(refusal);
-                    }
-                }
-                Ok(())
-            }) as BoxFuture<'_, _>
-        });
-        let decided = concurrently(WRITTEN_MAX, decided.collect()).await;
-        self.keep(decided);
-        self.store(|open| due.binary_search(&open.claim.topic).is_ok()).await;
+    /// Checks the sealed copies after the last write of a mirror, and proposes their ends. Unseals those that it refuses.
+    pub(super) async fn find_ends(&mut self) {
+        let inspected = self.inspect(|open| open.state.stage == Stage::Sealed, true).await;
+        let mut results = Vec::new();
+        for (open, ends) in self.open.iter_mut().zip(inspected) {
+            let proposal = ends.and_then(|ends| {
+                ends.map(|ends| promotion(self.claims, &open.state.claim, ends)).transpose()
+            });
+            open.proposal = proposal.clone().unwrap_or(Some(Stage::Copy));
+            results.push(proposal.map(drop));
+        }
+        // If this fails, the result shows that the promotion has begun.
+        self.advance(|open| open.proposal.clone().filter(|stage| *stage == Stage::Copy)).await;
+        // Another call may have promoted the topic, and producers may already write to it.
+        let is_promoted: Vec<bool> = self.open.iter().map(|open| open.state.stage.ends().is_some()).collect();
+        self.keep(
+            results
+                .into_iter()
+                .zip(is_promoted)
+                .map(|(result, is_promoted)| if is_promoted { Ok(()) } else { result }),
+        );
     }
 
     /// Returns the ends of each copy that is due, or its refusal.
@@ -115,7 +107,9 @@ impl Run<'_> {
         let (claims, deadline) = (self.claims, Instant::now() + REPLICATION_MAX);
         let due = self.open.iter().filter(|open| is_due(open));
         let partitions: Vec<(&Claim, Partition)> = due
-            .flat_map(|open| (0..open.partitions).map(|index| (&open.claim, partition(&open.claim, index))))
+            .flat_map(|open| {
+                (0..open.partitions).map(|index| (&open.state.claim, partition(&open.state.claim, index)))
+            })
             .collect();
         let ends = partitions.iter().map(|(_, partition)| {
             Box::pin(async move {
@@ -136,14 +130,16 @@ impl Run<'_> {
         let mut found = concurrently(ASKED_MAX, found.collect()).await.into_iter();
         let judged = self.open.iter().map(|open| {
             let count = usize::try_from(open.partitions).unwrap_or(0);
-            is_due(open).then(|| self.judge(open, found.by_ref().take(count).collect(), is_final)).transpose()
+            is_due(open)
+                .then(|| self.judge(&open.state.claim, found.by_ref().take(count).collect(), is_final))
+                .transpose()
         });
         judged.collect()
     }
 
     fn judge(
         &self,
-        Open { claim, .. }: &Open,
+        claim: &Claim,
         partitions: Vec<Result<(i64, Reasons), ClusterError>>,
         is_final: bool,
     ) -> Result<Vec<i64>, NotPromoted> {
@@ -178,6 +174,13 @@ impl Run<'_> {
             has_begun: false,
         })
     }
+}
+
+/// Returns the stage of a copy that is promoted with these ends and its present configs.
+fn promotion(claims: &Claims, claim: &Claim, ends: Vec<i64>) -> Result<Stage, NotPromoted> {
+    let configs = final_configs(claims, claim)
+        .map_err(|error| NotPromoted::failed(&claim.topic, &error.explained()))?;
+    Ok(Stage::Promoted { ends, configs, is_complete: false })
 }
 
 fn partition(claim: &Claim, index: i32) -> Partition {
@@ -218,18 +221,6 @@ async fn end(
         }
         sleep(REPLICATION_PAUSE).await;
     }
-}
-
-async fn offset(
-    cluster: &Cluster,
-    partition: &Partition,
-    at: At,
-    is_stable: bool,
-) -> Result<i64, ClusterError> {
-    let listed = cluster.list_offset(partition, at, is_stable).await?;
-    listed
-        .map(|listed| listed.offset)
-        .ok_or_else(|| ClusterError::Contradictory(format!("{partition} has no offsets")))
 }
 
 /// Returns the reasons against the promotion of a partition with these offsets.
@@ -274,7 +265,11 @@ async fn reasons(
         found.insert(Reason::Incomplete, fact);
     }
     let wrong = match &checkpoint.spoiled {
-        None if end > checkpoint.end => foreign(&claims.cluster, partition, &checkpoint, end).await?,
+        None if end > checkpoint.end => {
+            foreign::after((&claims.cluster, partition), (&checkpoint, end), true)
+                .await?
+                .map(|found| found.to_string())
+        }
         spoiled => spoiled.clone(),
     };
     found.extend(
@@ -283,80 +278,9 @@ async fn reasons(
     Ok(found)
 }
 
-/// Describes the first batch between a checkpoint and the end that a mirror cannot have meant to write.
-async fn foreign(
-    cluster: &Cluster,
-    partition: &Partition,
-    checkpoint: &Checkpoint,
-    end: i64,
-) -> Result<Option<String>, ClusterError> {
-    let stable = offset(cluster, partition, At::Latest, true).await?;
-    if stable < end {
-        return Ok(Some(format!("another client has an open transaction from offset {stable} on")));
-    }
-    let (mut from, mut sequence) = (checkpoint.end, checkpoint.sequence);
-    let mut scan = Scan::new(cluster, partition, from..end);
-    loop {
-        match scan.next().await {
-            Ok(None) => return Ok(None),
-            Ok(Some(batch)) => match unexpected(&batch.header, checkpoint, &mut sequence) {
-                None => from = batch.end(),
-                found => return Ok(found),
-            },
-            Err(Stop::Failed(error)) => return Err(error),
-            Err(stop) => {
-                let start = offset(cluster, partition, At::Earliest, false).await?;
-                if start <= from {
-                    let last = format!("{partition} has changed while it was read: {stop:?}");
-                    return Err(ClusterError::Unavailable { what: partition.to_string(), attempts: 1, last });
-                }
-                (from, scan) = (start, Scan::new(cluster, partition, start..end));
-            }
-        }
-    }
-}
-
-/// Checks a batch after a checkpoint, and advances the next sequence number.
-fn unexpected(header: &Header, checkpoint: &Checkpoint, sequence: &mut i32) -> Option<String> {
-    let offset = header.base_offset;
-    // Markers of empty transactions have producer ids of their own.
-    if header.attributes.is_control() || offset < checkpoint.end {
-        return None;
-    } else if header.producer_id != checkpoint.producer {
-        return Some(format!("another client has written to it at offset {offset}"));
-    }
-    // Sequence numbers wrap around. They skip the batches that were deleted or cleaned away.
-    let is_repeated = header.base_sequence.wrapping_sub(*sequence) & i32::MAX > i32::MAX / 2;
-    *sequence = header.last_sequence().checked_add(1).unwrap_or(0);
-    is_repeated.then(|| format!("a batch was stored a second time at offset {offset}"))
-}
-
 #[cfg(test)]
-#[expect(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use verbatim_batch::{BatchBuilder, NewRecord};
-
     use super::*;
-
-    #[test]
-    fn only_the_producer_of_the_copy_may_follow_a_checkpoint_and_never_twice() {
-        let first = |start: i32, batches: &[(i64, i32)]| {
-            let (checkpoint, mut sequence) =
-                (Checkpoint { producer: 7, end: 10, ..Checkpoint::default() }, start);
-            (10..).zip(batches).find_map(|(offset, (producer, number))| {
-                let batch =
-                    BatchBuilder::new(offset).producer(*producer, 0, *number).record(NewRecord::new(0, 1));
-                unexpected(&Header::read(&batch.build().unwrap()).unwrap(), &checkpoint, &mut sequence)
-            })
-        };
-        assert_eq!(first(5, &[(7, 5), (7, 6), (7, 900)]), None);
-        assert_eq!(first(i32::MAX, &[(7, i32::MAX), (7, 0)]), None);
-        assert!(
-            first(5, &[(7, 5), (8, 6)]).unwrap().contains("another client has written to it at offset 11")
-        );
-        assert!(first(5, &[(7, 5), (7, 5)]).unwrap().contains("a second time at offset 11"));
-        assert!(first(0, &[(7, i32::MAX)]).is_some());
-    }
 
     #[test]
     fn a_damaged_report_is_incomplete() {

@@ -1,5 +1,6 @@
 //! Gives copies their final configs, and removes their protection.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -11,7 +12,6 @@ use crate::concurrently;
 use crate::configs::{Change, words};
 use crate::direct::claims::Claims;
 use crate::direct::protection;
-use crate::direct::records::HeldConfigs;
 use crate::requests::Denied;
 
 /// The time in which a broker reports changed configs, and the first pause between two looks.
@@ -44,12 +44,12 @@ impl Run<'_> {
     /// Makes one attempt. Returns for each copy whether it had its configs before.
     async fn alter(&self, deadline: Instant) -> Vec<Result<bool, NotPromoted>> {
         let is_last = Instant::now() >= deadline;
-        let names: Vec<&str> = self.open.iter().map(|open| open.claim.topic.as_str()).collect();
+        let names: Vec<&str> = self.open.iter().map(|open| open.state.claim.topic.as_str()).collect();
         let mut all = self.claims.cluster.settings(None, &names).await;
         let attempts = self.open.iter().map(|open| {
             let real = all.as_mut().map_err(|error| error.clone()).and_then(|all| {
-                all.remove(&open.claim.topic)
-                    .unwrap_or_else(|| Err(ClusterError::Unknown(open.claim.topic.clone())))
+                all.remove(&open.state.claim.topic)
+                    .unwrap_or_else(|| Err(ClusterError::Unknown(open.state.claim.topic.clone())))
             });
             Box::pin(self.alter_one(open, real, is_last)) as BoxFuture<'_, _>
         });
@@ -58,15 +58,15 @@ impl Run<'_> {
 
     async fn alter_one(
         &self,
-        Open { claim, .. }: &Open,
+        Open { state, .. }: &Open,
         real: Result<TopicSettings, ClusterError>,
         is_last: bool,
     ) -> Result<bool, NotPromoted> {
-        let (topic, only_check) = (&claim.topic, self.options.only_check);
-        let wanted = self.claims.store.get::<HeldConfigs>(claim, None);
-        let changes = match wanted.and_then(|wanted| Ok(wanted.unwrap_or_default().to_promote(&real?))) {
-            Ok(changes) if changes.is_empty() => return Ok(true),
-            Ok(changes) => changes,
+        let (topic, only_check) = (&state.claim.topic, self.options.only_check);
+        let wanted = self.claims.store.held_configs(&state.claim);
+        let (changes, real) = match real.and_then(|real| Ok((wanted?.to_promote(&real), real))) {
+            Ok((changes, _)) if changes.is_empty() => return Ok(true),
+            Ok(found) => found,
             Err(error) if error.is_temporary() && !is_last => return Ok(false),
             Err(error) => {
                 return Err(NotPromoted::failed(
@@ -75,7 +75,11 @@ impl Run<'_> {
                 ));
             }
         };
-        let why = match self.claims.alter(topic, &changes, only_check).await {
+        let altered = match only_check {
+            true => self.claims.validate(topic, &changes).await,
+            false => self.claims.alter((state, &real), &changes).await,
+        };
+        let why = match altered {
             Ok(()) if only_check => return Ok(false),
             Ok(()) | Err(Denied::Passing(_)) if !is_last => return Ok(false),
             Ok(()) => "it still reports other values".to_owned(),
@@ -89,8 +93,16 @@ impl Run<'_> {
     }
 
     pub(super) async fn remove_protection(&mut self) {
-        let names: Vec<&str> = self.open.iter().map(|open| open.claim.topic.as_str()).collect();
-        let Err(error) = protection::remove(self.claims, &names).await else { return };
+        let error = loop {
+            let states: Vec<_> = self.open.iter().map(|open| Arc::clone(&open.state)).collect();
+            let Err(error) = protection::remove(self.claims, &states).await else { return };
+            // Another call may have completed some of them.
+            self.keep([]);
+            if self.open.len() == states.len() {
+                break error;
+            }
+        };
+        let names: Vec<&str> = self.open.iter().map(|open| open.state.claim.topic.as_str()).collect();
         let result = |topic: &&str| match protection::added(self.claims, topic) {
             Ok(acls) if acls.is_empty() => Ok(()),
             _ => Err(still_protected(self.claims, topic, &error)),

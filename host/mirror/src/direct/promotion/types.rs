@@ -82,6 +82,12 @@ pub struct NotPromoted {
 }
 
 impl NotPromoted {
+    /// Returns the result of a call whose knowledge another one has outdated.
+    pub(super) fn overtaken(topic: &str) -> Self {
+        let why = "another command has changed its state meanwhile; repeat the promotion";
+        Self { may_pass: true, ..Self::failed(topic, why) }
+    }
+
     pub(super) fn failed(topic: &str, why: &str) -> Self {
         let text = format!("the topic is not promoted: {why}, topic=`{topic}`");
         Self { text, reasons: Vec::new(), may_pass: false, has_begun: false }

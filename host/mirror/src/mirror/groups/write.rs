@@ -33,7 +33,7 @@ pub(super) async fn write(
     let has_work = |decision: &Decision| decision.rows.iter().any(|row| row.action.is_some());
     let count = decisions.iter().filter(|decision| has_work(decision)).count();
     let more = (1..count.div_ceil(PER_CONNECTION).min(CONNECTIONS_MAX))
-        .map(|_| Cluster::new(target.config().clone()));
+        .map(|_| Cluster::new(target.config().clone()).with_permit_of(target));
     let clients: Vec<Cluster> = more.chain([target.clone()]).collect();
     let lost: BTreeMap<i32, OnceLock<ClusterError>> =
         decisions.iter().map(|one| (one.target.0, OnceLock::new())).collect();
@@ -139,17 +139,26 @@ async fn store(target: &Cluster, decision: &mut Decision, receipts: Unstored, un
 
 async fn commit(target: &Cluster, decision: &mut Decision) -> Result<(), ClusterError> {
     let Decision { group, rows, target: (node, _), failure, .. } = decision;
-    let commit =
-        |row: &Row| if let Some(Action::Commit(commit)) = &row.action { Some(commit.clone()) } else { None };
-    let offsets: Vec<GroupOffset> = rows.iter().filter_map(commit).collect();
+    let commit = |row: &Row| match &row.action {
+        Some(Action::Commit(commit)) => Some((row.status.offset, commit.clone())),
+        _ => None,
+    };
+    let changes: Vec<(i64, GroupOffset)> = rows.iter().filter_map(commit).collect();
+    let offsets: Vec<GroupOffset> = changes.iter().map(|(_, commit)| commit.clone()).collect();
     let codes = match decision.is_share_group {
         _ if offsets.is_empty() => return Ok(()),
-        true => target.set_share_offsets(*node, group, &offsets).await.map(|()| vec![0; offsets.len()])?,
-        false => target.commit_group_offsets(*node, group, &offsets).await?,
+        true => {
+            target.set_share_offsets(*node, group, &offsets).await.map(|()| vec![Some(0); offsets.len()])?
+        }
+        false => target.swap_group_offsets((*node, group), &changes).await?,
     };
     let committed = rows.iter_mut().filter(|row| matches!(row.action, Some(Action::Commit(_))));
     for ((row, offset), code) in committed.zip(offsets).zip(codes) {
         row.action = None;
+        let Some(code) = code else {
+            row.hold(State::Unknown, "someone else has committed at the target meanwhile");
+            continue;
+        };
         match code {
             0 => row.status.offset = offset.offset,
             _ if code == ErrorCode::UnknownMemberId.number() => row.hold(State::Pending, HAS_MEMBERS),

@@ -84,7 +84,10 @@ async fn recall(
         }
         (Some(stored), _) => stored,
         (None, _) => {
-            let (producer, marker_producer) = direct.producers().await?;
+            let (producer, marker_producer) = match held.claim.producers {
+                Some(agreed) => agreed,
+                None => direct.producers().await?,
+            };
             Checkpoint { producer, marker_producer, ..Checkpoint::default() }
         }
     };
@@ -215,7 +218,7 @@ async fn check_records(
         .map_or(0..0, |last| last..last.saturating_add(1));
     let known = audit.compare(last).await?;
     if let Some((_, difference)) = known.difference {
-        let remedy = "The source was restored from a backup, or its topic was replaced. To copy it again, delete the copy.";
+        let remedy = "The source was restored from a backup, or its topic was replaced. Save the records that only the copy has; then delete it to copy the topic again.";
         return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::replaced(&difference) }));
     } else if !known.has_match && task.topic.lacks_id() {
         lineage::is_recognized((&context.source, &context.topic_sync()), &task.topic).await?;

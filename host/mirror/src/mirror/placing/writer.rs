@@ -1,5 +1,6 @@
 //! Writes to one partition of a direct copy, one request at a time, and keeps its checkpoint.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +16,9 @@ use super::{Break, Memory, spoiled};
 use crate::direct::WRITE_LEASE;
 use crate::direct::batcher::{Failure, Led, Permit, RESTAMPED, Request};
 use crate::direct::held::Held;
+use crate::direct::mandate::closed;
 use crate::direct::means::{FORBIDDEN, Gaps, Means};
-use crate::direct::records::{Checkpoint, Claim, Fillers, Promotion};
+use crate::direct::records::{Checkpoint, Claim, Fillers, Repeated, Stage};
 use crate::direct::store::Store;
 use crate::direct::transactions::Transactor;
 use crate::inventory::now_ms;
@@ -133,6 +135,8 @@ impl<'a> Writer<'a> {
         let batch =
             append.by(self.at.producer, self.at.sequence).map_err(crate::mirror::audit::unreadable)?;
         let bytes = batch.len();
+        let direct = self.direct;
+        let _change = direct.claims.changes.begin().await;
         let base = match self.write(Request::Append(batch)).await? {
             Ok(base) => base,
             Err(failure) => return Err(self.not_appended(failure, bytes, append.count)),
@@ -149,6 +153,7 @@ impl<'a> Writer<'a> {
                 ),
             };
             self.at.spoiled = Some(reason.clone());
+            self.report_if_late(base..base.saturating_add(count)).await;
             return Err(spoiled(&reason, from).into());
         }
         self.at.sequence = self.at.sequence.wrapping_add(append.count) & SEQUENCES;
@@ -163,6 +168,16 @@ impl<'a> Writer<'a> {
             last_ms: append.max_timestamp,
         };
         self.advance(count, if append.records > 0 { amount } else { Amount::default() }).await
+    }
+
+    /// Reports misplaced records that no alignment will find. A broker that has forgotten the producer cannot refuse them.
+    async fn report_if_late(&self, offsets: Range<i64>) {
+        let (store, claim, copy) = (&self.right.store, &self.held.claim, &self.task.copy);
+        let is_open = store.sync().await.is_ok() && matches!(store.stage(claim), Ok(Stage::Copy));
+        if offsets.start >= 0 && !is_open {
+            tracing::error!(partition = %copy, ?offsets, "a late write has stored records a second time");
+            let _ = store.put(claim, Some(copy.index), Some(&Repeated(offsets))).await;
+        }
     }
 
     fn not_appended(&mut self, failure: Failure, bytes: usize, records: i32) -> Break {
@@ -336,8 +351,9 @@ impl<'a> Writer<'a> {
         memory.checkpoint = Some((held.claim.copy_id, at.clone()));
         let closed = async {
             right.store.sync().await?;
+            let is_open = matches!(right.store.stage(&held.claim)?, Stage::Copy | Stage::Sealed);
             match right.store.get::<Checkpoint>(&held.claim, index)? {
-                Some(stored) if stored.generation == at.generation => {
+                Some(stored) if stored.generation == at.generation && is_open => {
                     right.store.put(&held.claim, index, Some(&at)).await
                 }
                 _ => Ok(()),
@@ -359,12 +375,10 @@ pub(super) fn transactional_id(held: &Held, led: &Led, lane: u32) -> String {
     format!("{}.{}.{lane}", held.claim.copy_id, led.partition.index)
 }
 
-/// Returns a problem if a promotion has begun. The task then finds out whether it has succeeded.
+/// Returns a problem if a promotion or an abort has begun. The task then finds out whether it has succeeded.
 pub(super) fn check_not_promoted(store: &Store, claim: &Claim) -> Result<(), PartitionError> {
-    match store.get::<Promotion>(claim, None).map_err(of_target)? {
-        Some(_) => Err(PartitionError::Retriable("the copy is being promoted".to_owned().into())),
-        None => Ok(()),
-    }
+    closed(&store.stage(claim).map_err(of_target)?)
+        .map_or(Ok(()), |why| Err(PartitionError::Retriable(why.to_owned().into())))
 }
 
 /// Classifies a failed request. Whatever the target refuses, an operator may correct while the mirror runs.

@@ -160,9 +160,9 @@ impl Allowed {
 /// Returns the halt of a copy that has a spoiled partition.
 pub(super) fn check_spoiled(direct: &Direct, planned: &PlannedTopic) -> Option<PartitionError> {
     let store = &direct.claims.store;
-    let checkpoints = store.all::<Checkpoint>(&store.claim(&planned.target_topic).ok()??).ok()?;
+    let checkpoints = store.all::<Checkpoint>(&store.state(&planned.target_topic).ok()?.claim).ok()?;
     let (index, reason) = checkpoints.into_iter().find_map(|(index, one)| Some((index, one.spoiled?)))?;
-    let remedy = "Delete the copy, so that the mirror creates it again.";
+    let remedy = "Save the records of other clients, which exist only there. Then delete the copy, so that the mirror creates it again.";
     Some(PartitionError::Fatal(FatalError {
         remedy,
         ..FatalError::failed(format!("partition {index} has stopped for good: {reason}"))
@@ -177,7 +177,7 @@ pub(super) async fn refusal(
     denied: &[Operation],
 ) -> Option<String> {
     if planned.step != Step::Create {
-        let checked = direct.claims.alter(&planned.target_topic, std::slice::from_ref(change), true).await;
+        let checked = direct.claims.validate(&planned.target_topic, std::slice::from_ref(change)).await;
         return checked
             .err()
             .filter(|denied| !matches!(denied, Denied::Passing(_)))

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use tokio::time::Instant;
 use verbatim_client::cluster::Partition;
 use verbatim_client::exact_producer::SourcePosition;
 
@@ -30,7 +31,7 @@ pub(in crate::mirror) struct Silence {
     pub(in crate::mirror) reason: String,
     pub(in crate::mirror) remedy: Option<String>,
     /// The time of the broker's last response.
-    pub(in crate::mirror) since: tokio::time::Instant,
+    pub(in crate::mirror) since: Instant,
 }
 
 /// The status of one partition.

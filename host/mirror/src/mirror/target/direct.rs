@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use tokio::sync::OnceCell;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{Cluster, ClusterError, Partition, Setting, id_text};
+use verbatim_client::cluster::{
+    Cluster, ClusterError, Partition, Permit as _, Setting, TopicSettings, id_text,
+};
 use verbatim_client::membership::Membership;
 use verbatim_net::client::ClientError;
 use verbatim_protocol::messages::InitProducerIdRequest;
@@ -19,8 +21,8 @@ use crate::direct::batcher::Batcher;
 use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::held::{self, Held};
 use crate::direct::means::{self, FORBIDDEN, Means};
-use crate::direct::records::{Claim, Fillers, HeldConfigs, Promotion};
-use crate::direct::store::Store;
+use crate::direct::records::{Claim, CopyState, Fillers, HeldConfigs, Stage};
+
 use crate::direct::transactions::Coordinators;
 use crate::direct::{Copies, DirectConfig, STATE_TOPIC};
 use crate::mirror::config::{MirrorConfig, OnDataLost};
@@ -63,7 +65,7 @@ impl Direct {
     ) -> Self {
         Self {
             config: config.clone(),
-            claims: Claims { cluster: target.clone(), store: Store::new(target.config()) },
+            claims: Claims::of(target.clone()),
             batcher: Batcher::new(target.clone(), mirror.connections.max(1)),
             source_batcher: Batcher::new(source.clone(), 1),
             coordinators: Coordinators::new(target.clone()),
@@ -106,17 +108,12 @@ impl Direct {
     pub(in crate::mirror) async fn end_at_promotion(&self, copy: &Partition) -> Result<i64, ClusterError> {
         let store = &self.claims.store;
         store.sync().await?;
-        let promotion = store
-            .claim(&copy.topic)?
-            .map(|claim| store.get::<Promotion>(&claim, None))
-            .transpose()?
-            .flatten();
-        let ends =
-            promotion.and_then(|promotion| promotion.ends).ok_or_else(|| ClusterError::Unavailable {
-                what: format!("the end of {copy}"),
-                attempts: 1,
-                last: "its promotion has begun, but not ended".to_owned(),
-            })?;
+        let state = store.state(&copy.topic)?;
+        let ends = state.stage.ends().ok_or_else(|| ClusterError::Unavailable {
+            what: format!("the end of {copy}"),
+            attempts: 1,
+            last: "its promotion has begun, but not ended".to_owned(),
+        })?;
         Ok(usize::try_from(copy.index).ok().and_then(|index| ends.get(index)).copied().unwrap_or(0))
     }
 
@@ -163,8 +160,8 @@ impl Direct {
     ) -> BoxFuture<'a, Result<(), Denied>> {
         Box::pin(async move {
             let (claims, store) = (&self.claims, &self.claims.store);
-            let claim = claims.find(&[topic]).await?.remove(topic);
-            let Some(claim) = claim.filter(|claim| matches!(store.get::<Promotion>(claim, None), Ok(None)))
+            let Some(state) =
+                claims.states(&[topic]).await?.remove(topic).filter(|state| state.stage == Stage::Copy)
             else {
                 return Err(Denied::Passing(format!(
                     "topic {topic} is not changed, because it was promoted or replaced"
@@ -176,16 +173,17 @@ impl Direct {
                 .partition(|(name, _)| name.starts_with(PREFIX) || held::is_held(name));
             let mut later: Vec<Change> =
                 stored.iter().filter(|(name, _)| held::is_held(name)).cloned().collect();
-            let mut configs: HeldConfigs = store.get(&claim, None)?.unwrap_or_default();
-            if !later.is_empty() {
+            let mut configs = store.held_configs(&state.claim)?;
+            if !later.is_empty() || !at_once.is_empty() {
+                self.config.mandate().check().await?;
                 let real = claims.real_configs(topic).await?;
                 later.retain(|(name, value)| {
                     let wanted = value.as_ref().or(configs.defaults.get(name));
                     !wanted.zip(real.value(name)).is_some_and(|(wanted, present)| is_same(wanted, present))
                 });
-                claims.alter(topic, &later, true).await?;
+                claims.validate(topic, &later).await?;
+                claims.alter((&state, &real), &at_once).await?;
             }
-            claims.alter(topic, &at_once, false).await?;
             for (name, value) in &stored {
                 match value {
                     Some(value) => configs.overrides.insert(name.clone(), value.clone()),
@@ -193,7 +191,7 @@ impl Direct {
                 };
             }
             if !stored.is_empty() {
-                store.put(&claim, None, Some(&configs)).await?;
+                store.put(&state.claim, None, Some(&configs)).await?;
             }
             Ok(())
         })
@@ -207,16 +205,17 @@ impl Direct {
         Box::pin(async move {
             let (claims, _turn) = (&self.claims, topic.changing.lock().await);
             topic.doubt_held();
-            let mut real = claims.real_configs(&topic.copy).await.map_err(of_target)?;
-            let claim = claims.find(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
-            let claim = claim.ok_or_else(|| {
+            let state = claims.states(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
+            let state = state.ok_or_else(|| {
                 PartitionError::Retriable(format!("target: {} is no copy", topic.copy).into())
             })?;
-            if claims.store.get::<Promotion>(&claim, None).map_err(of_target)?.is_some() {
+            self.config.mandate().check().await.map_err(of_target)?;
+            if state.stage != Stage::Copy {
                 return Ok(());
             }
-            let (configs, fillers) = self.stored(&claim).map_err(of_target)?;
-            for (name, value) in self.try_each(&topic.copy, configs.to_hold(&real, &fillers)).await? {
+            let mut real = claims.real_configs(&topic.copy).await.map_err(of_target)?;
+            let (configs, fillers) = self.stored(&state.claim).map_err(of_target)?;
+            for (name, value) in self.try_each((&state, &real), configs.to_hold(&real, &fillers)).await? {
                 let value = value.as_ref().or(configs.defaults.get(&name));
                 real.all.insert(name, Setting::new(value.map(String::as_str), None));
             }
@@ -227,7 +226,7 @@ impl Direct {
                     "Set message.timestamp.type=CreateTime on it, or grant this user AlterConfigs on it.";
                 return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }));
             }
-            let held = Held::new(claim, &configs, &real);
+            let held = Held::new(state.claim.clone(), &configs, &real);
             self.check_properties(&held.properties)?;
             self.config.admission().inspect(|admission| admission.follow(&topic.copy, &held.properties));
             topic.hold(Arc::new(held));
@@ -240,7 +239,7 @@ impl Direct {
         let real = self.claims.real_configs(&claim.topic).await.map_err(of_target)?;
         let (configs, _) = self.stored(claim).map_err(of_target)?;
         let changes = configs.to_hold(&real, &[Fillers::Rolling, Fillers::Cleaning]);
-        match self.claims.alter(&claim.topic, &changes, true).await {
+        match self.claims.validate(&claim.topic, &changes).await {
             Err(Denied::Passing(text)) => Err(PartitionError::Retriable(format!("target: {text}").into())),
             checked => Ok(checked.is_ok()),
         }
@@ -248,14 +247,18 @@ impl Direct {
 
     fn stored(&self, claim: &Claim) -> Result<(HeldConfigs, Vec<Fillers>), ClusterError> {
         let store = &self.claims.store;
-        Ok((store.get(claim, None)?.unwrap_or_default(), store.all(claim)?.into_values().collect()))
+        Ok((store.held_configs(claim)?, store.all(claim)?.into_values().collect()))
     }
 
     /// Makes those changes of real configs that the target accepts, and returns them.
-    async fn try_each(&self, topic: &str, changes: Vec<Change>) -> Result<Vec<Change>, PartitionError> {
+    async fn try_each(
+        &self,
+        copy: (&Arc<CopyState>, &TopicSettings),
+        changes: Vec<Change>,
+    ) -> Result<Vec<Change>, PartitionError> {
         let (mut groups, mut made) = (vec![changes], Vec::new());
         while let Some(changes) = groups.pop() {
-            match self.claims.alter(topic, &changes, false).await {
+            match self.claims.alter(copy, &changes).await {
                 Ok(()) => made.extend(changes),
                 Err(Denied::Passing(text)) => {
                     return Err(PartitionError::Retriable(format!("target: {text}").into()));
@@ -263,7 +266,9 @@ impl Direct {
                 Err(denied) if changes.len() > 1 && !denied.is_unauthorized() => {
                     groups.extend(changes.into_iter().map(|change| vec![change]));
                 }
-                Err(denied) => tracing::debug!(topic, ?changes, %denied, "a copy keeps its own settings"),
+                Err(denied) => {
+                    tracing::debug!(topic = copy.0.claim.topic, ?changes, %denied, "a copy keeps its own settings")
+                }
             }
         }
         Ok(made)

@@ -2,14 +2,15 @@
 
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{At, Partition, TopicInfo, TopicSettings};
+use verbatim_client::cluster::{At, Partition, Permit as _, TopicInfo, TopicSettings, Topics};
 use verbatim_protocol::topic_properties::REWRITE;
 
 use super::{Direct, of_target};
 use crate::concurrently;
 use crate::configs::is_copy;
 use crate::direct::held::is_held;
-use crate::direct::records::{Checkpoint, Claim, HeldConfigs, Origin, Promotion};
+use crate::direct::mandate::changed;
+use crate::direct::records::{Checkpoint, Claim, CopyState, HeldConfigs, Origin, Stage};
 use crate::direct::{Copies, Described};
 use crate::inventory::now_ms;
 use crate::mirror::config::OnDataLost;
@@ -37,6 +38,9 @@ impl Direct {
         is_dry: bool,
     ) -> BoxFuture<'a, Result<Option<bool>, PartitionError>> {
         Box::pin(async move {
+            // All that follows counts only while the name has this state.
+            self.claims.store.sync().await.map_err(of_target)?;
+            let state = self.claims.store.state(&topic.copy).map_err(of_target)?;
             if self.is_claimed(topic, found).await? {
                 return Ok(None);
             }
@@ -54,7 +58,7 @@ impl Direct {
             let continued = continued?;
             self.check_properties(&self.own_properties(&real))?;
             if !is_dry {
-                self.store_claim(topic, found, self.configs_of(&real, is_new), continued).await?;
+                self.store_claim(topic, (found, &state), self.configs_of(&real, is_new), continued).await?;
             }
             Ok(Some(!is_new))
         })
@@ -68,17 +72,11 @@ impl Direct {
     ) -> Result<bool, PartitionError> {
         let store = &self.claims.store;
         store.sync().await.map_err(of_target)?;
-        let Some(claim) =
-            store.claim(&topic.copy).map_err(of_target)?.filter(|claim| claim.topic_id == found.id)
-        else {
-            return Ok(false);
-        };
-        let is_promoted =
-            store.get::<Promotion>(&claim, None).map_err(of_target)?.is_some_and(|one| one.is_complete);
-        if !(is_promoted && self.config.continues_existing) {
-            return Ok(true);
+        let state = store.state(&topic.copy).map_err(of_target)?;
+        if !(state.is_of(found.id) && state.stage.is_complete() && self.config.continues_existing) {
+            return Ok(state.is_of(found.id));
         }
-        Ok(claim.source_topic_id == topic.id && self.successor(topic, found).await?.is_none())
+        Ok(state.claim.source_topic_id == topic.id && self.successor(topic, found).await?.is_none())
     }
 
     /// Describes the source if it was a copy of the topic `found`, and has replaced it.
@@ -122,8 +120,8 @@ impl Direct {
                 ..FatalError::not_exact(reason)
             }));
         } else if !self.config.continues_existing {
-            let remedy = "If it is empty or has the source's first records, add --continue-existing. Otherwise, delete it or give \
-                the copy another name (--rename).";
+            let remedy = "If it is empty or has the source's first records, add --continue-existing. Otherwise, give the copy \
+                another name (--rename), or delete the topic once its records are saved.";
             let reason = format!("the target already has a topic {}, which is not a direct copy", topic.copy);
             return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::not_exact(reason) }));
         }
@@ -220,7 +218,7 @@ impl Direct {
     async fn store_claim(
         &self,
         topic: &Topic,
-        found: &TopicInfo,
+        (found, state): (&TopicInfo, &CopyState),
         configs: HeldConfigs,
         continued: Option<Continued>,
     ) -> Result<(), PartitionError> {
@@ -231,12 +229,23 @@ impl Direct {
         if self.is_claimed(topic, found).await? {
             return Ok(());
         }
-        // Two mirrors that claim a new topic at the same time write the same records.
-        let was_copy =
-            store.claim(&topic.copy).map_err(of_target)?.is_some_and(|claim| claim.topic_id == found.id);
-        let copy_id = if found.id.is_nil() || was_copy { Uuid::new_v4() } else { found.id };
-        let claim =
-            Claim { topic: topic.copy.clone(), copy_id, topic_id: found.id, source_topic_id: topic.id };
+        self.config.mandate().check().await.map_err(of_target)?;
+        let listed = self
+            .claims
+            .cluster
+            .topics(Topics::Named(std::slice::from_ref(&found.name)))
+            .await
+            .map_err(of_target)?;
+        if listed.iter().all(|now| now.id != found.id) {
+            return Err(of_target(changed(&found.name)));
+        }
+        let claim = Claim {
+            topic: topic.copy.clone(),
+            copy_id: Uuid::new_v4(),
+            topic_id: found.id,
+            source_topic_id: topic.id,
+            producers: Some((producer, marker_producer)),
+        };
         let (origin, checkpoints) = continued.unzip();
         let checkpoints: Vec<_> = checkpoints
             .into_iter()
@@ -250,12 +259,14 @@ impl Direct {
             store.put(&claim, None, origin.as_ref())
         );
         records.map_err(of_target)?;
-        store.put_claim(&claim).await.map_err(of_target)
+        store.advance(&CopyState { claim, ..state.then(Stage::Copy) }).await.map_err(of_target)?;
+        // The claim of another mirror is as good.
+        if self.is_claimed(topic, found).await? { Ok(()) } else { Err(of_target(changed(&found.name))) }
     }
 }
 
 fn no_prefix(name: &str, why: &str) -> PartitionError {
-    let remedy = "Delete the topic or give the copy another name (--rename). The topic was not changed.";
+    let remedy = "Give the copy another name (--rename), or delete the topic once its records are saved. The topic was not changed.";
     let reason = format!("the target's {name} is not a prefix of the source: {why}");
     PartitionError::Fatal(FatalError { state: State::Diverged, remedy, ..FatalError::failed(reason) })
 }

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{Setting, TopicSettings};
+use verbatim_client::cluster::{ClusterError, Permit as _, Setting, TopicSettings};
 use verbatim_protocol::messages::create_topics_request::CreatableTopic;
 use verbatim_protocol::topic_properties::PREFIX;
 
 use super::Direct;
 use crate::concurrently;
 use crate::configs::{self, AtTarget, shapes_records};
-use crate::direct::held;
+use crate::direct::records::Stage;
+use crate::direct::{Copies, held};
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::target::admin::NewCopy;
 use crate::requests::{self, Created, Denied, incomplete};
@@ -61,6 +63,7 @@ impl Direct {
         }
         self.create_state_topic().await?;
         let intents: Vec<_> = accepted.iter().map(|(_, one)| (one.new.name, one.new.source_id)).collect();
+        self.forget_deleted(&Vec::from_iter(intents.iter().map(|(name, _)| *name))).await?;
         self.claims.store.put_intents(&intents).await?;
         let created =
             self.claims.create(accepted.iter().map(|(_, one)| one.creatable()).collect(), false).await;
@@ -68,6 +71,15 @@ impl Direct {
             results.get_mut(*place).into_iter().for_each(|result| result.clone_from(&created));
         }
         Ok(results)
+    }
+
+    /// Ends the claims of deleted topics without ids, which would fit new topics with their names.
+    async fn forget_deleted(&self, names: &[&str]) -> Result<(), ClusterError> {
+        let copies = Copies::of(&self.claims);
+        let deleted = copies.deleted(names).await?.into_iter().filter(|state| state.is_of(Uuid::nil()));
+        let vacant = deleted.map(|state| state.then(Stage::Vacant)).collect();
+        self.config.mandate().check().await?;
+        copies.advance_all(vacant).await.map(drop)
     }
 
     fn plan<'a>(

@@ -1,0 +1,89 @@
+//! The reasons for which an abort changes nothing.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+use tokio::time::{Instant, sleep};
+use verbatim_client::cluster::{Cluster, id_text};
+use verbatim_mirror::direct::Role as DirectRole;
+use verbatim_mirror::mirror::stranded::Finder;
+use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
+
+use super::having;
+use crate::migration::clusters::{Client, named};
+use crate::migration::config::MigrationConfig;
+use crate::migration::roles::{Home, Role, Roles};
+
+/// The time in which the session of a killed mirror expires, and the pause between two questions.
+const SESSION_MAX: Duration = Duration::from_secs(15);
+const SESSION_PAUSE: Duration = Duration::from_millis(250);
+
+/// Checks that no topic has moved.
+pub(super) async fn check_roles(config: &MigrationConfig, roles: &Roles) -> anyhow::Result<()> {
+    ensure!(
+        roles.unmatched.is_empty(),
+        "nothing was changed: no topic matches {}",
+        roles.unmatched.join(", ")
+    );
+    let mut promoted = having(roles, |role| {
+        matches!(role, Role::Promoting { .. } | Role::Promoted(_) | Role::SourceIsCopy(true))
+    });
+    // No record shows the promotion of an exact copy.
+    let finder = Finder::new(&config.mirror.source, &config.mirror.target);
+    for topic in
+        roles.topics.iter().filter(|topic| topic.role == Role::Unrecorded && topic.home == Home::Target)
+    {
+        let compared =
+            finder.compare((&topic.source, topic.target.as_ref().unwrap_or(&topic.source)), None).await;
+        let is_unrelated =
+            compared.is_ok_and(|one| !one.is_promoted && (one.stranded.is_empty() || !one.is_related));
+        promoted.extend((!is_unrelated && !config.is_back).then_some(topic.source.name.as_str()));
+    }
+    ensure!(
+        promoted.is_empty(),
+        "nothing was changed: the promotion of {} cannot be undone; complete the migration and return with --back, or exclude these topics",
+        named(&promoted)
+    );
+    let exact = having(roles, |role| *role == Role::ExactCopy);
+    ensure!(
+        exact.is_empty() || config.direct().is_none(),
+        "nothing was changed: {} has exact copies; omit --direct and --back",
+        named(&exact)
+    );
+    Ok(())
+}
+
+/// Checks that the exact copies belong to these topics of the source.
+pub(super) async fn check_sources(target: &Client, hosts: &Cluster, roles: &Roles) -> anyhow::Result<()> {
+    let names = having(roles, |role| *role == Role::ExactCopy);
+    let settings = target.asked(hosts.settings(None, &names).await)?;
+    for topic in roles.topics.iter().filter(|topic| topic.role == Role::ExactCopy) {
+        let found = settings.get(&topic.source.name).and_then(|found| found.as_ref().ok());
+        let recorded = found.and_then(|found| Some(id_text(found.recorded?.source_topic_id)));
+        ensure!(
+            recorded.as_deref().or(found.and_then(|found| found.value(SOURCE_TOPIC_ID)))
+                == Some(&id_text(topic.source.id)),
+            "nothing was changed: {} is not known to be a copy of this source; exclude it",
+            topic.source.name
+        );
+    }
+    Ok(())
+}
+
+/// Waits until no mirror writes to these direct copies.
+pub(super) async fn await_mirrors(target: &Client, topics: &[&str]) -> anyhow::Result<()> {
+    let (promoter, begun) = (target.copies.promoter(), Instant::now());
+    while !topics.is_empty() {
+        let roles = target.asked(promoter.roles(topics).await)?;
+        if !roles.values().any(|role| matches!(role, DirectRole::Copy(copy) if copy.is_observed)) {
+            break;
+        }
+        ensure!(
+            begun.elapsed() < SESSION_MAX,
+            "nothing was changed: a migration or a mirror still writes to {}; stop it first",
+            target.address()
+        );
+        sleep(SESSION_PAUSE).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! Deletes the groups, ACLs and quotas that exist only because of the copies.
+
+use std::collections::BTreeSet;
+
+use anyhow::{bail, ensure};
+use regex::Regex;
+use verbatim_client::cluster::{Cluster, ClusterError, Outcome, Permit as _};
+use verbatim_mirror::direct::Additions;
+
+use crate::migration::clusters::{Client, named};
+use crate::migration::config::MigrationConfig;
+use crate::migration::groups::{self, Groups};
+use crate::migration::report::Report;
+use crate::migration::roles::AsFound;
+
+/// The maximum number of ACLs in one request.
+const CHANGES_MAX: usize = 500;
+
+/// Returns the selected groups with offsets for these copies, unless a consumer reads them.
+pub(super) async fn idle_groups(
+    config: &MigrationConfig,
+    target: &Client,
+    copies: &[&str],
+) -> anyhow::Result<Groups> {
+    let copies: BTreeSet<&str> = copies.iter().copied().collect();
+    let mut all = target.asked(groups::read(&target.cluster, &config.mirror.groups, true).await)?;
+    all.retain(|_, group| group.reads(|topic| copies.contains(topic)));
+    // Groups that are not selected may be hidden from this user.
+    let others = groups::read(&target.cluster, &[Regex::new(".*")?], false).await.unwrap_or_default();
+    let readers = others
+        .iter()
+        .filter(|(id, group)| !all.contains_key(*id) && group.reads(|topic| copies.contains(topic)));
+    let active: Vec<&String> =
+        all.iter().chain(readers).filter(|(_, group)| group.has_members).map(|(id, _)| id).collect();
+    ensure!(
+        active.is_empty(),
+        "nothing was changed: consumers of {} read the copies; stop them first",
+        named(&active)
+    );
+    Ok(all)
+}
+
+/// Deletes those of these groups that have offsets only for these copies, through a client with a permit.
+pub(super) async fn delete_groups(
+    target: &Client,
+    all: &Groups,
+    copies: &[&str],
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let copies: BTreeSet<&str> = copies.iter().copied().collect();
+    for (id, group) in all {
+        if group.is_used {
+            report.tasks.push(format!(
+                "Group {id} has been used at {}: set its offsets at the source, or it reads records again.",
+                target.address()
+            ));
+        } else if !group.reads(|topic| !copies.contains(topic)) {
+            match target.cluster.delete_group(group.coordinator, id).await {
+                // It expires, because its offsets end with their topics.
+                Err(error) if error.is_unauthorized() => {}
+                deleted => target.asked(deleted)?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Deletes ACLs and quotas. If another migration has begun by then, it may need them, so they are restored.
+pub(super) async fn delete_additions(found: &AsFound, additions: Additions) -> anyhow::Result<()> {
+    let target = &found.clusters.target;
+    let (mut acls, mut quotas) = (Vec::new(), Vec::new());
+    if !additions.acls.is_empty() {
+        acls.extend(&target.asked(target.cluster.acls().await)? & &additions.acls);
+    }
+    if !additions.quotas.is_empty() {
+        quotas.extend(
+            target
+                .asked(target.cluster.quotas().await)?
+                .into_iter()
+                .filter(|(quota, _)| additions.quotas.contains(quota)),
+        );
+    }
+    let permitted: Cluster = target.cluster.with_permit(found.clone());
+    for acls in acls.chunks(CHANGES_MAX) {
+        let deleted = permitted.delete_acls(acls).await;
+        if let (Ok(_), Err(error)) = (&deleted, found.check().await) {
+            check(target, target.cluster.create_acls(acls).await.and(Err(error)))?;
+        }
+        check(target, deleted)?;
+    }
+    for (quota, value) in quotas {
+        let deleted = permitted.alter_quotas(&[(quota.clone(), None)], false).await;
+        if let (Ok(_), Err(error)) = (&deleted, found.check().await) {
+            check(target, target.cluster.alter_quotas(&[(quota, Some(value))], false).await.and(Err(error)))?;
+        }
+        check(target, deleted)?;
+    }
+    Ok(())
+}
+
+fn check(target: &Client, outcomes: Result<Vec<Outcome>, ClusterError>) -> anyhow::Result<()> {
+    match target.asked(outcomes)?.into_iter().find_map(Result::err) {
+        Some(reason) => {
+            bail!("{} keeps a copied ACL or quota: {reason}; repeat the command", target.address())
+        }
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,204 @@
+//! The actions of the state machine that change a cluster. None relies on how long ago it was decided.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use tokio::time::timeout;
+use verbatim_client::cluster::{Acl, Permit as _};
+use verbatim_mirror::direct::{Overtaken, Sealed};
+use verbatim_mirror::fence;
+use verbatim_mirror::mirror::Mirror;
+
+use super::clusters::{Clusters, named};
+use super::host::Host;
+use super::machine::{Cause, Outcome};
+use super::plan::{MOVED, Plan, Step};
+use super::readiness::{LastLook, Obstacle, lasting};
+use super::report::Stopped;
+use super::target::Target;
+use super::{Migration, deletion, fencing, finish, last_look};
+use crate::offsets::by_topic;
+
+/// The time limit for the writes in flight when the mirror stops.
+const STOP_MAX: Duration = Duration::from_secs(20);
+/// The time limit for the last requests of a migration that fails without a fence.
+const UNDO_MAX: Duration = Duration::from_secs(5);
+const INCOMPLETE: &str = "the promotion is not complete, and the same command continues it";
+
+/// The circumstances of one action.
+#[derive(Clone)]
+pub(super) struct Actions<'a> {
+    pub(super) migration: &'a Migration,
+    pub(super) plan: &'a Plan,
+    pub(super) target: Target,
+}
+
+/// What a migration that fails leaves behind.
+pub(super) struct Undo {
+    pub(super) cause: Cause,
+    pub(super) unseals: bool,
+    pub(super) lifts_fence: bool,
+    pub(super) topics: BTreeSet<String>,
+    pub(super) mirror: Option<Mirror>,
+    pub(super) host: Option<Host>,
+}
+
+impl Actions<'_> {
+    pub(super) async fn prepare(self) -> anyhow::Result<Option<Host>> {
+        let (Migration { config, clusters, .. }, plan, target) =
+            (self.migration, self.plan, &self.target.client);
+        let host = match &plan.derived {
+            Some(derived) => Some(derived.start(target).await?),
+            None => None,
+        };
+        let name = finish::name(config, clusters).await?;
+        target.asked(plan.mandate.check().await)?;
+        target.asked(target.copies.record_additions(&name, plan.additions.clone()).await)?;
+        if let Some(replaced) = &plan.replaced {
+            deletion::delete_topics(replaced, &plan.saved_ends).await?;
+        }
+        Ok(host)
+    }
+
+    pub(super) async fn resume(mut self) -> anyhow::Result<()> {
+        let Migration { config, clusters, .. } = self.migration;
+        fencing::keep(config, clusters, &self.plan.with(&MOVED)).await?;
+        let begun = self.plan.with(&[Step::Promote]);
+        if begun.is_empty() {
+            return Ok(());
+        } else if config.direct().is_none() {
+            // They may be exact copies, although the other topics are continued as direct ones.
+            self.target.host.get_or_insert_with(|| clusters.target.bootstrap.clone());
+        }
+        self.target.promote(&begun).await.context(INCOMPLETE)
+    }
+
+    pub(super) async fn unseal(self, topics: BTreeSet<String>) -> anyhow::Result<()> {
+        let target = &self.target.client;
+        target.asked(self.plan.mandate.check().await)?;
+        if self.plan.is_direct {
+            target.asked(target.copies.withdraw_promotions(&names(&topics)).await)?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn fence(self, topics: Vec<String>) -> anyhow::Result<()> {
+        let source = &self.migration.clusters.source;
+        source
+            .asked(fence::set(&source.cluster.with_permit(self.plan.mandate.clone()), &names(&topics)).await)
+    }
+
+    /// Returns the permissions that the source had before.
+    pub(super) async fn refresh(self, mirror: Option<Arc<Mirror>>) -> anyhow::Result<BTreeSet<Acl>> {
+        let permissions = last_look::permissions(self.migration).await?;
+        mirror.context("no mirror runs")?.refresh().await;
+        Ok(permissions)
+    }
+
+    pub(super) async fn stop(self, mirror: Option<Mirror>) -> anyhow::Result<()> {
+        let Some(mirror) = mirror else { return Ok(()) };
+        let stopped = timeout(STOP_MAX, mirror.stop()).await.map(drop);
+        stopped.map_err(|_| {
+            anyhow!("{} does not answer the mirror's last requests", self.target.client.address())
+        })
+    }
+
+    /// Exact copies need no seal, because their host stops all mirrors itself.
+    pub(super) async fn seal(
+        self,
+        source: Arc<LastLook>,
+    ) -> anyhow::Result<Result<Option<Sealed>, Obstacle>> {
+        let target = &self.target.client;
+        if !self.plan.is_direct {
+            return Ok(Ok(None));
+        }
+        let sealed =
+            match target.asked(target.copies.promoter().seal(&source.topics(), &self.plan.mandate).await)? {
+                Ok(sealed) => sealed,
+                Err(refusal) => return Ok(Err(lasting(refusal.text))),
+            };
+        if sealed.ends() != by_topic(&source.ends) {
+            return Ok(Err(lasting("the copies have other partitions or ends than their source".to_owned())));
+        }
+        target.asked(self.plan.mandate.check().await)?;
+        let configs =
+            source.configs.iter().map(|(topic, configs)| (topic.clone(), Some(configs.clone()))).collect();
+        target.asked(target.copies.record_source_configs(configs).await)?;
+        Ok(Ok(Some(sealed)))
+    }
+
+    pub(super) async fn promote(
+        self,
+        source: Arc<LastLook>,
+        sealed: Option<Sealed>,
+    ) -> anyhow::Result<Outcome> {
+        let (target, topics) = (&self.target.client, source.topics());
+        let Some(sealed) = sealed else { return self.target.promote(&topics).await.map(|()| Outcome::Done) };
+        match target.asked(target.copies.promoter().commit(sealed).await)? {
+            0 => Ok(Outcome::Blocked("another command has changed the copies".into())),
+            count if count == topics.len() => Ok(Outcome::Done),
+            _ => bail!("another command has changed some of the copies"),
+        }
+    }
+
+    pub(super) async fn complete(self, source: Arc<LastLook>) -> anyhow::Result<()> {
+        if self.plan.is_direct { self.target.promote(&source.topics()).await } else { Ok(()) }
+    }
+
+    /// Returns the error with which the migration ends.
+    pub(super) async fn undo(self, undo: Undo) -> anyhow::Error {
+        let (Migration { config, clusters, .. }, topics) = (self.migration, names(&undo.topics));
+        let Clusters { source, target } = clusters;
+        // The next run does both again.
+        let _ = self.clone().stop(undo.mirror).await;
+        if undo.unseals {
+            let _ = timeout(UNDO_MAX, self.clone().unseal(undo.topics.clone())).await;
+        }
+        let lifted =
+            if undo.lifts_fence { fencing::lift(config, clusters, &topics).await } else { Ok(Vec::new()) };
+        if let Some(host) = undo.host {
+            host.stop().await;
+        }
+        let found = timeout(UNDO_MAX, async {
+            tokio::join!(self.plan.mandate.overtaken(), target.copies.describe(&topics))
+        })
+        .await;
+        let (overtaken, copies) = found
+            .map(|(overtaken, copies)| (overtaken.ok().flatten(), copies.unwrap_or_default()))
+            .unwrap_or_default();
+        let mut error = explain(undo.cause, overtaken);
+        if let Some(repeated) = finish::repeated(&copies, target) {
+            error = error.context(repeated);
+        }
+        match lifted {
+            Ok(fenced) if fenced.is_empty() => error,
+            Ok(fenced) => error.context(format!("writes to {} remain denied at {}", named(&fenced), source.address())),
+            Err(failure) => error.context(format!("the source may still be fenced ({failure:#}); --abort lifts the fence once both clusters answer")),
+        }
+    }
+}
+
+/// Describes the end of a migration. Once another command has decided, what this one knew is outdated.
+fn explain(cause: Cause, overtaken: Option<Overtaken>) -> anyhow::Error {
+    match (cause, overtaken) {
+        (Cause::Incomplete(error), None | Some(Overtaken::Promoted)) => error.context(INCOMPLETE),
+        (Cause::Overtaken(overtaken), _) | (_, Some(overtaken)) => {
+            anyhow::Error::new(Stopped).context(overtaken)
+        }
+        (Cause::Stopped, _) => Stopped.into(),
+        (Cause::Failed(error), _) => error,
+        (Cause::Blocked(obstacle), _) => anyhow!("nothing was promoted: {}", obstacle.text),
+        (Cause::Late(obstacle), _) => {
+            let why = obstacle
+                .as_ref()
+                .map_or("the rest was still being copied and checked", |obstacle| &obstacle.text);
+            anyhow!("nothing was promoted within --timeout-ms: {why}")
+        }
+    }
+}
+
+fn names<'a>(topics: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {
+    topics.into_iter().map(String::as_str).collect()
+}

@@ -1,0 +1,147 @@
+//! Decides whether the copies are near enough to their source. On a busy cluster, they are never all at its ends.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use tokio::time::Instant;
+use verbatim_client::cluster::Partition;
+use verbatim_mirror::mirror::state::{Snapshot, State};
+
+use super::verification::place;
+use crate::offsets::Ends;
+
+/// The lag at which a copy becomes near, and that at which it no longer is.
+const NEAR: Duration = Duration::from_secs(5);
+const FAR: Duration = Duration::from_secs(30);
+/// The interval at which ends of the source are remembered, and their number for each partition.
+const STEP: Duration = Duration::from_secs(1);
+const AHEAD_MAX: usize = 32;
+/// The time over which the growth of source and copies is compared.
+const TREND: Duration = Duration::from_secs(10);
+
+/// The records that the copies lack.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    partitions: BTreeMap<Partition, Trail>,
+    sample: Option<Sample>,
+    grows: bool,
+}
+
+/// The result of one comparison.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Lag {
+    /// The longest time for which a record has been seen at the source without being copied.
+    pub(super) time: Duration,
+    /// Describes the copies that are not near.
+    pub(super) obstacle: Option<String>,
+}
+
+#[derive(Debug, Default)]
+struct Trail {
+    /// The ends of the source that the copy has not reached, with their times.
+    ahead: VecDeque<(i64, Instant)>,
+    /// True once it has reached one. Until then, its lag is unknown.
+    has_reached: bool,
+    is_near: bool,
+}
+
+/// The sums over the partitions that are being copied, but are not near.
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    at: Instant,
+    partitions: usize,
+    copied: i128,
+    lacking: i128,
+}
+
+impl Backlog {
+    pub(super) fn compare(&mut self, now: Instant, source: &Ends, copies: &Snapshot) -> Lag {
+        let mut sample = Sample { at: now, partitions: 0, copied: 0, lacking: 0 };
+        let (mut time, mut behind, mut reason) = (Duration::ZERO, 0_usize, None);
+        for one in &copies.partitions {
+            let partition = place(one);
+            let end = source.get(&partition).map(|end| end.stable);
+            let trail = self.partitions.entry(partition).or_default();
+            time = time.max(end.map(|end| trail.follow(now, end, one.end)).unwrap_or_default());
+            match end.filter(|_| matches!(one.state, State::Mirroring | State::CaughtUp)) {
+                Some(_) if trail.is_near => continue,
+                Some(end) => {
+                    sample.partitions += 1;
+                    sample.copied += i128::from(one.end);
+                    sample.lacking += i128::from(end) - i128::from(one.end);
+                }
+                None => {
+                    reason = reason.or_else(|| Some(format!("; {}: {}", place(one), one.reason.as_ref()?)))
+                }
+            }
+            behind += 1;
+        }
+        self.follow_trend(sample);
+        let slow = ", and the source grows faster than they do; stop its producers, or run the command nearer to the target";
+        let reason = reason.as_deref().unwrap_or(if self.grows { slow } else { "" });
+        let all = copies.partitions.len();
+        Lag {
+            time,
+            obstacle: (behind > 0)
+                .then(|| format!("{behind} of {all} partitions are still being copied{reason}")),
+        }
+    }
+
+    fn follow_trend(&mut self, now: Sample) {
+        self.grows = match self.sample.filter(|before| before.partitions == now.partitions) {
+            Some(before) if now.at < before.at + TREND => return,
+            before => before.is_some_and(|before| now.copied > before.copied && now.lacking > before.lacking),
+        };
+        self.sample = Some(now);
+    }
+}
+
+impl Trail {
+    /// Takes note of the ends of both sides, and returns the lag.
+    fn follow(&mut self, now: Instant, source: i64, copy: i64) -> Duration {
+        self.has_reached |= source <= copy;
+        while self.ahead.pop_front_if(|(end, _)| source.min(*end) <= copy).is_some() {
+            self.has_reached = true;
+        }
+        let is_full = self.ahead.len() >= AHEAD_MAX;
+        match self.ahead.back_mut() {
+            // The lag is rather too long than too short.
+            Some((end, _)) if is_full => *end = source,
+            Some((end, at)) if *end == source || now < *at + STEP => {}
+            _ => self.ahead.extend((source > copy).then_some((source, now))),
+        }
+        let lag = self.ahead.front().map_or(Duration::ZERO, |(_, at)| now.saturating_duration_since(*at));
+        self.is_near = self.has_reached && lag <= if self.is_near { FAR } else { NEAR };
+        lag
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the first and the last second in which a copy is near a source that gets 100 records in each.
+    fn near(copy: fn(i64) -> i64) -> (Option<i64>, Option<i64>) {
+        let (zero, mut trail) = (Instant::now(), Trail::default());
+        let near = Vec::from_iter((0..200_i64).filter(|second| {
+            trail.follow(
+                zero + Duration::from_secs(second.unsigned_abs()),
+                10_000 + 100 * second,
+                copy(*second),
+            );
+            trail.is_near
+        }));
+        (near.first().copied(), near.last().copied())
+    }
+
+    #[test]
+    fn a_copy_is_near_while_it_follows_within_seconds() {
+        assert_eq!(near(|second| 9_800 + 100 * second), (Some(2), Some(199)));
+        assert_eq!(near(|second| 100 * second), (None, None));
+        assert_eq!(near(|second| 10_000 + 50 * second), (Some(0), Some(62)));
+        assert!(matches!(
+            near(|second| (200 * second).min(9_900 + 100 * second)),
+            (Some(85..=110), Some(199))
+        ));
+    }
+}

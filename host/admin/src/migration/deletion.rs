@@ -1,0 +1,149 @@
+//! Deletes topics of the target, unless they have changed since they were examined.
+
+use std::time::Duration;
+
+use anyhow::bail;
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Cluster, ClusterError, Permit, TopicInfo, Topics};
+use verbatim_mirror::direct::STATE_TOPIC;
+use verbatim_protocol::ApiKey;
+use verbatim_protocol::error::{ErrorCode, describe};
+use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
+use verbatim_protocol::messages::{DeleteTopicsRequest, MetadataRequest, TopicName};
+
+use super::clusters::Client;
+use super::roles::{AsFound, Role};
+use crate::offsets::{Ends, ends};
+
+/// The time limit for the controller, as sent in requests.
+const TIMEOUT_MS: i32 = 30_000;
+/// The first version of DeleteTopics with topic ids.
+const WITH_IDS: i16 = 6;
+/// The time in which all brokers learn of a deletion, and the pause between two questions.
+const SPREAD_MAX: Duration = Duration::from_secs(30);
+const SPREAD_PAUSE: Duration = Duration::from_millis(50);
+
+/// The right to delete topics while they have their roles and these ends.
+#[derive(Debug)]
+struct Untouched {
+    cluster: Cluster,
+    found: Option<AsFound>,
+    names: Vec<String>,
+    ends: Ends,
+}
+
+impl Permit for Untouched {
+    fn check(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async {
+            if let Some(found) = &self.found {
+                found.check().await?;
+            }
+            let listed = self.cluster.topics(Topics::Named(&self.names)).await?;
+            match ends(&self.cluster, &listed)
+                .await?
+                .into_iter()
+                .find(|(of, end)| self.ends.get(of) != Some(end))
+            {
+                Some((partition, _)) => Err(ClusterError::withheld(format!(
+                    "nothing was deleted: {partition} is still written to; stop its producers, and repeat the command"
+                ))),
+                None => Ok(()),
+            }
+        })
+    }
+}
+
+/// Deletes these topics if they still have these ends. Exact copies need none, because only mirrors can write to them.
+pub(super) async fn delete_topics(found: &AsFound, ends: &Ends) -> anyhow::Result<()> {
+    let target = &found.clusters.target;
+    let topics: Vec<TopicInfo> = found.topics.iter().filter_map(|topic| topic.target.clone()).collect();
+    let names = found
+        .topics
+        .iter()
+        .filter(|topic| topic.role != Role::ExactCopy)
+        .map(|topic| topic.name().to_owned())
+        .collect();
+    delete(
+        target,
+        &topics,
+        Untouched { cluster: target.cluster.clone(), found: Some(found.clone()), names, ends: ends.clone() },
+    )
+    .await
+}
+
+/// Deletes the state topic if it is empty. One that has had a direct copy never is, so that paused commands learn of its end.
+pub(super) async fn delete_state_topic(target: &Client) -> anyhow::Result<()> {
+    if !target.asked(target.copies.is_unused().await)? {
+        return Ok(());
+    }
+    let names = vec![STATE_TOPIC.to_owned()];
+    let listed = target.asked(target.cluster.topics(Topics::Named(&names)).await)?;
+    let ends = target.asked(ends(&target.cluster, &listed).await)?;
+    if target.asked(target.copies.is_unused().await)? {
+        delete(target, &listed, Untouched { cluster: target.cluster.clone(), found: None, names, ends })
+            .await?;
+        // A group without members and offsets also expires by itself.
+        if let Ok(node) = target.cluster.coordinator(STATE_TOPIC).await {
+            let _ = target.cluster.delete_group(node, STATE_TOPIC).await;
+        }
+    }
+    Ok(())
+}
+
+/// Names the topics by their ids where they have any, so that Kafka spares later ones. Waits until no broker lists them.
+async fn delete(target: &Client, topics: &[TopicInfo], permit: Untouched) -> anyhow::Result<()> {
+    let Some(any) = target.asked(target.cluster.brokers().await)?.pop().filter(|_| !topics.is_empty()) else {
+        return Ok(());
+    };
+    let version = target.asked(target.cluster.version_of(any.id, ApiKey::DeleteTopics).await)?;
+    let name = |topic: &TopicInfo| TopicName(topic.name.clone().into());
+    let state = |topic: &TopicInfo| {
+        DeleteTopicState::default().with_topic_id(topic.id).with_name(topic.id.is_nil().then(|| name(topic)))
+    };
+    let request = match DeleteTopicsRequest::default().with_timeout_ms(TIMEOUT_MS) {
+        request if version < WITH_IDS => request.with_topic_names(topics.iter().map(name).collect()),
+        request => request.with_topics(topics.iter().map(state).collect()),
+    };
+    let response = target.asked(
+        target.cluster.with_permit(permit).call_controller("DeleteTopics", 1, &request, |_| 0).await,
+    )?;
+    let gone = [0, ErrorCode::UnknownTopicOrPartition.number(), ErrorCode::UnknownTopicId.number()];
+    if let Some(refused) = response.responses.into_iter().find(|one| !gone.contains(&one.error_code)) {
+        let name = refused
+            .name
+            .or_else(|| topics.iter().find(|topic| topic.id == refused.topic_id).map(name))
+            .unwrap_or_default();
+        bail!(
+            "{} does not delete topic {}: {}; allow this, and repeat the command",
+            target.address(),
+            *name,
+            describe(refused.error_code)
+        );
+    }
+    await_absence(&target.cluster, &Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()))).await;
+    Ok(())
+}
+
+/// Waits until no broker that answers lists one of these topics.
+async fn await_absence(cluster: &Cluster, topics: &[&str]) {
+    let request = &MetadataRequest::default().with_topics(None);
+    let mut asked = Vec::new();
+    for broker in cluster.brokers().await.unwrap_or_default() {
+        asked.push(async move {
+            while let Ok(response) = cluster.call_broker(broker.id, "Metadata", 1, request, |_| 0).await {
+                if !response
+                    .topics
+                    .iter()
+                    .flat_map(|topic| &topic.name)
+                    .any(|name| topics.contains(&name.as_str()))
+                {
+                    return;
+                }
+                sleep(SPREAD_PAUSE).await;
+            }
+        });
+    }
+    let _ = timeout(SPREAD_MAX, join_all(asked)).await;
+}

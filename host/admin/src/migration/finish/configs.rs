@@ -1,0 +1,71 @@
+//! Reports the configs, ACLs and quotas that have changed at the source since the last look before the promotion.
+//!
+//! The target belongs to the operator by then, so they are not copied. Once a run has found none, both clusters may differ.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use verbatim_mirror::mirror::Inspector;
+
+use super::Moved;
+use crate::migration::clusters::{Clusters, named};
+use crate::migration::last_look::settings;
+use crate::migration::report::Report;
+use crate::migration::roles::{Role, Topic};
+
+type Values = BTreeMap<String, String>;
+
+impl Moved<'_> {
+    pub(super) async fn check_configs(&self, report: &mut Report) -> anyhow::Result<()> {
+        let Clusters { source, target } = self.clusters;
+        let topics = self.topics.iter().filter(|topic| !matches!(topic.role, Role::SourceIsCopy(_)));
+        let copied: BTreeMap<&str, &Values> =
+            topics.filter_map(|topic| Some((topic.name(), self.copied(topic)?))).collect();
+        let names = Vec::from_iter(copied.keys().copied());
+        if names.is_empty() {
+            return Ok(());
+        }
+        let (lacking, ours, theirs) = tokio::join!(
+            Inspector::lacking(&self.config.mirror, &names),
+            settings(source, &names),
+            settings(target, &names)
+        );
+        let mut late = Vec::new();
+        for (((topic, copied), ours), theirs) in copied.iter().zip(ours?.values()).zip(theirs?.values()) {
+            let lost = lost(copied, &Inspector::followed(ours), &Inspector::followed(theirs));
+            late.extend(lost.iter().map(|config| format!("{config} of {topic}")));
+        }
+        let (from, to) = (source.address(), target.address());
+        if late.is_empty() && lacking.is_none() {
+            let recorded = self.topics.iter().filter(|topic| recorded(topic).is_some());
+            let removals = recorded.map(|topic| (topic.name().to_owned(), None)).collect();
+            // Otherwise, the next run compares again.
+            let _ = target.copies.record_source_configs(removals).await;
+        }
+        report.problems.extend((!late.is_empty()).then(|| format!("configs have changed at {from} during the promotion: {}; set them at {to} with kafka-configs.sh", named(&late))));
+        report.problems.extend(lacking.map(|lacking| format!("after the promotion, {lacking}; make both clusters agree with kafka-acls.sh or kafka-configs.sh")));
+        Ok(())
+    }
+
+    /// Returns the configs that the source of a topic had just before its promotion.
+    fn copied<'a>(&'a self, topic: &'a Topic) -> Option<&'a Values> {
+        self.promoted.and_then(|promoted| promoted.source.configs.get(topic.name())).or(recorded(topic))
+    }
+}
+
+fn recorded(topic: &Topic) -> Option<&Values> {
+    topic.copy.as_ref()?.source_configs.as_ref()
+}
+
+/// Describes the changes of the source that the target lacks. A third value there is the operator's choice.
+fn lost(copied: &Values, source: &Values, target: &Values) -> Vec<String> {
+    let has_copied = |values: &Values, name: &String| match (values.get(name), copied.get(name)) {
+        (Some(one), Some(other)) => Inspector::is_same(one, other),
+        (one, other) => one == other,
+    };
+    let names: BTreeSet<&String> = copied.keys().chain(source.keys()).collect();
+    let lost = names.into_iter().filter(|name| !has_copied(source, name) && has_copied(target, name));
+    lost.map(|name| {
+        source.get(name).map_or_else(|| format!("the default for {name}"), |value| format!("{name}={value}"))
+    })
+    .collect()
+}

@@ -1,0 +1,86 @@
+//! Copies the commits that groups have made at the source after the cut-over. It never moves an offset back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use verbatim_client::cluster::{GroupOffset, Partition};
+use verbatim_mirror::direct::Mandate;
+use verbatim_protocol::names::RECEIPT_PREFIX;
+
+use super::Moved;
+use crate::migration::clusters::{Clusters, named};
+use crate::migration::groups::{self, Groups};
+use crate::migration::report::Report;
+use crate::offsets::Ends;
+
+impl Moved<'_> {
+    /// Lists the groups of a source with these ends, and reports those that cannot follow it.
+    pub(super) async fn move_late_commits(
+        &self,
+        ends: &Ends,
+        mandate: &Mandate,
+        report: &mut Report,
+    ) -> anyhow::Result<()> {
+        let (Clusters { source, target }, patterns) = (self.clusters, &self.config.mirror.groups);
+        let theirs = target.asked(groups::read(&target.cluster, patterns, true).await)?;
+        let mut ours = source.asked(groups::read(&source.cluster, patterns, false).await)?;
+        let topics: BTreeSet<&str> = self.topics.iter().map(|topic| topic.name()).collect();
+        ours.retain(|_, group| group.reads(|topic| topics.contains(topic)));
+        let (cluster, mut active, mut behind) =
+            (target.cluster.with_permit(mandate.clone()), Vec::new(), Vec::new());
+        for (id, group) in &ours {
+            let mut late = self.late(id, &group.offsets, &theirs);
+            late.retain(|(_, one)| ends.contains_key(&one.partition));
+            let is_forward = |(present, one): &(i64, GroupOffset)| {
+                *present < one.offset && ends.get(&one.partition).is_some_and(|end| one.offset <= end.written)
+            };
+            let is_used = theirs.get(id).is_some_and(|there| there.is_used);
+            if group.has_members && !group.reads(|topic| !topics.contains(topic)) {
+                active.push(id);
+            } else if !late.is_empty()
+                && (is_used || !report.problems.is_empty() || !late.iter().all(is_forward))
+            {
+                behind.push(id);
+            } else if !late.is_empty() {
+                let node = target.asked(cluster.coordinator(id).await)?;
+                let codes = target.asked(cluster.swap_group_offsets((node, id), &late).await)?;
+                behind.extend(codes.iter().any(|code| *code != Some(0)).then_some(id));
+            }
+            report.groups.push(id.clone());
+        }
+        let (from, to) = (source.address(), target.address());
+        report.problems.extend((!active.is_empty()).then(|| {
+            format!(
+                "consumers are still active at {from} in {}; stop them, and repeat the command",
+                named(&active)
+            )
+        }));
+        report.problems.extend((!behind.is_empty()).then(|| {
+            format!("{} has committed at {from} after the cut-over, so records may be read twice; check its offsets at {to} with kafka-consumer-groups.sh", named(&behind))
+        }));
+        Ok(())
+    }
+
+    /// Returns those of these commits that the target has not got, each with its present offset there or -1.
+    fn late(&self, id: &str, commits: &[GroupOffset], theirs: &Groups) -> Vec<(i64, GroupOffset)> {
+        let (present, receipts) = (offsets(theirs, id), offsets(theirs, &format!("{RECEIPT_PREFIX}{id}")));
+        let copied = self.promoted.map(|promoted| offsets(&promoted.source.groups, id)).unwrap_or_default();
+        let late = commits.iter().filter_map(|one| {
+            let present = present.get(&one.partition).copied().unwrap_or(-1);
+            // If the offset was copied, a lower one at the target is a reset.
+            let is_lacking = present < one.offset && receipts.get(&one.partition) != Some(&one.offset);
+            let has_changed = copied.get(&one.partition).is_some_and(|copied| *copied != one.offset);
+            (is_lacking || has_changed && present != one.offset)
+                .then(|| (present, GroupOffset { leader_epoch: -1, ..one.clone() }))
+        });
+        late.collect()
+    }
+}
+
+fn offsets<'a>(groups: &'a Groups, id: &str) -> BTreeMap<&'a Partition, i64> {
+    groups
+        .get(id)
+        .into_iter()
+        .flat_map(|group| &group.offsets)
+        .map(|one| (&one.partition, one.offset))
+        .collect()
+}

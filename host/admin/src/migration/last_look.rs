@@ -1,0 +1,87 @@
+//! Reads everything that the selection matches just before the promotion, and compares it with the target.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use verbatim_client::cluster::{Acl, TopicSettings, Topics};
+use verbatim_mirror::direct::STATE_TOPIC;
+use verbatim_mirror::fence;
+use verbatim_mirror::inventory::Inventory;
+use verbatim_mirror::mirror::Inspector;
+use verbatim_mirror::mirror::state::Snapshot;
+use verbatim_mirror::mutant::Mutant;
+
+use super::clusters::Client;
+use super::readiness::{Configs, LastLook, Obstacle, lasting};
+use super::source::Source;
+use super::{Migration, positions};
+
+/// What a mirror has copied.
+pub(super) struct Copied {
+    pub(super) inspector: Inspector,
+    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) inventory: Arc<Inventory>,
+    /// The [`permissions`] before its last look.
+    pub(super) permissions: Arc<BTreeSet<Acl>>,
+}
+
+pub(super) async fn look(
+    migration: &Migration,
+    source: &Source,
+    copied: &Copied,
+) -> anyhow::Result<LastLook> {
+    let (client, target) = (&source.client, &migration.clusters.target);
+    let topics: BTreeSet<String> = copied.snapshot.partitions.iter().map(|one| one.topic.clone()).collect();
+    let names = Vec::from_iter(topics.iter().map(String::as_str));
+    let (compared, positions, permissions) = tokio::join!(
+        compare_configs(migration, &names, copied),
+        positions::check(target, &source.groups, &copied.snapshot),
+        permissions(migration),
+    );
+    let (configs, outdated) = compared?;
+    let revoked =
+        (!copied.permissions.is_subset(&permissions?)).then(|| "ACLs have changed at the source".into());
+    let lacks_fence = migration.config.fences && {
+        let acls = client.asked(client.cluster.acls().await)?;
+        !names.iter().all(|topic| fence::denies(&acls, topic))
+    };
+    // What applications change is read last.
+    let (groups, ends) = client.asked(tokio::try_join!(source.groups(&topics), source.ends(Topics::All)))?;
+    Ok(LastLook { ends, groups, configs, lacks_fence, difference: positions.err().or(outdated).or(revoked) })
+}
+
+async fn compare_configs(
+    Migration { clusters, .. }: &Migration,
+    topics: &[&str],
+    copied: &Copied,
+) -> anyhow::Result<(Configs, Option<Obstacle>)> {
+    if Mutant::LateConfigs.is_active() {
+        return Ok(Default::default());
+    }
+    let all = settings(&clusters.source, topics).await?;
+    let outdated = clusters.target.asked(copied.inspector.outdated(&all, &copied.inventory).await)?;
+    Ok((
+        all.into_iter().map(|(topic, one)| (topic, Inspector::followed(&one))).collect(),
+        outdated.map(lasting),
+    ))
+}
+
+pub(super) async fn settings(
+    client: &Client,
+    topics: &[&str],
+) -> anyhow::Result<BTreeMap<String, TopicSettings>> {
+    let all = client.asked(client.cluster.settings(None, topics).await)?;
+    all.into_iter().map(|(topic, one)| Ok((topic, client.asked(one)?))).collect()
+}
+
+/// Returns the ACLs of the source that allow something, if ACLs are copied. Omits those with which mirrors probe a cluster.
+pub(super) async fn permissions(
+    Migration { config, clusters, .. }: &Migration,
+) -> anyhow::Result<BTreeSet<Acl>> {
+    if !config.mirror.acls {
+        return Ok(BTreeSet::new());
+    }
+    let mut acls = clusters.source.asked(clusters.source.cluster.acls().await)?;
+    acls.retain(|acl| acl.allows && !acl.name.starts_with(STATE_TOPIC));
+    Ok(acls)
+}

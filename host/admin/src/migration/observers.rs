@@ -1,0 +1,147 @@
+//! Watches both clusters while the topics are copied, and turns the last observations into facts and a status.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep};
+use verbatim_client::BoxFuture;
+use verbatim_mirror::direct::Mandate;
+use verbatim_mirror::inventory::Inventory;
+use verbatim_mirror::mirror::state::Snapshot;
+use verbatim_mirror::mirror::{Mirror, MirrorConfig};
+use verbatim_mirror::verify::Verifier;
+
+use super::Migration;
+use super::backlog::{Backlog, Lag};
+use super::groups::Groups;
+use super::plan::Plan;
+use super::readiness::{Facts, Others};
+use super::rhythm::Rule;
+use super::seen::Seen;
+use super::source::Source;
+use super::status::Status;
+use super::target::{Standing, Target};
+use super::verification::{Verification, Verified};
+use crate::offsets::Ends;
+
+/// The interval between two looks at the decisions of other commands.
+const OTHERS_INTERVAL: Duration = Duration::from_secs(1);
+/// A status shows the lag in multiples of this, so that it rarely changes.
+const LAG_SECONDS: u64 = 5;
+
+/// The last observations.
+#[derive(Default)]
+pub(super) struct Observers {
+    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) inventory: Arc<Inventory>,
+    published: Arc<Published>,
+    backlog: Backlog,
+    verifier: Option<Verifier>,
+}
+
+#[derive(Default)]
+struct Published {
+    topics: watch::Sender<Seen<Ends>>,
+    groups: watch::Sender<Seen<Groups>>,
+    verified: watch::Sender<Verified>,
+    target: watch::Sender<Standing>,
+    others: watch::Sender<Others>,
+    lag: watch::Sender<Lag>,
+    hurry: Notify,
+}
+
+impl Observers {
+    /// Returns the work of observing a mirror with this configuration, which has no end.
+    pub(super) fn start<'a>(
+        &mut self,
+        migration: &'a Migration,
+        plan: &'a Plan,
+        config: &MirrorConfig,
+    ) -> anyhow::Result<BoxFuture<'a, ()>> {
+        let (source, target) = (
+            Source::new(&migration.clusters.source, config),
+            Target::new(&migration.clusters.target, config),
+        );
+        let copies = plan.is_direct.then(|| target.client.copies.clone());
+        let verification = Verification::new(config, copies, plan.mandate.clone())?;
+        self.verifier = Some(verification.verifier());
+        let published = Arc::clone(&self.published);
+        Ok(Box::pin(async move {
+            let (first, status) = (plan.pending(), || migration.status.subscribe());
+            let are_near = || published.lag.borrow().obstacle.is_none();
+            tokio::join!(
+                source.watch_topics(&first, status(), &published.topics),
+                source.watch_groups(&first, status(), &published.groups),
+                verification.run(status(), &published.hurry, are_near, &published.verified),
+                target.watch(status(), &published.target),
+                watch_others(&plan.mandate, &published.others),
+            );
+        }))
+    }
+
+    pub(super) fn look_at(&mut self, mirror: &Mirror) {
+        (self.snapshot, self.inventory) = (Arc::new(mirror.snapshot()), Arc::new(mirror.inventory()));
+        let lag = self.backlog.compare(Instant::now(), &self.published.topics.borrow().last, &self.snapshot);
+        self.published.lag.send_replace(lag);
+    }
+
+    /// Ends the pause of the verification.
+    pub(super) fn hurry(&self) {
+        self.published.hurry.notify_one();
+    }
+
+    /// Returns the time at which the last write was seen.
+    pub(super) fn last_write(&self) -> Option<Instant> {
+        self.published
+            .topics
+            .borrow()
+            .rhythms
+            .values()
+            .filter(|rhythm| rhythm.has_changed)
+            .map(|rhythm| rhythm.since)
+            .max()
+    }
+
+    pub(super) fn with_facts<T>(
+        &self,
+        migration: &Migration,
+        is_fenced: bool,
+        judge: impl FnOnce(&Facts<'_>) -> T,
+    ) -> T {
+        let Published { topics, groups, verified, target, others, lag, .. } = &*self.published;
+        judge(&Facts {
+            now: Instant::now(),
+            is_confirmed: migration.confirmed.is_cancelled(),
+            is_stopped: migration.stop.is_cancelled(),
+            snapshot: &self.snapshot,
+            inventory: &self.inventory,
+            topics: &topics.borrow(),
+            groups: &groups.borrow(),
+            verified: &verified.borrow(),
+            target: &target.borrow(),
+            lag: &lag.borrow(),
+            others: *others.borrow(),
+            rule: Rule { chosen: migration.config.quiet, is_fenced },
+        })
+    }
+
+    pub(super) fn describe(&self, facts: &Facts<'_>, status: &mut Status) {
+        (status.written, status.active_groups) = (facts.written(facts.now), facts.active_groups(facts.now));
+        status.verified_percent =
+            self.verifier.as_ref().map_or(0, |verifier| facts.verified.percent(&self.snapshot, verifier));
+        status.lag_seconds = facts.lag.time.as_secs() / LAG_SECONDS * LAG_SECONDS;
+        status.replicas = facts.target.replicas;
+        (status.snapshot, status.inventory) = (Arc::clone(&self.snapshot), Arc::clone(&self.inventory));
+    }
+}
+
+/// Lets a command end soon after another has decided. Its changes do not rely on this: each one checks the mandate itself.
+async fn watch_others(mandate: &Mandate, published: &watch::Sender<Others>) {
+    loop {
+        if let Ok(overtaken) = mandate.overtaken().await {
+            published.send_replace(Others { overtaken, has_sealed: mandate.has_sealed() });
+        }
+        sleep(OTHERS_INTERVAL).await;
+    }
+}

@@ -1,0 +1,115 @@
+//! The results of repeated looks at the source. A time without looks is no silence: the producers may have been cut off too.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use verbatim_mirror::mutant::Mutant;
+
+use super::rhythm::{QUIET_MAX, Rhythm, Rule, later};
+
+/// A look is late after this multiple of the usual time, plus the slack.
+const LATE_FACTOR: u32 = 3;
+const LATE_SLACK: Duration = Duration::from_secs(1);
+/// The number of looks that make the usual time.
+const DURATIONS_MAX: usize = 5;
+
+/// The last responses of the source about topics or groups, and the times at which each has changed.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Seen<T> {
+    pub(super) last: T,
+    pub(super) rhythms: BTreeMap<String, Rhythm>,
+    pub(super) failure: Option<String>,
+    /// The time from the beginning of the last successful look until the next one is late.
+    current: Option<Range<Instant>>,
+    durations: VecDeque<Duration>,
+    /// The end of the last gap between looks, and the time by which clients have reconnected after all of them.
+    recovery: Option<Range<Instant>>,
+}
+
+/// The times of one look.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Timing {
+    pub(super) begun: Instant,
+    pub(super) ended: Instant,
+    pub(super) next: Instant,
+}
+
+impl<T> Seen<T> {
+    /// Returns the topics or groups that have changed, and are not quiet at this time.
+    pub(super) fn active(&self, rule: Rule, now: Instant) -> impl Iterator<Item = &String> {
+        let active =
+            self.rhythms.iter().filter(move |(_, rhythm)| rhythm.has_changed && rhythm.quiet_at(rule) > now);
+        active.map(|(name, _)| name)
+    }
+
+    /// Returns the time for which the responses hold, or the reason why they are outdated.
+    pub(super) fn are_current(&self, now: Instant) -> Result<Instant, &str> {
+        match (&self.failure, &self.current) {
+            (Some(failure), _) => Err(failure),
+            (None, Some(current)) if now <= current.end => Ok(current.start),
+            _ => Err("the source has not answered yet"),
+        }
+    }
+
+    /// Returns the time at which a whole silence has followed the last gap.
+    pub(super) fn recovered_at(&self, rule: Rule) -> Option<Instant> {
+        let recovery = self.recovery.as_ref().filter(|_| !Mutant::OutageAsSilence.is_active())?;
+        let from = if rule.chosen.is_some() || rule.is_fenced { recovery.start } else { recovery.end };
+        Some(later(from, self.rhythms.values().map(|rhythm| rhythm.silence(rule)).max()?))
+    }
+
+    /// Records a successful look, which has found these names.
+    pub(super) fn record(
+        &mut self,
+        Timing { begun, ended, next }: Timing,
+        names: BTreeSet<&String>,
+        changed: &BTreeSet<&String>,
+    ) {
+        if let Some(before) = self.current.as_ref().filter(|_| self.are_current(ended).is_err()) {
+            // Clients double the pause between their attempts.
+            let reconnected = ended + ended.saturating_duration_since(before.start).min(QUIET_MAX);
+            self.recovery =
+                Some(ended..self.recovery.take().map_or(reconnected, |last| last.end.max(reconnected)));
+        }
+        self.rhythms.retain(|name, _| names.contains(name));
+        for name in names {
+            match self.rhythms.get_mut(name) {
+                Some(rhythm) if changed.contains(name) => rhythm.change(ended),
+                Some(_) => {}
+                None => _ = self.rhythms.insert(name.clone(), Rhythm::new(ended)),
+            }
+        }
+        self.durations.push_front(ended.saturating_duration_since(begun));
+        self.durations.truncate(DURATIONS_MAX);
+        let mut durations = Vec::from(self.durations.clone());
+        durations.sort_unstable();
+        let usual = durations.get(durations.len().saturating_sub(1) / 2).copied().unwrap_or_default();
+        let late = next.max(ended) + usual.saturating_mul(LATE_FACTOR) + LATE_SLACK;
+        (self.current, self.failure) = (Some(begun..late), None);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_or_late_look_begins_the_silence_again() {
+        let (zero, topic) = (Instant::now(), "orders".to_owned());
+        let recovered = |ms: u64, has_failed: bool, chosen: Option<u64>| {
+            let mut seen = Seen::<()>::default();
+            seen.record(Timing { begun: zero, ended: zero, next: zero }, [&topic].into(), &BTreeSet::new());
+            seen.failure = has_failed.then(String::new);
+            let ended = zero + Duration::from_millis(ms);
+            seen.record(Timing { begun: zero, ended, next: ended }, [&topic].into(), &BTreeSet::new());
+            let rule = Rule { chosen: chosen.map(Duration::from_millis), is_fenced: false };
+            seen.recovered_at(rule).map(|at| at.duration_since(ended).as_millis())
+        };
+        assert_eq!(recovered(200, false, None), None);
+        assert_eq!(recovered(200, true, None), Some(5_200));
+        assert_eq!(recovered(60_000, false, None), Some(15_000));
+        assert_eq!(recovered(60_000, false, Some(700)), Some(700));
+    }
+}

@@ -1,0 +1,190 @@
+//! Gives up direct copies: finds the records that would be lost with them, and turns continued topics back into what they were.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{At, ClusterError, Partition, Permit as _, TopicInfo, Topics};
+
+use super::foreign::{self, offset};
+use super::mandate::{Mandate, Unchanged, changed};
+use super::records::{Checkpoint, Claim, CopyState, Fillers, Origin, Stage};
+use super::{Copies, protection};
+use crate::{concurrently, fence};
+
+/// The number of partitions that are read at the same time.
+const READING_MAX: usize = 16;
+
+impl Copies {
+    /// Describes the first record of another client in each of these copies that has one.
+    ///
+    /// # Errors
+    /// A partition or the state topic cannot be read.
+    #[doc(hidden)]
+    pub async fn foreign_records(
+        &self,
+        topics: &[TopicInfo],
+    ) -> Result<BTreeMap<String, String>, ClusterError> {
+        self.claims.sync_if_readable().await?;
+        let mut reading: Vec<BoxFuture<'_, Result<_, ClusterError>>> = Vec::new();
+        for topic in topics {
+            for info in &topic.partitions {
+                let partition = Partition { topic: topic.name.clone(), index: info.index };
+                reading.push(Box::pin(async move {
+                    let found = self.foreign_record(topic, &partition).await?;
+                    Ok(found
+                        .map(|found| (topic.name.clone(), format!("partition {}: {found}", partition.index))))
+                }));
+            }
+        }
+        concurrently(READING_MAX, reading).await.into_iter().rev().filter_map(Result::transpose).collect()
+    }
+
+    async fn foreign_record(
+        &self,
+        topic: &TopicInfo,
+        partition: &Partition,
+    ) -> Result<Option<foreign::Unexpected>, ClusterError> {
+        let (cluster, store) = (&self.claims.cluster, &self.claims.store);
+        let (state, end) = (store.state(&topic.name)?, offset(cluster, partition, At::Latest, false).await?);
+        let stored =
+            store.get::<Checkpoint>(&state.claim, Some(partition.index))?.filter(|_| state.is_of(topic.id));
+        let producer = state.claim.producers.map_or(i64::MIN, |(records, _)| records);
+        let mut checkpoint = stored.unwrap_or(Checkpoint { producer, ..Checkpoint::default() });
+        if topic.id.is_nil() {
+            // The checkpoint may be that of a deleted topic with this name.
+            checkpoint.end = 0;
+        }
+        if end <= checkpoint.end {
+            Ok(None)
+        } else {
+            foreign::after((cluster, partition), (&checkpoint, end), false).await
+        }
+    }
+
+    /// Decides that these copies are never promoted or written to again. Each comes with the id of its source.
+    ///
+    /// # Errors
+    /// The mandate has ended, or another command has changed a copy meanwhile. Others may be aborted.
+    #[doc(hidden)]
+    pub async fn abort(
+        &self,
+        topics: &[(&TopicInfo, uuid::Uuid)],
+        mandate: &Mandate,
+    ) -> Result<(), ClusterError> {
+        let (store, mut proposals) = (&self.claims.store, Vec::new());
+        for &(topic, source_topic_id) in topics {
+            let state = store.state(&topic.name)?;
+            // A mirror may be about to claim the topic that it has created.
+            let unclaimed = Claim { topic_id: topic.id, source_topic_id, ..Claim::owner(topic.name.clone()) };
+            match state.stage {
+                _ if !state.is_of(topic.id) => {
+                    proposals.push(CopyState { claim: unclaimed, ..state.then(Stage::Aborted) })
+                }
+                Stage::Copy | Stage::Sealed => proposals.push(state.then(Stage::Aborted)),
+                Stage::Aborted => {}
+                Stage::Promoted { .. } | Stage::Vacant => return Err(changed(&topic.name)),
+            }
+        }
+        mandate.check().await?;
+        self.advance_all(proposals).await?;
+        for (topic, _) in topics {
+            if store.state(&topic.name)?.stage != Stage::Aborted {
+                return Err(changed(&topic.name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a continued topic its earlier configs and its [fence], and makes it an ordinary topic. It keeps the copied records.
+    /// No mirror must be running for it.
+    ///
+    /// # Errors
+    /// The cluster refuses a change, the topic was promoted, or consumers would see fillers.
+    pub fn release<'a>(&'a self, topic: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
+        Box::pin(async move {
+            let (claims, store) = (&self.claims, &self.claims.store);
+            let Some(mut state) = claims.states(&[topic]).await?.remove(topic) else { return Ok(()) };
+            self.check_releasable(topic)?;
+            if state.stage != Stage::Aborted {
+                let aborted = self.advance_all(vec![state.then(Stage::Aborted)]).await?.pop();
+                state = Arc::new(aborted.ok_or_else(|| changed(topic))?);
+            }
+            let Origin { overrides, .. } = store.get(&state.claim, None)?.unwrap_or_default();
+            let real = claims.real_configs(topic).await?;
+            let present = real.all.iter().filter(|(_, one)| one.is_override && one.value.is_some());
+            let names: BTreeSet<&String> = present.map(|(name, _)| name).chain(overrides.keys()).collect();
+            let changes = names.into_iter().map(|name| (name.clone(), overrides.get(name).cloned()));
+            let changes: Vec<_> =
+                changes.filter(|(name, value)| value.as_deref() != real.value(name)).collect();
+            claims
+                .alter((&state, &real), &changes)
+                .await
+                .map_err(|denied| kept(topic, &denied.to_string()))?;
+            if protection::added(claims, topic)?.contains(&fence::denial(topic))
+                && fence::fenced(&claims.cluster).await?.contains(topic)
+            {
+                let permit = Unchanged(store.clone(), vec![Arc::clone(&state)]);
+                fence::set(&claims.cluster.with_permit(permit), &[topic]).await?;
+                protection::disown(claims, &fence::denial(topic)).await?;
+            }
+            self.vacate(&[state]).await
+        })
+    }
+
+    /// Checks that [`Self::release`] is possible, as of the last look at the state topic.
+    ///
+    /// # Errors
+    /// The reason why it is not.
+    #[doc(hidden)]
+    pub fn check_releasable(&self, topic: &str) -> Result<(), ClusterError> {
+        let state = self.claims.store.state(topic)?;
+        if state.stage.ends().is_some() {
+            Err(ClusterError::Contradictory(format!("the promotion of topic {topic} cannot be undone")))
+        } else if state.stage != Stage::Aborted && !self.claims.store.all::<Fillers>(&state.claim)?.is_empty()
+        {
+            Err(kept(topic, "consumers can see fillers; let the mirror remove them first"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Removes the records and the protection of those of these topics that were deleted.
+    ///
+    /// # Errors
+    /// The cluster refuses a change.
+    pub fn forget<'a>(&'a self, topics: &'a [&'a str]) -> BoxFuture<'a, Result<(), ClusterError>> {
+        Box::pin(async move {
+            if !self.claims.has_state_topic().await? {
+                return Ok(());
+            }
+            self.vacate(&self.deleted(topics).await?).await
+        })
+    }
+
+    /// Returns the states of those of these names that have no topic.
+    pub(crate) async fn deleted(&self, topics: &[&str]) -> Result<Vec<Arc<CopyState>>, ClusterError> {
+        self.claims.store.sync().await?;
+        // The states are read first, so that they cannot belong to a topic that was created since.
+        let mut states: Vec<_> =
+            topics.iter().map(|name| self.claims.store.state(name)).collect::<Result<_, _>>()?;
+        let listed = self.claims.cluster.topics(Topics::All).await?;
+        let listed: BTreeSet<&String> = listed.iter().map(|topic| &topic.name).collect();
+        states.retain(|state| !listed.contains(&state.claim.topic));
+        Ok(states)
+    }
+
+    async fn vacate(&self, states: &[Arc<CopyState>]) -> Result<(), ClusterError> {
+        protection::remove(&self.claims, states).await?;
+        let is_used = |state: &&Arc<CopyState>| {
+            state.stage != Stage::Vacant || !matches!(self.claims.store.intent(&state.claim.topic), Ok(None))
+        };
+        self.advance_all(states.iter().filter(is_used).map(|state| state.then(Stage::Vacant)).collect())
+            .await
+            .map(drop)
+    }
+}
+
+fn kept(topic: &str, why: &str) -> ClusterError {
+    ClusterError::Contradictory(format!("topic {topic} remains a copy: {why}"))
+}

@@ -1,0 +1,127 @@
+//! Changes the real configs of a copy, and takes a change back if it has arrived after the promotion.
+
+use std::sync::Arc;
+
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Permit as _, TopicSettings};
+use verbatim_protocol::messages::IncrementalAlterConfigsResponse;
+
+use super::claims::Claims;
+use super::held::{is_held, is_temporary};
+use super::mandate::Unchanged;
+use super::records::{CopyState, HeldConfigs, Stage};
+use crate::configs::{Change, is_same, words};
+use crate::mutant::Mutant;
+use crate::requests::{self, Denied, incomplete, judge};
+
+impl Claims {
+    /// Checks whether the cluster would make these changes.
+    pub(crate) async fn validate(&self, topic: &str, changes: &[Change]) -> Result<(), Denied> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let (cluster, request) =
+            (self.cluster.without_permit(), requests::alter(topic, changes).with_validate_only(true));
+        result(cluster.call_controller("IncrementalAlterConfigs", 0, &request, |_| 0).await?)
+    }
+
+    /// Makes these changes atomically, unless the copy no longer has this state and therefore perhaps not the configs `known`.
+    pub(crate) fn alter<'a>(
+        &'a self,
+        (state, known): (&'a Arc<CopyState>, &'a TopicSettings),
+        changes: &'a [Change],
+    ) -> BoxFuture<'a, Result<(), Denied>> {
+        Box::pin(async move {
+            if changes.is_empty() {
+                return Ok(());
+            }
+            let (topic, permit) =
+                (&state.claim.topic, || Unchanged(self.store.clone(), vec![Arc::clone(state)]));
+            let request = requests::alter(topic, changes);
+            if Mutant::StaleConfigs.is_active() {
+                return result(self.cluster.without_permit().swap_settings(topic, &request).await?.1);
+            }
+            let _change = self.changes.begin().await;
+            let (replaced, response) =
+                self.cluster.with_permit(permit()).swap_settings(topic, &request).await?;
+            result(response)?;
+            let Err(error) = permit().check().await else { return Ok(()) };
+            if let (Stage::Promoted { configs, .. }, Some(replaced)) =
+                (&self.store.state(topic)?.stage, replaced)
+            {
+                let repairs = repairs(changes, [known, &replaced, &self.real_configs(topic).await?], configs);
+                if !repairs.is_empty() {
+                    tracing::warn!(
+                        topic,
+                        configs = words(&repairs),
+                        "a change has arrived after the promotion, and is taken back"
+                    );
+                    let request = requests::alter(topic, &repairs);
+                    result(self.cluster.without_permit().swap_settings(topic, &request).await?.1)?;
+                }
+            }
+            Err(error.into())
+        })
+    }
+}
+
+fn result(response: IncrementalAlterConfigsResponse) -> Result<(), Denied> {
+    let result = response.responses.into_iter().next().ok_or_else(incomplete)?;
+    judge((result.error_code, result.error_message))
+}
+
+/// Returns the changes that undo `ours`, given the configs on which they were based, those that they have replaced, the present
+/// ones, and those of the promotion.
+fn repairs(
+    ours: &[Change],
+    [known, replaced, present]: [&TopicSettings; 3],
+    promoted: &HeldConfigs,
+) -> Vec<Change> {
+    let repair = |(name, ours): &Change| {
+        let own = |all: &TopicSettings| all.all.get(name).filter(|one| one.is_override)?.value.clone();
+        let same = |one: &Option<String>, other: &Option<String>| match (one, other) {
+            (Some(one), Some(other)) => is_same(one, other),
+            _ => one == other,
+        };
+        let theirs = own(replaced);
+        let is_operators =
+            !same(&theirs, &own(known)) && !theirs.as_ref().is_some_and(|value| is_temporary(name, value));
+        let right = if is_operators {
+            theirs
+        } else {
+            is_held(name).then(|| promoted.overrides.get(name).cloned())?
+        };
+        (same(&own(present), ours) && !same(&right, ours)).then(|| (name.clone(), right))
+    };
+    ours.iter().filter_map(repair).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use verbatim_client::cluster::Setting;
+
+    use super::*;
+
+    #[test]
+    fn a_late_change_gives_way_to_the_promotion_and_to_the_operator() {
+        const NAME: &str = "retention.ms";
+        let repair = |ours: &str, values: [&str; 3]| {
+            let [known, replaced, present] = values.map(|value| {
+                let mut all = TopicSettings::default();
+                all.all.insert(NAME.to_owned(), Setting::new(Some(value), None));
+                all
+            });
+            let promoted = HeldConfigs {
+                overrides: [(NAME.to_owned(), "1".to_owned())].into(),
+                ..HeldConfigs::default()
+            };
+            let ours = [(NAME.to_owned(), Some(ours.to_owned()))];
+            repairs(&ours, [&known, &replaced, &present], &promoted).pop().and_then(|(_, value)| value)
+        };
+        assert_eq!(repair("1", ["-1", "-1", "1"]), None);
+        assert_eq!(repair("1", ["-1", "30", "1"]).as_deref(), Some("30"));
+        assert_eq!(repair("1", ["-1", "30", "40"]), None);
+        assert_eq!(repair("-1", ["1", "1", "-1"]).as_deref(), Some("1"));
+        assert_eq!(repair("-1", ["1", "-1", "1"]), None);
+    }
+}

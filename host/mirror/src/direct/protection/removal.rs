@@ -1,0 +1,89 @@
+//! Removes the protection of copies.
+//!
+//! A later migration may fence the topic with the same denial. Denials and markers are therefore deleted by separate requests:
+//! one that arrives late leaves half a fence, which shows what to restore.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use verbatim_client::cluster::{Acl, ClusterError};
+
+use super::{Protection, owner, put};
+use crate::denials::{CHANGES_MAX, EVERYONE, change, denial, lacks_authorizer, probe};
+use crate::direct::claims::Claims;
+use crate::direct::mandate::Unchanged;
+use crate::direct::records::{CopyState, Stage};
+use crate::{concurrently, fence};
+
+/// Deletes the ACLs that mirrors have added to topics while they have these states, and then their records. A topic that is
+/// being promoted also loses its fence.
+pub(crate) async fn remove(claims: &Claims, states: &[Arc<CopyState>]) -> Result<(), ClusterError> {
+    if states.is_empty() {
+        return Ok(());
+    }
+    let fenced = match fence::fenced(&claims.cluster).await {
+        Err(error) if !error.is_temporary() => BTreeSet::new(),
+        fenced => fenced?,
+    };
+    let (mut denials, mut markers, mut removals) = (Vec::new(), Vec::new(), Vec::new());
+    for state in states {
+        let (topic, mut denied) = (&state.claim.topic, BTreeSet::new());
+        for (number, addition) in claims.store.all::<Protection>(&owner(topic))? {
+            denied.extend(addition.denied);
+            removals.push(put(claims, topic, number, None));
+        }
+        let is_promoting = matches!(state.stage, Stage::Promoted { is_complete: false, .. });
+        if fenced.contains(topic) && (is_promoting || denied.contains(EVERYONE)) {
+            denied.insert(EVERYONE.to_owned());
+            markers.push(fence::marker(topic));
+        }
+        denials.extend(denied.iter().map(|principal| denial(topic, principal)));
+    }
+    for acls in [&denials, &markers] {
+        let deleted = delete(claims, states, acls).await;
+        mend_fences(claims, acls).await?;
+        deleted?;
+    }
+    probe::await_change(&claims.cluster, &[denials, markers].concat(), false).await;
+    concurrently(CHANGES_MAX, removals).await.into_iter().collect()
+}
+
+async fn delete(claims: &Claims, states: &[Arc<CopyState>], acls: &[Acl]) -> Result<(), ClusterError> {
+    let permit = Unchanged(claims.store.clone(), states.to_vec());
+    let Err(error) = change(&claims.cluster.with_permit(permit), false, acls).await else { return Ok(()) };
+    // An operator may have deleted them, or the authorizer.
+    match claims.cluster.acls().await {
+        Ok(found) if !acls.iter().any(|acl| found.contains(acl)) => Ok(()),
+        Err(error) if lacks_authorizer(&error) => Ok(()),
+        _ => Err(error),
+    }
+}
+
+/// Deletes denials that may have been created too late, unless they belong to a fence.
+pub(super) async fn take_back(claims: &Claims, mut created: Vec<Acl>) -> Result<(), ClusterError> {
+    if created.is_empty() {
+        return Ok(());
+    }
+    let fenced = fence::fenced(&claims.cluster).await?;
+    created.retain(|acl| acl.principal != EVERYONE || !fenced.contains(&acl.name));
+    change(&claims.cluster.without_permit(), false, &created).await
+}
+
+/// Restores those of these deleted ACLs that were a half of the fence of an ordinary topic.
+pub(super) async fn mend_fences(claims: &Claims, deleted: &[Acl]) -> Result<(), ClusterError> {
+    let mut halves = deleted.to_vec();
+    halves.retain(|acl| [EVERYONE, fence::MARKER].contains(&acl.principal.as_str()));
+    if !halves.is_empty() {
+        claims.store.sync().await?;
+    }
+    halves.retain(|acl| claims.store.state(&acl.name).is_ok_and(|state| state.stage.is_complete()));
+    if halves.is_empty() {
+        return Ok(());
+    }
+    let found = claims.cluster.acls().await?;
+    halves.retain(|acl| {
+        !found.contains(acl)
+            && [fence::marker, fence::denial].iter().any(|half| found.contains(&half(&acl.name)))
+    });
+    change(&claims.cluster.without_permit(), true, &halves).await
+}

@@ -1,0 +1,164 @@
+//! A compare-and-set register for each topic name, in a log that anyone can append to.
+//!
+//! A writer proposes the successor of the state that it has read, under the key `TOPIC/stage/STEP/ATTEMPT`. The first proposal
+//! of a step wins, and the highest step is current. No key is written twice, so compaction keeps this order. The proposals of
+//! lower steps are removed.
+//!
+//! Format 1 has the keys `TOPIC/claim` and `TOPIC/COPY-ID/promotion` instead. They count as step 0, and each change replaces
+//! them by a value that its release refuses.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use uuid::Uuid;
+use verbatim_client::cluster::ClusterError;
+
+use super::{Store, Table, decode, encode, key, lock, unreadable};
+use crate::direct::records::{Claim, CopyState, HeldConfigs, Promotion, Stage};
+use crate::mutant::Mutant;
+
+const STAGE: &str = "stage";
+const CLAIM: &str = "claim";
+const SUPERSEDED: &[u8] = br#"{"version":2}"#;
+
+impl Table {
+    /// Applies the next record of the log.
+    pub(super) fn insert(&mut self, key: String, value: Box<[u8]>) {
+        if let Some((topic, step)) = proposal(&key) {
+            self.propose(topic, (step, decode(&value).map(Arc::new)));
+        }
+        self.values.insert(key, value);
+    }
+
+    /// Applies the records that follow in the log.
+    pub(super) fn append(&mut self, later: Self) {
+        self.values.extend(later.values);
+        later.states.into_iter().for_each(|(topic, state)| self.propose(&topic, state));
+    }
+
+    fn propose(&mut self, topic: &str, proposed: (u64, Option<Arc<CopyState>>)) {
+        if self.states.get(topic).is_none_or(|(current, _)| *current < proposed.0)
+            || Mutant::OverwrittenPromotion.is_active()
+        {
+            self.states.insert(topic.to_owned(), proposed);
+        }
+    }
+}
+
+impl Store {
+    /// Returns the state of a name, whose claim may belong to a deleted topic.
+    pub(crate) fn state(&self, topic: &str) -> Result<Arc<CopyState>, ClusterError> {
+        let current = lock(&self.0.table).states.get(topic).cloned();
+        match current {
+            Some((step, state)) => state.ok_or_else(|| unreadable(&format!("{topic}/{STAGE}/{step}"))),
+            None => self.state_in_format_1(topic).map(Arc::new),
+        }
+    }
+
+    fn state_in_format_1(&self, topic: &str) -> Result<CopyState, ClusterError> {
+        let Some(claim) = self.value(&format!("{topic}/{CLAIM}"))? else {
+            return Ok(CopyState::vacant(topic));
+        };
+        let stage = match self.get::<Promotion>(&claim, None)? {
+            None => Stage::Copy,
+            Some(Promotion { ends: None, .. }) => Stage::Sealed,
+            Some(Promotion { ends: Some(ends), is_complete }) => {
+                Stage::Promoted { ends, configs: self.get(&claim, None)?.unwrap_or_default(), is_complete }
+            }
+        };
+        Ok(CopyState { step: 0, decisions: stage.ends().is_some().into(), claim, stage })
+    }
+
+    /// Returns the stage of one copy, which is vacant once another has taken its name.
+    pub(crate) fn stage(&self, copy: &Claim) -> Result<Stage, ClusterError> {
+        let state = self.state(&copy.topic)?;
+        Ok(if state.claim.copy_id == copy.copy_id { state.stage.clone() } else { Stage::Vacant })
+    }
+
+    /// Returns the configs that a copy has after its promotion.
+    pub(crate) fn held_configs(&self, copy: &Claim) -> Result<HeldConfigs, ClusterError> {
+        match self.stage(copy)? {
+            Stage::Promoted { configs, .. } => Ok(configs),
+            _ => Ok(self.get(copy, None)?.unwrap_or_default()),
+        }
+    }
+
+    /// Returns all names that are or were claimed.
+    pub(crate) fn claimed(&self) -> BTreeSet<String> {
+        let table = lock(&self.0.table);
+        table.values.keys().filter_map(|key| key.strip_suffix("/claim")).map(str::to_owned).collect()
+    }
+
+    /// Proposes the successor of a state. Returns true if it is the current state afterwards. A new copy, or a vacant name,
+    /// loses the records of earlier copies.
+    ///
+    /// After an error, the proposal may still win.
+    pub(crate) async fn advance(&self, next: &CopyState) -> Result<bool, ClusterError> {
+        let (topic, previous) = (&next.claim.topic, self.state(&next.claim.topic)?);
+        if previous.step >= next.step && !Mutant::OverwrittenPromotion.is_active() {
+            return Ok(*previous == *next);
+        }
+        // Records that a later claim writes cannot be among these.
+        let (mut outdated, own) =
+            (self.keys(&format!("{topic}/")), format!("{topic}/{}/", next.claim.copy_id));
+        let is_new = next.stage == Stage::Vacant || next.claim != previous.claim;
+        let mut records = vec![(format!("{topic}/{STAGE}/{}/", next.step), Some(encode(next)?))];
+        records.push((format!("{topic}/{CLAIM}"), Some(SUPERSEDED.to_vec())));
+        if next.stage != Stage::Vacant {
+            records.push((key::<Promotion>(&next.claim, None), Some(SUPERSEDED.to_vec())));
+        }
+        outdated.retain(|key| match proposal(key) {
+            Some((_, step)) => step < next.step,
+            None => is_new && !is_register(key) && (next.stage == Stage::Vacant || !key.starts_with(&own)),
+        });
+        self.write(records).await?;
+        let has_won = *self.state(topic)? == *next;
+        if has_won {
+            // Otherwise, the next change removes them.
+            let _ = self.write(outdated.into_iter().map(|key| (key, None)).collect()).await;
+        }
+        Ok(has_won)
+    }
+}
+
+/// Completes the key of a proposal, and returns any other unchanged.
+pub(super) fn key_of_attempt(key: &str, attempt: Uuid) -> String {
+    if key.ends_with('/') { format!("{key}{}", attempt.simple()) } else { key.to_owned() }
+}
+
+/// Returns the topic and the step in the key of a proposal.
+fn proposal(key: &str) -> Option<(&str, u64)> {
+    let mut parts = key.split('/');
+    let (topic, kind, step) = (parts.next()?, parts.next()?, parts.next()?);
+    Some((topic, step.parse().ok().filter(|_| kind == STAGE)?))
+}
+
+fn is_register(key: &str) -> bool {
+    matches!(key.split('/').nth(1), Some(STAGE | CLAIM))
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_proposal_of_the_highest_step_is_current_however_the_log_is_read() {
+        let sealed = CopyState::vacant("a").then(Stage::Copy).then(Stage::Sealed);
+        let log = [sealed.clone(), sealed.then(Stage::Aborted), sealed.then(Stage::Copy), sealed.clone()];
+        for split in 0..=log.len() {
+            let mut tables = [Table::default(), Table::default()];
+            for (place, state) in log.iter().enumerate() {
+                let key = key_of_attempt(&format!("a/{STAGE}/{}/", state.step), Uuid::new_v4());
+                tables
+                    .get_mut(usize::from(place >= split))
+                    .unwrap()
+                    .insert(key, encode(state).unwrap().into());
+            }
+            let [mut table, later] = tables;
+            table.append(later);
+            let current = table.states.remove("a").unwrap().1.unwrap();
+            assert_eq!((current.step, current.decisions, &current.stage), (3, 1, &Stage::Aborted));
+        }
+    }
+}

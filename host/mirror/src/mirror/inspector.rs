@@ -1,0 +1,83 @@
+//! Compares the configs, ACLs and quotas of both clusters once more, after a mirror has stopped.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Cluster, ClusterError, TopicSettings};
+
+use super::config::MirrorConfig;
+use super::context::MirrorContext;
+use super::security;
+use crate::configs;
+use crate::inventory::{Inventory, Item, Kind, State};
+
+/// A view of both clusters with the options of a mirror.
+#[derive(Debug, Clone)]
+pub struct Inspector(pub(super) Arc<MirrorContext>);
+
+impl Inspector {
+    /// Describes a change that the mirror would still make for topics with these configs at the source. The `inventory`
+    /// explains those that the target refuses.
+    ///
+    /// # Errors
+    /// The target does not answer.
+    pub async fn outdated(
+        &self,
+        sources: &BTreeMap<String, TopicSettings>,
+        inventory: &Inventory,
+    ) -> Result<Option<String>, ClusterError> {
+        let MirrorContext { config, source, target, admin, .. } = &*self.0;
+        let names: Vec<&str> = sources.keys().map(String::as_str).collect();
+        let (copies, defaults) =
+            (admin.settings(&names).await?, admin.defaults(names.first().copied()).await?);
+        for ((topic, configs), copy) in sources.iter().zip(copies.into_values()) {
+            let copy = copy?;
+            let cluster = admin.defaults_of(&copy, defaults.as_ref());
+            let theirs = configs::Topic { configs, replicas: source.replication_factor(topic) };
+            let compared =
+                configs::compare(theirs, configs::Topic::copy(&copy, cluster), config.target(cluster));
+            let is_refused = |(name, value): &configs::Change| {
+                let is_meant = |item: &&Item| {
+                    (item.kind, item.topic.as_ref(), &item.name) == (Kind::Setting, Some(topic), name)
+                };
+                inventory
+                    .items
+                    .iter()
+                    .filter(is_meant)
+                    .any(|item| item.state == State::Different && item.source_value == *value)
+            };
+            if let Some((name, _)) = compared.changes.iter().find(|change| !is_refused(change)) {
+                return Ok(Some(format!("{name} of {topic} differs from its source")));
+            }
+        }
+        Ok(lacking(config, (source, target), &names).await)
+    }
+
+    /// Describes an ACL or a quota that a mirror with this configuration would add for these topics.
+    pub fn lacking<'a>(config: &'a MirrorConfig, topics: &'a [&'a str]) -> BoxFuture<'a, Option<String>> {
+        Box::pin(async {
+            let (source, target) = config.clusters();
+            lacking(config, (&source, &target), topics).await
+        })
+    }
+
+    /// Returns true if two texts are the same value of a config.
+    pub fn is_same(one: &str, other: &str) -> bool {
+        configs::is_same(one, other)
+    }
+
+    /// Returns the configs of a topic that its copy follows.
+    pub fn followed(topic: &TopicSettings) -> BTreeMap<String, String> {
+        configs::followed(topic)
+    }
+}
+
+async fn lacking(config: &MirrorConfig, clusters: (&Cluster, &Cluster), topics: &[&str]) -> Option<String> {
+    let names = topics.iter().map(|name| ((*name).to_owned(), (*name).to_owned())).collect();
+    let planned = security::plan(config, clusters, &names).await;
+    let acl = planned.additions.acls.first().map(|acl| format!("the target lacks the ACL {acl}"));
+    let quota =
+        planned.additions.quotas.first().map(|quota| format!("the target lacks a quota {}", quota.key));
+    planned.error.map(|error| error.to_string()).or(acl).or(quota)
+}

@@ -1,0 +1,51 @@
+//! Faults that the simulation of migrations must find. Without the feature `mutants`, they are compiled away.
+
+use std::cell::Cell;
+
+thread_local! {
+    static ACTIVE: Cell<Option<Mutant>> = const { Cell::new(None) };
+}
+
+/// A safeguard that is switched off.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mutant {
+    /// The last record of a copy's state counts, however old its writer's knowledge is.
+    OverwrittenPromotion,
+    /// Configs are written whatever the state of the copy is.
+    StaleConfigs,
+    /// A command that fails lifts the fence without a look at the target.
+    LiftedFence,
+    /// An abort does not look for records of other clients.
+    BlindAbort,
+    /// The verifier asks for the last stable offset before the end.
+    FalseTransaction,
+    /// Configs are not compared after the mirror's last look.
+    LateConfigs,
+    /// The silence of the source goes on while it does not answer.
+    OutageAsSilence,
+}
+
+impl Mutant {
+    /// All of them.
+    pub const ALL: [Self; 7] = [
+        Self::OverwrittenPromotion,
+        Self::StaleConfigs,
+        Self::LiftedFence,
+        Self::BlindAbort,
+        Self::FalseTransaction,
+        Self::LateConfigs,
+        Self::OutageAsSilence,
+    ];
+
+    /// Gives the current thread this fault.
+    #[cfg(feature = "mutants")]
+    pub fn activate(self) {
+        ACTIVE.set(Some(self));
+    }
+
+    /// Returns true if the current thread has this fault.
+    #[inline]
+    pub fn is_active(self) -> bool {
+        cfg!(feature = "mutants") && ACTIVE.get() == Some(self)
+    }
+}
