@@ -55,12 +55,8 @@ tools: ## install the test tools (Apache Kafka, clients, their test suites, Prom
 	@sh tests/tools/zookeeper.sh 2.8.2 || true
 	@for suite in franz-go kafka-python; do sh tests/compat/$$suite.sh || true; done
 
-soak: setup tools ## compare the Rust API with the last release, and run all tests at their full length
-	@sh tests/tools/semver.sh
-	@for tool in chromium streams; do sh tests/tools/$$tool.sh || true; done
-	@sh tests/tools/kafka-version.sh 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 || true
-	@sh tests/tools/zookeeper.sh 3.6.2 2.4.1 2.1.1 || true
-	@VERBATIM_SOAK=1 sh tests/tools/count.sh $(CARGO) test $(QUICK) --no-fail-fast -- --nocapture --include-ignored --skip manual_
+soak: prepare ## run all tests at their full length, or some parts of them, as in `make soak PARTS="migrate direct"`
+	@CARGO=$(CARGO) sh tests/tools/count.sh sh tests/tools/soak.sh $(PARTS)
 
 fuzz: ## fuzz each parser for FUZZ_SECONDS, or some of them, as in `make fuzz FUZZ="jaas log"`
 	@sh tests/tools/fuzz.sh $(FUZZ_SECONDS) $(FUZZ)

@@ -35,10 +35,8 @@ fn every_client_family_has_the_same_results() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: the same steps with Apache Kafka"]
 fn every_client_family_has_the_same_results_with_apache_kafka() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the same steps with Apache Kafka") {
-        return Ok(());
-    }
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
     for (family, program) in tools::families(FAMILIES, program)? {
         takes_the_steps(family, &program, &[kafka.bootstrap()]).beside("Kafka", || kafka.log())?;

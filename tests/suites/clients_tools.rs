@@ -23,10 +23,8 @@ fn kafkas_command_line_tools_work_on_a_host() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: the same tools with Apache Kafka"]
 fn kafkas_command_line_tools_work_on_apache_kafka() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the same tools with Apache Kafka") {
-        return Ok(());
-    }
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
     the_tools_work(&Tools { bootstrap: kafka.bootstrap() }).beside("Kafka", || kafka.log())
 }

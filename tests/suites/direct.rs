@@ -43,18 +43,15 @@ const TARGET: &[&str] = &[
 fn records_keep_their_offsets_in_the_newest_kafka() -> anyhow::Result<()> {
     if !soak() {
         not_run(
-            "the largest logs, users with fewer permissions, changes at the source, shared jobs and 190 faults, which `make soak` covers",
+            "the largest logs, users with fewer permissions, changes at the source, shared jobs and repeated faults, which `make soak` covers",
         );
     }
-    run(&[], if soak() { 200 } else { 10 })
+    run(&[], if soak() { 200 } else { faults::KINDS })
 }
 
 #[test]
+#[ignore = "long: Kafka 3.7.2 as the target"]
 fn records_keep_their_offsets_in_the_oldest_kafka() -> anyhow::Result<()> {
-    if !soak() {
-        not_run("Kafka 3.7.2 as the target, which `make soak` covers");
-        return Ok(());
-    }
     run(&["version=3.7.2"], 24)
 }
 

@@ -28,6 +28,7 @@ mod inventory;
 mod kept;
 mod kerberos;
 mod limits;
+mod long_tests;
 mod membership;
 mod metrics;
 mod migrate;

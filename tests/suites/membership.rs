@@ -15,7 +15,7 @@ use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use verbatim_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use verbatim_protocol::messages::{GroupId, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest};
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{announce, not_run, soak, wait_for};
+use verbatim_tests::{announce, soak, wait_for};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -246,11 +246,8 @@ async fn stranger(address: String, group: &'static str, joined: mpsc::Sender<boo
 }
 
 #[test]
+#[ignore = "long: faults of the coordinator"]
 fn members_follow_a_coordinator_that_is_stopped_killed_or_frozen() -> anyhow::Result<()> {
-    if !soak() {
-        not_run("faults of the coordinator, which `make soak` covers");
-        return Ok(());
-    }
     let settings = [LIVELY, &["controllers=all", "group.min.session.timeout.ms=8000"]].concat();
     let Some(mut kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     let group = Group::new(&kafka, "moving")?;

@@ -60,10 +60,8 @@ fn consumers_read_the_same_on_both_sides_and_can_move_at_any_offset() -> anyhow:
 }
 
 #[test]
+#[ignore = "long: real consumers that are ahead of a copy"]
 fn a_consumer_ahead_of_the_copy_waits_and_then_continues() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("real consumers that are ahead of a copy") {
-        return Ok(());
-    }
     let Some(readers) = readers()? else { return Ok(()) };
     let Some(mut kafka) = Kafka::start_with(1, LIVELY)? else { return Ok(()) };
     let Some(mut maker) = Maker::start(&kafka.bootstrap(), 1)? else { return Ok(()) };

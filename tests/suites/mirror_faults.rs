@@ -22,10 +22,8 @@ use verbatim_tests::{BesideLog as _, tools};
 const PATIENCE: Duration = Duration::from_secs(240);
 
 #[test]
+#[ignore = "long: these faults with Apache Kafka as the source"]
 fn copies_of_kafka_through_lost_responses_and_cut_connections_are_exact() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("these faults with Apache Kafka as the source") {
-        return Ok(());
-    }
     let mut random = Random::announced("copies_of_kafka_through_lost_answers_and_cut_connections_are_exact");
     let Some(source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     rounds(&source, &mut random)
@@ -38,10 +36,8 @@ fn copies_of_a_host_through_lost_responses_and_cut_connections_are_exact() -> an
 }
 
 #[test]
+#[ignore = "long: these kills with Apache Kafka as the source"]
 fn kills_of_mirror_and_copy_leave_copies_of_kafka_exact() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("these kills with Apache Kafka as the source") {
-        return Ok(());
-    }
     let mut random = Random::announced("kills_of_mirror_and_copy_leave_copies_of_kafka_exact");
     let Some(mut source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     kills(&mut source, &mut random)
@@ -161,10 +157,8 @@ fn one_kill(source: &Source, copy: &mut Copy, mut mirror: Mirror, which: u64) ->
 }
 
 #[test]
+#[ignore = "long: a source with a quota that is restarted"]
 fn a_throttled_source_that_becomes_unreachable_is_copied_exactly() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("a source with a quota that is restarted") {
-        return Ok(());
-    }
     let mut random = Random::announced("a_throttled_source_that_becomes_unreachable_is_copied_exactly");
     let Some(mut source) = Source::kafka(random.below(1 << 31))? else { return Ok(()) };
     let Some(configs) = tools::find("kafka-configs")? else { return Ok(()) };

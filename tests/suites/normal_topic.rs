@@ -74,10 +74,8 @@ fn a_transactional_producer_fails_immediately() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: the same checks with Apache Kafka"]
 fn the_same_checks_pass_against_apache_kafka() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the same checks with Apache Kafka") {
-        return Ok(());
-    }
     let Some(kafka) = Kafka::shared()? else { return Ok(()) };
     let broker = Broker { bootstrap: kafka.bootstrap(), data: kafka.data() };
     for (name, check) in CHECKS {

@@ -46,10 +46,8 @@ fn the_archive_contains_the_program_with_its_documentation() -> anyhow::Result<(
 }
 
 #[test]
+#[ignore = "long: the wheel"]
 fn pip_installs_the_wheel() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the wheel") {
-        return Ok(());
-    }
     if !tools::fetched("python/bin/pip")? {
         return Ok(());
     }
@@ -66,10 +64,8 @@ fn pip_installs_the_wheel() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: the Debian package"]
 fn dpkg_installs_and_removes_the_debian_package() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the Debian package") {
-        return Ok(());
-    }
     if tools::find("dpkg-deb")?.is_none() || !has_namespaces()? {
         return Ok(());
     }
@@ -84,10 +80,8 @@ fn dpkg_installs_and_removes_the_debian_package() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: the container image"]
 fn the_image_runs_as_its_settings_say() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the container image") {
-        return Ok(());
-    }
     if !has_namespaces()? {
         return Ok(());
     }

@@ -134,9 +134,8 @@ fn a_mirror_reauthenticates_and_continues_when_its_permission_is_restored() -> a
     for (topic, (protocol, properties), pause) in
         [("long", ways(&source)?.remove(0), 2_000), ("short", ("SASL_PLAINTEXT", short), 700)]
     {
-        if topic == "short"
-            && verbatim_tests::left_to_soak("sessions of half a second, which need an idle machine")
-        {
+        if topic == "short" && !verbatim_tests::soak() {
+            verbatim_tests::not_run("sessions of half a second, which `make soak` covers");
             continue;
         }
         maker.run(&format!("create {topic} 20 1 retention.ms=-1"))?;

@@ -36,10 +36,8 @@ const NOT_ENOUGH_REPLICAS: i16 = 19;
 const INVALID_RECORD: i16 = 87;
 
 #[test]
+#[ignore = "long: followers with small segments and full disks"]
 fn followers_get_every_record() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("followers with small segments and full disks") {
-        return Ok(());
-    }
     let Some(kafka) = Kafka::start_with(2, &[LIVELY, &SETTINGS].concat())? else { return Ok(()) };
     let Some(mut trial) = Trial::start(kafka, &[])? else { return Ok(()) };
     trial.replicas = 2;

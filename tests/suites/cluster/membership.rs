@@ -28,10 +28,8 @@ const RACKS: [&str; 2] = ["1:broker.rack=b", "2:broker.rack=a"];
 const DEFAULTS: [&str; 3] = ["default.replication.factor=2", "num.partitions=7", "log.retention.hours=5"];
 
 #[test]
+#[ignore = "long: racks, features and broker defaults"]
 fn a_host_is_a_good_member() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("racks, features and broker defaults") {
-        return Ok(());
-    }
     let Some(mut kafka) = Kafka::start_with(2, &[LIVELY, &RACKS, &DEFAULTS, &[OLD_LEVEL]].concat())? else {
         return Ok(());
     };

@@ -28,10 +28,8 @@ const UNCLEAN: &str = "unclean.leader.election.enable";
 const SECOND: i32 = 101;
 
 #[test]
+#[ignore = "long: blackouts and interrupted creations"]
 fn a_host_needs_no_operator() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("blackouts and interrupted creations") {
-        return Ok(());
-    }
     let own = [
         OLD_LEVEL,
         PATIENT,

@@ -30,10 +30,8 @@ const TOO_FEW: &str =
 type Step = fn(&mut Site) -> anyhow::Result<()>;
 
 #[test]
+#[ignore = "long: failovers between two hosts"]
 fn clients_continue_after_temporary_failures() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("failovers between two hosts") {
-        return Ok(());
-    }
     run(
         &[],
         &[
@@ -49,11 +47,8 @@ fn clients_continue_after_temporary_failures() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: a frozen host, and a minute without a replica"]
 fn clients_outlast_long_failures() -> anyhow::Result<()> {
-    if !verbatim_tests::soak() {
-        verbatim_tests::not_run("a frozen host, and a minute without a replica, which `make soak` covers");
-        return Ok(());
-    }
     run(
         &[],
         &[
@@ -64,11 +59,8 @@ fn clients_outlast_long_failures() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: elections in Kafka 3.7"]
 fn leaders_are_elected_in_the_oldest_version() -> anyhow::Result<()> {
-    if !verbatim_tests::soak() {
-        verbatim_tests::not_run("elections in Kafka 3.7, which `make soak` covers");
-        return Ok(());
-    }
     run(&["version=3.7.2"], &[("elections", Site::the_replica_with_most_data_is_elected)])
 }
 

@@ -19,10 +19,8 @@ use verbatim_tests::{run, segments};
 const OTHER: usize = 2;
 
 #[test]
+#[ignore = "long: a host that returns without its data"]
 fn a_host_without_its_data_removes_none_of_others() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("a host that returns without its data") {
-        return Ok(());
-    }
     let Some(mut kafka) = Kafka::start_with(2, LIVELY)? else { return Ok(()) };
     let home = Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", &NODE.to_string()]);
     home.start()?.stop()?;

@@ -53,10 +53,8 @@ const PASSED_ON: [(i16, i16, &[u8]); 12] = [
 ];
 
 #[test]
+#[ignore = "long: a host in a secured cluster"]
 fn a_host_joins_a_secured_cluster() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("a host in a secured cluster") {
-        return Ok(());
-    }
     let folder = tempfile::Builder::new().prefix("verbatim-secured-cluster-").tempdir()?;
     make_authority(folder.path())?;
     let properties = properties(folder.path());

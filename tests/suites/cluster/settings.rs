@@ -56,10 +56,8 @@ fn copies_keep_their_settings_in_a_cluster_with_other_defaults() -> anyhow::Resu
 }
 
 #[test]
+#[ignore = "long: the settings of copies in Kafka 3.7.2"]
 fn copies_keep_their_settings_in_the_oldest_cluster() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the settings of copies in Kafka 3.7.2") {
-        return Ok(());
-    }
     check(&["version=3.7.2"], false)
 }
 

@@ -9,7 +9,7 @@ use verbatim_protocol::messages::DescribeClusterRequest;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{BesideLog as _, left_to_soak, tools, wait_for};
+use verbatim_tests::{BesideLog as _, tools, wait_for};
 
 /// The newest version, which all other tests use. `make soak` installs those between it and the oldest one.
 const CURRENT: &str = "4.4.0";
@@ -17,15 +17,13 @@ const CURRENT: &str = "4.4.0";
 const RACKS: [&str; 3] = ["1:broker.rack=b", "2:broker.rack=c", "3:broker.rack=a"];
 
 #[test]
+#[ignore = "long: failovers in clusters of earlier versions"]
 fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
     let page = std::fs::read_to_string(verbatim_tests::workspace().join("docs/operate/cluster.md"))?;
     let row = Regex::new(r"(?m)^\| (\d\S+) \| (required|optional) \|")?;
     let rows: Vec<[&str; 2]> = row.captures_iter(&page).map(|row| row.extract().1).collect();
     ensure!(rows.last() == Some(&[CURRENT, "optional"]), "{rows:?}");
     let [earlier @ .., _] = &rows[..] else { anyhow::bail!("no versions") };
-    if left_to_soak("failovers in clusters of earlier versions") {
-        return Ok(());
-    }
     earlier.iter().try_for_each(|&[version, controllers]| {
         let check = || joins(version, controllers == "required").with_context(|| version.to_owned());
         tools::for_part(&format!("Kafka {version}"), check)

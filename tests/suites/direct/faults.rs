@@ -18,9 +18,12 @@ use verbatim_tests::announce;
 use verbatim_tests::kafka::maker::Maker;
 use verbatim_tests::kafka::target::User;
 
+/// The number of faults in which each kind occurs once.
+pub(super) const KINDS: usize = Fault::ALL.len();
+
 const USERS: [User; 2] = [User::Admin, User::Limited];
 /// The number of faults after which new topics are copied, so that faults also hit the beginning of copies.
-const FAULTS_PER_JOB: usize = 10;
+const FAULTS_PER_JOB: usize = KINDS;
 
 /// A partition of a user's copy: the user, the source's topic, and the index.
 type Copied = (User, String, i32);

@@ -24,10 +24,8 @@ const CODECS: [&str; 4] = ["uncompressed", "gzip", "snappy", "lz4"];
 const LOG_APPEND_TIME: u8 = 8;
 
 #[test]
+#[ignore = "long: old formats from a ZooKeeper cluster"]
 fn old_formats_are_converted() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("old formats from a ZooKeeper cluster") {
-        return Ok(());
-    }
     let (Some(target), Some(java)) = (Kafka::shared()?, tools::find("java-read-records")?) else {
         return Ok(());
     };

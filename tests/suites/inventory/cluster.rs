@@ -4,10 +4,8 @@ use super::*;
 use std::time::Instant;
 
 #[test]
+#[ignore = "long: the inventory of copies in a cluster"]
 fn copies_in_a_cluster_get_the_replicas_and_groups_of_their_source() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the inventory of copies in a cluster") {
-        return Ok(());
-    }
     let Some(source) = Kafka::start_with(3, &[STEADY, &SHARE].concat())? else { return Ok(()) };
     let expiry = ["offsets.retention.minutes=1", "offsets.retention.check.interval.ms=500"];
     let target = Kafka::start_with(2, &[STEADY, &SHARE, &expiry].concat())?.context("no Kafka")?;

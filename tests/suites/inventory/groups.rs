@@ -108,10 +108,8 @@ fn a_lagging_copy(scene: &mut Scene) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: a frozen coordinator"]
 fn a_frozen_coordinator_affects_only_its_own_groups() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("a frozen coordinator") {
-        return Ok(());
-    }
     let settings =
         [STEADY, &["offsets.topic.num.partitions=8", "offsets.topic.replication.factor=1"]].concat();
     let Some(kafka) = Kafka::start_with(2, &settings)? else { return Ok(()) };

@@ -148,10 +148,8 @@ fn tombstones(scene: &mut Scene) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: prefixed ACLs and those of transactional ids"]
 fn acls_keep_their_prefixes_and_include_transactional_ids() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("prefixed ACLs and those of transactional ids") {
-        return Ok(());
-    }
     let Some(kafka) = Kafka::start_with(1, &[STEADY, &AUTHORIZER, &["super.users=User:ANONYMOUS"]].concat())?
     else {
         return Ok(());

@@ -45,10 +45,8 @@ const WITH_STRINGS: usize = 40;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "long: the largest requests"]
 fn the_largest_requests_of_every_api_stay_within_the_memory_limits() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("the largest requests") {
-        return Ok(());
-    }
     let flags = [
         ("--connections-max", CONNECTIONS),
         ("--request-bytes-max", REQUEST_BYTES),

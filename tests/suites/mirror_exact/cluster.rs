@@ -18,10 +18,8 @@ use verbatim_tests::responses::{Responses, leader};
 use verbatim_tests::segments;
 
 #[test]
+#[ignore = "long: elections in a source with several brokers"]
 fn leaders_move_during_the_copy_and_an_unclean_election_loses_copied_data() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("elections in a source with several brokers") {
-        return Ok(());
-    }
     let Some(kafka) = Kafka::start_with(3, LIVELY)? else { return Ok(()) };
     let Some(maker) = Maker::start(&kafka.bootstrap(), 1)? else { return Ok(()) };
     let home = Home::new()?;

@@ -41,10 +41,8 @@ fn a_swap_is_abandoned_when_its_command_ends() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: a rollback and a shutdown during a swap by the command"]
 fn a_rollback_and_a_shutdown_abandon_a_swap() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("a rollback and a shutdown during a swap by the command") {
-        return Ok(());
-    }
     let files = Files::new()?;
     let home = Home::new()?;
     let host = serving(&home)?;

@@ -17,10 +17,8 @@ use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::{BesideLog as _, programs, run, segments};
 
 #[test]
+#[ignore = "long: redacted copies read by each client"]
 fn clients_read_the_remaining_records_at_their_offsets() -> anyhow::Result<()> {
-    if verbatim_tests::left_to_soak("redacted copies read by each client") {
-        return Ok(());
-    }
     let mut random = Random::announced("clients_read_the_remaining_records_at_their_offsets");
     let Some(mut source) = Source::start(random.below(1 << 31))? else { return Ok(()) };
     let Some(clients) = Clients::find()? else { return Ok(()) };

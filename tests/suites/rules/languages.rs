@@ -12,7 +12,7 @@ use std::time::Duration;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::run::{Output, run_within};
-use verbatim_tests::{left_to_soak, programs, soak, tools, workspace};
+use verbatim_tests::{not_run, programs, soak, tools, workspace};
 
 /// The time limit for a step, which may download tools or compile an interpreter.
 pub(super) const PATIENCE: Duration = Duration::from_secs(900);
@@ -35,18 +35,21 @@ fn go() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: rules in JavaScript"]
 fn javascript() -> anyhow::Result<()> {
-    if left_to_soak("rules in JavaScript") { Ok(()) } else { works("javascript", "npm", "rule.js") }
+    works("javascript", "npm", "rule.js")
 }
 
 #[test]
+#[ignore = "long: rules in Python"]
 fn python() -> anyhow::Result<()> {
-    if left_to_soak("rules in Python") { Ok(()) } else { works("python", "python3", "rule.py") }
+    works("python", "python3", "rule.py")
 }
 
 #[test]
+#[ignore = "long: the rule for JSON Schema"]
 fn json_schema() -> anyhow::Result<()> {
-    if left_to_soak("the rule for JSON Schema") || tools::find("cargo")?.is_none() {
+    if tools::find("cargo")?.is_none() {
         return Ok(());
     }
     let project = Project::new("shaped", &["--template", "json-schema"])?;
@@ -68,10 +71,16 @@ fn works(language: &str, compiler: &str, file: &str) -> anyhow::Result<()> {
     let host = home.start()?;
     is_deployed_under_load(&project, &host)?;
     host.stop()?;
-    if language != "c" && !soak() {
-        return Ok(());
+    if language == "c" || soak() {
+        has_all_verdicts(language, file)
+    } else {
+        not_run("the other verdicts, keys and failures, which `make soak` covers");
+        Ok(())
     }
-    // The other verdicts, keys and failures.
+}
+
+/// Checks the other verdicts, keys and failures.
+fn has_all_verdicts(language: &str, file: &str) -> anyhow::Result<()> {
     let (project, rules) =
         (Project::created("suffix", &["--language", language])?, workspace().join("tests/modules/rules"));
     let extension = file.rsplit('.').next().context("no extension")?;

@@ -8,7 +8,7 @@ use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::zookeeper::{OldKafka, produce, recreate};
-use verbatim_tests::{not_run, segments, soak, wait_for};
+use verbatim_tests::{segments, wait_for};
 
 /// The setting for record batches at a broker whose default is an old format.
 const BATCHES: &[(&str, &str)] = &[("message.format.version", "2.1")];
@@ -19,11 +19,8 @@ fn kafka_2_8_is_mirrored_through_an_upgrade() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "long: Kafka 2.1, 2.4 and 3.6"]
 fn other_versions_are_mirrored_through_an_upgrade() -> anyhow::Result<()> {
-    if !soak() {
-        not_run("Kafka 2.1, 2.4 and 3.6, which `make soak` covers");
-        return Ok(());
-    }
     [("2.1.1", "2.1"), ("2.4.1", "2.4"), ("3.6.2", "2.7")]
         .into_iter()
         .try_for_each(|(version, protocol)| through_an_upgrade(version, protocol).context(version))
@@ -124,11 +121,8 @@ fn skips_further_old_messages(client: &Client, (source, host): (&str, &Host)) ->
 }
 
 #[test]
+#[ignore = "long: Kafka 3.6"]
 fn tiered_storage_of_kafka_3_6_is_mirrored_and_verified() -> anyhow::Result<()> {
-    if !soak() {
-        not_run("Kafka 3.6, which `make soak` covers");
-        return Ok(());
-    }
     let Some(mut kafka) = OldKafka::new("3.6.2")? else { return Ok(()) };
     let remote = tempfile::tempdir()?;
     let client = kafka.start(&[

@@ -12,7 +12,7 @@ use verbatim_protocol::messages::describe_quorum_request::{PartitionData, TopicD
 use verbatim_protocol::messages::{DescribeQuorumRequest, TopicName};
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, free_address};
-use verbatim_tests::{BesideLog as _, not_run, soak, tools, wait_for};
+use verbatim_tests::{BesideLog as _, tools, wait_for};
 
 /// A broker or a controller, which is killed when it is dropped.
 struct Node(Child);
@@ -25,11 +25,8 @@ impl Drop for Node {
 }
 
 #[test]
+#[ignore = "long: the replacement of controllers"]
 fn hosts_find_new_controllers() -> anyhow::Result<()> {
-    if !soak() {
-        not_run("the replacement of controllers, which `make soak` covers");
-        return Ok(());
-    }
     if tools::find("kafka-server")?.is_none() {
         return Ok(());
     }

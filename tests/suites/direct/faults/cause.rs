@@ -39,7 +39,7 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    const ALL: [Self; 12] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::KillMirror,
         Self::SecondMirror,
         Self::FreezeMirror,

@@ -1,0 +1,89 @@
+#!/bin/sh
+# Runs these parts of the long tests, or else all of them, each after installing the tools that only it needs.
+# shellcheck source=tests/tools/common.sh
+. "$(dirname "$0")/common.sh"
+
+all="api crates simulation migrate direct mirror sources cluster modules packages host"
+manual='(^|::)manual_'
+cd "$workspace" || exit
+export VERBATIM_SOAK=1
+
+# suites PART: prints a pattern for the names of its suites. The part `host` has all others.
+suites() {
+    case $1 in
+    migrate) echo 'migrate|runbooks' ;;
+    direct) echo 'direct[a-z_]*|membership' ;;
+    mirror) echo 'mirror_[a-z]*|inventory|verify|reader|compaction|redact|promote' ;;
+    sources) echo 'sources|secured|kerberos' ;;
+    cluster) echo 'cluster' ;;
+    modules) echo 'module_[a-z]*|rules|misbehaving|busy|no_compiler' ;;
+    packages) echo 'packages' ;;
+    esac
+}
+
+install() {
+    case $1 in
+    migrate | host) sh "$here/chromium.sh" ;;
+    direct) sh "$here/streams.sh" ;;
+    sources) sh "$here/zookeeper.sh" 3.6.2 2.4.1 2.1.1 ;;
+    cluster) sh "$here/kafka-version.sh" 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 ;;
+    esac
+}
+
+tests() {
+    "${CARGO:-cargo}" test --locked --profile quick --workspace --no-fail-fast "$@"
+}
+
+# list SELECTION...: prints the tests of these programs.
+list() {
+    tests --quiet "$@" -- --list | sed -n 's/: test$//p'
+}
+
+# names PART: prints the tests of its suites.
+names() {
+    listed=$(list --test suites | grep -Ev "$manual")
+    if [ "$1" = host ]; then
+        echo "$listed" | grep -Ev "^($(for other in $all; do suites "$other"; done | paste -sd '|'))::"
+    else
+        echo "$listed" | grep -E "^($(suites "$1"))::"
+    fi
+}
+
+run() {
+    case $1 in
+    api) sh "$here/semver.sh" ;;
+    simulation) tests --test simulation -- --nocapture --include-ignored --skip manual_ ;;
+    crates)
+        # Cargo cannot leave out a program of tests, so the tests of the other parts are skipped by their names.
+        skipped=$({ list --test suites --test simulation && list --tests | grep -E "$manual"; } | sed 's/^/--skip /')
+        # shellcheck disable=SC2086
+        tests --tests -- --nocapture --include-ignored --exact $skipped && tests --doc
+        ;;
+    *)
+        selected=$(names "$1") || fail "the part $1 has no tests"
+        # Busy migrations need the machine for themselves.
+        [ "$1" != migrate ] || export RUST_TEST_THREADS=1
+        # shellcheck disable=SC2086
+        tests --test suites -- --nocapture --include-ignored --exact $selected
+        ;;
+    esac
+}
+
+parts=${*:-$all}
+for part in $parts; do
+    case " $all " in
+    *" $part "*) ;;
+    *) fail "there is no part $part; choose among: $all" ;;
+    esac
+done
+
+failed=
+for part in $parts; do
+    say "the part $part begins"
+    # Tests without their tool are skipped, and counted as such.
+    install "$part" || true
+    began=$(date +%s)
+    (run "$part") || failed="$failed $part"
+    say "the part $part has taken $(($(date +%s) - began)) s"
+done
+[ -z "$failed" ] || fail "these parts have failed:$failed"
