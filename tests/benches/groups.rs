@@ -12,12 +12,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use verbatim_client::cluster::{Cluster, ClusterConfig, GroupOffset, Partition};
+use verbatim_tests::distance::Line;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::kafka::operator::Operator;
 use verbatim_tests::kafka::{Kafka, STEADY};
@@ -32,10 +30,9 @@ fn main() -> anyhow::Result<()> {
     let groups = usize::try_from(setting("VERBATIM_BENCH_GROUPS", 10_000)?)?;
     let rtt = Duration::from_millis(setting("VERBATIM_BENCH_RTT_MS", 40)?);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let (relay, near, behind) =
-        (runtime.block_on(TcpListener::bind("127.0.0.1:0"))?, free_address()?, free_address()?);
-    let far = relay.local_addr()?;
-    runtime.spawn(relay_all(relay, behind, rtt));
+    let (line, near, behind) = (Line::bind(rtt)?, free_address()?, free_address()?);
+    let far = line.address();
+    line.forward_to(behind);
     let listeners = [
         format!("listeners=NEAR://{near},FAR://{behind}"),
         format!("advertised.listeners=PLAINTEXT://{near},NEAR://{near},FAR://{far}"),
@@ -95,36 +92,4 @@ async fn commit(source: SocketAddr, groups: usize, offset: i64) -> anyhow::Resul
         });
     }
     committers.join_all().await.into_iter().collect()
-}
-
-async fn relay_all(listener: TcpListener, broker: SocketAddr, rtt: Duration) -> std::io::Result<()> {
-    loop {
-        let (client, _) = listener.accept().await?;
-        let Ok(server) = TcpStream::connect(broker).await else { continue };
-        client.set_nodelay(true).and(server.set_nodelay(true))?;
-        let (client, server) = (client.into_split(), server.into_split());
-        tokio::spawn(delay(client.0, server.1, rtt / 2));
-        tokio::spawn(delay(server.0, client.1, rtt / 2));
-    }
-}
-
-/// Forwards each byte after a fixed time, as a long line does.
-async fn delay(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, time: Duration) -> std::io::Result<()> {
-    let (sender, mut line) = tokio::sync::mpsc::unbounded_channel();
-    tokio::spawn(async move {
-        let mut buffer = vec![0; 1 << 16];
-        while let Ok(count @ 1..) = from.read(&mut buffer).await {
-            if sender
-                .send((Instant::now() + time, buffer.iter().take(count).copied().collect::<Vec<u8>>()))
-                .is_err()
-            {
-                break;
-            }
-        }
-    });
-    while let Some((due, bytes)) = line.recv().await {
-        sleep_until(due).await;
-        to.write_all(&bytes).await?;
-    }
-    Ok(())
 }

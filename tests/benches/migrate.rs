@@ -11,7 +11,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use verbatim_tests::bench::{self, Topic};
 use verbatim_tests::load::setting;
-use verbatim_tests::migration::{Clusters, Mode};
+use verbatim_tests::migration::{Clusters, Layout, Mode};
 use verbatim_tests::tools;
 
 /// The numbers of records of 1 KiB.
@@ -20,7 +20,7 @@ const SIZES: [u32; 2] = [10_000, 1_000_000];
 fn main() -> anyhow::Result<()> {
     let rounds = setting("VERBATIM_BENCH_ROUNDS", 3)?;
     bench::optimize_java("1g")?;
-    let clusters = Clusters::start(1, &[])?.context("Kafka is not installed")?;
+    let clusters = Clusters::start(Layout::SMALL)?.context("Kafka is not installed")?;
     println!(
         "| copies | topic | median pause | longest | beside the smallest topic |\n|---|---|---|---|---|"
     );

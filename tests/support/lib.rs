@@ -7,6 +7,7 @@ pub mod browser;
 pub mod captures;
 pub mod client;
 pub mod comparison;
+pub mod distance;
 pub mod exact;
 pub mod host;
 mod java;
@@ -34,17 +35,9 @@ pub fn workspace() -> PathBuf {
     tests.parent().unwrap_or(tests).to_path_buf()
 }
 
-/// Returns true for long runs (`make soak`).
+/// Returns true for long runs (`make soak`). A test that only they run has `#[ignore = "long: ..."]` instead.
 pub fn soak() -> bool {
     std::env::var_os("VERBATIM_SOAK").is_some()
-}
-
-/// Returns true unless this is a long run, and then announces that `what` is left to `make soak`.
-pub fn left_to_soak(what: &str) -> bool {
-    if !soak() {
-        not_run(&format!("{what}, which `make soak` covers"));
-    }
-    !soak()
 }
 
 /// Prints a line that is visible even if the test passes, because the test runner captures only the print macros.

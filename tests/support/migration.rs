@@ -22,6 +22,28 @@ pub const PATIENCE: Duration = Duration::from_secs(180);
 const SETTINGS: [&str; 2] =
     ["group.consumer.heartbeat.interval.ms=500", "group.consumer.min.heartbeat.interval.ms=500"];
 
+/// The settings of a cluster with several brokers.
+const REPLICATED: [&str; 3] =
+    ["default.replication.factor=3", "min.insync.replicas=2", "broker.session.timeout.ms=9000"];
+
+/// The sizes of the clusters, and their distance.
+#[derive(Debug, Clone, Copy)]
+pub struct Layout {
+    /// The number of the old cluster's brokers: 1 or 3.
+    pub old_brokers: usize,
+    /// The number of the new cluster's brokers: 1 or 3.
+    pub new_brokers: usize,
+    /// The time that is added to each round trip to the new cluster.
+    pub round_trip: Option<Duration>,
+}
+
+impl Layout {
+    /// One broker each.
+    pub const SMALL: Self = Self { old_brokers: 1, new_brokers: 1, round_trip: None };
+    /// One broker each, 10 ms apart.
+    pub const DISTANT: Self = Self { round_trip: Some(Duration::from_millis(10)), ..Self::SMALL };
+}
+
 /// The kind of the copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
@@ -34,7 +56,7 @@ pub enum Mode {
 /// The clusters. In both, the user [`User::Limited`] may run applications whose names begin with its own.
 #[derive(Debug)]
 pub struct Clusters {
-    /// The source, with one broker.
+    /// The source.
     pub old: Target,
     /// The target.
     pub new: Target,
@@ -42,19 +64,23 @@ pub struct Clusters {
 }
 
 impl Clusters {
-    /// Starts them, the new one with this number of brokers and these settings. Returns `None` if Kafka is missing.
+    /// Starts them. Returns `None` if Kafka is missing.
     ///
     /// # Errors
     /// Fails if a broker does not start.
-    pub fn start(brokers: usize, settings: &[&str]) -> anyhow::Result<Option<Self>> {
-        let start = |brokers, settings: &[&str]| {
-            let started = Target::start(brokers, &[STEADY, &SETTINGS, settings].concat(), None)?;
+    pub fn start(layout: Layout) -> anyhow::Result<Option<Self>> {
+        let start = |brokers, round_trip| {
+            let settings = [STEADY, &SETTINGS, if brokers > 1 { &REPLICATED } else { &[] }].concat();
+            let started = match round_trip {
+                Some(round_trip) => Target::start_distant(brokers, &settings, round_trip)?,
+                None => Target::start(brokers, &settings, None)?,
+            };
             let permit = |one: &Target| one.run("acl ALLOW limited WRITE TRANSACTIONAL_ID limited+");
             started.as_ref().map(permit).transpose().map(|_| started)
         };
         let (old, new) = std::thread::scope(|scope| {
-            let old = scope.spawn(|| start(1, &[]));
-            let new = start(brokers, settings);
+            let old = scope.spawn(|| start(layout.old_brokers, None));
+            let new = start(layout.new_brokers, layout.round_trip);
             (old.join().unwrap_or_else(|_| Err(anyhow!("a panic"))), new)
         });
         let folder = TempDir::new()?;

@@ -21,13 +21,12 @@ pub(super) fn a_kill_in_every_phase_loses_nothing(
             clusters.migrate(mode, topic, &format!("{option} {confirmation} {data}"))
         };
         for phase in ["preparing", "copying", "waiting"] {
-            start(phase, "")?.reaches(phase)?;
+            start(phase, "")?.reaches_at_least(phase)?;
         }
         start("waiting", "--yes")?.reaches("cutting-over")?;
         applications.stop(&mut ledger)?;
         for phase in ["promoting", "finishing"] {
-            start(phase, "--yes")?
-                .until(phase, |status| status["phase"] == phase || status["phase"] == "finishing")?;
+            start(phase, "--yes")?.reaches_at_least(phase)?;
         }
         start("end", "--yes")?.end(0)?;
         no_host_remains(clusters)?;
@@ -69,6 +68,29 @@ pub(super) fn an_abort_undoes_everything(clusters: &Clusters, mode: Mode, topic:
     ensure!(new.run(&format!("offset {group} {topic} 0"))? == "0", "a reset was undone");
     new.run(&format!("commit {group} {topic} 0 {copied}"))?;
     Applications::start(new, topic, "second", "idempotent classic")?.drain(&mut ledger)?;
+    ledger.check()
+}
+
+pub(super) fn an_abort_keeps_foreign_records(
+    clusters: &Clusters,
+    mode: Mode,
+    topic: &str,
+) -> anyhow::Result<()> {
+    let (Clusters { old, new, .. }, mut ledger) = (clusters, Ledger::default());
+    old.run(&format!("create {topic} 2 1"))?;
+    Applications::start(old, topic, "first", "idempotent transactional classic")?.stop(&mut ledger)?;
+    let mut migration = clusters.migrate(mode, topic, "--fence --yes --quiet-ms 600000")?;
+    migration.until("fence", |status| status["is_fenced"] == true)?;
+    drop(migration);
+
+    // The operator is a super user, whom the protection of the copy does not stop.
+    new.run(&format!("put {topic} only-here value"))?;
+    for attempt in ["second", "third"] {
+        let ended = clusters.migrate(mode, topic, "--abort")?.end(1)?;
+        ended.says(&[topic, "record"])?;
+        ensure!(new.run(&format!("keys {topic}"))?.contains("only-here"), "the record is lost: {ended}");
+        Applications::start(old, topic, attempt, "idempotent classic")?.drain(&mut ledger)?;
+    }
     ledger.check()
 }
 

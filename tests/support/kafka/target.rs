@@ -5,13 +5,16 @@
 use super::Kafka;
 use super::operator::Operator;
 use crate::client::Client;
+use crate::distance::Line;
 use crate::proxy::{Faults, Proxy};
-use crate::{programs, wait_for};
+use crate::{programs, tools, wait_for};
+use anyhow::{Context, ensure};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 use tempfile::TempDir;
 
 /// The name of the mirrors' own topic and group, and the prefix of their transactional ids.
@@ -64,6 +67,7 @@ pub struct Target {
     pub kafka: Kafka,
     /// The proxies between the users and the brokers, if there are any.
     pub proxies: Vec<Proxy>,
+    _lines: Vec<Line>,
     /// The addresses for the users.
     bootstrap: String,
     operator: Mutex<Operator>,
@@ -81,7 +85,31 @@ impl Target {
             seed.into_iter().flat_map(|seed| (0..).map(move |more| seed.wrapping_add(more))).take(brokers);
         let proxies =
             seeds.map(|seed| Proxy::bind(seed, Faults::NONE)).collect::<anyhow::Result<Vec<_>>>()?;
-        let own = own_settings(&proxies);
+        Self::start_behind(brokers, settings, proxies, Vec::new())
+    }
+
+    /// Starts brokers that the users reach with this round-trip time. Returns `None` if Kafka is missing.
+    ///
+    /// # Errors
+    /// Fails if a broker does not start.
+    pub fn start_distant(
+        brokers: usize,
+        settings: &[&str],
+        round_trip: Duration,
+    ) -> anyhow::Result<Option<Self>> {
+        let lines = (0..brokers).map(|_| Line::bind(round_trip)).collect::<anyhow::Result<_>>()?;
+        Self::start_behind(brokers, settings, Vec::new(), lines)
+    }
+
+    /// Starts brokers with a proxy each, a line each, or neither.
+    fn start_behind(
+        brokers: usize,
+        settings: &[&str],
+        proxies: Vec<Proxy>,
+        lines: Vec<Line>,
+    ) -> anyhow::Result<Option<Self>> {
+        let advertised = proxies.iter().map(Proxy::address).chain(lines.iter().map(Line::address));
+        let own = own_settings(&Vec::from_iter(advertised));
         let settings: Vec<&str> = own.lines().chain(settings.iter().copied()).collect();
         let Some(kafka) = Kafka::start_with(brokers, &settings)? else { return Ok(None) };
         let listeners = (1..=brokers).map(|id| kafka.listener(id, "USERS"));
@@ -89,9 +117,12 @@ impl Target {
         for (proxy, address) in proxies.iter().zip(&mut addresses) {
             proxy.forward_to(std::mem::replace(address, proxy.address()));
         }
+        for (line, address) in lines.iter().zip(&mut addresses) {
+            line.forward_to(std::mem::replace(address, line.address()));
+        }
         let bootstrap = addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(",");
         let operator = Mutex::new(Operator::start(&kafka.bootstrap())?);
-        let target = Self { kafka, proxies, bootstrap, operator, folder: TempDir::new()? };
+        let target = Self { kafka, proxies, _lines: lines, bootstrap, operator, folder: TempDir::new()? };
         fs::write(target.server_properties(), own_settings(&[]))?;
         target.add_users()?;
         Ok(Some(target))
@@ -141,6 +172,22 @@ impl Target {
     /// As [`Operator::run`].
     pub fn run(&self, commands: &str) -> anyhow::Result<String> {
         self.operator.lock().unwrap_or_else(PoisonError::into_inner).run(commands)
+    }
+
+    /// Checks that the brokers deny this user a write to a topic.
+    ///
+    /// # Errors
+    /// Fails if kcat is missing, or if its write has any other result.
+    pub fn denies_writes(&self, user: User, topic: &str) -> anyhow::Result<()> {
+        let (name, bootstrap) = (user.name(), &self.bootstrap);
+        let line = format!(
+            "-P -b {bootstrap} -t {topic} -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN \
+             -X sasl.username={name} -X sasl.password={PASSWORD}"
+        );
+        let kcat = tools::find("kcat")?.context("no kcat")?;
+        let output = kcat.output(&Vec::from_iter(line.split(' ')), b"forgotten\n")?;
+        ensure!(output.stderr.contains("Topic authorization failed"), "a write was not denied: {output}");
+        Ok(())
     }
 
     fn add_users(&self) -> anyhow::Result<()> {
@@ -197,11 +244,11 @@ pub fn at_leader<T>(
     })
 }
 
-fn own_settings(proxies: &[Proxy]) -> String {
+fn own_settings(advertised: &[SocketAddr]) -> String {
     let users =
         [User::Admin, User::Limited, User::Fixed].map(|user| format!("user_{}=\"{PASSWORD}\"", user.name()));
-    let advertised = (1..).zip(proxies).map(|(id, proxy): (u32, _)| {
-        format!("{id}:advertised.listeners=PLAINTEXT://{{address}},USERS://{}\n", proxy.address())
+    let advertised = (1..).zip(advertised).map(|(id, users): (u32, _)| {
+        format!("{id}:advertised.listeners=PLAINTEXT://{{address}},USERS://{users}\n")
     });
     format!(
         "listeners=USERS://127.0.0.1:0\n\

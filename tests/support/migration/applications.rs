@@ -33,9 +33,24 @@ impl Applications {
     /// # Errors
     /// Fails if Python is missing, or if one of them fails.
     pub fn start(cluster: &Target, topic: &str, name: &str, roles: &str) -> anyhow::Result<Self> {
+        Self::start_busy(cluster, topic, name, roles, 0)
+    }
+
+    /// Starts applications whose producers each write this number of records per second, or a few if it is 0.
+    ///
+    /// # Errors
+    /// As [`Applications::start`].
+    pub fn start_busy(
+        cluster: &Target,
+        topic: &str,
+        name: &str,
+        roles: &str,
+        rate: u32,
+    ) -> anyhow::Result<Self> {
         let python = tools::python("applications.py")?.context("no Python")?;
         let mut command = Command::new(python.program());
         command.args(python.script()).args([cluster.bootstrap(), topic, name]).args(roles.split(' '));
+        command.env("RECORDS_PER_SECOND", rate.to_string());
         let mut dialogue = Dialogue::start_with(&mut command, Stdio::inherit())?;
         ensure!(dialogue.response().context("the applications do not work")? == "ready");
         Ok(Self(dialogue))

@@ -2,15 +2,20 @@
 
 use super::PATIENCE;
 use crate::run;
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{self, Receiver};
-use std::time::Instant;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
 use std::{fmt, fs, thread};
 use tempfile::NamedTempFile;
+
+/// The phases in their order.
+const PHASES: [&str; 6] = ["preparing", "copying", "waiting", "cutting-over", "promoting", "finishing"];
+/// The time in which the last lines of a paused command arrive.
+const LAST_LINES: Duration = Duration::from_millis(200);
 
 /// The command, which is killed when it is dropped.
 #[derive(Debug)]
@@ -24,6 +29,8 @@ pub struct Migrating {
 /// The output of the command.
 #[derive(Debug)]
 pub struct Ended {
+    /// Its exit code, once it has one.
+    pub code: Option<i32>,
     /// Its results.
     pub values: Vec<Value>,
     /// Its messages.
@@ -45,6 +52,19 @@ impl Migrating {
         Ok(Self { child, lines, values: Vec::new(), stderr })
     }
 
+    /// Returns the next result, or `None` at the deadline.
+    ///
+    /// # Errors
+    /// Fails with the output if the command ends.
+    pub fn next_before(&mut self, deadline: Instant) -> anyhow::Result<Option<Value>> {
+        match self.lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+            Ok(line) => self.values.push(serde_json::from_str(&line)?),
+            Err(RecvTimeoutError::Timeout) => return Ok(None),
+            Err(RecvTimeoutError::Disconnected) => bail!("the command has ended: {}", self.output()),
+        }
+        Ok(self.values.last().cloned())
+    }
+
     /// Waits for the next result that is meant.
     ///
     /// # Errors
@@ -52,10 +72,8 @@ impl Migrating {
     pub fn until(&mut self, what: &str, is_meant: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
         let began = Instant::now();
         loop {
-            let line = self.lines.recv_timeout(PATIENCE.saturating_sub(began.elapsed()));
-            let value: Value =
-                serde_json::from_str(&line.with_context(|| format!("no {what}: {}", self.output()))?)?;
-            self.values.push(value.clone());
+            let next = self.next_before(began + PATIENCE).with_context(|| format!("no {what}"))?;
+            let value = next.with_context(|| format!("no {what} in time: {}", self.output()))?;
             if is_meant(&value) {
                 return Ok(value);
             }
@@ -68,6 +86,27 @@ impl Migrating {
     /// As [`Migrating::until`].
     pub fn reaches(&mut self, phase: &str) -> anyhow::Result<Value> {
         self.until(phase, |value| value["phase"] == phase)
+    }
+
+    /// Waits for the next status with this phase or a later one, because a short phase may never be printed.
+    ///
+    /// # Errors
+    /// As [`Migrating::until`].
+    pub fn reaches_at_least(&mut self, phase: &str) -> anyhow::Result<Value> {
+        self.until(phase, |value| {
+            PHASES.iter().skip_while(|one| **one != phase).any(|one| value["phase"] == *one)
+        })
+    }
+
+    /// Pauses the command with SIGSTOP, and returns the last phase that it has printed.
+    ///
+    /// # Errors
+    /// Fails with the output if the command has ended.
+    pub fn pause(&mut self) -> anyhow::Result<String> {
+        self.signal(Signal::STOP)?;
+        while self.next_before(Instant::now() + LAST_LINES)?.is_some() {}
+        let phase = self.values.iter().rev().find_map(|value| value["phase"].as_str());
+        Ok(phase.context("no phase")?.to_owned())
     }
 
     /// Confirms the cut-over.
@@ -90,19 +129,31 @@ impl Migrating {
     ///
     /// # Errors
     /// Fails with the output if the command has another exit code or takes too long.
-    pub fn end(mut self, code: i32) -> anyhow::Result<Ended> {
+    pub fn end(self, code: i32) -> anyhow::Result<Ended> {
+        self.end_with_any(&[code])
+    }
+
+    /// Waits for an end with one of these exit codes.
+    ///
+    /// # Errors
+    /// As [`Migrating::end`].
+    pub fn end_with_any(mut self, codes: &[i32]) -> anyhow::Result<Ended> {
         let status = run::wait(&mut self.child, PATIENCE);
         for line in &self.lines {
             self.values.push(serde_json::from_str(&line)?);
         }
         let ended = self.output();
         let status = status.with_context(|| ended.to_string())?;
-        ensure!(status.code() == Some(code), "{status}, not {code}: {ended}");
-        Ok(ended)
+        ensure!(status.code().is_some_and(|code| codes.contains(&code)), "{status}, not {codes:?}: {ended}");
+        Ok(Ended { code: status.code(), ..ended })
     }
 
     fn output(&self) -> Ended {
-        Ended { values: self.values.clone(), stderr: fs::read_to_string(&self.stderr).unwrap_or_default() }
+        Ended {
+            code: None,
+            values: self.values.clone(),
+            stderr: fs::read_to_string(&self.stderr).unwrap_or_default(),
+        }
     }
 }
 
@@ -121,6 +172,18 @@ impl Ended {
     /// Fails if there is none.
     pub fn last(&self, kind: &str) -> anyhow::Result<&Value> {
         self.values.iter().rfind(|value| value["kind"] == kind).with_context(|| format!("no {kind}: {self}"))
+    }
+
+    /// Checks that the output contains none of these texts.
+    ///
+    /// # Errors
+    /// Names the first one that it contains.
+    pub fn never_says(&self, parts: &[&str]) -> anyhow::Result<&Self> {
+        let text = self.to_string();
+        match parts.iter().find(|part| text.contains(**part)) {
+            Some(part) => bail!("unexpected `{part}`: {text}"),
+            None => Ok(self),
+        }
     }
 
     /// Checks that the output contains these texts.

@@ -2,6 +2,7 @@
 
 The roles are the producers `idempotent` and `transactional`, and the consumers `classic` and `consumer`, whose groups are
 named after the topic and their protocol. All log in as the user `limited`. A producer ends when it is denied.
+With the variable RECORDS_PER_SECOND, each producer keeps this rate.
 
 Prints "ready" when each producer has written, and each consumer has its partitions. At the next line of its input it
 stops, and prints the acknowledged and the read records as JSON. The consumers stop first, so that records remain for
@@ -9,12 +10,14 @@ them, unless this line is "drain".
 """
 
 import json
+import os
 import sys
 import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from itertools import count
+from itertools import repeat
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer
 
@@ -28,6 +31,10 @@ LOGIN = {
 }
 PATIENCE_S = 90
 PAUSE_S = 0.02
+RATE = int(os.environ.get("RECORDS_PER_SECOND", "0"))
+# At 2,000 records per second, this gives the commit interval of Kafka Streams with exactly-once processing.
+TRANSACTION_RECORDS = 200
+FLUSH_RECORDS = 40
 stop_reading, stop_writing, drain = threading.Event(), threading.Event(), threading.Event()
 
 
@@ -44,14 +51,24 @@ def send(producer, values):
     return [place(message) for error, message in results if error is None]
 
 
+def paced(size: int) -> Iterator[int]:
+    """Yields the number of records that are due, when it reaches this size or after a second."""
+    last = time.monotonic()
+    while True:
+        time.sleep(max(0, last + min(1, size / RATE) - time.monotonic()))
+        before, last = last, time.monotonic()
+        yield max(1, round(RATE * min(1, last - before)))
+
+
 def write(role, ready):
     is_transactional = role == "transactional"
     own = {"transactional.id": f"{TOPIC}-writer"} if is_transactional else {}
     producer, acknowledged = Producer({**LOGIN, **own, "enable.idempotence": True}), []
     if is_transactional:
         producer.init_transactions(PATIENCE_S)
-    for number in count():
-        values = [f"{NAME}-{role}-{number}-{index}" for index in range(3)]
+    sizes = paced(TRANSACTION_RECORDS if is_transactional else FLUSH_RECORDS) if RATE else repeat(3)
+    for number, size in enumerate(sizes):
+        values = [f"{NAME}-{role}-{number}-{index}" for index in range(size)]
         try:
             if is_transactional:
                 producer.begin_transaction()

@@ -1,0 +1,71 @@
+//! A long line to a broker, which adds a round-trip time to every connection without limiting its throughput.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::{Instant, sleep_until};
+
+/// A line that begins at a free loopback port. Dropping it closes all connections.
+#[derive(Debug)]
+pub struct Line {
+    listener: Arc<TcpListener>,
+    address: SocketAddr,
+    round_trip: Duration,
+    runtime: Runtime,
+}
+
+impl Line {
+    /// Creates a line. Connections wait until [`Line::forward_to`] is called.
+    ///
+    /// # Errors
+    /// Fails if there is no free port.
+    pub fn bind(round_trip: Duration) -> anyhow::Result<Self> {
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let listener = Arc::new(runtime.block_on(TcpListener::bind("127.0.0.1:0"))?);
+        Ok(Self { address: listener.local_addr()?, listener, round_trip, runtime })
+    }
+
+    /// Returns the address that the broker must advertise.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Forwards all connections to this broker.
+    pub fn forward_to(&self, broker: SocketAddr) {
+        self.runtime.spawn(relay_all(Arc::clone(&self.listener), broker, self.round_trip));
+    }
+}
+
+async fn relay_all(listener: Arc<TcpListener>, broker: SocketAddr, rtt: Duration) -> std::io::Result<()> {
+    loop {
+        let (client, _) = listener.accept().await?;
+        let Ok(server) = TcpStream::connect(broker).await else { continue };
+        client.set_nodelay(true).and(server.set_nodelay(true))?;
+        let (client, server) = (client.into_split(), server.into_split());
+        tokio::spawn(delay(client.0, server.1, rtt / 2));
+        tokio::spawn(delay(server.0, client.1, rtt / 2));
+    }
+}
+
+/// Forwards each byte after a fixed time.
+async fn delay(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, time: Duration) -> std::io::Result<()> {
+    let (sender, mut line) = tokio::sync::mpsc::unbounded_channel();
+    tokio::spawn(async move {
+        let mut buffer = vec![0; 1 << 16];
+        while let Ok(count @ 1..) = from.read(&mut buffer).await {
+            if sender.send((Instant::now() + time, buffer.get(..count).unwrap_or_default().to_vec())).is_err()
+            {
+                break;
+            }
+        }
+    });
+    while let Some((due, bytes)) = line.recv().await {
+        sleep_until(due).await;
+        to.write_all(&bytes).await?;
+    }
+    Ok(())
+}
