@@ -18,9 +18,10 @@ use tempfile::TempDir;
 /// The time limit for each step.
 pub const PATIENCE: Duration = Duration::from_secs(180);
 
-/// Lets members of the protocol `consumer` get their partitions soon.
+/// Lets members of the protocol `consumer` get their partitions soon. librdkafka closes a connection on which a heartbeat
+/// takes longer than this interval.
 const SETTINGS: [&str; 2] =
-    ["group.consumer.heartbeat.interval.ms=500", "group.consumer.min.heartbeat.interval.ms=500"];
+    ["group.consumer.heartbeat.interval.ms=2000", "group.consumer.min.heartbeat.interval.ms=2000"];
 
 /// The settings of a cluster with several brokers.
 const REPLICATED: [&str; 3] =

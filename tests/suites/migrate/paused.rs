@@ -125,9 +125,10 @@ impl Journey<'_> {
     fn wake(&self, leg: &Leg<'_>, first: Migrating, ledger: &mut Ledger) -> anyhow::Result<()> {
         let (topic, name) = (self.topic, format!("after-{}", leg.number));
         leg.to.run(&format!("set {topic} retention.ms {}", (leg.number + 1) * DAY_MS))?;
-        let producers = Applications::start_busy(leg.to, topic, &name, PRODUCERS, self.rate)?;
-        // Kafka accepts stale offsets only for a group without members.
-        Applications::start(leg.to, topic, &name, CONSUMERS)?.stop(ledger)?;
+        // The groups advance and lose their members, so that Kafka would accept their stale offsets.
+        Applications::start_busy(leg.to, topic, &name, Applications::ALL, self.rate)?.drain(ledger)?;
+        let producers =
+            Applications::start_busy(leg.to, topic, &format!("{name}-waking"), "idempotent", self.rate)?;
         let before = self.facts(leg)?;
         if leg.waking == Waking::Terminated {
             first.signal(Signal::TERM)?;

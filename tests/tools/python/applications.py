@@ -31,6 +31,7 @@ LOGIN = {
 }
 PATIENCE_S = 90
 PAUSE_S = 0.02
+COMMIT_S = 0.3
 RATE = int(os.environ.get("RECORDS_PER_SECOND", "0"))
 # At 2,000 records per second, this gives the commit interval of Kafka Streams with exactly-once processing.
 TRANSACTION_RECORDS = 200
@@ -95,6 +96,21 @@ def write(role, ready):
             return acknowledged
 
 
+def commit(consumer: Consumer) -> None:
+    """Commits the stored offsets, and repeats this until the broker has accepted all of them."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            errors = [one.error for one in consumer.commit(asynchronous=False) if one.error]
+        except KafkaException as error:
+            errors = [error.args[0]]
+        if all(error.code() == KafkaError._NO_OFFSET for error in errors):
+            return
+        if time.monotonic() > deadline:
+            raise KafkaException(errors[0])
+        time.sleep(COMMIT_S)
+
+
 def read(protocol, ready):
     consumer = Consumer(
         {
@@ -102,7 +118,8 @@ def read(protocol, ready):
             "group.id": f"{TOPIC}-{protocol}",
             "group.protocol": protocol,
             "auto.offset.reset": "earliest",
-            "auto.commit.interval.ms": 200,
+            # Automatic commits queue up at a slow broker. librdkafka then repeats them out of order, and loses the last.
+            "enable.auto.commit": False,
             # While it closes, librdkafka would store the offset of a marker after records that it discards.
             "enable.auto.offset.store": False,
             "enable.partition.eof": True,
@@ -110,12 +127,15 @@ def read(protocol, ready):
         }
     )
     consumer.subscribe([TOPIC], on_assign=lambda _, partitions: partitions and ready.set())
-    records, ends = [], {}
+    records, ends, committed_at = [], {}, time.monotonic()
     # The end of a read_committed consumer is too low until the last marker is written.
     observer = Consumer({**LOGIN, "group.id": f"{TOPIC}-unused", "isolation.level": "read_uncommitted"})
     while not stop_reading.is_set() or (
         drain.is_set() and not has_all(consumer.assignment(), observer, ends)
     ):
+        if time.monotonic() > committed_at + COMMIT_S:
+            commit(consumer)
+            committed_at = time.monotonic()
         message = consumer.poll(0.1)
         if message is None:
             continue
@@ -126,6 +146,7 @@ def read(protocol, ready):
             ends[message.partition()] = message.offset()
         elif not message.error().retriable():
             raise KafkaException(message.error())
+    commit(consumer)
     consumer.close()
     return records
 
