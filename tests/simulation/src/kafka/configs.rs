@@ -1,0 +1,126 @@
+//! The configs of topics and brokers.
+
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
+};
+use verbatim_protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
+use verbatim_protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
+use verbatim_protocol::messages::{
+    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResponse,
+};
+
+use super::{Change, Cluster, Configs, code, message, require, text};
+
+const TOPIC: i8 = 2;
+const SET: i8 = 0;
+const FROM_TOPIC: i8 = 1;
+const FROM_DEFAULT: i8 = 5;
+const UNLIMITED: &str = "9223372036854775807";
+const BROKER_DEFAULTS: &[(&str, &str)] = &[("offsets.retention.minutes", "10080")];
+pub(crate) const DEFAULTS: &[(&str, &str)] = &[
+    ("cleanup.policy", "delete"),
+    ("compression.type", "producer"),
+    ("delete.retention.ms", "86400000"),
+    ("flush.messages", UNLIMITED),
+    ("max.compaction.lag.ms", UNLIMITED),
+    ("max.message.bytes", "1048588"),
+    ("message.timestamp.after.max.ms", "3600000"),
+    ("message.timestamp.before.max.ms", UNLIMITED),
+    ("message.timestamp.type", "CreateTime"),
+    ("min.cleanable.dirty.ratio", "0.5"),
+    ("min.compaction.lag.ms", "0"),
+    ("min.insync.replicas", "1"),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "604800000"),
+    ("segment.bytes", "1073741824"),
+    ("segment.ms", "604800000"),
+];
+/// Brokers have these defaults in hours, and do not list them as synonyms.
+const WITHOUT_SYNONYM: [&str; 2] = ["retention.ms", "segment.ms"];
+
+impl Cluster {
+    pub(super) fn describe_configs(&self, request: &DescribeConfigsRequest) -> DescribeConfigsResponse {
+        let results = request.resources.iter().map(|one| {
+            let found = match (one.resource_type, self.topics.get(one.resource_name.as_str())) {
+                (TOPIC, Some(topic)) => Ok(describe(DEFAULTS, &topic.configs, request.include_synonyms)),
+                (TOPIC, None) => Err(ErrorCode::UnknownTopicOrPartition),
+                _ => Ok(describe(BROKER_DEFAULTS, &Configs::new(), false)),
+            };
+            let mut result = message!(DescribeConfigsResult {
+                error_code: code(&found),
+                resource_type: one.resource_type,
+                resource_name: one.resource_name.clone(),
+                configs: found.unwrap_or_default()
+            });
+            let keys = one.configuration_keys.as_deref().unwrap_or_default();
+            result.configs.retain(|config| keys.is_empty() || keys.contains(&config.name));
+            result
+        });
+        message!(DescribeConfigsResponse { results: results.collect() })
+    }
+
+    pub(super) fn alter_configs(
+        &mut self,
+        request: &IncrementalAlterConfigsRequest,
+    ) -> IncrementalAlterConfigsResponse {
+        let results = request.resources.iter().map(|one| {
+            message!(AlterConfigsResourceResponse {
+                error_code: code(&self.alter(one, request.validate_only)),
+                resource_type: one.resource_type,
+                resource_name: one.resource_name.clone()
+            })
+        });
+        message!(IncrementalAlterConfigsResponse { responses: results.collect() })
+    }
+
+    fn alter(&mut self, resource: &AlterConfigsResource, only_validate: bool) -> Result<(), ErrorCode> {
+        let name = resource.resource_name.as_str();
+        let topic = self.topics.get_mut(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let mut configs = topic.configs.clone();
+        for one in &resource.configs {
+            match one.value.as_ref().filter(|_| one.config_operation == SET) {
+                Some(value) => configs.insert(one.name.to_string(), value.to_string()),
+                None => configs.remove(one.name.as_str()),
+            };
+        }
+        validate(&configs)?;
+        if !only_validate {
+            self.changes.push(Change::Other(format!("configures {name} as {configs:?}")));
+            topic.configs = configs;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn validate(configs: &Configs) -> Result<(), ErrorCode> {
+    require(
+        configs.keys().all(|name| DEFAULTS.iter().any(|(known, _)| known == name)),
+        ErrorCode::InvalidConfig,
+    )
+}
+
+pub(super) fn describe(
+    defaults: &[(&'static str, &'static str)],
+    overrides: &Configs,
+    with_synonyms: bool,
+) -> Vec<DescribeConfigsResourceResult> {
+    let described = defaults.iter().map(|&(name, default)| {
+        let own = overrides.get(name);
+        let synonym = (with_synonyms && own.is_some() && !WITHOUT_SYNONYM.contains(&name)).then(|| {
+            message!(DescribeConfigsSynonym {
+                name: name.into(),
+                value: Some(default.into()),
+                source: FROM_DEFAULT
+            })
+        });
+        message!(DescribeConfigsResourceResult {
+            name: name.into(),
+            value: Some(own.map_or(default.into(), |own| text(own))),
+            config_source: own.map_or(FROM_DEFAULT, |_| FROM_TOPIC),
+            synonyms: Vec::from_iter(synonym),
+        })
+    });
+    described.collect()
+}

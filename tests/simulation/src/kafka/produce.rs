@@ -1,0 +1,130 @@
+//! The requests that change a log.
+
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::delete_records_response::{
+    DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+};
+use verbatim_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+use verbatim_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use verbatim_protocol::messages::{
+    DeleteRecordsRequest, DeleteRecordsResponse, ProduceRequest, ProduceResponse, WriteTxnMarkersRequest,
+    WriteTxnMarkersResponse,
+};
+
+use super::log::{Author, Marker};
+use super::{Change, Cluster, Context, Operation, Partition, code, message, require};
+
+impl Cluster {
+    pub(super) fn produce(&mut self, context: Context, request: &ProduceRequest) -> ProduceResponse {
+        let topics = request.topic_data.iter().map(|topic| {
+            let partitions = topic.partition_data.iter().map(|one| {
+                let result = self.resolve(&topic.name, topic.topic_id).and_then(|topic| {
+                    self.append(
+                        context,
+                        Partition { topic, index: one.index },
+                        one.records.as_deref().unwrap_or_default(),
+                    )
+                });
+                message!(PartitionProduceResponse {
+                    index: one.index,
+                    error_code: code(&result),
+                    base_offset: result.unwrap_or(-1)
+                })
+            });
+            message!(TopicProduceResponse {
+                name: topic.name.clone(),
+                topic_id: topic.topic_id,
+                partition_responses: partitions.collect()
+            })
+        });
+        message!(ProduceResponse { responses: topics.collect() })
+    }
+
+    fn append(&mut self, context: Context, partition: Partition, batch: &[u8]) -> Result<i64, ErrorCode> {
+        let log =
+            self.permitted_log(Operation::Write, &partition.topic, partition.index)?.led(context.node, -1)?;
+        let before = log.batches.len();
+        let offset = log.append(batch.to_vec(), Author::Verbatim)?;
+        let records = log.batches.get(before).map(|batch| batch.records.clone());
+        self.changes.extend(records.map(|records| Change::Records { partition, records }));
+        Ok(offset)
+    }
+
+    pub(super) fn write_txn_markers(
+        &mut self,
+        context: Context,
+        request: &WriteTxnMarkersRequest,
+    ) -> WriteTxnMarkersResponse {
+        let markers = request.markers.iter().map(|one| {
+            let marker = Marker {
+                producer: one.producer_id.0,
+                epoch: one.producer_epoch,
+                coordinator_epoch: one.coordinator_epoch,
+                commits: one.transaction_result,
+            };
+            let topics = one.topics.iter().map(|topic| {
+                let partitions = topic.partition_indexes.iter().map(|&index| {
+                    let result = require(self.setup.allows_markers, ErrorCode::ClusterAuthorizationFailed)
+                        .and_then(|()| {
+                            self.log(&topic.name, index)?.led(context.node, -1)?;
+                            self.mark(Partition::new(&topic.name, index), marker)
+                        });
+                    message!(WritableTxnMarkerPartitionResult {
+                        partition_index: index,
+                        error_code: code(&result)
+                    })
+                });
+                message!(WritableTxnMarkerTopicResult {
+                    name: topic.name.clone(),
+                    partitions: partitions.collect()
+                })
+            });
+            message!(WritableTxnMarkerResult { producer_id: one.producer_id, topics: topics.collect() })
+        });
+        message!(WriteTxnMarkersResponse { markers: markers.collect() })
+    }
+
+    pub(super) fn mark(&mut self, partition: Partition, marker: Marker) -> Result<(), ErrorCode> {
+        let offset = self.log(&partition.topic, partition.index)?.mark(marker, Author::Verbatim)?;
+        self.changes.push(Change::Marker { partition, offset });
+        Ok(())
+    }
+
+    pub(super) fn delete_records(
+        &mut self,
+        context: Context,
+        request: &DeleteRecordsRequest,
+    ) -> DeleteRecordsResponse {
+        let topics = request.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|one| {
+                let result =
+                    self.raise_start(context, Partition::new(&topic.name, one.partition_index), one.offset);
+                message!(DeleteRecordsPartitionResult {
+                    partition_index: one.partition_index,
+                    error_code: code(&result),
+                    low_watermark: result.unwrap_or(-1)
+                })
+            });
+            message!(DeleteRecordsTopicResult { name: topic.name.clone(), partitions: partitions.collect() })
+        });
+        message!(DeleteRecordsResponse { topics: topics.collect() })
+    }
+
+    fn raise_start(&mut self, context: Context, partition: Partition, offset: i64) -> Result<i64, ErrorCode> {
+        let policy = self.topics.get(&partition.topic).and_then(|topic| topic.configs.get("cleanup.policy"));
+        let may_delete = policy.is_none_or(|policy| policy.contains("delete"));
+        let log = self
+            .permitted_log(Operation::Delete, &partition.topic, partition.index)?
+            .led(context.node, -1)?;
+        require(may_delete, ErrorCode::PolicyViolation)?;
+        require((0..=log.end).contains(&offset), ErrorCode::OffsetOutOfRange)?;
+        if offset <= log.start {
+            return Ok(log.start);
+        }
+        log.start = offset;
+        self.changes.push(Change::Start { partition, offset });
+        Ok(offset)
+    }
+}

@@ -1,0 +1,187 @@
+//! Decodes requests, passes them to their handlers, and encodes the responses.
+
+use bytes::{BufMut as _, Bytes};
+use verbatim_protocol::messages::{
+    AddPartitionsToTxnRequest, DescribeClientQuotasResponse, DescribeUserScramCredentialsResponse,
+    EndTxnRequest, RequestHeader, SaslHandshakeResponse,
+};
+use verbatim_protocol::protocol::{Decodable, Encodable};
+use verbatim_protocol::shape::Limits;
+use verbatim_protocol::{ApiKey, ErrorCode, Request, Response, request, response};
+
+use super::{Cluster, Context, log};
+use crate::system::{Ms, now};
+
+/// The APIs that [`Request`] lacks.
+pub(super) const ADD_PARTITIONS_TO_TXN: i16 = 24;
+pub(super) const END_TXN: i16 = 26;
+pub(super) const TRANSACTIONS_VERSION: i16 = 3;
+
+/// A request on its way to its response.
+pub(crate) struct Call {
+    body: Body,
+    version: i16,
+    correlation_id: i32,
+    begun: Option<Ms>,
+}
+
+enum Body {
+    Listed(Box<Request>),
+    AddPartitionsToTxn(AddPartitionsToTxnRequest),
+    EndTxn(EndTxnRequest),
+}
+
+impl Call {
+    pub(crate) fn decode(frame: &Bytes) -> Self {
+        let (version, correlation_id, body) = match request::decode(frame, Limits::REQUEST) {
+            Ok(request::Decoded { head, request }) => {
+                (head.version, head.correlation_id, Body::Listed(request.into()))
+            }
+            Err(error) => {
+                let (rest, version) = (&mut frame.clone(), TRANSACTIONS_VERSION);
+                let header = RequestHeader::decode(rest, 2).unwrap();
+                let body = match header.request_api_key {
+                    ADD_PARTITIONS_TO_TXN => {
+                        Body::AddPartitionsToTxn(Decodable::decode(rest, version).unwrap())
+                    }
+                    END_TXN => Body::EndTxn(Decodable::decode(rest, version).unwrap()),
+                    _ => panic!("{error}"),
+                };
+                (version, header.correlation_id, body)
+            }
+        };
+        Self { body, version, correlation_id, begun: None }
+    }
+
+    fn name(&self) -> &'static str {
+        match &self.body {
+            Body::Listed(request) => request.key().name(),
+            Body::AddPartitionsToTxn(_) => "AddPartitionsToTxn",
+            Body::EndTxn(_) => "EndTxn",
+        }
+    }
+
+    /// Returns its name, except for writes to the state topic, which are `Proposal` or `State`.
+    pub(crate) fn kind(&self) -> &'static str {
+        match self.keys() {
+            keys if keys.iter().any(|key| key.ends_with("/claim")) => "Proposal",
+            keys if keys.iter().any(|key| key.contains('/')) => "State",
+            _ => self.name(),
+        }
+    }
+
+    /// Returns the keys of the records that it writes.
+    fn keys(&self) -> Vec<String> {
+        let Body::Listed(request) = &self.body else { return Vec::new() };
+        let Request::Produce(request) = &**request else { return Vec::new() };
+        let batches =
+            request.topic_data.iter().flat_map(|topic| &topic.partition_data).flat_map(|one| &one.records);
+        batches.flat_map(|batch| log::records(batch)).filter_map(|record| record.key).collect()
+    }
+
+    /// Returns true if it is meant to change the cluster, and not only to test a permission.
+    pub(crate) fn is_change(&self) -> bool {
+        let Body::Listed(request) = &self.body else { return true };
+        match &**request {
+            Request::CreateTopics(request) => !request.validate_only,
+            Request::CreatePartitions(request) => !request.validate_only,
+            Request::IncrementalAlterConfigs(request) => !request.validate_only,
+            Request::Produce(request) => request.topic_data[0].partition_data[0].index != i32::MAX,
+            Request::DeleteRecords(request) => request.topics[0].partitions[0].partition_index != i32::MAX,
+            Request::WriteTxnMarkers(request) => request.markers[0].topics[0].partition_indexes != [i32::MAX],
+            other => matches!(
+                other.key(),
+                ApiKey::DeleteTopics
+                    | ApiKey::CreateAcls
+                    | ApiKey::DeleteAcls
+                    | ApiKey::OffsetCommit
+                    | ApiKey::OffsetDelete
+                    | ApiKey::DeleteGroups
+            ),
+        }
+    }
+}
+
+impl std::fmt::Display for Call {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(self.name())?;
+        let Body::Listed(request) = &self.body else { return Ok(()) };
+        match &**request {
+            Request::Produce(_) => self.keys().iter().try_for_each(|key| write!(out, " {key}")),
+            Request::ListOffsets(request) => {
+                request.topics.iter().try_for_each(|topic| write!(out, " {}", *topic.name))
+            }
+            Request::DescribeConfigs(request) => {
+                request.resources.iter().try_for_each(|one| write!(out, " {}", one.resource_name))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Cluster {
+    /// Returns the frame of the response, or `None` if the request waits and must be handled again.
+    pub(crate) fn handle(&mut self, node: i32, call: &mut Call) -> Option<Bytes> {
+        let context = Context { node, version: call.version, waited: call.begun.map(|begun| now() - begun) };
+        call.begun.get_or_insert(now());
+        Some(match &call.body {
+            Body::Listed(request) => {
+                response::encode(call.version, call.correlation_id, &self.respond(context, request)?).unwrap()
+            }
+            Body::AddPartitionsToTxn(request) => frame(call, &self.add_partitions_to_txn(context, request)),
+            Body::EndTxn(request) => frame(call, &self.end_txn(context, request)),
+        })
+    }
+
+    fn respond(&mut self, context: Context, request: &Request) -> Option<Response> {
+        Some(match request {
+            Request::ApiVersions(_) => self.api_versions().into(),
+            Request::CreateAcls(request) => self.create_acls(request).into(),
+            Request::CreatePartitions(request) => self.create_partitions(request).into(),
+            Request::CreateTopics(request) => self.create_topics(request).into(),
+            Request::DeleteAcls(request) => self.delete_acls(request).into(),
+            Request::DeleteGroups(request) => self.delete_groups(context, request).into(),
+            Request::DeleteRecords(request) => self.delete_records(context, request).into(),
+            Request::DeleteTopics(request) => self.delete_topics(request).into(),
+            Request::DescribeAcls(request) => self.describe_acls(request).into(),
+            Request::DescribeClientQuotas(_) => DescribeClientQuotasResponse::default().into(),
+            Request::DescribeCluster(_) => self.describe_cluster().into(),
+            Request::DescribeConfigs(request) => self.describe_configs(request).into(),
+            Request::DescribeGroups(request) => self.describe_groups(context, request).into(),
+            Request::DescribeLogDirs(_) => self.describe_log_dirs().into(),
+            Request::DescribeProducers(request) => self.describe_producers(request).into(),
+            Request::DescribeUserScramCredentials(_) => {
+                DescribeUserScramCredentialsResponse::default().into()
+            }
+            Request::Fetch(request) => self.fetch(context, request)?.into(),
+            Request::FindCoordinator(request) => self.find_coordinator(request).into(),
+            Request::Heartbeat(request) => self.heartbeat(context, request).into(),
+            Request::IncrementalAlterConfigs(request) => self.alter_configs(request).into(),
+            Request::InitProducerId(request) => self.init_producer_id(context, request).into(),
+            Request::JoinGroup(request) => self.join_group(context, request)?.into(),
+            Request::LeaveGroup(request) => self.leave_group(context, request).into(),
+            Request::ListGroups(request) => self.list_groups(context, request).into(),
+            Request::ListOffsets(request) => self.list_offsets(context, request).into(),
+            Request::Metadata(request) => self.metadata(request).into(),
+            Request::OffsetCommit(request) => self.offset_commit(context, request).into(),
+            Request::OffsetDelete(request) => self.offset_delete(context, request).into(),
+            Request::OffsetFetch(request) => self.offset_fetch(context, request).into(),
+            Request::OffsetForLeaderEpoch(request) => self.offset_for_leader_epoch(context, request).into(),
+            Request::Produce(request) => self.produce(context, request).into(),
+            Request::SaslHandshake(_) => {
+                SaslHandshakeResponse::default().with_error_code(ErrorCode::IllegalSaslState.number()).into()
+            }
+            Request::SyncGroup(request) => self.sync_group(context, request)?.into(),
+            Request::WriteTxnMarkers(request) => self.write_txn_markers(context, request).into(),
+            other => panic!("{} is not simulated", other.key().name()),
+        })
+    }
+}
+
+fn frame(call: &Call, response: &impl Encodable) -> Bytes {
+    let mut body = Vec::new();
+    body.put_i32(call.correlation_id);
+    body.put_u8(0);
+    response.encode(&mut body, call.version).unwrap();
+    [&u32::try_from(body.len()).unwrap().to_be_bytes()[..], &body].concat().into()
+}

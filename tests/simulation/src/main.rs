@@ -1,0 +1,101 @@
+//! Runs real migrations with direct copies against simulated clusters, under faults that one seed determines.
+#![cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+#![expect(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "tests")]
+
+mod applications;
+mod faults;
+mod journal;
+mod kafka;
+mod ledger;
+mod network;
+mod operator;
+mod oracle;
+mod process;
+mod runner;
+mod scenario;
+mod sockets;
+mod summary;
+mod system;
+mod world;
+
+use verbatim_mirror::mutant::Mutant;
+use verbatim_sim::Random;
+
+use kafka::Side;
+use oracle::Violation;
+use scenario::{Scenario, Weather};
+
+const SEEDS: u64 = 300;
+/// The seeds among which one must find a mutant.
+const SEARCHED: u64 = 1_000;
+const SOAK_SEEDS: u64 = 20_000;
+
+#[test]
+fn migrations_keep_their_invariants() {
+    runner::serve();
+    let count = if std::env::var_os("VERBATIM_SOAK").is_some() { SOAK_SEEDS } else { SEEDS };
+    let journals = runner::run_all(runner::given_seeds(count), runner::given_mutant());
+    summary::print(&journals);
+    let failed = Vec::from_iter(
+        journals.iter().filter(|(_, journal)| journal.finding.is_some()).map(|(seed, _)| *seed),
+    );
+    assert!(
+        failed.is_empty(),
+        "{} seeds have failed; replay the first with\n{}",
+        failed.len(),
+        runner::replay(failed[0])
+    );
+}
+
+#[test]
+fn a_seed_always_gives_the_same_trace() {
+    let [first, second] = [(); 2].map(|()| runner::run_all(runner::given_seeds(24), None));
+    for (seed, journal) in first {
+        assert!(journal.requests > 0, "seed {seed}: {journal:?}");
+        assert_eq!(journal, second[&seed], "seed {seed}");
+    }
+}
+
+#[test]
+fn every_mutant_is_found() {
+    let mutants = runner::given_mutant().map_or(Mutant::ALL.to_vec(), |given| vec![given]);
+    let survivors = Vec::from_iter(mutants.into_iter().filter(|mutant| !is_found(*mutant)));
+    assert_eq!(survivors, []);
+}
+
+/// Searches instead of naming a seed, because every change of the product gives the seeds other runs.
+fn is_found(mutant: Mutant) -> bool {
+    let expected: &[Violation] = match mutant {
+        Mutant::OverwrittenPromotion => &[Violation::ErasedPromotion],
+        Mutant::StaleConfigs => &[Violation::WrongConfig],
+        Mutant::LiftedFence => &[Violation::BothWritable],
+        Mutant::BlindAbort => &[Violation::Deletion],
+        Mutant::FalseTransaction => &[Violation::FalseReason, Violation::NoOffer],
+        Mutant::LateConfigs => &[Violation::FalseSuccess],
+        Mutant::OutageAsSilence => &[Violation::NotQuiet],
+    };
+    runner::given_seeds(SEARCHED)
+        .filter(|seed| can_show(&Scenario::new(&mut Random::new(*seed)), mutant))
+        .any(|seed| {
+            let finding = runner::run(seed, Some(mutant)).finding;
+            let finding = finding.filter(|found| {
+                expected.contains(&found.violation) && runner::run(seed, None).finding.is_none()
+            });
+            finding
+                .inspect(|found| println!("VERBATIM_MUTANT={mutant:?} VERBATIM_SEED={seed}: {found:?}"))
+                .is_some()
+        })
+}
+
+fn can_show(scenario: &Scenario, mutant: Mutant) -> bool {
+    match mutant {
+        Mutant::OverwrittenPromotion | Mutant::StaleConfigs => scenario.weather == Weather::Overtaking,
+        Mutant::LiftedFence => scenario.weather == Weather::Overtaking && scenario.fences,
+        Mutant::BlindAbort => {
+            scenario.weather == Weather::Intrusion && !scenario.setups[Side::New].has_topic_ids
+        }
+        Mutant::FalseTransaction => scenario.weather == Weather::Steady,
+        Mutant::LateConfigs => scenario.weather == Weather::Fair,
+        Mutant::OutageAsSilence => scenario.weather == Weather::Failures && scenario.quiet > 1_000,
+    }
+}

@@ -1,0 +1,106 @@
+//! Carries requests and responses, in order within each connection.
+
+use crate::faults::Fault;
+use crate::journal::Detail;
+use crate::kafka::wire::Call;
+use crate::process::Exit;
+use crate::scenario::{pick, within};
+use crate::sockets::{self, Connection, Packet};
+use crate::system::{Ms, now};
+use crate::world::{Event, World};
+
+/// Direct copies rely on a write arriving within a second.
+const LATE_REQUEST_MAX: Ms = 900;
+
+/// The times at which the last request and the last response of a connection arrive.
+#[derive(Default)]
+pub(crate) struct Link {
+    request: Ms,
+    response: Ms,
+}
+
+pub(crate) struct Sent {
+    process: usize,
+    call: Call,
+    fault: Option<Fault>,
+}
+
+impl World {
+    pub(crate) fn send(&mut self, process: usize, packet: Packet) {
+        let (connection, fault) = (packet.connection, self.draw_fault(process, &packet));
+        if let Some(Fault::Before(signal)) = fault {
+            self.signal(process, signal);
+        }
+        if self.processes[process].is_paused {
+            return self.processes[process].held.push(packet);
+        } else if self.processes[process].exit == Some(Exit::Killed) || connection.is_closed() {
+            return;
+        }
+        let mut arrival = self.arrival(connection);
+        match fault {
+            Some(Fault::LostRequest) => return connection.close(),
+            Some(Fault::LateRequest) => {
+                connection.close();
+                arrival += within(&mut self.random, 0..LATE_REQUEST_MAX);
+            }
+            Some(Fault::After(signal)) => self.signal(process, signal),
+            Some(Fault::Cluster(mishap)) => self.befall(connection.side, mishap),
+            _ => {}
+        }
+        let link = self.links.entry(connection).or_default();
+        link.request = link.request.max(arrival);
+        let (at, requests) =
+            (link.request, packet.calls.into_iter().map(|call| Sent { process, call, fault }).collect());
+        self.schedule(at, Event::Arrival { connection, requests });
+    }
+
+    pub(crate) fn receive(&mut self, connection: Connection, requests: Vec<Sent>) {
+        if sockets::is_down(connection.side) {
+            return;
+        }
+        let has_changed =
+            self.interject(requests[0].process) || requests.iter().any(|sent| sent.call.is_change());
+        self.waiting.entry(connection).or_default().extend(requests);
+        self.serve(connection);
+        if has_changed {
+            self.serve_all();
+        }
+    }
+
+    pub(crate) fn serve_all(&mut self) {
+        Vec::from_iter(self.waiting.keys().copied())
+            .into_iter()
+            .for_each(|connection| self.serve(connection));
+    }
+
+    fn serve(&mut self, connection: Connection) {
+        let mut queue = self.waiting.remove(&connection).unwrap_or_default();
+        while let Some(Sent { process, call, fault }) = queue.front_mut() {
+            let Some(frame) = self.clusters[connection.side].handle(connection.node, call) else {
+                self.waiting.insert(connection, queue);
+                return;
+            };
+            self.journal.trace(Detail::Requests, format_args!("p{process} {connection} {call}"));
+            self.journal.responded(&frame);
+            self.judge_changes(connection.side, Some(*process));
+            let mut arrival = self.arrival(connection);
+            match fault {
+                Some(Fault::LostResponse) => connection.close(),
+                Some(Fault::LateResponse) => {
+                    arrival += pick(&mut self.random, &[100, 700, 1_500, 3_000, 7_000, 16_000]);
+                    self.processes[*process].delays.push(now()..arrival);
+                }
+                _ => {}
+            }
+            let link = self.links.entry(connection).or_default();
+            link.response = link.response.max(arrival);
+            let at = link.response;
+            self.schedule(at, Event::Response { connection, frame });
+            queue.pop_front();
+        }
+    }
+
+    fn arrival(&mut self, connection: Connection) -> Ms {
+        now() + self.scenario.setups[connection.side].latency + within(&mut self.random, 0..2)
+    }
+}

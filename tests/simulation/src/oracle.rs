@@ -1,0 +1,59 @@
+//! Judges the commands by the true state of the clusters.
+
+mod changes;
+mod results;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::kafka::log::{Log, Record};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Violation {
+    /// The state topic has lost a promotion.
+    ErasedPromotion,
+    /// A command has promoted a topic that has moved since its plan.
+    StalePromotion,
+    /// Verbatim has written to a topic that is no copy.
+    StaleRecord,
+    StaleMarker,
+    /// In the end, a topic is not what its users have made it.
+    WrongConfig,
+    WrongOffset,
+    WrongAcl,
+    WrongPartitions,
+    /// Verbatim has deleted a topic that is in use, or records that it has not written.
+    Deletion,
+    /// A promoted copy lacks a record, or has one at another offset.
+    Misplaced,
+    BothWritable,
+    NotWritable,
+    /// A command has succeeded although something is missing, or left over.
+    FalseSuccess,
+    /// The source was not reachable and silent for the quiet time before a promotion.
+    NotQuiet,
+    /// The cut-over was not offered under a steady producer, or the offer was withdrawn.
+    NoOffer,
+    /// A status has named a transaction that was not open.
+    FalseReason,
+    /// Without faults, a command has failed or has not ended.
+    Refusal,
+    Hang,
+    /// The run has panicked, or its time has stood still.
+    Crash,
+}
+
+/// Returns an offset from `from` on at which a copy differs from its source.
+pub(crate) fn difference(source: &Log, copy: &Log, from: i64) -> Option<i64> {
+    let added = lacking(source, copy.records().filter(|record| record.offset >= from));
+    let omitted =
+        lacking(copy, source.records().filter(|record| (source.start..copy.end).contains(&record.offset)));
+    added.or(omitted).or((copy.end > source.end).then_some(source.end))
+}
+
+/// Returns the offset of the first of these records that a log has never had.
+fn lacking<'a>(log: &Log, mut records: impl Iterator<Item = &'a Record>) -> Option<i64> {
+    let present: BTreeSet<&Record> = log.records().collect();
+    records.find(|record| !present.contains(record)).map(|record| record.offset)
+}

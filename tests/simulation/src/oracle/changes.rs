@@ -1,0 +1,168 @@
+//! Judges the changes that cannot be taken back, at the moment at which they happen.
+
+use serde_json::Value;
+use verbatim_protocol::names::STATE_TOPIC;
+
+use super::{Violation, difference};
+use crate::kafka::log::Record;
+use crate::kafka::{Change, Partition, Side, Topic};
+use crate::ledger::{Promotion, Stage, State};
+use crate::system::{Ms, now};
+use crate::world::World;
+
+/// A shorter outage may fall between two looks at the source.
+const NOTICEABLE: Ms = 2_000;
+
+impl World {
+    pub(crate) fn judge_changes(&mut self, side: Side, process: Option<usize>) {
+        for change in std::mem::take(&mut self.clusters[side].changes) {
+            let who = format!(
+                "{} {}",
+                process.map_or("coordinator".to_owned(), |id| format!("p{id}")),
+                side.host()
+            );
+            match change {
+                Change::Records { partition, records } if partition.topic == STATE_TOPIC => {
+                    for record in records {
+                        let verb = if record.value.is_some() { "stores" } else { "removes" };
+                        self.journal
+                            .note(format_args!("{who} {verb} {}", record.key.as_deref().unwrap_or_default()));
+                        self.judge_state(side, process.unwrap(), record);
+                    }
+                }
+                Change::Records { partition, records } => {
+                    let text = format!(
+                        "{who} appends {} records to {partition} at {}",
+                        records.len(),
+                        records[0].offset
+                    );
+                    self.judge(self.is_home(side, &partition.topic), Violation::StaleRecord, text);
+                }
+                Change::Marker { partition, offset } => {
+                    let text = format!("{who} appends a marker to {partition} at {offset}");
+                    self.judge(self.is_home(side, &partition.topic), Violation::StaleMarker, text);
+                }
+                Change::Start { partition: Partition { topic, index }, offset } => {
+                    let is_needed =
+                        self.clusters[side.other()].log(&topic, index).is_ok_and(|log| log.start < offset);
+                    self.judge(
+                        is_needed,
+                        Violation::Deletion,
+                        format!("{who} starts {topic}-{index} at {offset}"),
+                    );
+                }
+                Change::Deletion { name, topic } => self.judge_deletion(side, &who, &name, &topic),
+                Change::Other(text) => self.journal.note(format_args!("{who} {text}")),
+            }
+        }
+    }
+
+    fn judge(&mut self, is_wrong: bool, violation: Violation, text: String) {
+        if is_wrong {
+            self.journal.report(violation, text)
+        } else {
+            self.journal.note(format_args!("{text}"))
+        }
+    }
+
+    fn is_home(&self, side: Side, name: &str) -> bool {
+        self.ledgers.get(name).is_some_and(|ledger| ledger.home == side)
+    }
+
+    fn judge_deletion(&mut self, side: Side, who: &str, name: &str, topic: &Topic) {
+        let text =
+            format!("{who} deletes {name}{}", if topic.id.is_nil() { ", which has no id" } else { "" });
+        if name != STATE_TOPIC {
+            return self.judge(
+                self.is_home(side, name) || topic.has_foreign_records(),
+                Violation::Deletion,
+                text,
+            );
+        }
+        let has_promotion =
+            self.ledgers.values().any(|ledger| ledger.home == side && ledger.promotion.is_some());
+        self.judge(has_promotion, Violation::ErasedPromotion, text);
+        self.ledgers.values_mut().for_each(|ledger| ledger.states[side] = None);
+    }
+
+    /// Follows the keys `TOPIC/stage/STEP/ATTEMPT`, of which the first one of the highest step counts.
+    fn judge_state(&mut self, side: Side, process: usize, record: Record) {
+        let key = record.key.unwrap_or_default();
+        let Some((name, _)) = key.split_once("/stage/") else { return };
+        let ledger = self.ledgers.get_mut(name).unwrap();
+        let (current, is_home) = (ledger.states[side].as_ref(), ledger.home == side);
+        let Some(value) = record.value else {
+            if is_home && current.is_some_and(|current| current.key == key) {
+                self.journal
+                    .report(Violation::ErasedPromotion, format!("p{process} removes the state of {name}"));
+            }
+            return;
+        };
+        let state: State =
+            serde_json::from_value(serde_json::from_str::<Value>(&value).unwrap()["record"].take()).unwrap();
+        if current.is_some_and(|current| current.step >= state.step) {
+            return;
+        }
+        let is_final = match (ledger.stage(side), &state.stage) {
+            (Stage::Promoted { ends: before, .. }, Stage::Promoted { ends, .. }) => before == ends,
+            _ => false,
+        };
+        ledger.states[side] = Some(State { key: key.clone(), ..state.clone() });
+        let text = format!("p{process} {} makes {name} {:?}", side.host(), state.stage);
+        self.judge(is_home && !is_final, Violation::ErasedPromotion, text);
+        if matches!(state.stage, Stage::Promoted { .. }) && !is_home && !is_final {
+            self.judge_promotion(side, process, name);
+        }
+    }
+
+    fn judge_promotion(&mut self, side: Side, id: usize, name: &str) {
+        let (process, ledger) = (&self.processes[id], self.ledgers.get_mut(name).unwrap());
+        let look = process.last_look();
+        ledger.home = side;
+        if ledger
+            .promotion
+            .replace(Promotion { at: now(), look })
+            .is_some_and(|last| Some(last.at) > process.planned)
+        {
+            self.journal.report(Violation::StalePromotion, format!("p{id} promotes {name} again"));
+        }
+        let (source, Some(copy)) =
+            (&self.clusters[side.other()].topics[name], self.clusters[side].topics.get(name))
+        else {
+            return self
+                .journal
+                .report(Violation::Misplaced, format!("p{id} promotes {name}, which does not exist"));
+        };
+        let mut silent = process.started;
+        for (source, copy) in source.logs.iter().zip(&copy.logs) {
+            if let Some(offset) = difference(source, copy, copy.start) {
+                self.journal.report(
+                    Violation::Misplaced,
+                    format!("p{id} promotes {name}, which differs at {offset}"),
+                );
+            }
+            for batch in &source.batches {
+                if batch.header.base_offset < copy.end {
+                    silent = silent.max(batch.written);
+                } else if batch.written < look {
+                    self.journal.report(
+                        Violation::NotQuiet,
+                        format!("p{id} promotes {name} without a write of {} ms", batch.written),
+                    );
+                }
+            }
+        }
+        let mut longest = 0;
+        for outage in
+            self.outages[side.other()].iter().filter(|outage| outage.end - outage.start >= NOTICEABLE)
+        {
+            longest = longest.max(outage.start - silent);
+            silent = silent.max(outage.end);
+        }
+        longest = longest.max(now() - silent);
+        if longest < self.scenario.quiet {
+            self.journal
+                .report(Violation::NotQuiet, format!("p{id} promotes {name} after {longest} ms of silence"));
+        }
+    }
+}

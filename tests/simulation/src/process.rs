@@ -1,0 +1,181 @@
+//! One command, with a runtime and a clock of its own.
+
+use std::future::poll_fn;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use regex::Regex;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, advance, timeout};
+use verbatim_admin::connect::{self, Bootstrap};
+use verbatim_admin::migration::{Migration, MigrationConfig, Phase, Status};
+use verbatim_mirror::direct::DirectConfig;
+use verbatim_mirror::mirror::MirrorConfig;
+use verbatim_net::client::Security;
+
+use crate::applications::{GROUP, TOPICS};
+use crate::faults::Strike;
+use crate::kafka::{FIRST_PORT, Side};
+use crate::scenario::Scenario;
+use crate::sockets::{self, Packet};
+use crate::system::{Ms, now, set_now};
+
+/// The undisturbed time that a command may need from a look at the source to the step that depends on it.
+const LOOK: Ms = 400;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Run,
+    Abort,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Command {
+    pub(crate) action: Action,
+    pub(crate) source: Side,
+    pub(crate) timeout: Option<Ms>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Exit {
+    Success,
+    Problems(String),
+    Failure(String),
+    Killed,
+}
+
+pub(crate) struct Process {
+    pub(crate) command: Command,
+    pub(crate) migration: Arc<Migration>,
+    pub(crate) phase: Phase,
+    pub(crate) obstacle: Option<String>,
+    pub(crate) started: Ms,
+    /// The time at which it had its plan.
+    pub(crate) planned: Option<Ms>,
+    pub(crate) exit: Option<Exit>,
+    /// May be a little ahead of the scheduler.
+    pub(crate) clock: Ms,
+    pub(crate) strike: Option<Strike>,
+    pub(crate) is_paused: bool,
+    /// The requests that it was about to write when it was paused.
+    pub(crate) held: Vec<Packet>,
+    /// The times in which a fault has held it up.
+    pub(crate) delays: Vec<Range<Ms>>,
+    status: watch::Receiver<Status>,
+    result: oneshot::Receiver<Exit>,
+    runtime: Option<Runtime>,
+}
+
+impl Process {
+    pub(crate) fn start(scenario: &Scenario, command: Command) -> Self {
+        let (begun, clock) = (Instant::now(), now());
+        let follow = move || set_now(clock + Ms::try_from(begun.elapsed().as_millis()).unwrap());
+        let runtime = Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .on_thread_unpark(follow)
+            .build()
+            .unwrap();
+        let migration = runtime.block_on(async { Arc::new(Migration::new(config(scenario, command))) });
+        let ((sender, result), running) = (oneshot::channel(), Arc::clone(&migration));
+        runtime.spawn(async move { sender.send(execute(&running, command.action).await) });
+        let (obstacle, planned, exit, strike, is_paused, held, delays) = Default::default();
+        let (status, phase, runtime) = (migration.status(), Phase::Checking, Some(runtime));
+        Self {
+            started: clock,
+            command,
+            migration,
+            phase,
+            obstacle,
+            planned,
+            exit,
+            clock,
+            strike,
+            is_paused,
+            held,
+            delays,
+            status,
+            result,
+            runtime,
+        }
+    }
+
+    pub(crate) const fn is_running(&self) -> bool {
+        self.exit.is_none() && !self.is_paused
+    }
+
+    /// Runs until it writes a request, or until this time.
+    pub(crate) fn step(&mut self, until: Ms) -> Vec<Packet> {
+        let outside = now();
+        set_now(outside.max(self.clock));
+        self.runtime.as_ref().unwrap().block_on(async {
+            if self.clock < outside {
+                advance(duration(outside - self.clock)).await;
+            }
+            let _ = timeout(duration(until - now()), poll_fn(sockets::poll_written)).await;
+        });
+        self.clock = now();
+        set_now(outside);
+        sockets::take_written()
+    }
+
+    /// Returns true if the phase or the obstacle has changed.
+    pub(crate) fn read_status(&mut self) -> bool {
+        let status = self.status.borrow();
+        let has_changed = (status.phase, &status.obstacle) != (self.phase, &self.obstacle);
+        if has_changed {
+            (self.phase, self.obstacle) = (status.phase, status.obstacle.clone());
+            self.planned.get_or_insert(now());
+        }
+        has_changed
+    }
+
+    pub(crate) fn result(&mut self) -> Option<Exit> {
+        self.result.try_recv().ok()
+    }
+
+    pub(crate) fn end(&mut self, exit: Exit) {
+        (self.exit, self.runtime) = (Some(exit), None);
+    }
+
+    /// Returns a time whose changes at the source it must know by now.
+    pub(crate) fn last_look(&self) -> Ms {
+        let undisturbed =
+            (0..now()).rev().filter(|time| !self.delays.iter().any(|delay| delay.contains(time)));
+        undisturbed.zip(0..LOOK).last().map_or(0, |(time, _)| time)
+    }
+}
+
+async fn execute(migration: &Migration, action: Action) -> Exit {
+    let result = match action {
+        Action::Run => migration.run(migration.check().await).await,
+        Action::Abort => migration.abort().await,
+    };
+    match result {
+        Ok(report) if report.problems.is_empty() => Exit::Success,
+        Ok(report) => Exit::Problems(report.problems.join("; ")),
+        Err(error) => Exit::Failure(format!("{error:#}")),
+    }
+}
+
+fn config(scenario: &Scenario, command: Command) -> MigrationConfig {
+    let [old, new] = Side::ALL.map(|side| {
+        Bootstrap::new(format!("{}:{FIRST_PORT}", side.host()), Security::default(), connect::Side::CLUSTER)
+            .cluster()
+    });
+    let mut mirror = MirrorConfig::new(old, new);
+    mirror.topics = vec![Regex::new(&TOPICS.join("|")).unwrap()];
+    mirror.groups = vec![Regex::new(GROUP).unwrap()];
+    mirror.acls = scenario.copies_acls;
+    mirror.target_config.set_direct(DirectConfig::default());
+    let mut config = MigrationConfig::new(mirror);
+    (config.is_back, config.fences) = (command.source == Side::New, scenario.fences);
+    (config.quiet, config.timeout) = (Some(duration(scenario.quiet)), command.timeout.map(duration));
+    config
+}
+
+fn duration(time: Ms) -> Duration {
+    Duration::from_millis(time.try_into().unwrap())
+}

@@ -1,0 +1,81 @@
+//! The choices of a seed that hold for its whole run.
+
+use verbatim_sim::Random;
+
+use crate::kafka::{Both, Setup, Side};
+use crate::system::Ms;
+
+#[derive(Debug)]
+pub(crate) struct Scenario {
+    pub(crate) weather: Weather,
+    pub(crate) setups: Both<Setup>,
+    pub(crate) fences: bool,
+    pub(crate) copies_acls: bool,
+    pub(crate) quiet: Ms,
+    pub(crate) has_transactions: bool,
+    /// True if the source gets new topics and partitions.
+    pub(crate) grows: bool,
+    pub(crate) returns: bool,
+}
+
+/// The faults of a seed. A few kinds at a time reach later phases than all at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Weather {
+    /// None, and a producer that never pauses.
+    Steady,
+    /// Only changes at the source.
+    Fair,
+    /// Commands are paused, killed and stopped, and run at the same time.
+    Signals,
+    /// A command is suspended just before a change, until others have finished.
+    Overtaking,
+    /// The network and the clusters fail.
+    Failures,
+    /// Signals and failures together.
+    Storm,
+    /// Another client writes to a copy or replaces it.
+    Intrusion,
+}
+
+impl Scenario {
+    pub(crate) fn new(random: &mut Random) -> Self {
+        use Weather::{Failures, Fair, Intrusion, Overtaking, Signals, Steady, Storm};
+        let weather = pick(
+            random,
+            &[
+                Steady, Fair, Intrusion, Failures, Failures, Storm, Storm, Storm, Signals, Signals,
+                Overtaking, Overtaking,
+            ],
+        );
+        let has_authorizer = !random.one_in(5);
+        let setups = Side::ALL.map(|_| Setup {
+            brokers: pick(random, &[1, 2, 3]),
+            has_topic_ids: !random.one_in(4),
+            allows_markers: !random.one_in(4),
+            has_authorizer,
+            is_super_user: random.one_in(2),
+            latency: pick(random, &[1, 2, 5]),
+        });
+        Self {
+            weather,
+            setups: Both(setups),
+            fences: has_authorizer && !random.one_in(3),
+            copies_acls: has_authorizer && random.one_in(2),
+            quiet: pick(
+                random,
+                if weather == Failures { &[500, 1_000, 4_000] } else { &[500, 1_000, 2_000] },
+            ),
+            has_transactions: random.one_in(2),
+            grows: weather != Steady && random.one_in(4),
+            returns: random.one_in(4),
+        }
+    }
+}
+
+pub(crate) fn pick<T: Clone>(random: &mut Random, choices: &[T]) -> T {
+    choices[random.index(choices.len())].clone()
+}
+
+pub(crate) fn within(random: &mut Random, range: std::ops::Range<i64>) -> i64 {
+    range.start + random.below(range.end.abs_diff(range.start)).cast_signed()
+}
