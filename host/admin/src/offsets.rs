@@ -26,11 +26,12 @@ pub(crate) struct End {
 
 /// Returns the ends of all partitions of these topics.
 pub(crate) async fn ends(cluster: &Cluster, topics: &[TopicInfo]) -> Result<Ends, ClusterError> {
-    let stable = list(cluster, topics, (CONSUMER, 1, LATEST)).await?;
     let written = match list(cluster, topics, (DEBUGGING, 0, LATEST)).await {
         Ok(written) => written,
         Err(_) => list(cluster, topics, (CONSUMER, 0, LATEST)).await?,
     };
+    // In this order, a write in between does not look like an open transaction.
+    let stable = list(cluster, topics, (CONSUMER, 1, LATEST)).await?;
     let ends = stable.into_iter().zip(written.into_values());
     Ok(ends
         .map(|((partition, stable), written)| (partition, End { written: written.max(stable), stable }))

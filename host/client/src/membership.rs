@@ -37,12 +37,16 @@
 //! need the permission Read on it.
 
 mod assign;
+mod census;
 mod coordinator;
 mod ledger;
 mod member;
 mod payload;
 mod session;
 mod shared;
+
+#[doc(hidden)]
+pub use census::wanted_topics;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 mod tests;

@@ -13,6 +13,9 @@ use crate::world::{Event, World};
 
 /// The time that a client may wait before it repeats a request.
 const BACKOFF: Ms = 2_000;
+/// No client gives up on a response earlier, and no undisturbed one takes longer.
+const TIMEOUT_MIN: Ms = 9_000;
+const ROUND_TRIP_MAX: Ms = 15;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fault {
@@ -168,6 +171,13 @@ impl World {
         process.delays.push(process.clock..now());
         if is_stopped {
             process.migration.stop();
+        }
+        process
+            .sent_late
+            .extend(process.held.iter().flat_map(|packet| &packet.calls).map(|call| call.kind().to_owned()));
+        // A real process begins to wait for a response after its write. This one has begun before its pause, and must not time out.
+        if now() - process.clock > TIMEOUT_MIN {
+            process.resumes = now() + ROUND_TRIP_MAX;
         }
         std::mem::take(&mut process.held).into_iter().for_each(|packet| self.send(id, packet));
     }

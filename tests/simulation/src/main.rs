@@ -25,7 +25,7 @@ use kafka::Side;
 use oracle::Violation;
 use scenario::{Scenario, Weather};
 
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 1_000;
 /// The seeds among which one must find a mutant.
 const SEARCHED: u64 = 1_000;
 const SOAK_SEEDS: u64 = 20_000;

@@ -3,6 +3,7 @@
 use crate::faults::Fault;
 use crate::journal::Detail;
 use crate::kafka::wire::Call;
+use crate::oracle::limits::Culprit;
 use crate::process::Exit;
 use crate::scenario::{pick, within};
 use crate::sockets::{self, Connection, Packet};
@@ -82,7 +83,11 @@ impl World {
             };
             self.journal.trace(Detail::Requests, format_args!("p{process} {connection} {call}"));
             self.journal.responded(&frame);
+            let was_right = self.journal.finding.is_none();
             self.judge_changes(connection.side, Some(*process));
+            if was_right && self.journal.finding.is_some() {
+                self.culprit = Some(Culprit { process: *process, side: connection.side });
+            }
             let mut arrival = self.arrival(connection);
             match fault {
                 Some(Fault::LostResponse) => connection.close(),

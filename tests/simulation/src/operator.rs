@@ -28,6 +28,7 @@ impl World {
         self.wake_all(|_| true);
         // The coordinator ends the transactions of killed commands.
         self.run_until(PATIENCE, |world| world.clusters.0.iter().all(|cluster| !cluster.has_transactions()));
+        self.excuse_limits();
     }
 
     fn migrate(&mut self) {

@@ -1,6 +1,7 @@
 //! Judges the commands by the true state of the clusters.
 
 mod changes;
+pub(crate) mod limits;
 mod results;
 
 use std::collections::BTreeSet;

@@ -61,6 +61,9 @@ pub(crate) struct Process {
     pub(crate) is_paused: bool,
     /// The requests that it was about to write when it was paused.
     pub(crate) held: Vec<Packet>,
+    /// The kinds of those that it has written after a pause, and the time from which it runs again.
+    pub(crate) sent_late: Vec<String>,
+    pub(crate) resumes: Ms,
     /// The times in which a fault has held it up.
     pub(crate) delays: Vec<Range<Ms>>,
     status: watch::Receiver<Status>,
@@ -95,6 +98,8 @@ impl Process {
             strike,
             is_paused,
             held,
+            sent_late: Vec::new(),
+            resumes: 0,
             delays,
             status,
             result,

@@ -11,6 +11,7 @@ use crate::journal::Journal;
 use crate::kafka::{Both, Cluster, Side};
 use crate::ledger::Ledger;
 use crate::network::{Link, Sent};
+use crate::oracle::limits::Culprit;
 use crate::process::{Command, Exit, Process};
 use crate::scenario::Scenario;
 use crate::sockets::{self, Connection, Packet};
@@ -35,6 +36,7 @@ pub(crate) struct World {
     pub(crate) failures: u64,
     /// The requests that brokers have received and not answered.
     pub(crate) waiting: BTreeMap<Connection, VecDeque<Sent>>,
+    pub(crate) culprit: Option<Culprit>,
     events: BTreeMap<Ms, Vec<Event>>,
 }
 
@@ -69,6 +71,7 @@ impl World {
             source,
             failures,
             waiting,
+            culprit: None,
             events,
         }
     }
@@ -119,7 +122,7 @@ impl World {
 
     fn step(&mut self, id: usize) {
         let (process, next) = (&mut self.processes[id], *self.events.keys().next().unwrap());
-        if process.is_running() && process.clock.max(now()) < next {
+        if process.is_running() && process.resumes <= now() && process.clock.max(now()) < next {
             let (packets, at) = (process.step(next), process.clock);
             packets.into_iter().for_each(|packet| self.schedule(at, Event::Write { process: id, packet }));
         }

@@ -1,6 +1,6 @@
 //! Undoes a migration whose copies are not promoted.
 //!
-//! It first decides that the direct copies are never promoted, then lifts the fence, and deletes last. The roles of the topics
+//! It lifts the fence, decides that the direct copies are never promoted, and deletes last. The roles of the topics
 //! show each step, so that a repetition continues.
 
 mod checks;
@@ -8,8 +8,8 @@ mod traces;
 
 use std::collections::BTreeMap;
 
-use anyhow::{bail, ensure};
-use verbatim_client::cluster::{Cluster, ClusterConfig, TopicInfo};
+use anyhow::{Context as _, bail, ensure};
+use verbatim_client::cluster::{Cluster, ClusterConfig, Permit as _, TopicInfo};
 use verbatim_mirror::fence;
 use verbatim_mirror::mutant::Mutant;
 
@@ -20,6 +20,7 @@ use super::report::{MovedTopic, Report};
 use super::roles::{self, AsFound, Home, Role, Roles};
 use super::{deletion, fencing, finish, host};
 use crate::offsets::{Ends, ends};
+use traces::Recently;
 
 /// The copies before anything was changed.
 struct Examined {
@@ -58,16 +59,22 @@ async fn undo(
     let Clusters { source, target } = clusters;
     checks::check_sources(target, hosts, roles).await?;
     checks::await_mirrors(target, &having(roles, |role| matches!(role, Role::DirectCopy(_)))).await?;
-    let examined = examine(config, target, roles).await?;
+    let created = having(roles, |role| {
+        matches!(role, Role::ExactCopy | Role::DirectCopy(false) | Role::Aborted(false))
+    });
+    let groups = traces::idle_groups(config, target, &created).await?;
+    // The applications must not wait for copies that are large or cannot be read.
+    target.asked(roles.mandate.check().await)?;
+    lift_fence(config, clusters, roles).await?;
+    let examined = examine(target, roles, groups)
+        .await
+        .with_context(|| format!("applications can use {} again, but the copies remain", source.address()))?;
     let direct = roles.topics.iter().filter(|topic| {
         matches!(topic.role, Role::DirectCopy(_)) && !examined.kept.contains_key(topic.name())
     });
     let direct: Vec<_> = direct.filter_map(|topic| Some((topic.target.as_ref()?, topic.source.id))).collect();
     target.asked(target.copies.abort(&direct, &roles.mandate).await)?;
-    let fenced = match fence::fenced(&source.cluster).await {
-        Err(error) if !error.is_temporary() => Vec::new(),
-        _ => fencing::lift(config, clusters, &roles.names(|_| true)).await?,
-    };
+    let fenced = lift_fence(config, clusters, roles).await?;
     let mut report = Report {
         is_aborted: true,
         source: source.address().to_owned(),
@@ -110,7 +117,19 @@ async fn undo(
     Ok(report)
 }
 
-async fn examine(config: &MigrationConfig, target: &Client, roles: &Roles) -> anyhow::Result<Examined> {
+/// Returns the topics that remain fenced. A source without an authorizer has none.
+async fn lift_fence(
+    config: &MigrationConfig,
+    clusters: &Clusters,
+    roles: &Roles,
+) -> anyhow::Result<Vec<String>> {
+    match fence::fenced(&clusters.source.cluster).await {
+        Err(error) if !error.is_temporary() => Ok(Vec::new()),
+        _ => fencing::lift(config, clusters, &roles.names(|_| true)).await,
+    }
+}
+
+async fn examine(target: &Client, roles: &Roles, groups: Groups) -> anyhow::Result<Examined> {
     let created = roles
         .topics
         .iter()
@@ -127,11 +146,7 @@ async fn examine(config: &MigrationConfig, target: &Client, roles: &Roles) -> an
             target.copies.check_releasable(topic).err().map(|error| (topic.to_owned(), error.to_string())),
         );
     }
-    let mut deleted = having(roles, |role| {
-        matches!(role, Role::ExactCopy | Role::DirectCopy(false) | Role::Aborted(false))
-    });
-    deleted.retain(|topic| !kept.contains_key(*topic));
-    Ok(Examined { ends, kept, groups: traces::idle_groups(config, target, &deleted).await? })
+    Ok(Examined { ends, kept, groups })
 }
 
 /// Deletes the copies that a mirror has created, and releases the topics that it has continued.
@@ -150,10 +165,15 @@ async fn remove_copies(
     // The mandate is much faster to check, but knows nothing of exact copies.
     let cluster = match config.direct() {
         Some(_) => target.cluster.with_permit(roles.mandate.clone()),
-        None => target.cluster.with_permit(found.clone()),
+        None => target.cluster.with_permit(Recently::new(&found)),
     };
     traces::delete_groups(&Client { cluster, ..target.clone() }, &examined.groups, &created, report).await?;
-    deletion::delete_topics(&found, &examined.ends).await?;
+    if let Err(error) = deletion::delete_topics(&found, &examined.ends).await {
+        if error.is::<deletion::Refused>() {
+            target.asked(target.copies.revive(&created).await)?;
+        }
+        return Err(error);
+    }
     for topic in &continued {
         target.asked(target.copies.release(topic).await)?;
     }

@@ -1,6 +1,7 @@
 //! The actions of the state machine that change a cluster. None relies on how long ago it was decided.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,8 +22,9 @@ use super::target::Target;
 use super::{Migration, deletion, fencing, finish, last_look};
 use crate::offsets::by_topic;
 
-/// The time limit for the writes in flight when the mirror stops.
-const STOP_MAX: Duration = Duration::from_secs(20);
+/// The time limit for the writes in flight when the mirror stops. A pause of the process uses up only one step.
+const STOP_STEP: Duration = Duration::from_secs(5);
+const STOP_STEPS: u32 = 4;
 /// The time limit for the last requests of a migration that fails without a fence.
 const UNDO_MAX: Duration = Duration::from_secs(5);
 const INCOMPLETE: &str = "the promotion is not complete, and the same command continues it";
@@ -99,10 +101,13 @@ impl Actions<'_> {
 
     pub(super) async fn stop(self, mirror: Option<Mirror>) -> anyhow::Result<()> {
         let Some(mirror) = mirror else { return Ok(()) };
-        let stopped = timeout(STOP_MAX, mirror.stop()).await.map(drop);
-        stopped.map_err(|_| {
-            anyhow!("{} does not answer the mirror's last requests", self.target.client.address())
-        })
+        let mut stopped = pin!(mirror.stop());
+        for _ in 0..STOP_STEPS {
+            if timeout(STOP_STEP, &mut stopped).await.is_ok() {
+                return Ok(());
+            }
+        }
+        bail!("{} does not answer the mirror's last requests", self.target.client.address())
     }
 
     /// Exact copies need no seal, because their host stops all mirrors itself.
@@ -117,6 +122,11 @@ impl Actions<'_> {
         let sealed =
             match target.asked(target.copies.promoter().seal(&source.topics(), &self.plan.mandate).await)? {
                 Ok(sealed) => sealed,
+                Err(refusal) if refusal.may_pass => {
+                    return Ok(Err(lasting(
+                        "the source or the copies have changed while the mirror stopped".to_owned(),
+                    )));
+                }
                 Err(refusal) => return Ok(Err(lasting(refusal.text))),
             };
         if sealed.ends() != by_topic(&source.ends) {
@@ -168,7 +178,8 @@ impl Actions<'_> {
         let (overtaken, copies) = found
             .map(|(overtaken, copies)| (overtaken.ok().flatten(), copies.unwrap_or_default()))
             .unwrap_or_default();
-        let mut error = explain(undo.cause, overtaken);
+        let rest = copies.iter().filter(|(_, copy)| copy.promoted_at.is_none() && !copy.is_aborted);
+        let mut error = explain(undo.cause, overtaken, &names(rest.map(|(topic, _)| topic)));
         if let Some(repeated) = finish::repeated(&copies, target) {
             error = error.context(repeated);
         }
@@ -180,10 +191,15 @@ impl Actions<'_> {
     }
 }
 
-/// Describes the end of a migration. Once another command has decided, what this one knew is outdated.
-fn explain(cause: Cause, overtaken: Option<Overtaken>) -> anyhow::Error {
+/// Describes the end of a migration. Once another command has decided, what this one knew is outdated. `rest` contains the
+/// topics that are still copies.
+fn explain(cause: Cause, overtaken: Option<Overtaken>, rest: &[&str]) -> anyhow::Error {
     match (cause, overtaken) {
         (Cause::Incomplete(error), None | Some(Overtaken::Promoted)) => error.context(INCOMPLETE),
+        (_, Some(overtaken)) if !rest.is_empty() => {
+            anyhow!("this leaves the copies of {}, which the same command continues", named(rest))
+                .context(overtaken)
+        }
         (Cause::Overtaken(overtaken), _) | (_, Some(overtaken)) => {
             anyhow::Error::new(Stopped).context(overtaken)
         }

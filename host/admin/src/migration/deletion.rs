@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use verbatim_client::BoxFuture;
@@ -21,9 +21,20 @@ use crate::offsets::{Ends, ends};
 const TIMEOUT_MS: i32 = 30_000;
 /// The first version of DeleteTopics with topic ids.
 const WITH_IDS: i16 = 6;
+/// TOPIC_AUTHORIZATION_FAILED, CLUSTER_AUTHORIZATION_FAILED, POLICY_VIOLATION and TOPIC_DELETION_DISABLED.
+const FORBIDDEN: [i16; 4] = [29, 31, 44, 73];
 /// The time in which all brokers learn of a deletion, and the pause between two questions.
 const SPREAD_MAX: Duration = Duration::from_secs(30);
 const SPREAD_PAUSE: Duration = Duration::from_millis(50);
+
+/// The final response of a cluster that keeps a topic.
+#[derive(Debug, thiserror::Error)]
+#[error("{cluster} does not delete topic {topic}: {why}; allow this, and repeat the command")]
+pub(super) struct Refused {
+    cluster: String,
+    topic: String,
+    why: String,
+}
 
 /// The right to delete topics while they have their roles and these ends.
 #[derive(Debug)]
@@ -115,12 +126,18 @@ async fn delete(target: &Client, topics: &[TopicInfo], permit: Untouched) -> any
             .name
             .or_else(|| topics.iter().find(|topic| topic.id == refused.topic_id).map(name))
             .unwrap_or_default();
-        bail!(
-            "{} does not delete topic {}: {}; allow this, and repeat the command",
+        ensure!(
+            FORBIDDEN.contains(&refused.error_code),
+            "{} has not confirmed the deletion of {}: {}; repeat the command",
             target.address(),
             *name,
             describe(refused.error_code)
         );
+        bail!(Refused {
+            cluster: target.address().to_owned(),
+            topic: name.to_string(),
+            why: describe(refused.error_code)
+        });
     }
     await_absence(&target.cluster, &Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()))).await;
     Ok(())

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::ensure;
 use verbatim_client::cluster::Acl;
 use verbatim_mirror::fence;
 use verbatim_mirror::mutant::Mutant;
@@ -13,6 +14,9 @@ use super::clusters::Clusters;
 use super::config::MigrationConfig;
 use super::roles::{self, AsFound, Home, Role, Topic};
 use crate::patience::Patience;
+
+/// The number of looks that may find something to do.
+const CHANGES_MAX: u32 = 20;
 
 /// The topics whose fence may be set, and those whose fence may be lifted. A topic that was changed is among both.
 #[derive(Default)]
@@ -53,11 +57,13 @@ async fn settle(
     clusters: &Clusters,
     mut scope: Scope,
 ) -> anyhow::Result<Vec<String>> {
-    let mut patience = Patience::default();
+    let (mut patience, mut changes) = (Patience::default(), 0..CHANGES_MAX);
     loop {
         match round(config, clusters, &mut scope).await {
             Ok(Some(fenced)) => return Ok(fenced),
-            Ok(None) => {}
+            Ok(None) => {
+                ensure!(changes.next().is_some(), "something else keeps changing the ACLs of the fence")
+            }
             Err(error) => patience.wait(error).await?,
         }
     }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use tokio::time::{Instant, sleep_until};
+use verbatim_client::cluster::Acl;
 use verbatim_mirror::direct::STATE_TOPIC;
 use verbatim_mirror::fence;
 use verbatim_mirror::inventory::{Inventory, Kind, Note, State};
@@ -29,6 +30,7 @@ pub(super) use records::repeated;
 pub(super) struct Promoted {
     /// The state of the source that the copies have, and that of their mirror.
     pub(super) source: Arc<LastLook>,
+    pub(super) permissions: Arc<BTreeSet<Acl>>,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) inventory: Arc<Inventory>,
     /// The time at which the last write was seen.

@@ -204,8 +204,11 @@ pub(super) async fn find(
                 role = Role::DirectCopy(false);
             }
         }
-        let home =
-            home(&role, ours.direct.get(&info.name), target.copies.was_unpromoted(&info.name, info.id));
+        let home = home(
+            &role,
+            ours.direct.get(&info.name),
+            config.direct().is_some() && target.copies.was_unpromoted(&info.name, info.id),
+        );
         let copy = theirs.direct.get(&info.name).cloned();
         topics.push(Topic { source: info, target: found, role, home, copy });
     }

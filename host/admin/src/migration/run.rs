@@ -10,7 +10,7 @@ use futures_util::{FutureExt as _, TryFutureExt as _};
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Acl;
-use verbatim_mirror::direct::Sealed;
+use verbatim_mirror::direct::{Overtaken, Sealed};
 use verbatim_mirror::mirror::{Inspector, Mirror, MirrorConfig};
 
 use super::Migration;
@@ -22,7 +22,7 @@ use super::machine::{Action, Machine, Outcome, Route};
 use super::observers::Observers;
 use super::plan::{MOVED, Plan, Step};
 use super::readiness::Obstacle;
-use super::report::Report;
+use super::report::{Report, Stopped};
 use super::source::Source;
 use super::status::Phase;
 use super::target::Target;
@@ -64,8 +64,24 @@ struct Run<'a> {
     promoted: Option<Promoted>,
 }
 
-pub(super) async fn run(migration: &Migration, plan: Plan) -> anyhow::Result<Report> {
+pub(super) async fn run(migration: &Migration, mut plan: Plan) -> anyhow::Result<Report> {
     ensure!(plan.problems.is_empty(), "nothing was changed: {}", plan.problems.join("; "));
+    loop {
+        let may_go_on = || !migration.confirmed.is_cancelled() && !migration.stop.is_cancelled();
+        let error = match follow(migration, &plan).await {
+            Err(error) if error.is::<Overtaken>() && !error.is::<Stopped>() && may_go_on() => error,
+            result => return result,
+        };
+        // Another command has taken some of the topics. A standby keeps the other copies current, but begins no new ones.
+        plan = migration.check().await;
+        let pending = plan.pending();
+        if !plan.problems.is_empty() || pending.is_empty() || pending != plan.with(&[Step::Resume]) {
+            return Err(error);
+        }
+    }
+}
+
+async fn follow(migration: &Migration, plan: &Plan) -> anyhow::Result<Report> {
     let (mut machine, first) = Machine::start(Route {
         has_pending: !plan.pending().is_empty(),
         has_begun_promotions: !plan.with(&[Step::Promote]).is_empty(),
@@ -73,7 +89,7 @@ pub(super) async fn run(migration: &Migration, plan: Plan) -> anyhow::Result<Rep
         fences: migration.config.fences,
         timeout: migration.config.timeout,
     });
-    let (mut run, mut outcome) = (Run::new(migration, &plan), None);
+    let (mut run, mut outcome) = (Run::new(migration, plan), None);
     run.begin(first);
     loop {
         let (begun, [slow, fast]) = (Instant::now(), TICKS);
@@ -200,10 +216,13 @@ impl<'a> Run<'a> {
                 attempt(actions.seal(look).map_ok(|sealed| sealed.map_or_else(blocked, Product::Sealed)))
             }
             Action::Promote(look) => {
-                let (snapshot, inventory) =
-                    (Arc::clone(&self.observers.snapshot), Arc::clone(&self.observers.inventory));
-                let last_write = self.observers.last_write();
-                self.promoted = Some(Promoted { source: Arc::clone(&look), snapshot, inventory, last_write });
+                self.promoted = Some(Promoted {
+                    source: Arc::clone(&look),
+                    permissions: Arc::clone(&self.permissions),
+                    snapshot: Arc::clone(&self.observers.snapshot),
+                    inventory: Arc::clone(&self.observers.inventory),
+                    last_write: self.observers.last_write(),
+                });
                 actions.promote(look, self.sealed.take()).map_ok(Product::Outcome).boxed()
             }
             Action::Complete => {

@@ -96,6 +96,21 @@ impl Copies {
         Ok(())
     }
 
+    /// Lets mirrors continue aborted copies that the cluster refuses to delete. Their names would otherwise be lost for good.
+    ///
+    /// # Errors
+    /// The state topic cannot be read or written.
+    #[doc(hidden)]
+    pub async fn revive(&self, topics: &[&str]) -> Result<(), ClusterError> {
+        let aborted = self
+            .claims
+            .states(topics)
+            .await?
+            .into_values()
+            .filter(|state| state.stage == Stage::Aborted && !state.claim.copy_id.is_nil());
+        self.advance_all(aborted.map(|state| state.then(Stage::Copy)).collect()).await.map(drop)
+    }
+
     /// Gives a continued topic its earlier configs and its [fence], and makes it an ordinary topic. It keeps the copied records.
     /// No mirror must be running for it.
     ///

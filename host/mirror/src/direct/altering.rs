@@ -9,7 +9,7 @@ use verbatim_protocol::messages::IncrementalAlterConfigsResponse;
 use super::claims::Claims;
 use super::held::{is_held, is_temporary};
 use super::mandate::Unchanged;
-use super::records::{CopyState, HeldConfigs, Stage};
+use super::records::{CopyState, Stage};
 use crate::configs::{Change, is_same, words};
 use crate::mutant::Mutant;
 use crate::requests::{self, Denied, incomplete, judge};
@@ -46,10 +46,17 @@ impl Claims {
                 self.cluster.with_permit(permit()).swap_settings(topic, &request).await?;
             result(response)?;
             let Err(error) = permit().check().await else { return Ok(()) };
-            if let (Stage::Promoted { configs, .. }, Some(replaced)) =
-                (&self.store.state(topic)?.stage, replaced)
-            {
-                let repairs = repairs(changes, [known, &replaced, &self.real_configs(topic).await?], configs);
+            // The checks of a sealed copy may have missed the change.
+            let now = self.store.state(topic)?;
+            if now.stage == Stage::Sealed {
+                self.store.advance(&now.then(Stage::Copy)).await?;
+            }
+            if let Some(replaced) = replaced {
+                let repairs = repairs(
+                    changes,
+                    [known, &replaced, &self.real_configs(topic).await?],
+                    &self.store.state(topic)?.stage,
+                );
                 if !repairs.is_empty() {
                     tracing::warn!(
                         topic,
@@ -72,11 +79,8 @@ fn result(response: IncrementalAlterConfigsResponse) -> Result<(), Denied> {
 
 /// Returns the changes that undo `ours`, given the configs on which they were based, those that they have replaced, the present
 /// ones, and those of the promotion.
-fn repairs(
-    ours: &[Change],
-    [known, replaced, present]: [&TopicSettings; 3],
-    promoted: &HeldConfigs,
-) -> Vec<Change> {
+fn repairs(ours: &[Change], [known, replaced, present]: [&TopicSettings; 3], stage: &Stage) -> Vec<Change> {
+    let Stage::Promoted { configs, others, .. } = stage else { return Vec::new() };
     let repair = |(name, ours): &Change| {
         let own = |all: &TopicSettings| all.all.get(name).filter(|one| one.is_override)?.value.clone();
         let same = |one: &Option<String>, other: &Option<String>| match (one, other) {
@@ -86,11 +90,8 @@ fn repairs(
         let theirs = own(replaced);
         let is_operators =
             !same(&theirs, &own(known)) && !theirs.as_ref().is_some_and(|value| is_temporary(name, value));
-        let right = if is_operators {
-            theirs
-        } else {
-            is_held(name).then(|| promoted.overrides.get(name).cloned())?
-        };
+        let promoted = if is_held(name) { Some(&configs.overrides) } else { others.as_ref() };
+        let right = if is_operators { theirs } else { promoted?.get(name).cloned() };
         (same(&own(present), ours) && !same(&right, ours)).then(|| (name.clone(), right))
     };
     ours.iter().filter_map(repair).collect()
@@ -101,6 +102,7 @@ mod tests {
     use verbatim_client::cluster::Setting;
 
     use super::*;
+    use crate::direct::records::HeldConfigs;
 
     #[test]
     fn a_late_change_gives_way_to_the_promotion_and_to_the_operator() {
@@ -111,10 +113,11 @@ mod tests {
                 all.all.insert(NAME.to_owned(), Setting::new(Some(value), None));
                 all
             });
-            let promoted = HeldConfigs {
+            let configs = HeldConfigs {
                 overrides: [(NAME.to_owned(), "1".to_owned())].into(),
                 ..HeldConfigs::default()
             };
+            let promoted = Stage::Promoted { ends: Vec::new(), configs, others: None, is_complete: true };
             let ours = [(NAME.to_owned(), Some(ours.to_owned()))];
             repairs(&ours, [&known, &replaced, &present], &promoted).pop().and_then(|(_, value)| value)
         };

@@ -1,13 +1,15 @@
 //! Keeps a task from being stopped between a change and the check whether it has come too late.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::timeout;
 
-/// The time for which a stop waits for a cluster that does not answer.
-const GRACE: Duration = Duration::from_secs(5);
+/// The time for which a stop waits for a cluster that does not answer. It has steps, because a pause of the process uses up only one.
+const GRACE_STEP: Duration = Duration::from_secs(1);
+const GRACE_STEPS: u32 = 5;
 
 /// The changes of a target that are in flight. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -21,6 +23,11 @@ impl Changes {
 
     /// Waits for the changes that have begun.
     pub(crate) async fn ended(&self) {
-        let _ = timeout(GRACE, self.0.write()).await;
+        let mut ended = pin!(self.0.write());
+        for _ in 0..GRACE_STEPS {
+            if timeout(GRACE_STEP, &mut ended).await.is_ok() {
+                return;
+            }
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterError, Permit};
@@ -12,7 +13,15 @@ use super::store::Store;
 
 /// The right to act on what was known about some topics. It ends with the next promotion or abort of one of them.
 #[derive(Debug, Clone, Default)]
-pub struct Mandate(Option<(Claims, Arc<BTreeMap<String, u32>>)>);
+pub struct Mandate(Option<Arc<Known>>);
+
+#[derive(Debug)]
+struct Known {
+    claims: Claims,
+    /// The number of decisions about each topic, and the last revision of the store at which they were the same.
+    decisions: BTreeMap<String, u32>,
+    confirmed: AtomicU64,
+}
 
 /// The decision that has ended a [`Mandate`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -30,13 +39,17 @@ impl Mandate {
         claims.sync_if_readable().await?;
         let decisions = |topic: &&str| Ok(((*topic).to_owned(), claims.store.state(topic)?.decisions));
         let known = topics.iter().map(decisions).collect::<Result<_, ClusterError>>()?;
-        Ok(Self(Some((claims.clone(), Arc::new(known)))))
+        Ok(Self(Some(Arc::new(Known {
+            claims: claims.clone(),
+            decisions: known,
+            confirmed: AtomicU64::new(0),
+        }))))
     }
 
     /// Returns true if a promotion was checking one of the topics at the last look.
     pub fn has_sealed(&self) -> bool {
-        self.0.as_ref().is_some_and(|(claims, known)| {
-            known
+        self.0.as_deref().is_some_and(|Known { claims, decisions, .. }| {
+            decisions
                 .keys()
                 .any(|topic| claims.store.state(topic).is_ok_and(|state| state.stage == Stage::Sealed))
         })
@@ -47,15 +60,18 @@ impl Mandate {
     /// # Errors
     /// The cluster does not answer, or the state topic is damaged.
     pub async fn overtaken(&self) -> Result<Option<Overtaken>, ClusterError> {
-        if let Some((claims, known)) = &self.0 {
-            claims.sync_if_readable().await?;
-            for (topic, decisions) in known.iter() {
+        let Some(Known { claims, decisions, confirmed }) = self.0.as_deref() else { return Ok(None) };
+        claims.sync_if_readable().await?;
+        let revision = claims.store.revision();
+        if revision != confirmed.load(Ordering::Relaxed) {
+            for (topic, decisions) in decisions {
                 let state = claims.store.state(topic)?;
                 if state.decisions > *decisions {
                     let is_promoted = state.stage.ends().is_some();
                     return Ok(Some(if is_promoted { Overtaken::Promoted } else { Overtaken::Aborted }));
                 }
             }
+            confirmed.store(revision, Ordering::Relaxed);
         }
         Ok(None)
     }

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterConfig, ClusterError, Permit as _, Topics};
+use verbatim_client::membership::wanted_topics;
 use verbatim_protocol::topic_properties::REPORT;
 
 use super::claims::Claims;
@@ -93,13 +94,14 @@ impl Promoter {
         Box::pin(async move {
             let (claims, mut roles) = (&self.claims, BTreeMap::new());
             let copies = claims.find(topics).await?;
-            let has_mirror = claims.has_mirror().await;
+            let mirrored = wanted_topics(&claims.cluster, STATE_TOPIC).await;
             for (name, claim) in &copies {
                 let checkpoints = claims.store.all::<Checkpoint>(claim)?;
                 let copy = DirectCopy {
                     report: report(claims, claim)?,
                     source_ends: checkpoints.iter().map(|(index, one)| (*index, one.source_end)).collect(),
-                    is_observed: has_mirror && checkpoints.values().any(|one| one.is_open),
+                    is_observed: mirrored.as_ref().is_none_or(|topics| topics.contains(name))
+                        && checkpoints.values().any(|one| one.is_open),
                 };
                 let role = match claims.store.stage(claim)? {
                     Stage::Promoted { is_complete: true, .. } => Role::Promoted,
@@ -294,8 +296,8 @@ impl<'a> Run<'a> {
         // A mirror may have changed a held config once more.
         self.restore_configs().await;
         let completed = |open: &Open| match open.state.stage.clone() {
-            Stage::Promoted { ends, configs, .. } => {
-                Some(Stage::Promoted { ends, configs, is_complete: true })
+            Stage::Promoted { ends, configs, others, .. } => {
+                Some(Stage::Promoted { ends, configs, others, is_complete: true })
             }
             _ => None,
         };

@@ -110,7 +110,7 @@ pub(crate) struct CopyState {
     pub(crate) stage: Stage,
 }
 
-/// The stages of a copy. Only `Sealed` can be taken back.
+/// The stages of a copy. Anyone can take `Sealed` back, and no one `Promoted`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Stage {
@@ -125,10 +125,12 @@ pub(crate) enum Stage {
         ends: Vec<i64>,
         /// The configs at that time, which no late record of a mirror can replace.
         configs: HeldConfigs,
-        /// True once the topic has them, and producers may write.
+        /// The overrides of the configs that are not held, if they are known.
+        others: Option<BTreeMap<String, String>>,
+        /// True once the topic has its configs, and producers may write.
         is_complete: bool,
     },
-    /// The copy is being deleted or released, and can never be promoted.
+    /// The copy is being deleted or released, and cannot be promoted.
     Aborted,
 }
 

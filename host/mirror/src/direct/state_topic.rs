@@ -25,7 +25,8 @@ impl Claims {
 
     /// Reads the state topic, unless there is none that this user may read.
     pub(crate) async fn sync_if_readable(&self) -> Result<(), ClusterError> {
-        let is_known = !self.store.is_empty();
+        // A state topic with claims is never deleted, so only a broker that lags could deny it.
+        let is_known = self.store.revision() > 0;
         if !is_known && !self.has_state_topic().await? {
             return Ok(());
         }

@@ -50,6 +50,8 @@ struct Table {
     values: BTreeMap<String, Box<[u8]>>,
     /// The current step of each name, with its state unless that is unreadable.
     states: BTreeMap<String, (u64, Option<Arc<CopyState>>)>,
+    /// The number of records about states that were read.
+    revision: u64,
     /// A time before which all acknowledged records are included.
     as_of: Option<Instant>,
 }
@@ -98,6 +100,11 @@ impl Store {
         })
     }
 
+    /// Returns a number that changes with the state of any name. It is 0 if there is none.
+    pub(crate) fn revision(&self) -> u64 {
+        lock(&self.0.table).revision
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         lock(&self.0.table).values.is_empty()
     }
@@ -130,7 +137,7 @@ impl Store {
         }
         let table = &mut *lock(&self.0.table);
         if is_new {
-            *table = Table::default();
+            *table = Table { revision: table.revision, ..Table::default() };
         }
         removed.iter().for_each(|key| _ = table.values.remove(key));
         table.append(read);

@@ -48,7 +48,9 @@ impl Inspector {
                     .any(|item| item.state == State::Different && item.source_value == *value)
             };
             if let Some((name, _)) = compared.changes.iter().find(|change| !is_refused(change)) {
-                return Ok(Some(format!("{name} of {topic} differs from its source")));
+                return Ok(Some(format!(
+                    "{name} of {topic} differs from its source; if the target keeps its own value, accept that with --target-config"
+                )));
             }
         }
         Ok(lacking(config, (source, target), &names).await)
@@ -79,5 +81,10 @@ async fn lacking(config: &MirrorConfig, clusters: (&Cluster, &Cluster), topics: 
     let acl = planned.additions.acls.first().map(|acl| format!("the target lacks the ACL {acl}"));
     let quota =
         planned.additions.quotas.first().map(|quota| format!("the target lacks a quota {}", quota.key));
-    planned.error.map(|error| error.to_string()).or(acl).or(quota)
+    planned
+        .error
+        .map(|error| error.to_string())
+        .or(acl)
+        .or(quota)
+        .or_else(|| planned.items.iter().find(|item| item.state.needs_operator()).map(ToString::to_string))
 }

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
+use verbatim_client::fetch::PartitionStream;
 use verbatim_client::membership::Interest;
 
 use super::partition_error::{FatalError, PartitionError};
@@ -33,6 +34,8 @@ const AGAIN_PAUSE: Duration = Duration::from_millis(20);
 #[derive(Debug, Default)]
 pub(super) struct Memory {
     interest: Option<Interest>,
+    /// The reading of a source that is compared again. Without a topic id, only its last batch can confirm the next response.
+    stream: Option<PartitionStream>,
     /// The id of the copy and its last checkpoint, which may be ahead of the stored one.
     checkpoint: Option<(Uuid, Checkpoint)>,
     /// A size below that of the batches that the target has refused as too large.

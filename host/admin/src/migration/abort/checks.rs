@@ -12,10 +12,10 @@ use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 use super::having;
 use crate::migration::clusters::{Client, named};
 use crate::migration::config::MigrationConfig;
-use crate::migration::roles::{Home, Role, Roles};
+use crate::migration::roles::{Role, Roles};
 
-/// The time in which the session of a killed mirror expires, and the pause between two questions.
-const SESSION_MAX: Duration = Duration::from_secs(15);
+/// The time in which the session of a killed mirror expires and its group rebalances, and the pause between two questions.
+const SESSION_MAX: Duration = Duration::from_secs(30);
 const SESSION_PAUSE: Duration = Duration::from_millis(250);
 
 /// Checks that no topic has moved.
@@ -30,9 +30,7 @@ pub(super) async fn check_roles(config: &MigrationConfig, roles: &Roles) -> anyh
     });
     // No record shows the promotion of an exact copy.
     let finder = Finder::new(&config.mirror.source, &config.mirror.target);
-    for topic in
-        roles.topics.iter().filter(|topic| topic.role == Role::Unrecorded && topic.home == Home::Target)
-    {
+    for topic in roles.topics.iter().filter(|topic| topic.role == Role::Unrecorded) {
         let compared =
             finder.compare((&topic.source, topic.target.as_ref().unwrap_or(&topic.source)), None).await;
         let is_unrelated =

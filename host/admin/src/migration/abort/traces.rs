@@ -1,10 +1,15 @@
 //! Deletes the groups, ACLs and quotas that exist only because of the copies.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use regex::Regex;
-use verbatim_client::cluster::{Cluster, ClusterError, Outcome, Permit as _};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Cluster, ClusterError, Outcome, Permit};
 use verbatim_mirror::direct::Additions;
 
 use crate::migration::clusters::{Client, named};
@@ -15,6 +20,36 @@ use crate::migration::roles::AsFound;
 
 /// The maximum number of ACLs in one request.
 const CHANGES_MAX: usize = 500;
+
+/// A check of the roles counts for many small changes within this time, unless it has taken long enough for a takeover.
+const RECENT: Duration = Duration::from_secs(1);
+const CHECK_MAX: Duration = Duration::from_secs(5);
+
+/// A permit that is checked at most once in a while.
+#[derive(Debug, Clone)]
+pub(super) struct Recently {
+    found: Arc<AsFound>,
+    checked: Arc<Mutex<Option<Instant>>>,
+}
+
+impl Recently {
+    pub(super) fn new(found: &AsFound) -> Self {
+        Self { found: Arc::new(found.clone()), checked: Arc::default() }
+    }
+}
+
+impl Permit for Recently {
+    fn check(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
+        Box::pin(async {
+            let (mut checked, begun) = (self.checked.lock().await, Instant::now());
+            if checked.is_none_or(|at| at.elapsed() > RECENT) {
+                self.found.check().await?;
+                *checked = (begun.elapsed() < CHECK_MAX).then(Instant::now);
+            }
+            Ok(())
+        })
+    }
+}
 
 /// Returns the selected groups with offsets for these copies, unless a consumer reads them.
 pub(super) async fn idle_groups(
@@ -88,6 +123,8 @@ pub(super) async fn delete_additions(found: &AsFound, additions: Additions) -> a
         }
         check(target, deleted)?;
     }
+    let found = Recently::new(found);
+    let permitted = target.cluster.with_permit(found.clone());
     for (quota, value) in quotas {
         let deleted = permitted.alter_quotas(&[(quota.clone(), None)], false).await;
         if let (Ok(_), Err(error)) = (&deleted, found.check().await) {

@@ -21,6 +21,7 @@ impl Moved<'_> {
         let copied: BTreeMap<&str, &Values> =
             topics.filter_map(|topic| Some((topic.name(), self.copied(topic)?))).collect();
         let names = Vec::from_iter(copied.keys().copied());
+        self.note_differences(report).await;
         if names.is_empty() {
             return Ok(());
         }
@@ -29,6 +30,7 @@ impl Moved<'_> {
             settings(source, &names),
             settings(target, &names)
         );
+        let lacking = lacking.or(self.revoked().await?);
         let mut late = Vec::new();
         for (((topic, copied), ours), theirs) in copied.iter().zip(ours?.values()).zip(theirs?.values()) {
             let lost = lost(copied, &Inspector::followed(ours), &Inspector::followed(theirs));
@@ -41,9 +43,50 @@ impl Moved<'_> {
             // Otherwise, the next run compares again.
             let _ = target.copies.record_source_configs(removals).await;
         }
-        report.problems.extend((!late.is_empty()).then(|| format!("configs have changed at {from} during the promotion: {}; set them at {to} with kafka-configs.sh", named(&late))));
+        report.problems.extend((!late.is_empty()).then(|| format!("configs have changed at {from} since the cut-over: {}; if that is meant for the topics in use, change them at {to} too, and otherwise take it back", named(&late))));
         report.problems.extend(lacking.map(|lacking| format!("after the promotion, {lacking}; make both clusters agree with kafka-acls.sh or kafka-configs.sh")));
         Ok(())
+    }
+
+    /// Describes an ACL that the source has lost since it was copied.
+    async fn revoked(&self) -> anyhow::Result<Option<String>> {
+        let Clusters { source, target } = self.clusters;
+        let Some(before) =
+            self.promoted.map(|promoted| &promoted.permissions).filter(|before| !before.is_empty())
+        else {
+            return Ok(None);
+        };
+        let (ours, theirs) =
+            (source.asked(source.cluster.acls().await)?, target.asked(target.cluster.acls().await)?);
+        Ok(before
+            .difference(&ours)
+            .find(|acl| theirs.contains(acl))
+            .map(|acl| format!("the target keeps the ACL {acl}, which the source has deleted")))
+    }
+
+    /// Notes the overrides that differ in the other topics. No record shows whether this is intended.
+    async fn note_differences(&self, report: &mut Report) {
+        let Clusters { source, target } = self.clusters;
+        let others = self
+            .topics
+            .iter()
+            .filter(|topic| !matches!(topic.role, Role::SourceIsCopy(_)) && self.copied(topic).is_none());
+        let (names, mut different) = (Vec::from_iter(others.map(|topic| topic.name())), Vec::new());
+        let (ours, theirs) =
+            tokio::try_join!(settings(source, &names), settings(target, &names)).unwrap_or_default();
+        for ((topic, ours), theirs) in ours.iter().zip(theirs.values()) {
+            let overrides = ours.all.iter().filter(|(_, one)| one.is_override).map(|(name, _)| name);
+            let differs = |name: &&String| {
+                ours.value(name)
+                    .zip(theirs.value(name))
+                    .is_some_and(|(one, other)| !Inspector::is_same(one, other))
+            };
+            different.extend(overrides.filter(differs).map(|name| format!("{name} of {topic}")));
+        }
+        report.notes.extend(
+            (!different.is_empty())
+                .then(|| format!("the clusters have different values for {}", named(&different))),
+        );
     }
 
     /// Returns the configs that the source of a topic had just before its promotion.

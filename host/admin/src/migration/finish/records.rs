@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::TryFutureExt as _;
 use verbatim_client::cluster::TopicInfo;
 use verbatim_mirror::direct::Described;
 use verbatim_mirror::mirror::stranded::Finder;
@@ -67,8 +68,9 @@ impl Moved<'_> {
         }
         let finder =
             Finder::new(self.clusters.source.cluster.config(), self.clusters.target.cluster.config());
-        let compared =
-            finder.compare((&topic.source, copy), promoted_at).await.map_err(anyhow::Error::msg)?;
+        // Retention may remove records while they are read.
+        let compare = || finder.compare((&topic.source, copy), promoted_at);
+        let compared = compare().or_else(|_| compare()).await.map_err(anyhow::Error::msg)?;
         let stranded = compared.stranded.iter().filter(|one| one.from < one.to);
         Ok(stranded
             .map(|one| format!("{}-{} from offset {} on", one.topic, one.partition, one.from))

@@ -11,8 +11,9 @@ use verbatim_protocol::promotion::Obstacle;
 
 use super::{ASKED_MAX, NotPromoted, Open, PromotionOptions, Run, final_configs, report};
 use crate::concurrently;
-use crate::direct::claims::Claims;
+use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::foreign::{self, offset};
+use crate::direct::held::is_held;
 use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 use crate::inventory::{Inventory, Note};
 
@@ -78,10 +79,12 @@ impl Run<'_> {
     /// Checks the sealed copies after the last write of a mirror, and proposes their ends. Unseals those that it refuses.
     pub(super) async fn find_ends(&mut self) {
         let inspected = self.inspect(|open| open.state.stage == Stage::Sealed, true).await;
+        let names: Vec<&str> = self.open.iter().map(|open| open.state.claim.topic.as_str()).collect();
+        let real = self.claims.cluster.settings(None, &names).await.unwrap_or_default();
         let mut results = Vec::new();
         for (open, ends) in self.open.iter_mut().zip(inspected) {
             let proposal = ends.and_then(|ends| {
-                ends.map(|ends| promotion(self.claims, &open.state.claim, ends)).transpose()
+                ends.map(|ends| promotion(self.claims, &open.state.claim, ends, &real)).transpose()
             });
             open.proposal = proposal.clone().unwrap_or(Some(Stage::Copy));
             results.push(proposal.map(drop));
@@ -177,10 +180,14 @@ impl Run<'_> {
 }
 
 /// Returns the stage of a copy that is promoted with these ends and its present configs.
-fn promotion(claims: &Claims, claim: &Claim, ends: Vec<i64>) -> Result<Stage, NotPromoted> {
+fn promotion(claims: &Claims, claim: &Claim, ends: Vec<i64>, real: &ByTopic) -> Result<Stage, NotPromoted> {
     let configs = final_configs(claims, claim)
         .map_err(|error| NotPromoted::failed(&claim.topic, &error.explained()))?;
-    Ok(Stage::Promoted { ends, configs, is_complete: false })
+    let others = real.get(&claim.topic).and_then(|real| real.as_ref().ok()).map(|real| {
+        let overrides = real.all.iter().filter(|(name, one)| one.is_override && !is_held(name));
+        overrides.filter_map(|(name, one)| Some((name.clone(), one.value.clone()?))).collect()
+    });
+    Ok(Stage::Promoted { ends, configs, others, is_complete: false })
 }
 
 fn partition(claim: &Claim, index: i32) -> Partition {

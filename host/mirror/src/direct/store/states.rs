@@ -14,7 +14,7 @@ use uuid::Uuid;
 use verbatim_client::cluster::ClusterError;
 
 use super::{Store, Table, decode, encode, key, lock, unreadable};
-use crate::direct::records::{Claim, CopyState, HeldConfigs, Promotion, Stage};
+use crate::direct::records::{Claim, CopyState, HeldConfigs, Promotion, Record as _, Stage};
 use crate::mutant::Mutant;
 
 const STAGE: &str = "stage";
@@ -27,12 +27,15 @@ impl Table {
         if let Some((topic, step)) = proposal(&key) {
             self.propose(topic, (step, decode(&value).map(Arc::new)));
         }
+        self.revision =
+            self.revision.saturating_add((is_register(&key) || key.ends_with(Promotion::KIND)).into());
         self.values.insert(key, value);
     }
 
     /// Applies the records that follow in the log.
     pub(super) fn append(&mut self, later: Self) {
         self.values.extend(later.values);
+        self.revision = self.revision.saturating_add(later.revision);
         later.states.into_iter().for_each(|(topic, state)| self.propose(&topic, state));
     }
 
@@ -62,9 +65,12 @@ impl Store {
         let stage = match self.get::<Promotion>(&claim, None)? {
             None => Stage::Copy,
             Some(Promotion { ends: None, .. }) => Stage::Sealed,
-            Some(Promotion { ends: Some(ends), is_complete }) => {
-                Stage::Promoted { ends, configs: self.get(&claim, None)?.unwrap_or_default(), is_complete }
-            }
+            Some(Promotion { ends: Some(ends), is_complete }) => Stage::Promoted {
+                ends,
+                configs: self.get(&claim, None)?.unwrap_or_default(),
+                others: None,
+                is_complete,
+            },
         };
         Ok(CopyState { step: 0, decisions: stage.ends().is_some().into(), claim, stage })
     }

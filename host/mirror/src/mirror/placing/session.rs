@@ -43,6 +43,8 @@ pub(super) struct Session<'a> {
     /// The offset up to which the gaps of a compacted source are known, and that up to which they get fillers.
     surveyed: i64,
     fillers_until: i64,
+    /// True if the session ends only to compare the source again.
+    is_interrupted: bool,
 }
 
 impl<'a> Session<'a> {
@@ -58,9 +60,20 @@ impl<'a> Session<'a> {
             Writer::new((task, direct), lease, aligned, memory),
             FetchPosition { offset: 0, last_epoch: -1 },
         );
-        let mut session =
-            Self { task, tries, writer, source, place, goal: source.end, surveyed: 0, fillers_until: 0 };
-        let Err(ended) = session.copy(compared).await;
+        let mut session = Self {
+            task,
+            tries,
+            writer,
+            source,
+            place,
+            goal: source.end,
+            surveyed: 0,
+            fillers_until: 0,
+            is_interrupted: false,
+        };
+        let mut stream = session.writer.memory.stream.take();
+        let Err(ended) = session.copy(compared, &mut stream).await;
+        session.writer.memory.stream = stream.filter(|_| session.is_interrupted);
         session.tries.progress |= session.writer.at.end > begun;
         if !matches!(ended, Break::Done) {
             // The last checkpoint takes a moment, in which the copy is not known to be right.
@@ -70,7 +83,11 @@ impl<'a> Session<'a> {
         ended
     }
 
-    async fn copy(&mut self, compared: Instant) -> Result<Infallible, Break> {
+    async fn copy(
+        &mut self,
+        compared: Instant,
+        stream: &mut Option<PartitionStream>,
+    ) -> Result<Infallible, Break> {
         let (task, writer) = (self.task, &mut self.writer);
         writer.seen(self.source.start, self.source.end);
         writer.at.has_begun |= self.source.start == 0;
@@ -83,13 +100,16 @@ impl<'a> Session<'a> {
             .filter(|(_, reached)| *reached == writer.at.end)
             .map_or(-1, |known| known.0);
         self.place = FetchPosition { offset: writer.at.end, last_epoch };
-        let mut followed = task.context.from.follow_since(
-            task.partition.clone(),
-            task.topic.id,
-            self.place,
-            self.source.epoch,
-            compared,
-        );
+        stream.iter_mut().for_each(|stream| stream.resume_since(self.place, self.source.epoch, compared));
+        let followed = stream.get_or_insert_with(|| {
+            task.context.from.follow_since(
+                task.partition.clone(),
+                task.topic.id,
+                self.place,
+                self.source.epoch,
+                compared,
+            )
+        });
         self.beat().await?;
         let mut due = self.next_beat();
         loop {
@@ -112,7 +132,7 @@ impl<'a> Session<'a> {
                 }
                 piece = followed.next(), if !waits => {
                     let piece = self.check(piece).await?;
-                    Box::pin(self.take(piece, &mut followed)).await?;
+                    Box::pin(self.take(piece, followed)).await?;
                 }
             }
         }
@@ -128,6 +148,7 @@ impl<'a> Session<'a> {
     async fn beat(&mut self) -> Result<(), Break> {
         let (task, writer) = (self.task, &mut self.writer);
         writer.ready().await?;
+        writer.set_fillers(writer.fillers).await?;
         let start = writer.confirm().await?;
         writer.at.difference = writer.follow_start(start, self.source.start).await?;
         show_difference(task, writer.at.difference.clone());
@@ -177,6 +198,7 @@ impl<'a> Session<'a> {
     }
 
     async fn stopped(&mut self, stop: Stop) -> Break {
+        self.is_interrupted = matches!(stop, Stop::Interrupted);
         match stop {
             Stop::NewEpoch { .. } | Stop::Interrupted => Break::Again,
             stop => self.tries.stopped(self.task, stop, self.place.offset).await.into(),

@@ -24,8 +24,8 @@ impl Writer<'_> {
             if allowed.is_ok() { self.fill_start(start).await? } else { self.fill(start).await? }
         }
         if self.fillers == Some(Fillers::Start) {
-            // A new leader of the source may have a lower start.
-            self.delete_fillers(self.at.end).await?;
+            // A new leader of the source may have a lower start. A late record of this stage must not cost real records.
+            self.delete_fillers(self.at.end.min(self.at.source_start)).await?;
             self.set_fillers(None).await?;
         }
         Ok(())

@@ -172,10 +172,12 @@ impl<'a> Writer<'a> {
 
     /// Reports misplaced records that no alignment will find. A broker that has forgotten the producer cannot refuse them.
     async fn report_if_late(&self, offsets: Range<i64>) {
-        let (store, claim, copy) = (&self.right.store, &self.held.claim, &self.task.copy);
-        let is_open = store.sync().await.is_ok() && matches!(store.stage(claim), Ok(Stage::Copy));
-        if offsets.start >= 0 && !is_open {
+        let (store, copy) = (&self.right.store, &self.task.copy);
+        let state = store.sync().await.and_then(|()| store.state(&copy.topic));
+        if offsets.start >= 0 && !state.as_ref().is_ok_and(|state| state.stage == Stage::Copy) {
             tracing::error!(partition = %copy, ?offsets, "a late write has stored records a second time");
+            // Without a topic id, it may have reached a later copy.
+            let claim = state.as_ref().map_or(&self.held.claim, |state| &state.claim);
             let _ = store.put(claim, Some(copy.index), Some(&Repeated(offsets))).await;
         }
     }
@@ -332,7 +334,9 @@ impl<'a> Writer<'a> {
 
     /// Stores the stage of the fillers, before any is written and after the last one has gone.
     pub(super) async fn set_fillers(&mut self, fillers: Option<Fillers>) -> Result<(), Break> {
-        if fillers != self.fillers {
+        // A late request of an earlier session may have replaced the record.
+        let stored = self.right.store.get(&self.held.claim, Some(self.task.copy.index)).map_err(of_target)?;
+        if fillers != self.fillers || fillers != stored {
             self.ready().await?;
             let stored = self.right.store.put(&self.held.claim, Some(self.task.copy.index), fillers.as_ref());
             stored.await.map_err(of_target)?;

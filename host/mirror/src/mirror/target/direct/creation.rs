@@ -65,12 +65,26 @@ impl Direct {
         let intents: Vec<_> = accepted.iter().map(|(_, one)| (one.new.name, one.new.source_id)).collect();
         self.forget_deleted(&Vec::from_iter(intents.iter().map(|(name, _)| *name))).await?;
         self.claims.store.put_intents(&intents).await?;
+        let _change = self.claims.changes.begin().await;
         let created =
             self.claims.create(accepted.iter().map(|(_, one)| one.creatable()).collect(), false).await;
+        let made = intents.into_iter().zip(&created).filter(|(_, created)| matches!(created, Ok(Some(_))));
+        self.renew_intents(made.map(|(intent, _)| intent).collect()).await?;
         for ((place, _), created) in accepted.iter().zip(created) {
             results.get_mut(*place).into_iter().for_each(|result| result.clone_from(&created));
         }
         Ok(results)
+    }
+
+    /// Records the intents of new topics again if an abort has come between them and the creation.
+    async fn renew_intents(&self, mut intents: Vec<(&str, Uuid)>) -> Result<(), ClusterError> {
+        let store = &self.claims.store;
+        store.sync().await?;
+        intents.retain(|(name, _)| {
+            matches!(store.intent(name), Ok(None))
+                && store.state(name).is_ok_and(|state| state.stage == Stage::Vacant)
+        });
+        store.put_intents(&intents).await
     }
 
     /// Ends the claims of deleted topics without ids, which would fit new topics with their names.

@@ -1,0 +1,48 @@
+//! The two violations that Kafka does not let a client prevent, which `docs/limitations.md` states. Both need a pause between a
+//! command's last check and its request.
+
+use super::Violation;
+use crate::kafka::Side;
+use crate::process::Exit;
+use crate::system::Ms;
+use crate::world::World;
+
+/// The time in which a command must report its late write.
+const REPORT_WITHIN: Ms = 60_000;
+
+/// The request that has caused the violation of a run.
+#[derive(Clone, Copy)]
+pub(crate) struct Culprit {
+    pub(crate) process: usize,
+    pub(crate) side: Side,
+}
+
+impl World {
+    /// Counts such a violation instead of failing the run.
+    pub(crate) fn excuse_limits(&mut self) {
+        let Some(Culprit { process, side }) = self.culprit else { return };
+        let Some(finding) = self.journal.finding.take() else { return };
+        let was_held = |kind: &str| self.processes[process].sent_late.iter().any(|late| late == kind);
+        let limit = match finding.violation {
+            Violation::Deletion if was_held("DeleteTopics") && !self.scenario.setups[side].has_topic_ids => {
+                Some("a deletion by name")
+            }
+            Violation::StaleRecord if was_held("Produce") => {
+                self.reports_late_write(process).then_some("a reported late write")
+            }
+            _ => None,
+        };
+        self.journal.finding = limit.is_none().then_some(finding);
+        limit.into_iter().for_each(|limit| self.journal.count(format!("limits of Kafka: {limit}")));
+    }
+
+    fn reports_late_write(&mut self, id: usize) -> bool {
+        self.failures = 0;
+        self.processes.iter_mut().enumerate().for_each(|(other, process)| process.is_paused = other != id);
+        // Its other partitions may follow.
+        while !self.run_until(REPORT_WITHIN, |world| world.processes[id].exit.is_some())
+            && self.journal.finding.take().is_some()
+        {}
+        matches!(&self.processes[id].exit, Some(Exit::Failure(text)) if text.contains("a second time"))
+    }
+}
