@@ -1,5 +1,6 @@
 //! Mirrors from old versions of Apache Kafka, from tiered storage, and from other implementations.
 
+mod direct;
 mod disguise;
 mod implementations;
 mod recreated;

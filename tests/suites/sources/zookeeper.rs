@@ -27,7 +27,7 @@ fn other_versions_are_mirrored_through_an_upgrade() -> anyhow::Result<()> {
 }
 
 /// Writes this number of batches with two records each.
-fn fill(client: &Client, topic: &str, batches: usize, value: &str) -> anyhow::Result<()> {
+pub(super) fn fill(client: &Client, topic: &str, batches: usize, value: &str) -> anyhow::Result<()> {
     (0..batches).try_for_each(|number| produce(client, topic, &batch(0, 0, &[value, &number.to_string()])?))
 }
 

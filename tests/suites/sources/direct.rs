@@ -1,0 +1,43 @@
+//! Direct copies of real brokers without topic ids.
+
+use super::zookeeper::fill;
+use anyhow::{Context, ensure};
+use std::process::Command;
+use verbatim_tests::kafka::Kafka;
+use verbatim_tests::kafka::zookeeper::OldKafka;
+use verbatim_tests::migration::Migrating;
+use verbatim_tests::{programs, tools};
+
+#[test]
+#[ignore = "long: Kafka 2.1 and 2.4"]
+fn topics_without_ids_are_migrated_directly() -> anyhow::Result<()> {
+    ["2.1.1", "2.4.1"].into_iter().try_for_each(|version| is_migrated(version).context(version))
+}
+
+/// Kills a first command while it waits, so that the second one must recognize the topic.
+fn is_migrated(version: &str) -> anyhow::Result<()> {
+    let (Some(mut old), Some(new), Some(kcat)) =
+        (OldKafka::new(version)?, Kafka::shared()?, tools::find("kcat")?)
+    else {
+        return Ok(());
+    };
+    let (client, topic) = (old.start(&[])?, format!("without-id-{}", version.replace('.', "-")));
+    let (source, target) = (old.bootstrap(), new.bootstrap());
+    let migrate = |options: &[&str]| {
+        let mut command = Command::new(programs::verbatim()?);
+        command
+            .args(["migrate", "--direct", "--source", &source, "--target", &target, "--topics", &topic])
+            .args(options);
+        Migrating::start(command)
+    };
+    client.create_topic(&topic, 1, &[("retention.ms", "-1")])?;
+    fill(&client, &topic, 5, "first")?;
+    migrate(&[])?.reaches("waiting")?;
+    fill(&client, &topic, 5, "second")?;
+    migrate(&["--yes", "--quiet-ms", "1000"])?.end(0)?;
+    migrate(&["--abort"])?.end(1)?.says(&["cannot be undone"])?;
+    let read = |broker| kcat.succeed(&["-C", "-e", "-b", broker, "-t", &topic, "-f", "%o %T %s\n"]);
+    let (written, copied) = (read(&source)?, read(&target)?);
+    ensure!(written.lines().count() == 20 && copied == written, "{written}has become\n{copied}");
+    Ok(())
+}
