@@ -200,7 +200,9 @@ impl World {
                 self.schedule(until, Event::Recovery(side));
             }
         }
-        self.processes.iter_mut().for_each(|process| process.delays.push(now()..until + BACKOFF));
+        self.processes.iter_mut().for_each(|process| {
+            process.delays.push(now()..until + BACKOFF * if until > now() { 2 } else { 1 })
+        });
     }
 }
 

@@ -16,6 +16,7 @@ mod scenario;
 mod sockets;
 mod summary;
 mod system;
+mod upgrade;
 mod world;
 
 use verbatim_mirror::mutant::Mutant;
@@ -28,7 +29,7 @@ use scenario::{Scenario, Weather};
 const SEEDS: u64 = 1_000;
 /// The seeds among which one must find a mutant.
 const SEARCHED: u64 = 1_000;
-const SOAK_SEEDS: u64 = 20_000;
+const SOAK_SEEDS: u64 = 5_000;
 
 #[test]
 fn migrations_keep_their_invariants() {

@@ -85,7 +85,7 @@ impl World {
         self.run_until(limit, |world| !world.processes[id].is_running());
     }
 
-    /// No command could notice a record between its last check and its deletion or promotion, so the intruder comes earlier.
+    /// Lets an intruder come early, because no command could notice a record between its last check and its deletion or promotion.
     fn suffer_intrusion(&mut self) {
         let (id, mut limit) = (self.launch(Action::Run, None), within(&mut self.random, 300..3_000));
         if self.random.one_in(2) {
@@ -95,6 +95,9 @@ impl World {
             !world.processes[id].is_running()
                 || world.ledgers.values().any(|ledger| *ledger.stage(Side::New) == Stage::Sealed)
         });
+        if !self.processes[id].is_running() {
+            self.run_until(PATIENCE, Self::is_undisturbed);
+        }
         self.intrude();
         self.await_all();
         self.launch(Action::Abort, None);
@@ -148,6 +151,9 @@ impl World {
         self.await_all();
         let Some(action) = self.choose().filter(|_| self.journal.finding.is_none()) else { return };
         self.journal.note(format_args!("all is calm"));
+        if self.random.one_in(3) {
+            self.store_in_format_1();
+        }
         let id = self.launch(action, None);
         self.await_all();
         match &self.processes[id].exit {

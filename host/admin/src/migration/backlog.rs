@@ -43,6 +43,15 @@ struct Trail {
     /// True once it has reached one. Until then, its lag is unknown.
     has_reached: bool,
     is_near: bool,
+    /// The ends of both sides when the measurement of their rates began.
+    mark: Option<Mark>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Mark {
+    at: Instant,
+    source: i64,
+    copy: i64,
 }
 
 /// The sums over the partitions that are being copied, but are not near.
@@ -111,8 +120,22 @@ impl Trail {
             _ => self.ahead.extend((source > copy).then_some((source, now))),
         }
         let lag = self.ahead.front().map_or(Duration::ZERO, |(_, at)| now.saturating_duration_since(*at));
-        self.is_near = self.has_reached && lag <= if self.is_near { FAR } else { NEAR };
-        lag
+        // Waiting would only lengthen the pause of a copy that cannot catch up.
+        let rest = self.rest_if_losing(Mark { at: now, source, copy });
+        let is_at_its_best = lag <= FAR / 2 && rest.is_some_and(|rest| rest <= FAR);
+        self.is_near =
+            if self.is_near { lag <= FAR } else { self.has_reached && lag <= NEAR || is_at_its_best };
+        lag.max(rest.filter(|_| !self.has_reached).unwrap_or_default())
+    }
+
+    /// Returns the time that the copy needs for the records that it lacks, if it advances more slowly than its source.
+    fn rest_if_losing(&mut self, now: Mark) -> Option<Duration> {
+        let mark = self.mark.filter(|mark| mark.copy < now.copy && now.at <= mark.at + TREND);
+        let mark = *self.mark.insert(mark.unwrap_or(now));
+        let (time, copied) = (now.at.saturating_duration_since(mark.at), now.copy.abs_diff(mark.copy));
+        let is_losing = time >= STEP && now.source.abs_diff(mark.source) > copied;
+        let ms = (time.as_millis() * u128::from(now.source.abs_diff(now.copy))).checked_div(copied.into())?;
+        is_losing.then_some(Duration::from_millis(ms.try_into().ok()?))
     }
 }
 
@@ -139,6 +162,8 @@ mod tests {
         assert_eq!(near(|second| 9_800 + 100 * second), (Some(2), Some(199)));
         assert_eq!(near(|second| 100 * second), (None, None));
         assert_eq!(near(|second| 10_000 + 50 * second), (Some(0), Some(62)));
+        assert_eq!(near(|second| 9_500 + 50 * second), (Some(1), Some(52)));
+        assert_eq!(near(|second| 5_000 + 50 * second), (None, None));
         assert!(matches!(
             near(|second| (200 * second).min(9_900 + 100 * second)),
             (Some(85..=110), Some(199))

@@ -1,7 +1,10 @@
 //! Changes the real configs of a copy, and takes a change back if it has arrived after the promotion.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::time::sleep;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Permit as _, TopicSettings};
 use verbatim_protocol::messages::IncrementalAlterConfigsResponse;
@@ -13,6 +16,11 @@ use super::records::{CopyState, Stage};
 use crate::configs::{Change, is_same, words};
 use crate::mutant::Mutant;
 use crate::requests::{self, Denied, incomplete, judge};
+
+/// The number of times that a change is taken back, if each attempt replaces yet another one.
+const REPAIRS_MAX: usize = 3;
+/// The time in which the brokers learn of a change.
+const SPREAD: Duration = Duration::from_millis(500);
 
 impl Claims {
     /// Checks whether the cluster would make these changes.
@@ -51,24 +59,54 @@ impl Claims {
             if now.stage == Stage::Sealed {
                 self.store.advance(&now.then(Stage::Copy)).await?;
             }
-            if let Some(replaced) = replaced {
-                let repairs = repairs(
-                    changes,
-                    [known, &replaced, &self.real_configs(topic).await?],
-                    &self.store.state(topic)?.stage,
-                );
-                if !repairs.is_empty() {
-                    tracing::warn!(
-                        topic,
-                        configs = words(&repairs),
-                        "a change has arrived after the promotion, and is taken back"
-                    );
-                    let request = requests::alter(topic, &repairs);
-                    result(self.cluster.without_permit().swap_settings(topic, &request).await?.1)?;
+            if let Some(replaced) =
+                replaced.filter(|_| self.store.state(topic).is_ok_and(|now| now.stage.ends().is_some()))
+            {
+                let mut present = self.real_configs(topic).await?;
+                if present == replaced {
+                    sleep(SPREAD).await;
+                    present = self.real_configs(topic).await?;
                 }
+                let repairs = repairs(changes, [known, &replaced, &present], &self.store.state(topic)?.stage);
+                self.repair(topic, repairs, &present).await?;
             }
             Err(error.into())
         })
+    }
+
+    /// Changes a topic with the configs `present`, and gives way if the operator has changed one just before.
+    async fn repair(
+        &self,
+        topic: &str,
+        mut repairs: Vec<Change>,
+        present: &TopicSettings,
+    ) -> Result<(), Denied> {
+        let mut expected: BTreeMap<_, _> =
+            repairs.iter().map(|(name, _)| (name.clone(), own(present, name))).collect();
+        for _ in 0..REPAIRS_MAX {
+            if repairs.is_empty() {
+                break;
+            }
+            tracing::warn!(
+                topic,
+                configs = words(&repairs),
+                "a change has arrived after the promotion, and is taken back"
+            );
+            let (replaced, response) =
+                self.cluster.without_permit().swap_settings(topic, &requests::alter(topic, &repairs)).await?;
+            result(response)?;
+            let theirs = |(name, ours): Change| {
+                let (theirs, before) =
+                    (own(replaced.as_ref()?, &name), expected.insert(name.clone(), ours.clone())?);
+                // A broker that lags shows the value that is being repaired.
+                [before, ours, own(present, &name)]
+                    .iter()
+                    .all(|known| !same(known, &theirs))
+                    .then_some((name, theirs))
+            };
+            repairs = repairs.into_iter().filter_map(theirs).collect();
+        }
+        Ok(())
     }
 }
 
@@ -82,11 +120,7 @@ fn result(response: IncrementalAlterConfigsResponse) -> Result<(), Denied> {
 fn repairs(ours: &[Change], [known, replaced, present]: [&TopicSettings; 3], stage: &Stage) -> Vec<Change> {
     let Stage::Promoted { configs, others, .. } = stage else { return Vec::new() };
     let repair = |(name, ours): &Change| {
-        let own = |all: &TopicSettings| all.all.get(name).filter(|one| one.is_override)?.value.clone();
-        let same = |one: &Option<String>, other: &Option<String>| match (one, other) {
-            (Some(one), Some(other)) => is_same(one, other),
-            _ => one == other,
-        };
+        let own = |all| own(all, name);
         let theirs = own(replaced);
         let is_operators =
             !same(&theirs, &own(known)) && !theirs.as_ref().is_some_and(|value| is_temporary(name, value));
@@ -95,6 +129,18 @@ fn repairs(ours: &[Change], [known, replaced, present]: [&TopicSettings; 3], sta
         (same(&own(present), ours) && !same(&right, ours)).then(|| (name.clone(), right))
     };
     ours.iter().filter_map(repair).collect()
+}
+
+/// Returns the override of a config.
+fn own(all: &TopicSettings, name: &str) -> Option<String> {
+    all.all.get(name).filter(|one| one.is_override)?.value.clone()
+}
+
+fn same(one: &Option<String>, other: &Option<String>) -> bool {
+    match (one, other) {
+        (Some(one), Some(other)) => is_same(one, other),
+        _ => one == other,
+    }
 }
 
 #[cfg(test)]

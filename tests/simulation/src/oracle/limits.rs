@@ -1,9 +1,9 @@
-//! The two violations that Kafka does not let a client prevent, which `docs/limitations.md` states. Both need a pause between a
+//! The violations that Kafka does not let a client prevent, which `docs/limitations.md` states. All need a pause between a
 //! command's last check and its request.
 
 use super::Violation;
 use crate::kafka::Side;
-use crate::process::Exit;
+use crate::process::{Action, Exit};
 use crate::system::Ms;
 use crate::world::World;
 
@@ -29,6 +29,13 @@ impl World {
             }
             Violation::StaleRecord if was_held("Produce") => {
                 self.reports_late_write(process).then_some("a reported late write")
+            }
+            // The next copy has other producer ids, which do not fence those of an aborted one.
+            Violation::StaleMarker
+                if was_held("WriteTxnMarkers")
+                    && self.processes.iter().any(|one| one.command.action == Action::Abort) =>
+            {
+                Some("a marker of an aborted copy")
             }
             _ => None,
         };

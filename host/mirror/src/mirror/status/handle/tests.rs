@@ -55,7 +55,7 @@ fn a_copy_has_caught_up_once_it_ends_where_its_source_does() {
 
 fn silent(_: &Partition) -> Option<Silence> {
     let reason = "the source s:1 has not answered".to_owned();
-    let (state, since) = (State::SourceUnreachable, tokio::time::Instant::now());
+    let (state, since) = (State::SourceUnreachable, Instant::now());
     Some(Silence { state, is_source: true, reason, remedy: remedy_of(state), since })
 }
 
