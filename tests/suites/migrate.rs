@@ -5,6 +5,7 @@
 mod busy;
 mod checks;
 mod configs;
+mod detours;
 mod disaster;
 mod forgotten;
 mod interrupted;
@@ -60,6 +61,12 @@ fn migrations_into_three_brokers_survive_mishaps() -> anyhow::Result<()> {
     let both = [&[ROUND_TRIP, PROBLEMS, ABORT, FENCE, DISASTER, KILLS, CONFIGS][..], &OTHERS].concat();
     let direct = [&both[..], &[FOREIGN]].concat();
     run(Layout { new_brokers: 3, ..Layout::SMALL }, in_threes(&direct).chain(singly(Mode::Exact, &both)))
+}
+
+#[test]
+#[ignore = "long: a partial return, a denied deletion, and a change to exact copies"]
+fn operators_can_change_their_plans() -> anyhow::Result<()> {
+    run(Layout::SMALL, singly(Mode::Direct, &detours::ALL))
 }
 
 #[test]

@@ -98,10 +98,18 @@ impl Clusters {
     /// # Errors
     /// Fails if the command has not been built.
     pub fn command(&self, mode: Mode, options: &str) -> anyhow::Result<Command> {
+        self.command_as(User::Admin, mode, options)
+    }
+
+    /// Returns a command that connects to the new cluster as this user.
+    ///
+    /// # Errors
+    /// Fails if the command has not been built.
+    pub fn command_as(&self, user: User, mode: Mode, options: &str) -> anyhow::Result<Command> {
         let mut command = Command::new(programs::verbatim()?);
         command.args(["migrate", "--source", self.old.bootstrap(), "--target", self.new.bootstrap()]);
         command.arg("--source-command-config").arg(self.old.properties(User::Admin));
-        command.arg("--command-config").arg(self.new.properties(User::Admin));
+        command.arg("--command-config").arg(self.new.properties(user));
         match mode {
             Mode::Direct => command.arg("--direct"),
             Mode::Exact => command.arg("--listener-config").arg(self.new.server_properties()),

@@ -130,8 +130,9 @@ def read(protocol, ready):
     records, ends, committed_at = [], {}, time.monotonic()
     # The end of a read_committed consumer is too low until the last marker is written.
     observer = Consumer({**LOGIN, "group.id": f"{TOPIC}-unused", "isolation.level": "read_uncommitted"})
+    message = None
     while not stop_reading.is_set() or (
-        drain.is_set() and not has_all(consumer.assignment(), observer, ends)
+        drain.is_set() and (message is not None or not has_all(consumer.assignment(), observer, ends))
     ):
         if time.monotonic() > committed_at + COMMIT_S:
             commit(consumer)
