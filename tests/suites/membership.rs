@@ -15,7 +15,7 @@ use verbatim_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use verbatim_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use verbatim_protocol::messages::{GroupId, HeartbeatRequest, JoinGroupRequest, SyncGroupRequest};
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{announce, soak, wait_for};
+use verbatim_tests::{BesideLog as _, announce, soak, wait_for};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -272,13 +272,15 @@ fn members_follow_a_coordinator_that_is_stopped_killed_or_frozen() -> anyhow::Re
         } else {
             kafka.start_again(id)?
         }
+        // A broker that is still starting ends if it cannot register in time.
+        kafka.wait_until_known()?;
         group.until("return", &[('a', share), ('b', share)])?;
     }
     (1..=3).try_for_each(|id| kafka.freeze(id, true))?;
     group.until("no cluster", &[])?;
     group.until_failure("gave up")?;
     (1..=3).try_for_each(|id| kafka.freeze(id, false))?;
-    let held = group.until("end", &[('a', 8), ('b', 8)])?;
+    let held = group.until("end", &[('a', 8), ('b', 8)]).beside("Kafka", || kafka.log())?;
     ensure!(held.keys().map(|(index, _)| index).collect::<BTreeSet<_>>().len() == 16, "{:?}", held.keys());
     Ok(())
 }

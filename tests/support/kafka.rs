@@ -355,7 +355,10 @@ impl Kafka {
     }
 
     /// Waits until each broker knows all of them. Only then can each broker lead partitions and answer all requests.
-    fn wait_until_known(&self) -> anyhow::Result<()> {
+    ///
+    /// # Errors
+    /// Fails with the logs if this takes too long.
+    pub fn wait_until_known(&self) -> anyhow::Result<()> {
         for broker in &self.brokers {
             let known = crate::wait_for("answer that names all brokers", PATIENCE, || {
                 let known =

@@ -134,6 +134,8 @@ impl Site {
         self.once(topic, &[NODE])?.success()?;
         self.kafka.freeze(3, true)?;
         self.is_led_by(topic, NODE, 3)?;
+        // The host would add the broker again as long as it is not fenced.
+        self.status_shows("missing: 3 (not running)")?;
         super::reassign(&Client::connect(self.home(NODE)?.address())?, topic, &[NODE, 1, 2].map(Into::into))
     }
 
