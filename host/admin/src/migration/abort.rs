@@ -138,7 +138,7 @@ async fn examine(target: &Client, roles: &Roles, groups: Groups) -> anyhow::Resu
     let (ends, mut kept) = (target.asked(ends(&target.cluster, &created).await)?, BTreeMap::new());
     if !Mutant::BlindAbort.is_active() {
         for (topic, found) in target.asked(target.copies.foreign_records(&created).await)? {
-            kept.insert(topic, format!("{found}; these records exist nowhere else, so find their producer, or leave the topic out with --exclude"));
+            kept.insert(topic, format!("{found}; these records exist nowhere else, so find their producer, and save them with a consumer"));
         }
     }
     for topic in having(roles, |role| *role == Role::DirectCopy(true)) {

@@ -98,7 +98,7 @@ impl Machine {
     /// Returns the phase that the operator sees, unless it remains the last one.
     pub(super) fn phase(&self) -> Option<Phase> {
         Some(match self.state {
-            State::Undoing => return None,
+            State::Undoing { was_cutting_over: false } => return None,
             State::Resuming if self.route.has_begun_promotions => Phase::Promoting,
             State::Preparing | State::Resuming => Phase::Preparing,
             State::Ready { .. } => Phase::Waiting,
@@ -189,6 +189,15 @@ impl Machine {
             }
             State::Copying | State::Ready { .. } => self.offer(&state, facts),
             State::Draining => self.drain(facts),
+            State::Fencing(_) => {
+                self.obstacle = match facts.are_healthy().err() {
+                    Some(cause) if !self.is_fenced() => {
+                        Some(format!("the fence is not set yet: {}", cause.text).into())
+                    }
+                    cause => cause.or(self.obstacle.take()),
+                };
+                (state, None)
+            }
             State::Refreshing(ends) | State::Verifying(ends) | State::Confirming(ends) => {
                 match facts.are_quiet(HEAD_START).and_then(|()| facts.have_ends(ends)) {
                     Err(obstacle) => self.again(obstacle, facts),
@@ -269,14 +278,23 @@ impl Machine {
         (State::Opening, Some(Action::Open))
     }
 
-    fn undo(&self, cause: Cause) -> Transition {
+    fn undo(&mut self, cause: Cause) -> Transition {
         // A host may carry out a promotion whose request has failed.
         let is_final = match self.state {
             State::Promoting => !self.route.is_direct,
             State::Completing => true,
             _ => false,
         };
+        let fence = if self.route.fences && !is_final {
+            ", and lifts the fence if both clusters show that nothing has moved"
+        } else {
+            ""
+        };
+        self.obstacle = Some(format!("the command is ending{fence}").into());
         let unseals = self.route.is_direct && self.state.has_stopped_mirror();
-        (State::Undoing, Some(Action::Undo { cause, unseals, lifts_fence: self.route.fences && !is_final }))
+        (
+            State::Undoing { was_cutting_over: self.phase() == Some(Phase::CuttingOver) },
+            Some(Action::Undo { cause, unseals, lifts_fence: self.route.fences && !is_final }),
+        )
     }
 }

@@ -19,6 +19,8 @@ use super::verification::{Verified, place};
 use crate::offsets::Ends;
 
 const CHANGED: &str = "the source has changed";
+/// The time after its last write for which a producer is named as the reason of a wait.
+const RECENT: Duration = Duration::from_secs(4);
 
 /// The last observations.
 pub(super) struct Facts<'a> {
@@ -99,7 +101,7 @@ impl Facts<'_> {
     }
 
     /// Checks that nothing has failed.
-    fn are_healthy(&self) -> Result<(), Obstacle> {
+    pub(super) fn are_healthy(&self) -> Result<(), Obstacle> {
         let mut problems = self.snapshot.problems();
         problems.sort_by_key(|problem| !problem.state.is_stopped());
         unless(
@@ -169,8 +171,15 @@ impl Facts<'_> {
         // A silence counts only as far as it was observed.
         let at = self.topics.are_current(self.now)? + within;
         let (written, groups) = (self.written(at), self.active_groups(at));
+        let is_recent =
+            |topic: &String| self.topics.rhythms.get(topic).is_some_and(|one| at < one.since + RECENT);
+        let writes = if written.iter().any(is_recent) {
+            "producers still write to"
+        } else {
+            "not enough time has passed since the last write to"
+        };
         let active = [
-            (!written.is_empty()).then(|| format!("producers still write to {}", named(&written))),
+            (!written.is_empty()).then(|| format!("{writes} {}", named(&written))),
             (!groups.is_empty()).then(|| format!("consumers are still active in {}", named(&groups))),
         ];
         unless(active.into_iter().flatten().reduce(|one, other| format!("{one}, and {other}")))?;

@@ -59,7 +59,7 @@ fn facts(plan: &Plan) -> Vec<String> {
         (Step::Create, "copy"),
         (Step::Resume, "resume the copy of"),
         (Step::Continue, "append the new records to"),
-        (Step::Replace, "delete at the target, and copy again:"),
+        (Step::Replace, format!("delete at {}, and copy again:", plan.target).as_str()),
         (Step::Promote, "complete the promotion of"),
         (Step::Done, "moved already:"),
         (Step::Refuse, "cannot move:"),

@@ -77,7 +77,7 @@ fn explain(config: &MigrationConfig, kept: &[&str], plan: &mut Plan) {
     let save = if is_unsaved { "save the records with --save-stranded FILE, and " } else { "" };
     if !kept.is_empty() {
         plan.problems.push(format!(
-            "{}: {} has offsets that {} never got, and cannot be continued; {save}add --replace {} to delete and copy again",
+            "{}: {} has offsets that {} never got, and cannot be continued; only if applications are to use it again, {save}add --replace {} to delete the topic there and copy it again",
             named(kept),
             plan.target,
             plan.source,

@@ -39,13 +39,15 @@ impl Moved<'_> {
                 None => stranded.extend(self.find_stranded(topic, copy, ends).await?),
             }
         }
-        report.problems.extend((!stranded.is_empty()).then(|| format!(
-            "records have reached {} after the cut-over, and exist only there: {}; stop their producers, save the records with --back \
-             --dry-run --save-stranded FILE, and produce them with `verbatim replay`",
-            source.address(), named(&stranded)
-        )));
         report.problems.extend((!narrow.is_empty()).then(|| format!(
             "{} has got more partitions at {} after the cut-over; add them at {} with kafka-topics.sh --alter", named(&narrow), source.address(), target.address()
+        )));
+        let (from, to) = (source.address(), target.address());
+        report.problems.extend((!stranded.is_empty()).then(|| format!(
+            "records have reached {from} after the cut-over, and were not copied: {}; stop their producers, save the records with --back \
+             --dry-run --save-stranded FILE, and produce them once with `verbatim replay FILE --bootstrap-server {to}`; this message \
+             may remain afterwards",
+            named(&stranded)
         )));
         let copies =
             self.topics.iter().filter_map(|topic| Some((topic.name().to_owned(), topic.copy.clone()?)));

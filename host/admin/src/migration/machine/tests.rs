@@ -8,9 +8,18 @@ use super::*;
 use crate::migration::rhythm::Rule;
 
 fn decide(state: State, is_direct: bool, is_stopped: bool, outcome: Option<Outcome>) -> Option<Action> {
+    after(state, is_direct, is_stopped, outcome).1
+}
+
+fn after(
+    state: State,
+    is_direct: bool,
+    is_stopped: bool,
+    outcome: Option<Outcome>,
+) -> (Machine, Option<Action>) {
     let (mut machine, _) =
         Machine::start(Route { has_pending: true, is_direct, fences: true, ..Route::default() });
-    machine.state = state;
+    (machine.state, machine.begun) = (state, Some(Instant::now()));
     let (snapshot, inventory, topics, groups, verified, target, lag) = &Default::default();
     let (now, others, rule) = (Instant::now(), Default::default(), Rule { chosen: None, is_fenced: true });
     let facts = Facts {
@@ -27,7 +36,8 @@ fn decide(state: State, is_direct: bool, is_stopped: bool, outcome: Option<Outco
         others,
         rule,
     };
-    machine.next(&facts, outcome)
+    let action = machine.next(&facts, outcome);
+    (machine, action)
 }
 
 #[test]
@@ -65,4 +75,11 @@ fn a_stop_waits_for_the_fence_and_never_ends_a_promotion() {
 fn a_source_that_is_not_observed_is_never_left() {
     let look = Some(Outcome::Looked(Arc::default()));
     assert!(matches!(decide(State::Rechecking(Arc::default()), false, false, look), Some(Action::Open)));
+}
+
+#[test]
+fn a_cut_over_that_ends_says_what_it_waits_for() {
+    let (machine, _) = after(State::Draining, true, true, None);
+    assert_eq!(machine.phase(), Some(Phase::CuttingOver));
+    assert!(machine.obstacle.is_some_and(|obstacle| obstacle.text.contains("lifts the fence")));
 }

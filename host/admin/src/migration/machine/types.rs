@@ -49,7 +49,9 @@ pub(super) enum State {
     Promoting,
     Completing,
     Finishing,
-    Undoing,
+    Undoing {
+        was_cutting_over: bool,
+    },
 }
 
 /// Work with the clusters. Each one can be repeated, and killed at any time.
@@ -114,7 +116,9 @@ impl State {
     /// Returns true if the migration may be interrupted, also depending on whether the action has ended.
     pub(super) const fn may_end(&self, has_outcome: bool) -> bool {
         match self {
-            Self::Resuming | Self::Promoting | Self::Completing | Self::Finishing | Self::Undoing => false,
+            Self::Resuming | Self::Promoting | Self::Completing | Self::Finishing | Self::Undoing { .. } => {
+                false
+            }
             // Their requests must not overtake those that undo them.
             Self::Fencing(_) | Self::Stopping(_) => has_outcome,
             _ => true,
