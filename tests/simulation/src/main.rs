@@ -67,7 +67,8 @@ fn every_mutant_is_found() {
 /// Searches instead of naming a seed, because every change of the product gives the seeds other runs.
 fn is_found(mutant: Mutant) -> bool {
     let expected: &[Violation] = match mutant {
-        Mutant::OverwrittenPromotion => &[Violation::ErasedPromotion],
+        // The log still has the promotion, so its loss shows when a command acts as if there were none.
+        Mutant::OverwrittenPromotion => &[Violation::ErasedPromotion, Violation::BothWritable],
         Mutant::StaleConfigs => &[Violation::WrongConfig],
         Mutant::LiftedFence => &[Violation::BothWritable],
         Mutant::BlindAbort => &[Violation::Deletion],
