@@ -1,10 +1,18 @@
 #!/bin/sh
-# Checks with cargo-semver-checks that the libraries still offer the API of the last release, or of the commit given as
+# Checks with cargo-semver-checks that the libraries still offer the API of every release, or of the commit given as
 # an argument. Installs that program into target/tools/semver, and works in target/semver.
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
-release=${1:-b022b56}
+if [ $# = 0 ]; then
+    status=0
+    for release in b022b56 329cb8dd; do
+        sh "$0" "$release" || status=$?
+    done
+    exit "$status"
+fi
+
+release=$1
 # This version reads the JSON that rustdoc 1.95 writes.
 version=0.51.0
 checker="$tools/semver/bin/cargo-semver-checks"
@@ -32,6 +40,20 @@ describe() {
     mv "$work/build/doc" "$2"
 }
 
+# combine FOLDER: adds to the API of each library the items that it re-exports.
+combine() {
+    # Each line names a crate, and those to which some of its items have moved.
+    while read -r files; do
+        # shellcheck disable=SC2046,SC2086
+        (cd "$1" && python3 "$here/inline_api.py" $(printf '%s.json ' $files)) || fail "cannot combine $files"
+    done <<EOF
+verbatim verbatim_modules
+verbatim_wire verbatim_client verbatim_net verbatim_protocol
+verbatim_broker verbatim_monitor verbatim_protocol
+verbatim_client verbatim_protocol
+EOF
+}
+
 # The configuration of cargo depends on the working directory, so that of the release is not used.
 cd "$workspace" || exit
 commit=$(git rev-parse --quiet --verify "$release^{commit}") ||
@@ -47,10 +69,10 @@ sources="$work/$commit"
 rm -rf "$sources"
 mkdir -p "$sources"
 git archive "$commit" | tar -x -C "$sources"
-# With the same version, cargo would confuse the build results of both sides. With the same resolver, both select the
+# With the same version, cargo would confuse the build results of all sides. With the same resolver, they select the
 # same features of their dependencies.
 git show "$commit:Cargo.toml" |
-    sed -e 's/^version = .*/version = "0.0.0"/' -e "s/^resolver = .*/$(grep '^resolver = ' Cargo.toml)/" >"$sources/Cargo.toml"
+    sed -e "s/^version = .*/version = \"0.0.0-g$commit\"/" -e "s/^resolver = .*/$(grep '^resolver = ' Cargo.toml)/" >"$sources/Cargo.toml"
 
 # Selects the libraries and features of the release on both sides, so that cargo fails if one is missing today.
 libraries=
@@ -64,6 +86,8 @@ done
 if ! rustc --version | cat - "$here/semver.sh" | cmp -s - "$sources.api/stamp"; then
     say "reading the API of $release"
     describe "$sources" "$sources.api"
+    # In the first release, no item has moved yet.
+    [ ! -d "$sources/host/protocol" ] || combine "$sources.api"
     rustc --version | cat - "$here/semver.sh" >"$sources.api/stamp"
 fi
 say "reading today's API"
@@ -71,16 +95,7 @@ for name in modules monitor net protocol; do
     selection="$selection --package verbatim-$name"
 done
 describe "$workspace" "$work/today.api"
-# Each line names a crate, and those to which some of its items have moved.
-while read -r files; do
-    # shellcheck disable=SC2046,SC2086
-    (cd "$work/today.api" && python3 "$here/inline_api.py" $(printf '%s.json ' $files)) || fail "cannot combine $files"
-done <<EOF
-verbatim verbatim_modules
-verbatim_wire verbatim_client verbatim_net verbatim_protocol
-verbatim_broker verbatim_monitor verbatim_protocol
-verbatim_client verbatim_protocol
-EOF
+combine "$work/today.api"
 
 broken=
 for name in $libraries; do
