@@ -289,6 +289,8 @@ fn a_topic_that_seemed_deleted_continues_if_it_has_the_copied_batches() -> anyho
 fn a_verification_does_not_resume_in_another_topic() -> anyhow::Result<()> {
     let (scene, mirror) = mirrored(NO_IDS)?;
     mirror.stop();
+    // An empty partition is at its end before it has its leader epoch.
+    once(config(&scene.address, &scene.target, "t")?)?;
     let folder = tempfile::tempdir()?;
     let verify = format!("verify --topics t --state {}", folder.path().join("state").display());
     scene.expect(&verify, 0, &["identical"])?;
