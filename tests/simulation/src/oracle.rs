@@ -23,6 +23,7 @@ pub(crate) enum Violation {
     WrongConfig,
     WrongOffset,
     WrongAcl,
+    RestoredAcl,
     WrongPartitions,
     /// Verbatim has deleted a topic that is in use, or records that it has not written.
     Deletion,

@@ -20,6 +20,16 @@ pub(crate) struct Culprit {
 impl World {
     /// Counts such a violation instead of failing the run.
     pub(crate) fn excuse_limits(&mut self) {
+        let has_late_acl =
+            self.processes.iter().any(|one| one.sent_late.iter().any(|kind| kind == "CreateAcls"));
+        if self
+            .journal
+            .finding
+            .take_if(|found| found.violation == Violation::RestoredAcl && has_late_acl)
+            .is_some()
+        {
+            return self.journal.count("limits of Kafka: a copied ACL that was revoked".to_owned());
+        }
         let Some(Culprit { process, side }) = self.culprit else { return };
         let Some(finding) = self.journal.finding.take() else { return };
         let was_held = |kind: &str| self.processes[process].sent_late.iter().any(|late| late == kind);

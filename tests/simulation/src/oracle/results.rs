@@ -92,6 +92,7 @@ impl World {
                     Property::Config(_) => Violation::WrongConfig,
                     Property::Offset(_) => Violation::WrongOffset,
                     Property::Partitions => Violation::WrongPartitions,
+                    Property::Reader if property.read(home, name).is_some() => Violation::RestoredAcl,
                     Property::Reader => Violation::WrongAcl,
                 };
                 if let Some(text) =

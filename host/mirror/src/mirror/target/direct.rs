@@ -3,8 +3,8 @@
 mod claiming;
 mod creation;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::OnceCell;
 use verbatim_client::BoxFuture;
@@ -52,6 +52,8 @@ pub(in crate::mirror) struct Direct {
     /// The configs that the user has chosen.
     wanted: BTreeMap<String, String>,
     on_data_lost: OnDataLost,
+    /// The topics that this mirror has created and not seen claimed. An abort at that moment removes their intents.
+    unclaimed: Mutex<BTreeSet<String>>,
     has_state_topic: OnceCell<()>,
     producers: OnceCell<(i64, i64)>,
     means: OnceCell<Means>,
@@ -79,6 +81,7 @@ impl Direct {
                 .map(|(name, value)| (name.to_owned(), value.trim().to_owned()))
                 .collect(),
             on_data_lost: mirror.on_data_lost,
+            unclaimed: Mutex::default(),
             has_state_topic: OnceCell::new(),
             producers: OnceCell::new(),
             means: OnceCell::new(),
@@ -243,6 +246,10 @@ impl Direct {
             Err(Denied::Passing(text)) => Err(PartitionError::Retriable(format!("target: {text}").into())),
             checked => Ok(checked.is_ok()),
         }
+    }
+
+    fn unclaimed(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.unclaimed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn stored(&self, claim: &Claim) -> Result<(HeldConfigs, Vec<Fillers>), ClusterError> {

@@ -45,8 +45,9 @@ impl Direct {
                 return Ok(None);
             }
             let real = self.claims.real_configs(&topic.copy).await.map_err(of_target)?;
-            let is_new = self.claims.store.intent(&topic.copy).map_err(of_target)? == Some(topic.id)
-                && self.is_empty(found).await?;
+            let is_ours = self.claims.store.intent(&topic.copy).map_err(of_target)? == Some(topic.id)
+                || self.unclaimed().contains(&topic.copy);
+            let is_new = is_ours && self.is_empty(found).await?;
             let continued = match is_new {
                 true => Ok(None),
                 false => self.prefixes(topic, (found, &real), partitions).await.map(Some),
@@ -73,6 +74,9 @@ impl Direct {
         let store = &self.claims.store;
         store.sync().await.map_err(of_target)?;
         let state = store.state(&topic.copy).map_err(of_target)?;
+        if state.is_of(found.id) {
+            self.unclaimed().remove(&topic.copy);
+        }
         if !(state.is_of(found.id) && state.stage.is_complete() && self.config.continues_existing) {
             return Ok(state.is_of(found.id));
         }

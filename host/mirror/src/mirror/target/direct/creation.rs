@@ -78,6 +78,7 @@ impl Direct {
 
     /// Records the intents of new topics again if an abort has come between them and the creation.
     async fn renew_intents(&self, mut intents: Vec<(&str, Uuid)>) -> Result<(), ClusterError> {
+        self.unclaimed().extend(intents.iter().map(|(name, _)| (*name).to_owned()));
         let store = &self.claims.store;
         store.sync().await?;
         intents.retain(|(name, _)| {
