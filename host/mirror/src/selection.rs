@@ -21,6 +21,10 @@ const INTERNAL: [&str; 7] = [
     crate::direct::STATE_TOPIC,
 ];
 
+/// The reason why `audit.events` does not select `audit-events`.
+const LOOKALIKE: &str =
+    "the pattern matches it only because of a dot in the name of another topic; add its name to select it";
+
 /// Patterns for topics. A pattern must match the whole name. If a single dot matches one in the name of an existing topic, it
 /// matches no other character there. Internal topics are only selected by their names.
 ///
@@ -75,7 +79,7 @@ impl Selection {
             let left_out = if self.exclude.matches_among(name, &names) {
                 Some("--exclude matches")
             } else if !self.topics.matches_among(name, &names) {
-                Some("the pattern matches it only because of a dot in the name of another topic")
+                Some(LOOKALIKE)
             } else if (is_marked || INTERNAL.contains(&name)) && !self.topics.is_named(name) {
                 Some("an internal topic is only selected by its name")
             } else {
@@ -101,7 +105,18 @@ impl Selection {
         selected
             .warnings
             .extend(unused.iter().map(|pattern| format!("warning: --exclude {pattern} matches no topic")));
+        selected.warnings.extend(self.underscored(&selected.topics));
         selected
+    }
+
+    /// Returns a warning if a wildcard selects topics that look internal. Leaving them out could lose the data of applications.
+    fn underscored(&self, topics: &BTreeSet<String>) -> Option<String> {
+        let is_implied = |name: &&str| name.starts_with("__") && !self.topics.matches_with(name, "__");
+        let names: Vec<&str> = topics.iter().map(String::as_str).filter(is_implied).collect();
+        let remedy = "add `__.*` to the patterns to confirm this, or leave them out with --exclude '__.*'";
+        (!names.is_empty()).then(|| {
+            format!("warning: topics that begin with __ are selected: {}; {remedy}", patterns::listed(&names))
+        })
     }
 
     /// Returns the names that the patterns spell out and that are not excluded.
@@ -232,6 +247,9 @@ mod tests {
             select(&["marked?"], &["odrers"]).warnings,
             ["warning: --exclude odrers matches no topic"]
         );
-        assert_eq!(select(&["orders.*", ".*", "marked*", "[a-z]*", r"orders\.eu"], &[]).warnings, [""; 0]);
+        assert_eq!(
+            select(&["orders.*", ".*", "__.*", "marked*", "[a-z]*", r"orders\.eu"], &[]).warnings,
+            [""; 0]
+        );
     }
 }

@@ -49,6 +49,11 @@ impl Patterns {
         self.0.iter().any(|pattern| pattern.matches(name) && !pattern.means_other(name, all))
     }
 
+    /// Returns true if a pattern that contains `part` matches this name.
+    pub(super) fn matches_with(&self, name: &str, part: &str) -> bool {
+        self.0.iter().any(|pattern| pattern.text.contains(part) && pattern.matches(name))
+    }
+
     /// Returns true if a pattern spells out this name.
     pub(super) fn is_named(&self, name: &str) -> bool {
         self.0.iter().any(|pattern| pattern.names.iter().any(|own| own == name))
@@ -152,7 +157,7 @@ fn is_same_except_for_dots(pattern: &str, name: &str) -> bool {
         && pattern.bytes().zip(name.bytes()).all(|(own, other)| own == b'.' || own == other)
 }
 
-fn listed(names: &[&str]) -> String {
+pub(super) fn listed(names: &[&str]) -> String {
     let first = names.get(..NAMED_MAX).unwrap_or(names).join(", ");
     match names.len().saturating_sub(NAMED_MAX) {
         _ if names.is_empty() => "nothing".to_owned(),
