@@ -237,6 +237,7 @@ mod tests {
         {
             let text = fs::read_to_string(file).unwrap_or_default();
             for (name, value) in toml::from_str::<toml::Table>(&text).unwrap() {
+                let name = if name == "budgets" { "serve".to_owned() } else { name };
                 let (Some(inner), Some(table)) = (command.find_subcommand(&name), value.as_table()) else {
                     check(&command, "VERBATIM_", &name);
                     continue;
