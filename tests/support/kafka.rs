@@ -92,7 +92,15 @@ impl Kafka {
     /// # Errors
     /// Fails with the broker's log if it does not start.
     pub fn start_from(data: &Data) -> anyhow::Result<Option<Self>> {
-        Self::start_known(1, STEADY, Some(data), |_| ())
+        Self::start_from_with(data, &[])
+    }
+
+    /// Starts one broker like [`Kafka::start_from`], with further settings.
+    ///
+    /// # Errors
+    /// Fails with the broker's log if it does not start.
+    pub fn start_from_with(data: &Data, settings: &[&str]) -> anyhow::Result<Option<Self>> {
+        Self::start_known(1, &[STEADY, settings].concat(), Some(data), |_| ())
     }
 
     /// Starts one broker like [`Kafka::start_from`], which clients connect to through this proxy.
@@ -322,6 +330,7 @@ impl Kafka {
              offsets.topic.num.partitions=1\n\
              transaction.state.log.num.partitions=1\n\
              log.cleaner.dedupe.buffer.size=4194304\n\
+             log.flush.start.offset.checkpoint.interval.ms=500\n\
              {}\n",
             voters.join(","),
             settings.join("\n").replace("{address}", &address.to_string()),

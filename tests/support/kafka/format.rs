@@ -15,7 +15,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub struct Data(Arc<Vec<(PathBuf, Vec<u8>)>>);
 
 impl Data {
-    pub(super) fn read(folder: &Path) -> anyhow::Result<Self> {
+    /// Reads the data folder of a stopped broker.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read.
+    pub fn read(folder: &Path) -> anyhow::Result<Self> {
         let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
         while let Some(next) = folders.pop() {
             for entry in fs::read_dir(next)? {
