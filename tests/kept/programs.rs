@@ -60,3 +60,16 @@ mod b022b56 {
     program!(join, "b022b56/programs/host/metadata/examples", "join.rs", no_run);
     program!(read, "b022b56/programs/host/client/examples", "read.rs", no_run);
 }
+
+mod release_329cb8dd {
+    documentation!("329cb8dd/programs");
+    fragment!(
+        rule,
+        "329cb8dd/programs",
+        "use serde_json::Value; use verbatim_kit::rule::{Record, Verdict};",
+        ""
+    );
+    program!(in_memory, "329cb8dd/programs/host/engine/examples", "in_memory.rs");
+    program!(join, "329cb8dd/programs/host/metadata/examples", "join.rs", no_run);
+    program!(read, "329cb8dd/programs/host/client/examples", "read.rs", no_run);
+}

@@ -1,10 +1,17 @@
-//! Compatibility with earlier releases. `tests/kept` contains their data folders, configuration files and command
-//! lines; today's program must use them all.
+//! Compatibility with earlier releases. `tests/kept` contains their data, configuration files, command lines and
+//! interfaces; today's program must serve them all.
 
+pub(crate) mod archive;
 mod commands;
+mod flags;
+mod metrics;
+mod migrations;
+mod modules;
+mod names;
 
 use crate::groups::{committed, try_commit};
 use anyhow::{Context, ensure};
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,7 +23,7 @@ use verbatim_tests::exact::{EXACT, batch, order};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::{BesideLog as _, programs, run, workspace};
 
-const RELEASES: [&str; 2] = ["f03f8f7", "b022b56"];
+const RELEASES: [&str; 3] = ["f03f8f7", "b022b56", "329cb8dd"];
 /// A topic whose batches begin at 100, with a gap and two leader epochs.
 const COPY: (&str, i32) = ("orders", 0);
 /// A topic that stores `***` instead of cards.
@@ -58,10 +65,13 @@ fn the_commands_of_every_release_print_what_they_did() -> anyhow::Result<()> {
 /// The file is valid if its host gets as far as connecting to the cluster, which does not exist.
 #[test]
 fn the_configuration_of_a_member_of_a_cluster_is_accepted() -> anyhow::Result<()> {
-    let mut command = Command::new(programs::verbatim()?);
-    command.args(["serve", "--dry-run", "--config-file", "kept/b022b56/member.toml"]);
-    let output = run::run(&mut command, b"")?;
-    ensure!(output.status.code() == Some(1) && output.stderr.contains("127.0.0.1:1"), "{output}");
+    // The first release could not join a cluster.
+    for release in RELEASES.into_iter().skip(1) {
+        let mut command = Command::new(programs::verbatim()?);
+        command.args(["serve", "--dry-run", "--config-file"]).arg(folder(release).join("member.toml"));
+        let output = run::run(&mut command, b"")?;
+        ensure!(output.status.code() == Some(1) && output.stderr.contains("127.0.0.1:1"), "{output}");
+    }
     Ok(())
 }
 
@@ -134,6 +144,22 @@ fn manual_write_kept_files() -> anyhow::Result<()> {
 
 fn folder(version: &str) -> PathBuf {
     workspace().join("tests/kept").join(version)
+}
+
+/// Checks each line that a list of any release has, and reports all failures together.
+fn check_lines(list: &str, check: impl Fn(&str) -> anyhow::Result<()>) -> anyhow::Result<()> {
+    let mut lines = BTreeMap::new();
+    for release in RELEASES {
+        let text = fs::read_to_string(folder(release).join(list))?;
+        ensure!(text.lines().count() > 50, "{release}/{list} is incomplete");
+        lines.extend(text.lines().map(|line| (line.to_owned(), release)));
+    }
+    let broken: Vec<String> = lines
+        .iter()
+        .filter_map(|(line, release)| Some(format!("{release} has `{line}`, but {:#}", check(line).err()?)))
+        .collect();
+    ensure!(broken.is_empty(), "{}", broken.join("\n"));
+    Ok(())
 }
 
 /// Creates a home whose hosts use the version's configuration file. Paths in that file are relative to `tests`.

@@ -46,7 +46,10 @@ pub(super) fn run(
         command.args(line.split(' ').map(filled)).args(["--output", "json"]);
         let output = run::run(&mut command, b"one\ntwo\n")?;
         let lines: Result<Vec<Value>, _> = output.stdout.lines().map(serde_json::from_str).collect();
-        let shapes = shapes(&lines.with_context(|| output.to_string())?);
+        let mut lines = lines.with_context(|| output.to_string())?;
+        // Timing decides which phases a migration prints, and what it knows by then.
+        lines.retain(|line| line.get("phase").is_none());
+        let shapes = shapes(&lines);
         all.push(Ran { line: line.to_owned(), exit: output.status.code(), shapes });
     }
     target.stop()?;

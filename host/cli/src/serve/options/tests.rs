@@ -47,6 +47,27 @@ fn missing_options_have_their_defaults() {
 }
 
 #[test]
+fn the_defaults_of_every_release_are_in_effect() {
+    let config = |line: &str| {
+        format!("{:?}", parsed::<ServeOptions>(&format!("data = 'd'\n{line}")).config().unwrap())
+    };
+    let releases = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/kept")).unwrap();
+    let lists: String = releases
+        .filter_map(|one| std::fs::read_to_string(one.unwrap().path().join("flags.txt")).ok())
+        .collect();
+    let flags = lists.lines().filter_map(|line| line.strip_prefix("verbatim serve --"));
+    // Budgets are not a part of this table.
+    let flags = flags.filter(|flag| !flag.starts_with("module-"));
+    let defaults: Vec<_> =
+        flags.filter_map(|flag| Some((flag.split_once('=')?.0, flag.split_once(" default=")?.1))).collect();
+    assert!(defaults.len() > 50, "{defaults:?}");
+    for (key, value) in defaults {
+        let quote = if value.parse::<u64>().is_ok() { "" } else { "'" };
+        assert_eq!(config(""), config(&format!("{key} = {quote}{value}{quote}")), "{key}");
+    }
+}
+
+#[test]
 fn listeners_are_a_text_or_a_list() {
     for table in ["listen = 'A://[::1]:1,B://[::1]:2'", "listen = ['A://[::1]:1', 'B://[::1]:2']"] {
         let options: ServeOptions = parsed(&format!("data = 'd'\nadvertise = 'b://host:3'\n{table}"));

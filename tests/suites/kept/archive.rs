@@ -1,0 +1,44 @@
+//! The archives with data folders of Kafka brokers and hosts. `tests/kept/README.md` describes their contents.
+
+use super::folder;
+use anyhow::anyhow;
+use std::path::PathBuf;
+use std::process::Command;
+use std::{fs, thread};
+use tempfile::TempDir;
+use verbatim_tests::kafka::{Data, Kafka};
+use verbatim_tests::run;
+
+const RELEASE: &str = "329cb8dd";
+
+/// Starts the source and the target of the kept direct migrations. Returns `None` if Kafka is missing.
+pub(crate) fn start_migrations() -> anyhow::Result<Option<(Kafka, Kafka)>> {
+    let archive = Archive::unpack("migrations")?;
+    let (source, target) = thread::scope(|scope| {
+        let source = scope.spawn(|| archive.start("source"));
+        let target = archive.start("target");
+        (source.join().map_err(|_| anyhow!("a panic")), target)
+    });
+    Ok(source??.zip(target?))
+}
+
+/// An unpacked archive.
+pub(super) struct Archive(TempDir);
+
+impl Archive {
+    pub(super) fn unpack(name: &str) -> anyhow::Result<Self> {
+        let (file, unpacked) = (folder(RELEASE).join(format!("{name}.tar.gz")), TempDir::new()?);
+        run::run(Command::new("tar").arg("-xzf").arg(file).current_dir(&unpacked), b"")?.success()?;
+        Ok(Self(unpacked))
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    /// Starts a broker with a copy of one of the folders. Returns `None` if Kafka is missing.
+    pub(super) fn start(&self, name: &str) -> anyhow::Result<Option<Kafka>> {
+        let settings = fs::read_to_string(folder(RELEASE).join("broker.properties"))?;
+        Kafka::start_from_with(&Data::read(&self.path(name))?, &Vec::from_iter(settings.lines()))
+    }
+}

@@ -1,0 +1,67 @@
+//! The metrics in each `metrics.txt`, which a host with a mirror must serve with their types, labels and label values.
+
+use super::{COPY, check_lines, home_with_data};
+use crate::metrics::get;
+use anyhow::{Context, ensure};
+use std::fs;
+use std::time::Duration;
+use tempfile::NamedTempFile;
+use verbatim_tests::client::Client;
+use verbatim_tests::exact::batch;
+use verbatim_tests::host::Home;
+use verbatim_tests::wait_for;
+
+#[test]
+fn the_metrics_of_every_release_are_served() -> anyhow::Result<()> {
+    let (kept, file) = (home_with_data("329cb8dd")?, NamedTempFile::new()?);
+    let source = kept.start()?;
+    fs::write(
+        &file,
+        format!("[[serve.mirror]]\nname = 'a'\nsource = '{}'\ntopics = 'orders'", source.address()),
+    )?;
+    let config = file.path().display().to_string();
+    let home = Home::new()?.arguments(&["--metrics-listen", "127.0.0.1:0", "--config-file", &config]);
+    let host = home.start()?;
+    let (address, mut last) = (host.metrics_address()?, Ok(()));
+    // Many series appear only once the mirror has copied something, and one after a refusal.
+    let complete = wait_for("complete metrics", Duration::from_secs(60), || {
+        Client::connect(host.address())?.produce(COPY, None, &batch(0, 0, &["no tag"])?)?;
+        let served = get(address, "/metrics")?;
+        last = check_lines("metrics.txt", |line| check(line, &served));
+        Ok(last.is_ok().then_some(()))
+    });
+    last.and(complete)
+}
+
+#[test]
+fn a_metric_may_gain_labels_and_values_but_not_lose_them() {
+    let served = "# TYPE lag gauge\nlag{substate=\"a\",topic=\"b\"} 1\nlag_max{state=\"a\"} 1\n";
+    assert!(check("lag gauge topic=b", served).is_ok());
+    for kept in ["lag counter", "lags gauge", "lag gauge state", "lag gauge topic=a|b"] {
+        assert!(check(kept, served).is_err(), "{kept}");
+    }
+}
+
+fn check(kept: &str, served: &str) -> anyhow::Result<()> {
+    let mut words = kept.split(' ');
+    let (name, kind) = words.next().zip(words.next()).context("the line has no type")?;
+    ensure!(served.contains(&format!("# TYPE {name} {kind}\n")), "there is no such {kind}");
+    let name = format!("{name}{}", if kind == "histogram" { "_bucket" } else { "" });
+    let series = served
+        .lines()
+        .filter_map(|line| line.strip_prefix(&name))
+        .filter(|rest| rest.starts_with([' ', '{']));
+    let pairs: Vec<&str> = series.flat_map(|rest| rest.split(['{', ',', '}'])).collect();
+    ensure!(!pairs.is_empty(), "it has no series");
+    for word in words {
+        let (label, values) = word.split_once('=').unwrap_or((word, ""));
+        ensure!(
+            pairs.iter().any(|pair| pair.starts_with(&format!("{label}="))),
+            "it lacks the label {label}"
+        );
+        for value in values.split_terminator('|') {
+            ensure!(pairs.contains(&format!("{label}=\"{value}\"").as_str()), "it lacks {label}={value}");
+        }
+    }
+    Ok(())
+}
