@@ -41,7 +41,11 @@ impl Access {
         peer: SocketAddr,
     ) -> Self {
         let principal = principal.clone();
-        if authorizer.super_users.iter().any(|user| user == principal.as_str()) {
+        if authorizer
+            .super_users
+            .iter()
+            .any(|user| user == principal.as_str() || principal.alias() == Some(user.as_str()))
+        {
             return Self::FULL;
         }
         // A listener for IPv6 also reports IPv4 addresses, in another form.
@@ -135,6 +139,6 @@ impl Access {
 
 impl Limited {
     fn client(&self) -> Client<'_> {
-        Client { principal: self.principal.as_str(), address: self.address }
+        Client { principal: self.principal.as_str(), alias: self.principal.alias(), address: self.address }
     }
 }

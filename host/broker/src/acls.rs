@@ -116,6 +116,8 @@ pub(crate) struct Entry {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client<'a> {
     pub(crate) principal: &'a str,
+    /// Another spelling of the principal, for permissions and denials alike.
+    pub(crate) alias: Option<&'a str>,
     pub(crate) address: IpAddr,
 }
 
@@ -126,7 +128,7 @@ impl Entry {
     }
 
     fn is_about(&self, client: Client<'_>) -> bool {
-        (self.principal == EVERYONE || self.principal == client.principal)
+        [Some(EVERYONE), Some(client.principal), client.alias].contains(&Some(self.principal.as_str()))
             && (self.host == ALL
                 || self.host.parse() == Ok(client.address)
                 || self.host.parse().is_ok_and(|range: IpNet| range.contains(&client.address)))

@@ -18,6 +18,7 @@ pub(crate) mod http;
 mod kerberos;
 mod oauth;
 mod quoted;
+mod readings;
 mod sasl;
 mod scram;
 mod security;
@@ -97,7 +98,7 @@ impl Connection {
         config: ClientConfig,
     ) -> Result<Self, ClientError> {
         let address = address.host_and_port();
-        failure::with_retries(|| connect(address.clone(), config.clone())).await
+        failure::with_retries(|| connect_with_either(address.clone(), config.clone())).await
     }
 
     /// Connects without sending a request, so [`Connection::versions`] is empty. For tests that send their
@@ -424,6 +425,11 @@ async fn within<T>(
     future: impl Future<Output = T>,
 ) -> Result<T, ClientError> {
     timeout(waited, future).await.map_err(|_| ClientError::Timeout { what, waited })
+}
+
+/// Connects with either reading of a password.
+fn connect_with_either(address: String, config: ClientConfig) -> Boxed<'static, Connection> {
+    Box::pin(async move { readings::with_either(&config, |config| connect(address.clone(), config)).await })
 }
 
 /// Connects to a broker.

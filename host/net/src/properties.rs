@@ -21,6 +21,10 @@ use self::providers::Providers;
 /// The options of login modules without which no client can log in.
 const CREDENTIALS: [&str; 4] = ["username", "password", "clientId", "clientSecret"];
 
+/// The warning for a password that is only right in the [former reading](Properties::former).
+pub(crate) const FORMER_READING: &str = "a password is only accepted with the white space around it, or with Java's \
+    escapes, although other clients read it differently: remove its backslashes, or choose one without such white space";
+
 /// The reason why a client property cannot be used.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PropertyError {
@@ -98,17 +102,24 @@ struct Given {
     /// The name with the prefixes of its listener and its mechanism.
     full_name: String,
     value: Secret,
+    /// The value by Java's rules alone, if it comes from a file.
+    former: Option<Secret>,
 }
 
 impl Properties {
     pub(crate) fn read(file: &Path) -> Result<Self, PropertyError> {
-        Self::new(syntax::read(file)?)
+        let syntax::Readings { own, of_java } = syntax::read(file)?;
+        let mut properties = Self::new(own)?;
+        for (name, value) in of_java {
+            properties.given.entry(name).and_modify(|given| given.former = Some(Secret(value)));
+        }
+        Ok(properties)
     }
 
     pub(crate) fn new(given: impl IntoIterator<Item = (String, String)>) -> Result<Self, PropertyError> {
-        let given = given
-            .into_iter()
-            .map(|(name, value)| (name.clone(), Given { full_name: name, value: Secret(value) }));
+        let given = given.into_iter().map(|(name, value)| {
+            (name.clone(), Given { full_name: name, value: Secret(value), former: None })
+        });
         let given: BTreeMap<String, Given> = given.collect();
         let providers = Providers::new(|name| Some(&given.get(name)?.value.0));
         for (name, Given { value, .. }) in &given {
@@ -132,7 +143,7 @@ impl Properties {
     /// Returns other properties with these values, whose references are resolved already.
     pub(crate) fn replaced(&self, values: BTreeMap<String, Secret>) -> Self {
         let given = |(name, value): (&String, &Secret)| {
-            (name.clone(), Given { full_name: name.clone(), value: value.clone() })
+            (name.clone(), Given { full_name: name.clone(), value: value.clone(), former: None })
         };
         Self { given: values.iter().map(given).collect(), values, ..self.clone() }
     }
@@ -141,7 +152,7 @@ impl Properties {
     /// now.
     pub(crate) fn renewed(&self) -> Result<Self, PropertyError> {
         let mut values = BTreeMap::new();
-        for (name, Given { full_name, value }) in &self.given {
+        for (name, Given { full_name, value, .. }) in &self.given {
             // Its options are resolved separately, because a secret may contain quotes.
             let resolved = if name.ends_with(JAAS) {
                 Ok(value.0.clone())
@@ -165,6 +176,17 @@ impl Properties {
             values.insert(name.clone(), Secret(value));
         }
         Ok(Self { values, ..self.clone() })
+    }
+
+    /// Returns the properties as release b022b56 read them: all by Java's syntax, and with the white space around secrets. A
+    /// password that is refused is also tried in this reading.
+    pub(crate) fn former(&self) -> Self {
+        let mut former = self.clone();
+        former.providers.keeps_space = true;
+        for given in former.given.values_mut() {
+            given.value = given.former.take().unwrap_or_else(|| given.value.clone());
+        }
+        former.renewed().unwrap_or_else(|_| self.clone())
     }
 
     /// Returns the properties for a broker's listener. Those that begin with its name replace the general ones.
@@ -191,7 +213,8 @@ impl Properties {
     /// Does the same as [`Self::text`], but only removes what Java removes, and nothing from the properties of librdkafka.
     pub(crate) fn secret(&self, names: &[&str]) -> Option<Secret> {
         let (name, value) = self.first(names)?;
-        let is_removed = |char: char| char <= ' ' && !names::is_of_librdkafka(name);
+        let is_removed =
+            |char: char| char <= ' ' && !names::is_of_librdkafka(name) && !self.providers.keeps_space;
         Some(Secret(value.0.trim_matches(is_removed).to_owned()))
     }
 
@@ -242,7 +265,7 @@ impl Properties {
     }
 
     fn module(&self, name: &str) -> Result<Module, PropertyError> {
-        let Some(Given { full_name, value }) = self.given.get(name) else { return Ok(Module::default()) };
+        let Some(Given { full_name, value, .. }) = self.given.get(name) else { return Ok(Module::default()) };
         Module::parse(&value.0, |text| self.providers.resolve(full_name, text))
     }
 
@@ -259,7 +282,7 @@ impl Properties {
     /// Returns the error for an invalid value. The value is omitted if it may contain a secret.
     pub(crate) fn wrong(&self, name: &str, expected: &str) -> PropertyError {
         match self.given.get(name) {
-            Some(Given { full_name, value }) if !may_contain_secret(&value.0) => {
+            Some(Given { full_name, value, .. }) if !may_contain_secret(&value.0) => {
                 PropertyError::wrong(full_name, &value.0, expected)
             }
             given => PropertyError::hidden(given.map_or(name, |given| &given.full_name), expected),

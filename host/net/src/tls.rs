@@ -18,5 +18,5 @@ pub(crate) use self::certificate::{Role, parse};
 pub(crate) use self::identity::Identities;
 pub(crate) use self::protocols::Protocols;
 pub(crate) use self::refusal::Refusal;
-pub(crate) use self::subject::distinguished_name;
+pub(crate) use self::subject::{distinguished_name, hexadecimal_name};
 pub(crate) use self::trust::Trust;

@@ -4,7 +4,7 @@ use super::filter::{Asked, Filter};
 use super::*;
 
 const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
-const ALICE: Client<'_> = Client { principal: "User:alice", address: HERE };
+const ALICE: Client<'_> = Client { principal: "User:alice", alias: None, address: HERE };
 
 /// Creates an ACL for all users from all addresses.
 fn acl(

@@ -40,7 +40,14 @@ pub(crate) fn authorizer(
         };
     }
     // As in Kafka, these properties belong to the authorizer of their file.
-    let properties = properties.filter(|_| in_file);
+    let mut properties = properties.filter(|_| in_file);
+    if let Some(replaced) = properties.take_if(|_| is_enabled) {
+        warn_of_replaced(replaced, &super_users, allows_everyone);
+    } else if in_file {
+        tracing::info!(
+            "authorizer.class.name in --listener-config enables ACLs: remove it to allow everything to all clients"
+        );
+    }
     let of_file = properties.map(ListenerProperties::super_users).unwrap_or_default();
     if super_users.is_empty() {
         super_users = of_file;
@@ -53,11 +60,6 @@ pub(crate) fn authorizer(
             "allow.everyone.if.no.acl.found in --listener-config has no effect, because the option replaces it"
         );
     }
-    if is_enabled && !allows_everyone && of_file == Some(true) {
-        tracing::warn!(
-            "allow.everyone.if.no.acl.found in --listener-config opens all resources without ACLs"
-        );
-    }
     let allow_everyone_if_no_acl_found = allows_everyone || of_file == Some(true);
     for user in super_users.iter().filter(|user| is_mistyped(user)) {
         tracing::warn!(
@@ -67,6 +69,23 @@ pub(crate) fn authorizer(
     }
     tracing::info!(super_users = super_users.join(";"), allow_everyone_if_no_acl_found, "ACLs apply");
     Ok(Some(Authorizer { super_users, allow_everyone_if_no_acl_found }))
+}
+
+/// Names what the authorizer of a file would allow beyond the options. A file never widens what `--authorizer` allows.
+fn warn_of_replaced(properties: &ListenerProperties, super_users: &[String], allows_everyone: bool) {
+    let of_file = properties.super_users();
+    if of_file.iter().any(|user| !super_users.contains(user)) {
+        tracing::warn!(
+            "super.users in --listener-config has no effect beside --authorizer: to apply it, pass --super-users '{}'",
+            of_file.join(";")
+        );
+    }
+    if properties.allow_everyone_if_no_acl_found() == Some(true) && !allows_everyone {
+        tracing::warn!(
+            "allow.everyone.if.no.acl.found in --listener-config has no effect beside --authorizer: to apply it, pass \
+             --allow-everyone-if-no-acl-found"
+        );
+    }
 }
 
 /// Splits principals at semicolons, and at the commas before `User:`. Other commas belong to the name in a certificate.
@@ -123,7 +142,7 @@ mod tests {
         assert_eq!(with("", false, &[]).unwrap(), None);
         assert!(with("example.Custom", false, &[]).unwrap_err().to_string().contains("example.Custom"));
         let closed = Authorizer { super_users: Vec::new(), allow_everyone_if_no_acl_found: false };
-        for class in ["", "example.Custom"] {
+        for class in ["", "example.Custom", own] {
             assert_eq!(with(class, true, &[]).unwrap().as_ref(), Some(&closed), "{class}");
         }
     }

@@ -84,6 +84,12 @@ impl ClientError {
     pub fn is_temporary_login_failure(&self) -> bool {
         matches!(self, Self::Connect(error) if error.kind() == TEMPORARY)
     }
+
+    /// Returns true if the client was not let in, whether [for good](Self::Denied) or [for now](Self::is_temporary_login_failure).
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        matches!(self, Self::Denied { .. }) || self.is_temporary_login_failure()
+    }
 }
 
 /// Repeats an attempt to connect a few times while its login fails temporarily.

@@ -86,6 +86,12 @@ impl Issuer {
         Ok(Self::Server(Box::new(Server::new(properties, url)?)))
     }
 
+    /// Returns the same server with the credentials in these properties, if they differ.
+    pub(super) fn with_other_secret(&self, properties: &Properties) -> Option<Self> {
+        let Self::Server(server) = self else { return None };
+        (authorization(properties).ok()? != server.credentials).then(|| Self::new(properties).ok())?
+    }
+
     /// Returns true for the options of the login module that have an effect.
     pub(super) fn uses(&self, option: &str) -> bool {
         let of_issuer = match self {
@@ -149,6 +155,25 @@ fn tls(properties: &Properties) -> Result<Tls, PropertyError> {
     Tls::of_issuers(properties)
 }
 
+/// Returns the header with the id and the secret of the client.
+fn authorization(properties: &Properties) -> Result<Secret, PropertyError> {
+    let client = |what: &str, option| -> Result<Secret, PropertyError> {
+        let name = format!("sasl.oauthbearer.client.credentials.client.{what}");
+        let given = properties.secret(&[&name, &format!("sasl.oauthbearer.client.{what}")]);
+        let given = given.map_or_else(|| properties.login(option), |given| Ok(Some(given)))?;
+        let why = format!("{URL} needs it; sasl.jaas.config can hold {option}");
+        given.ok_or_else(|| PropertyError::missing(&name, why))
+    };
+    let mut credentials = [client("id", "clientId")?.0, client("secret", "clientSecret")?.0];
+    if properties
+        .text(&["sasl.oauthbearer.header.urlencode"])
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    {
+        credentials = credentials.map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect());
+    }
+    Ok(Secret(format!("Basic {}", BASE64_STANDARD.encode(credentials.join(":")))))
+}
+
 impl Server {
     fn new(properties: &Properties, url: &str) -> Result<Self, PropertyError> {
         // The address itself may contain secrets, so errors omit it.
@@ -164,21 +189,7 @@ impl Server {
             Some("http") => None,
             _ => return Err(wrong(expected)),
         };
-        let client = |what: &str, option| -> Result<Secret, PropertyError> {
-            let name = format!("sasl.oauthbearer.client.credentials.client.{what}");
-            let given = properties.secret(&[&name, &format!("sasl.oauthbearer.client.{what}")]);
-            let given = given.map_or_else(|| properties.login(option), |given| Ok(Some(given)))?;
-            let why = format!("{URL} needs it; sasl.jaas.config can hold {option}");
-            given.ok_or_else(|| PropertyError::missing(&name, why))
-        };
-        let mut credentials = [client("id", "clientId")?.0, client("secret", "clientSecret")?.0];
-        if properties
-            .text(&["sasl.oauthbearer.header.urlencode"])
-            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
-        {
-            credentials = credentials.map(|text| form_urlencoded::byte_serialize(text.as_bytes()).collect());
-        }
-        let credentials = Secret(format!("Basic {}", BASE64_STANDARD.encode(credentials.join(":"))));
+        let credentials = authorization(properties)?;
         let mut form = form_urlencoded::Serializer::new(String::new());
         form.append_pair("grant_type", "client_credentials");
         let scope = properties.secret(&["sasl.oauthbearer.scope"]);

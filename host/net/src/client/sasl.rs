@@ -3,6 +3,7 @@
 //! rsasl provides PLAIN, SCRAM and OAUTHBEARER. Delegation tokens are not supported, because they need an extension of
 //! SCRAM that it lacks.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -38,6 +39,10 @@ const TOO_MANY_CONNECTS: &str = "too many connects";
 pub(super) struct Sasl {
     mechanism: &'static str,
     credentials: Credentials,
+    /// The same in the [former reading](Properties::former), if its password differs.
+    pub(super) former: Option<Arc<Self>>,
+    /// True if the last successful login has needed that one.
+    pub(super) needs_former: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -51,7 +56,7 @@ enum Credentials {
 }
 
 /// The credentials for one authentication.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 struct Shown {
     /// Empty if the secret already identifies the user.
     user: String,
@@ -60,6 +65,19 @@ struct Shown {
 }
 
 impl Credentials {
+    /// Returns the credentials in the former reading of the properties, if they differ.
+    fn former(&self, properties: &Properties) -> Option<Self> {
+        let former = properties.former();
+        match self {
+            Self::Password(_) => (password(&former).ok()? != password(properties).ok()?)
+                .then(|| Self::Password(Mutex::new(former))),
+            Self::Token(issuer, extensions) => {
+                Some(Self::Token(issuer.with_other_secret(&former)?, extensions.clone()))
+            }
+            Self::Kerberos(_) | Self::Aws(_) => None,
+        }
+    }
+
     /// Returns true if an option of the login module has an effect.
     fn use_option(&self, properties: &Properties, option: &str) -> bool {
         match self {
@@ -102,7 +120,14 @@ impl Sasl {
         if !unused.is_empty() && properties.is_login_valid() {
             tracing::warn!(options = unused.join(", "), "options in {JAAS} without effect");
         }
-        Ok(Self { mechanism, credentials })
+        let with = |credentials, former| Self {
+            mechanism,
+            credentials,
+            former,
+            needs_former: AtomicBool::new(false),
+        };
+        let former = credentials.former(properties).map(|former| Arc::new(with(former, None)));
+        Ok(with(credentials, former))
     }
 
     /// Authenticates a connection, initially or again. Returns the lifetime of the session if it is limited.

@@ -52,7 +52,7 @@ impl Tls {
         let trusted = stores::trusted(properties);
         let trusts_system = trusted.is_empty();
         let (identity, checks) = (stores::identity(properties), Checks::new(properties)?);
-        let (revoked, protocols) = (stores::revoked(properties), Protocols::new(properties, Role::Client)?);
+        let (revoked, protocols) = (stores::revoked(properties), Protocols::new(properties, Role::Client));
         Self::new(Stores { trusted, trusts_system, identity, revoked, checks, protocols })
     }
 

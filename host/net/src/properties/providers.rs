@@ -12,7 +12,11 @@ const PROVIDERS: &str = "config.providers";
 
 /// The providers by their aliases. `env` and `file` need no declaration.
 #[derive(Debug, Clone)]
-pub(super) struct Providers(BTreeMap<String, Provider>);
+pub(super) struct Providers {
+    by_alias: BTreeMap<String, Provider>,
+    /// True if the white space around a secret belongs to it, except for line breaks at the end of a file.
+    pub(super) keeps_space: bool,
+}
 
 #[derive(Debug, Clone)]
 struct Provider {
@@ -47,7 +51,7 @@ impl Providers {
             let limit = property(&limit).map(|value| (limit, value.trim().to_owned()));
             Some((alias.to_owned(), Provider { kind, limit }))
         };
-        Self(declared.chain(["env", "file"]).filter_map(provider).collect())
+        Self { by_alias: declared.chain(["env", "file"]).filter_map(provider).collect(), keeps_space: false }
     }
 
     /// Replaces the references in the value of a property. All other text remains unchanged, as do references in a secret.
@@ -55,7 +59,7 @@ impl Providers {
         let (mut resolved, mut rest) = (String::new(), value);
         while let Some((before, after)) = rest.split_once("${") {
             resolved.push_str(before);
-            let known = self.0.iter().find_map(|(alias, provider)| {
+            let known = self.by_alias.iter().find_map(|(alias, provider)| {
                 Some((provider, after.strip_prefix(alias.as_str())?.strip_prefix(':')?))
             });
             let Some((provider, reference)) = known else {
@@ -66,7 +70,7 @@ impl Providers {
             let (reference, after) = reference.split_once('}').ok_or_else(|| {
                 PropertyError::hidden(name, "closed by a brace after the reference to a secret")
             })?;
-            resolved.push_str(&provider.get(name, reference)?);
+            resolved.push_str(&provider.get(name, reference, self.keeps_space)?);
             rest = after;
         }
         resolved.push_str(rest);
@@ -78,7 +82,7 @@ impl Providers {
         let is_plain = |char: char| char.is_ascii_alphanumeric() || "._-".contains(char);
         let alias = |part: &'_ str| {
             let (alias, _) = part.split_once('}')?.0.split_once(':')?;
-            (alias.chars().all(is_plain) && !self.0.contains_key(alias)).then(|| alias.to_owned())
+            (alias.chars().all(is_plain) && !self.by_alias.contains_key(alias)).then(|| alias.to_owned())
         };
         let Some(alias) = value.split("${").skip(1).find_map(alias) else { return };
         let begin = format!("${{{alias}:");
@@ -105,10 +109,11 @@ impl Kind {
 
 impl Provider {
     /// Returns the secret for the part of a reference that follows the alias.
-    fn get(&self, name: &str, reference: &str) -> Result<String, PropertyError> {
+    fn get(&self, name: &str, reference: &str, keeps_space: bool) -> Result<String, PropertyError> {
         match &self.kind {
             Kind::Environment => self.variable(name, reference.strip_prefix(':').unwrap_or(reference)),
             Kind::File => match file_and_key(reference) {
+                (file, None) if keeps_space => content(&self.allowed(name, file)?),
                 (file, None) => Ok(content(&self.allowed(name, file)?)?.trim_ascii_end().to_owned()),
                 (file, Some(key)) => {
                     let properties = syntax::read_java(&self.allowed(name, file)?)?;

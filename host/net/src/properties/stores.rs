@@ -17,7 +17,7 @@ use base64::prelude::BASE64_STANDARD;
 
 pub(crate) use self::held::{Held, Key};
 use self::held::{Passwords, Unreadable};
-use super::{Properties, PropertyError, Secret};
+use super::{FORMER_READING, Properties, PropertyError, Secret};
 
 /// The maximum size of a file. Lists of revoked certificates are the largest ones.
 const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -77,6 +77,8 @@ pub(crate) struct Store {
     shown: String,
     source: Source,
     passwords: Passwords,
+    /// The same in the [former reading](Properties::former).
+    former: Passwords,
 }
 
 impl Store {
@@ -98,6 +100,21 @@ impl Store {
     }
 
     pub(crate) fn read(&self) -> Result<Held, PropertyError> {
+        let opened = |held: &Result<Held, _>| {
+            held.as_ref().ok().map(|held| held.keys.iter().filter(|key| key.der.is_ok()).count())
+        };
+        let held = self.open();
+        if self.former != self.passwords {
+            let former = Self { passwords: self.former.clone(), ..self.clone() }.open();
+            if opened(&former) > opened(&held) {
+                tracing::warn!(store = self.property, "{FORMER_READING}");
+                return former;
+            }
+        }
+        held
+    }
+
+    fn open(&self) -> Result<Held, PropertyError> {
         let held = match &self.source {
             Source::Text(text) => contents(text.0.as_bytes(), &self.passwords),
             Source::File(file) if file.to_string_lossy().contains("-----BEGIN ") => {
@@ -214,9 +231,12 @@ fn detected(bytes: &[u8], passwords: &Passwords) -> Option<Result<Held, Unreadab
 /// Returns the stores of trusted certificates.
 pub(crate) fn trusted(properties: &Properties) -> Vec<Store> {
     properties.text(&["ssl.truststore.type"]);
-    let passwords = Passwords { store: properties.secret(&["ssl.truststore.password"]), key: None };
+    let passwords = |properties: &Properties| Passwords {
+        store: properties.secret(&["ssl.truststore.password"]),
+        key: None,
+    };
     let files = ["ssl.truststore.location", CA_LOCATION];
-    let mut stores = stores(properties, &files, &["ssl.truststore.certificates", "ssl.ca.pem"], &passwords);
+    let mut stores = stores(properties, &files, &["ssl.truststore.certificates", "ssl.ca.pem"], passwords);
     // With this word, librdkafka searches for the system's certificates.
     stores.retain(|store| store.property != CA_LOCATION || store.shown != "probe");
     stores
@@ -224,19 +244,19 @@ pub(crate) fn trusted(properties: &Properties) -> Vec<Store> {
 
 /// Returns the stores of revoked certificates.
 pub(crate) fn revoked(properties: &Properties) -> Vec<Store> {
-    stores(properties, &["ssl.crl.location"], &[], &Passwords::default())
+    stores(properties, &["ssl.crl.location"], &[], |_| Passwords::default())
 }
 
 /// Returns the stores of the own certificate and its key.
 pub(crate) fn identity(properties: &Properties) -> Vec<Store> {
     properties.text(&["ssl.keystore.type"]);
-    let passwords = Passwords {
+    let passwords = |properties: &Properties| Passwords {
         store: properties.secret(&["ssl.keystore.password"]),
         key: properties.secret(&["ssl.key.password"]),
     };
     let files = ["ssl.keystore.location", "ssl.certificate.location", "ssl.key.location"];
     let texts = ["ssl.keystore.certificate.chain", "ssl.certificate.pem", "ssl.keystore.key", "ssl.key.pem"];
-    stores(properties, &files, &texts, &passwords)
+    stores(properties, &files, &texts, passwords)
 }
 
 /// Returns the stores in these properties: paths of files, and texts.
@@ -244,13 +264,15 @@ fn stores(
     properties: &Properties,
     files: &[&'static str],
     texts: &[&'static str],
-    passwords: &Passwords,
+    passwords: fn(&Properties) -> Passwords,
 ) -> Vec<Store> {
+    let (passwords, former) = (passwords(properties), passwords(&properties.former()));
     let store = |property: &'static str, source| Store {
         property,
         shown: properties.shown(property),
         source,
         passwords: passwords.clone(),
+        former: former.clone(),
     };
     let files = files.iter().filter_map(|name| Some(store(name, Source::File(properties.path(&[name])?))));
     let texts = texts.iter().filter_map(|name| Some(store(name, Source::Text(properties.secret(&[name])?))));

@@ -13,6 +13,21 @@ use super::{PropertyError, jaas};
 /// The characters that Java treats as white space in a line.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
+/// Parts of the names of the options that choose a client's identity, or whom it trusts.
+const DECISIVE: [&str; 11] = [
+    "aws",
+    "client",
+    "extension_",
+    "keytab",
+    "password",
+    "principal",
+    "scope",
+    "ssl.",
+    "ticket",
+    "token",
+    "username",
+];
+
 /// Names with their values.
 type Pairs = Vec<(String, String)>;
 
@@ -27,17 +42,29 @@ struct Entry<'a> {
     first: &'a str,
 }
 
+/// The properties of a file in two readings.
+pub(super) struct Readings {
+    /// By the rules of the client that has each property.
+    pub(super) own: Pairs,
+    /// By Java's rules; empty if these refuse the file.
+    pub(super) of_java: Pairs,
+}
+
 /// Reads a file of a client or a broker.
-pub(super) fn read(file: &Path) -> Result<Pairs, PropertyError> {
-    read_with(file, parse)
+pub(super) fn read(file: &Path) -> Result<Readings, PropertyError> {
+    read_with(file, |text| Ok(Readings { own: parse(text)?, of_java: parse_java(text).unwrap_or_default() }))
 }
 
 /// Reads a file by Java's rules only, like Kafka's `FileConfigProvider`.
 pub(super) fn read_java(file: &Path) -> Result<Pairs, PropertyError> {
-    read_with(file, |text| entries(text, false)?.iter().map(Entry::of_java).collect())
+    read_with(file, parse_java)
 }
 
-fn read_with(file: &Path, parse: fn(&str) -> Result<Pairs, String>) -> Result<Pairs, PropertyError> {
+fn parse_java(text: &str) -> Result<Pairs, String> {
+    entries(text, false)?.iter().map(Entry::of_java).collect()
+}
+
+fn read_with<T>(file: &Path, parse: fn(&str) -> Result<T, String>) -> Result<T, PropertyError> {
     let read = read_text(file).map_err(|error| error.to_string()).and_then(|text| parse(&text));
     read.map_err(|problem| PropertyError::file("the file of properties", file, problem))
 }
@@ -144,7 +171,8 @@ fn malformed(line: usize) -> String {
     format!("line {line} has a malformed \\u sequence; write a backslash as \\\\")
 }
 
-/// Refuses a login module whose options are in lines that do not continue its value. It would be used without them.
+/// Checks for options of a login module in lines that do not continue its value. It would be used without them, which is only
+/// a warning unless they are [`DECISIVE`].
 fn check_continuation(entries: &[Entry<'_>]) -> Result<(), String> {
     // The options look like properties without a dot in their names.
     let mut groups = entries.chunk_by(|_, next| !next.name.contains('.'));
@@ -152,18 +180,27 @@ fn check_continuation(entries: &[Entry<'_>]) -> Result<(), String> {
         let (entry, options) = group.split_first().filter(|(entry, _)| entry.name.ends_with(JAAS))?;
         let ends = |option: &Entry<'_>| option.name == ";" || option.escaped.trim_end().ends_with(';');
         let is_open = || !jaas::is_terminated(&unescape(&entry.escaped).unwrap_or_default());
-        options.first().filter(|_| options.iter().any(ends) && is_open()).map(|next| (entry, next.line))
+        options
+            .first()
+            .filter(|_| options.iter().any(ends) && is_open())
+            .map(|next| (entry, next.line, options))
     });
-    let Some((entry, next)) = broken else { return Ok(()) };
+    let Some((entry, next, options)) = broken else { return Ok(()) };
     let remedy = match entry.escaped.trim_end().ends_with('\\') {
         true => "remove the space after the backslash",
         false => "add a backslash",
     };
-    Err(format!(
+    let mistake = format!(
         "{} in line {} is not terminated by a semicolon, and line {next} does not continue it: {remedy} at the end of the \
          previous line",
         entry.name, entry.line
-    ))
+    );
+    let mut lines = options.iter().map(|option| format!("{} {}", option.name, option.escaped).to_lowercase());
+    if lines.any(|line| DECISIVE.iter().any(|part| line.contains(part))) {
+        return Err(mistake);
+    }
+    tracing::warn!("options of a login module have no effect, because {mistake}");
+    Ok(())
 }
 
 impl Entry<'_> {

@@ -27,6 +27,8 @@ use super::Principal;
 use crate::properties::{JAAS, Properties, PropertyError, Secret};
 use crate::transport::{Reader, Writer};
 
+const SESSION: &str = "connections.max.reauth.ms";
+
 /// The protocol of a listener, as in Kafka's `security.protocol`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {
@@ -241,8 +243,8 @@ impl Mechanism {
 /// The mechanisms of a listener with the users that its properties define.
 pub(super) struct Sasl {
     mechanisms: Vec<Mechanism>,
-    /// The passwords for PLAIN.
-    users: BTreeMap<String, Secret>,
+    /// The passwords for PLAIN, in both [readings](Properties::former).
+    users: BTreeMap<String, [Secret; 2]>,
     tokens: Option<Tokens>,
     /// The time after which clients must authenticate again, for the mechanisms that have one.
     sessions_max: BTreeMap<&'static str, Duration>,
@@ -273,7 +275,7 @@ impl Sasl {
             return Err(properties.wrong(ENABLED, expected));
         }
         let users = match mechanisms.contains(&Mechanism::Plain) {
-            true => plain_users(properties)?,
+            true => plain_passwords(properties)?,
             false => BTreeMap::new(),
         };
         let has_tokens = mechanisms.contains(&Mechanism::OAuthBearer);
@@ -290,14 +292,30 @@ impl Sasl {
             }
             sessions_max.extend(session_max(&own)?.map(|time| (mechanism.name(), time)));
         }
+        limit_others(&mut sessions_max, &mechanisms);
         Ok(Self { mechanisms, users, tokens, sessions_max })
     }
 }
 
+/// Gives the shortest session to the mechanisms without a value, through which a removed user could otherwise stay connected.
+/// Removes the values that stand for no limit.
+fn limit_others(sessions_max: &mut BTreeMap<&'static str, Duration>, mechanisms: &[Mechanism]) {
+    if let Some(shortest) = sessions_max.values().copied().filter(|time| !time.is_zero()).min() {
+        for name in mechanisms.iter().map(|mechanism| mechanism.name()) {
+            sessions_max.entry(name).or_insert_with(|| {
+                tracing::warn!(
+                    "the {SESSION} of another mechanism also limits {name}: set the general {SESSION}, to 0 for no limit"
+                );
+                shortest
+            });
+        }
+    }
+    sessions_max.retain(|_, time| !time.is_zero());
+}
+
 fn session_max(properties: &Properties) -> Result<Option<Duration>, PropertyError> {
-    const SESSION: &str = "connections.max.reauth.ms";
     match properties.text(&[SESSION]).map(str::parse) {
-        None | Some(Ok(0)) => Ok(None),
+        None => Ok(None),
         Some(Ok(ms)) => Ok(Some(Duration::from_millis(ms))),
         Some(Err(_)) => Err(properties.wrong(SESSION, "a number of milliseconds, or 0 for no limit")),
     }
@@ -312,6 +330,15 @@ fn check_handler(properties: &Properties) -> Result<(), PropertyError> {
         }
         _ => Ok(()),
     }
+}
+
+fn plain_passwords(properties: &Properties) -> Result<BTreeMap<String, [Secret; 2]>, PropertyError> {
+    let mut former = plain_users(&properties.former()).unwrap_or_default();
+    let both = |(user, password): (String, Secret)| {
+        let former = former.remove(&user).unwrap_or_else(|| password.clone());
+        (user, [password, former])
+    };
+    Ok(plain_users(properties)?.into_iter().map(both).collect())
 }
 
 fn plain_users(properties: &Properties) -> Result<BTreeMap<String, Secret>, PropertyError> {

@@ -41,7 +41,7 @@ pub(super) fn check_extensions(certificate: &X509Certificate<'_>, role: Role) ->
     certificate.extensions_map().map_err(|_| Refusal::malformed())?;
     for extension in certificate.extensions() {
         let problem = match (extension.parsed_extension(), role) {
-            (ParsedExtension::KeyUsage(usage), _) if !usage.digital_signature() => {
+            (ParsedExtension::KeyUsage(usage), _) if !usage.digital_signature() && certificate.is_ca() => {
                 "lacks the key usage digitalSignature".to_owned()
             }
             (ParsedExtension::NSCertType(kind), Role::Server) if !kind.ssl_server() => {
@@ -74,6 +74,11 @@ pub(super) fn check_extensions(certificate: &X509Certificate<'_>, role: Role) ->
     missing_usage(certificate, role).map_or(Ok(()), |usage| {
         Err(Refusal::new(format!("lacks the extended key usage {usage}"), ISSUE_AGAIN))
     })
+}
+
+/// Returns true if the key usages of a certificate do not include the signature of a handshake.
+pub(super) fn lacks_signature_usage(certificate: &X509Certificate<'_>) -> bool {
+    matches!(certificate.key_usage(), Ok(Some(usage)) if !usage.value.digital_signature())
 }
 
 /// Returns the extended key usage for a role, if the certificate is restricted to others.

@@ -7,7 +7,7 @@ use tokio_rustls::rustls::version::{TLS12, TLS13};
 use tokio_rustls::rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
 use super::certificate::Role;
-use crate::properties::{Properties, PropertyError};
+use crate::properties::Properties;
 use crate::transport;
 
 const ENABLED: &str = "ssl.enabled.protocols";
@@ -26,17 +26,13 @@ impl Default for Protocols {
 
 impl Protocols {
     /// Reads the properties of the side with this role.
-    pub(crate) fn new(properties: &Properties, role: Role) -> Result<Self, PropertyError> {
+    pub(crate) fn new(properties: &Properties, role: Role) -> Self {
         let Self(mut suites) = Self::default();
         let list = |name| properties.text(&[name]).filter(|list| !list.is_empty());
         if let Some(enabled) = list(ENABLED) {
-            suites.retain(|suite| items(enabled).any(|one| one.eq_ignore_ascii_case(version_name(suite))));
-            if suites.is_empty() {
-                return Err(properties.wrong(
-                    ENABLED,
-                    "a list with TLSv1.2 or TLSv1.3, because older versions are not supported",
-                ));
-            }
+            restrict(&mut suites, ENABLED, |suite| {
+                items(enabled).any(|one| one.eq_ignore_ascii_case(version_name(suite)))
+            });
         }
         // In Java, this is the newest version of a client, and means nothing to a server.
         match list(PROTOCOL).filter(|_| role == Role::Client).map(str::to_ascii_uppercase).as_deref() {
@@ -47,21 +43,23 @@ impl Protocols {
             ),
         }
         if let Some(wanted) = list(SUITES) {
-            let possible: Vec<String> = suites.iter().map(java_name).collect();
             let is_of_java = items(wanted).all(|one| one.starts_with("TLS_") || one.starts_with("SSL_"));
-            suites.retain(|suite| match is_of_java {
+            restrict(&mut suites, SUITES, |suite| match is_of_java {
                 true => items(wanted).any(|one| one == java_name(suite)),
                 false => !is_tls12(suite) || openssl_selects(wanted, suite),
             });
-            if suites.is_empty() {
-                let expected = format!("a list with one of the supported suites ({})", possible.join(", "));
-                return Err(properties.wrong(SUITES, &expected));
-            }
             if wanted.contains("@SECLEVEL") {
                 tracing::warn!("@SECLEVEL in {SUITES} has no effect");
             }
         }
-        Ok(Self(suites))
+        // A client names these properties when its first connection fails.
+        if role == Role::Server && suites.len() < Self::default().0.len() {
+            tracing::info!(
+                suites = listed(&suites),
+                "a listener refuses clients without one of these suites: extend or remove {ENABLED} and {SUITES} to admit them"
+            );
+        }
+        Self(suites)
     }
 
     pub(crate) fn provider(&self) -> Arc<CryptoProvider> {
@@ -78,6 +76,26 @@ impl Protocols {
     pub(crate) fn of_tls12(&self) -> Vec<u16> {
         self.0.iter().filter(|suite| is_tls12(suite)).map(|suite| suite.suite().into()).collect()
     }
+}
+
+/// Keeps the suites that a property allows. If it allows none, all remain, because none of them is weak.
+fn restrict(
+    suites: &mut Vec<SupportedCipherSuite>,
+    property: &str,
+    allows: impl Fn(&SupportedCipherSuite) -> bool,
+) {
+    if suites.iter().any(&allows) {
+        suites.retain(allows);
+    } else {
+        tracing::warn!(
+            suites = listed(suites),
+            "{property} has no effect, because it allows none of these suites of TLSv1.2 and TLSv1.3: correct or remove it"
+        );
+    }
+}
+
+fn listed(suites: &[SupportedCipherSuite]) -> String {
+    suites.iter().map(java_name).collect::<Vec<_>>().join(", ")
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {

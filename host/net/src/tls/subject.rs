@@ -20,16 +20,27 @@ const ATTRIBUTES: [(&str, &str); 9] = [
 
 /// Returns a certificate's name like Java, because ACLs contain it: in RFC 2253 format, beginning with its last part.
 pub(crate) fn distinguished_name(name: &X509Name<'_>) -> String {
-    let parts = name.iter_rdn().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+"));
+    written(name, text)
+}
+
+/// Returns the name as release b022b56 wrote it, with hexadecimal digits for the encodings of old authorities.
+pub(crate) fn hexadecimal_name(name: &X509Name<'_>) -> String {
+    written(name, |attribute| attribute.as_str().ok().map(str::to_owned))
+}
+
+fn written(name: &X509Name<'_>, text: fn(&AttributeTypeAndValue<'_>) -> Option<String>) -> String {
+    let parts = name
+        .iter_rdn()
+        .map(|part| part.iter().map(|one| attribute(one, text(one))).collect::<Vec<_>>().join("+"));
     let mut parts: Vec<String> = parts.collect();
     parts.reverse();
     parts.join(",")
 }
 
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
+fn attribute(attribute: &AttributeTypeAndValue<'_>, text: Option<String>) -> String {
     let kind = attribute.attr_type().to_id_string();
     let known = ATTRIBUTES.iter().find(|(number, _)| *number == kind).map(|(_, name)| *name);
-    match (known, text(attribute)) {
+    match (known, text) {
         (Some(name), Some(value)) => format!("{name}={}", escaped(&value)),
         (known, _) => {
             let mut text = format!("{}=#", known.unwrap_or(&kind));

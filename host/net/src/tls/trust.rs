@@ -8,6 +8,7 @@ use pkcs8::der::asn1::{AnyRef, ObjectIdentifier};
 use pkcs8::der::{Decode as _, Reader as _, SliceReader, Tag, TagNumber, Tagged as _};
 use rustls_pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use tokio_rustls::rustls::DistinguishedName;
+use verbatim_protocol::names::first_of;
 use webpki::{
     CertRevocationList, EndEntityCert, ExpirationPolicy, ExtendedKeyUsageValidator, KeyPurposeIdIter,
     OwnedCertRevocationList, RevocationCheckDepth, RevocationOptionsBuilder, VerifiedPath,
@@ -45,12 +46,21 @@ pub(crate) struct Trust {
     untrusted: Vec<CertificateDer<'static>>,
     revocations: Vec<CertRevocationList<'static>>,
     warned_of_expiry: Once,
+    warned_of_usage: Once,
 }
 
 impl Trust {
     pub(crate) fn new(role: Role, stores: &[Store]) -> Result<Self, PropertyError> {
         let (pinned, anchors, untrusted, revocations) = Default::default();
-        let mut trust = Self { role, pinned, anchors, untrusted, revocations, warned_of_expiry: Once::new() };
+        let mut trust = Self {
+            role,
+            pinned,
+            anchors,
+            untrusted,
+            revocations,
+            warned_of_expiry: Once::new(),
+            warned_of_usage: Once::new(),
+        };
         for store in stores {
             let held = store.read()?;
             let (mut trusted, mut others) = (held.certificates, held.unmarked);
@@ -75,7 +85,29 @@ impl Trust {
                     .ok_or_else(|| store.unusable("one of its certificates is damaged"))?;
             }
         }
+        trust.log_refused_issuers();
         Ok(trust)
+    }
+
+    /// Names the certificates of the stores that look like issuers, but whose holders must not be able to admit others.
+    fn log_refused_issuers(&self) {
+        let is_left_out = |der: &&CertificateDer<'_>| self.pinned.iter().all(|(pinned, _)| pinned != *der);
+        let left_out = self.untrusted.iter().filter(is_left_out).filter_map(|der| parse(der).ok());
+        if let Some(authorities) = subjects(left_out.filter(is_authority)) {
+            tracing::warn!(
+                authorities,
+                "the trust store holds authorities that are not marked as trusted: to accept what one has issued, {IMPORT}"
+            );
+        }
+        let seeming =
+            self.trusted().filter(|one| !is_authority(one) && (one.is_ca() || names_issuer(one, one)));
+        if let Some(certificates) = subjects(seeming) {
+            tracing::info!(
+                certificates,
+                "trusted certificates without CA:TRUE and keyCertSign vouch for no others: if they have issued any, add \
+                 those to the trust store"
+            );
+        }
     }
 
     /// Trusts the system's authorities as well.
@@ -203,7 +235,17 @@ impl Trust {
             revocation,
             Some(&check),
         );
-        path.map(|_| ()).map_err(|error| refusal.take().unwrap_or_else(|| self.explain(own, &sent, error)))
+        path.map_err(|error| refusal.take().unwrap_or_else(|| self.explain(own, &sent, error)))?;
+        if certificate::lacks_signature_usage(own) {
+            self.warned_of_usage.call_once(|| {
+                let subject = subject_name(own);
+                tracing::warn!(
+                    subject,
+                    "a certificate lacks the key usage digitalSignature, which Java requires: {ISSUE_AGAIN}"
+                );
+            });
+        }
+        Ok(())
     }
 
     /// Finds the link of a chain that caused an error of webpki.
@@ -266,6 +308,16 @@ impl Trust {
             if self.role == Role::Server { remedy } else { "add its authority to ssl.truststore.location" };
         Refusal::new(format!("is not trusted (issuer `{name}`)"), remedy)
     }
+}
+
+/// Lists the first of these certificates, if there are any.
+fn subjects<'a>(certificates: impl Iterator<Item = X509Certificate<'a>>) -> Option<String> {
+    let names: Vec<String> = certificates.map(|one| subject_name(&one)).collect();
+    (!names.is_empty()).then(|| first_of(&names, names.len()))
+}
+
+fn subject_name(certificate: &X509Certificate<'_>) -> String {
+    subject::shown(&subject::distinguished_name(certificate.subject()))
 }
 
 fn issuer_name(certificate: &X509Certificate<'_>) -> String {

@@ -1,6 +1,6 @@
 //! Which certificates are trusted, and for which hosts.
 
-use crate::lab::Expected::{Accepted, Named, Refused};
+use crate::lab::Expected::{Accepted, Named, Refused, Tolerated};
 use crate::lab::{CA, EC, Lab, RSA, SAN, announce};
 
 /// Turns off the check of the broker's name.
@@ -34,7 +34,12 @@ fn extensions(lab: &mut Lab) {
         ("unknown", "1.2.3.4=ASN1:NULL", Accepted),
         ("critical", "1.2.3.4=critical,ASN1:NULL", Refused("unknown critical extension 1.2.3.4")),
         ("mail", "extendedKeyUsage=emailProtection", Refused("lacks the extended key usage")),
-        ("no-signing", "keyUsage=keyAgreement", Refused("lacks the key usage digitalSignature")),
+        ("no-signing", "keyUsage=keyAgreement", Tolerated),
+        (
+            "only-issuing",
+            &format!("{CA} keyUsage=keyCertSign"),
+            Refused("lacks the key usage digitalSignature"),
+        ),
         ("netscape", "nsCertType=email", Refused("lacks the Netscape type")),
     ] {
         lab.issue(name, "/CN=localhost", "ca", extensions);

@@ -30,6 +30,8 @@ pub(crate) type Outcome = Result<String, String>;
 pub(crate) enum Expected<'a> {
     /// Both accept it, with the same principal.
     Accepted,
+    /// Only Verbatim accepts it, because an earlier release did.
+    Tolerated,
     /// Both refuse it, and Verbatim's message contains this text.
     Refused(&'a str),
     /// Only Java accepts it, and Verbatim's message contains this text.
@@ -259,6 +261,7 @@ impl Lab {
     fn compare(&mut self, what: &str, java: &Outcome, own: &Outcome, expected: Expected<'_>) {
         let (is_right, wanted) = match expected {
             Expected::Accepted => (java.is_ok(), java.as_deref().map_err(|_| "")),
+            Expected::Tolerated => (java.is_err(), Ok(own.as_deref().unwrap_or("any principal"))),
             Expected::Refused(text) => (java.is_err(), Err(text)),
             Expected::Named(text) => (java.is_ok(), Err(text)),
         };

@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use verbatim_net::server::Protocol;
 
-use crate::lab::Expected::{Accepted, Named, Refused};
+use crate::lab::Expected::{Accepted, Named, Refused, Tolerated};
 use crate::lab::{CA, Lab, SAN};
 
 const GCM: &str = "ssl.cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
@@ -36,17 +36,18 @@ fn versions_and_suites(lab: &mut Lab) {
         ("", "ssl.cipher.suites=TLS_CHACHA20_POLY1305_SHA256", Accepted),
         (GCM, LARGE_GCM, suite),
         ("ssl.cipher.suites=TLS_AES_128_GCM_SHA256", "ssl.cipher.suites=TLS_AES_256_GCM_SHA384", suite),
-        (CBC, "", Named("ssl.cipher.suites")),
-        ("", CBC, Named("ssl.cipher.suites")),
-        ("", "ssl.enabled.protocols=TLSv1.1", version),
     ] {
         let (server, client) = (format!("key=good.pem {server}"), format!("trust=ca.crt {client}"));
         lab.clients(&server, &client, "localhost", expected);
-        // Java's client does not even connect with this version.
-        if !client.ends_with("=TLSv1.1") {
-            lab.listeners(&server, &client, expected);
-        }
+        lab.listeners(&server, &client, expected);
     }
+    // An own list without a supported entry has no effect.
+    let (server, client) = (format!("key=good.pem {CBC}"), format!("trust=ca.crt {CBC}"));
+    lab.listeners(&server, "trust=ca.crt", Accepted);
+    lab.clients("key=good.pem", &client, "localhost", Accepted);
+    lab.clients("key=good.pem", "trust=ca.crt ssl.enabled.protocols=TLSv1.1", "localhost", Tolerated);
+    lab.clients(&server, "trust=ca.crt", "localhost", Named("ssl.cipher.suites"));
+    lab.listeners("key=good.pem", &client, Named("ssl.cipher.suites"));
     let port = lab.java_listener(&format!("key=good.pem {GCM}"));
     for (list, expected) in [
         ("ECDHE-ECDSA-AES128-GCM-SHA256", Ok("ANONYMOUS")),
@@ -89,8 +90,9 @@ fn client_certificates(lab: &mut Lab) {
     lab.listeners(requested, "trust=stranger.crt", Refused("the client refuses the host's certificate"));
     lab.listeners(requested, "trust=ca.crt key=good.pem", Accepted);
     for (property, client, expected) in [
-        ("ssl.client.auth", "", Ok("ANONYMOUS")),
-        ("ssl.client.auth", "key=good.pem", Ok("ANONYMOUS")),
+        ("ssl.client.auth", "", Err("sent no certificate")),
+        ("ssl.client.auth", "key=good.pem", Ok("CN=good")),
+        ("listener.name.own.ssl.client.auth=none ssl.client.auth", "", Ok("ANONYMOUS")),
         ("listener.name.other.ssl.client.auth", "", Ok("ANONYMOUS")),
         ("listener.name.own.ssl.client.auth", "", Err("sent no certificate")),
         ("listener.name.own.ssl.client.auth", "key=good.pem", Ok("CN=good")),

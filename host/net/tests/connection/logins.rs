@@ -145,11 +145,14 @@ async fn a_limit_on_new_connections_is_temporary_and_a_wrong_password_is_not() {
     let limited = broker(&[LIMITED; 6]).await;
     let error = log_in(&limited, &PLAIN).await.unwrap_err();
     assert!(error.is_temporary_login_failure() && error.to_string().contains(LIMITED), "{error}");
+    assert!(error.is_denied(), "{error}");
     log_in(&limited, &PLAIN).await.unwrap();
     assert_eq!(limited.1.lock().unwrap().len(), 7);
 
     let refusing = broker(&["Invalid username or password"]).await;
-    assert!(matches!(log_in(&refusing, &PLAIN).await, Err(ClientError::Denied { .. })));
+    assert!(
+        matches!(log_in(&refusing, &PLAIN).await, Err(error @ ClientError::Denied { .. }) if error.is_denied())
+    );
     assert_eq!(refusing.1.lock().unwrap().len(), 1);
 }
 
@@ -170,4 +173,22 @@ async fn only_outages_of_the_server_for_tokens_are_retried() {
         // The Base64 of `a+b:c%2Bd`.
         assert!(asked.len() == requests && asked[0].contains("Basic YStiOmMlMkJk"), "{asked:?}");
     }
+}
+
+#[tokio::test]
+async fn a_refused_secret_is_tried_with_its_white_space_and_the_result_is_remembered() {
+    let (broker, issuer) = (broker(&[]).await, issuer(&[401]).await);
+    let security = security(&[
+        (URL, &format!("http://{}/token", issuer.0)),
+        ("sasl.oauthbearer.client.credentials.client.id", "a"),
+        ("sasl.oauthbearer.client.credentials.client.secret", "b "),
+    ]);
+    let config = ClientConfig { security: security.unwrap(), ..ClientConfig::default() };
+    for _ in 0..2 {
+        Connection::connect(broker.0.as_str(), config.clone()).await.unwrap();
+    }
+    // The Base64 of `a:b `.
+    let with_space: Vec<bool> =
+        issuer.1.lock().unwrap().iter().map(|asked| asked.contains("Basic YTpiIA==")).collect();
+    assert_eq!(with_space, [false, true, true]);
 }

@@ -25,7 +25,7 @@ pub(crate) struct Key {
 }
 
 /// The passwords of a store and of its keys.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Passwords {
     pub(super) store: Option<Secret>,
     pub(super) key: Option<Secret>,

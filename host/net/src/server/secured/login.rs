@@ -205,10 +205,9 @@ fn plain(sasl: &Sasl, message: &[u8]) -> Result<String, &'static str> {
     let expected = sasl.users.get(user).ok_or("the user or the password is wrong")?;
     // Comparing signatures takes the same time for all wrong passwords.
     let key = hmac::Key::new(hmac::HMAC_SHA256, user.as_bytes());
-    let signed = hmac::sign(&key, expected.0.as_bytes());
-    hmac::verify(&key, password.as_bytes(), signed.as_ref())
-        .map_err(|_| "the user or the password is wrong")?;
-    Ok(user.to_owned())
+    let mut signed = expected.iter().map(|expected| hmac::sign(&key, expected.0.as_bytes()));
+    let is_right = signed.any(|signed| hmac::verify(&key, password.as_bytes(), signed.as_ref()).is_ok());
+    is_right.then(|| user.to_owned()).ok_or("the user or the password is wrong")
 }
 
 /// Refuses a client. The log names the reason, but the client does not learn whether the user exists.

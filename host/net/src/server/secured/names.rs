@@ -66,9 +66,23 @@ impl Rules {
 
     /// Returns the user for a name, or `None` if no rule applies.
     pub(super) fn apply(&self, name: &str) -> Option<String> {
-        self.0.iter().find_map(|rule| match rule {
-            Rule::Default => Some(name.to_owned()),
-            Rule::Replace { pattern, replacement, case } => {
+        self.0.iter().find_map(|rule| rule.apply(name))
+    }
+
+    /// Returns the user for a name with hexadecimal digits, if the rule expects or keeps them. A rule for all remaining names
+    /// would give the client a second, unrelated user.
+    pub(super) fn apply_to_hexadecimal(&self, name: &str) -> Option<String> {
+        let (rule, user) = self.0.iter().find_map(|rule| Some((rule, rule.apply(name)?)))?;
+        let expects = matches!(rule, Rule::Replace { pattern, .. } if pattern.as_str().contains('#'));
+        (expects || user.contains('#')).then_some(user)
+    }
+}
+
+impl Rule {
+    fn apply(&self, name: &str) -> Option<String> {
+        match self {
+            Self::Default => Some(name.to_owned()),
+            Self::Replace { pattern, replacement, case } => {
                 let mut user = String::new();
                 pattern.captures(name)?.expand(replacement, &mut user);
                 Some(match case {
@@ -77,7 +91,7 @@ impl Rules {
                     Case::Upper => user.to_uppercase(),
                 })
             }
-        })
+        }
     }
 }
 

@@ -58,6 +58,28 @@ impl ClientCertificate {
             Some(_) => Err(properties.wrong(CLIENTS, "none, requested or required")),
         }
     }
+
+    /// Returns the effect of the general property on a listener with SASL, where Kafka ignores it. `own` is the listener's property.
+    fn beside_sasl(self, listener: &str, own: &str) -> Self {
+        match self {
+            Self::Ignored => self,
+            // An optional certificate keeps nobody out, and SASL names the user.
+            Self::Optional => {
+                tracing::warn!(
+                    "the listener {listener} asks for no client certificate: as in Kafka, {CLIENTS}=requested does not apply \
+                     to SASL_SSL; set {own} to required, requested or none"
+                );
+                Self::Ignored
+            }
+            Self::Required => {
+                tracing::warn!(
+                    "the listener {listener} requires client certificates because of {CLIENTS}, unlike a SASL_SSL listener \
+                     of Kafka: set {own}=required to confirm this, or {own}=none to admit clients without one"
+                );
+                self
+            }
+        }
+    }
 }
 
 impl Tls {
@@ -70,22 +92,15 @@ impl Tls {
     ) -> Result<Self, PropertyError> {
         let mut clients = ClientCertificate::new(properties)?;
         let own = format!("listener.name.{}.{CLIENTS}", listener.to_lowercase());
-        if protocol == Protocol::SaslSsl
-            && clients != ClientCertificate::Ignored
-            && all.text(&[&own]).is_none()
-        {
-            tracing::warn!(
-                "the listener {listener} asks for no client certificate: as in Kafka, {CLIENTS} does not apply to \
-                 SASL_SSL; set {own} to required, requested or none"
-            );
-            clients = ClientCertificate::Ignored;
+        if protocol == Protocol::SaslSsl && all.text(&[&own]).is_none() {
+            clients = clients.beside_sasl(listener, &own);
         }
         let identity = stores::identity(properties);
         if identity.is_empty() {
             let why = "a listener with TLS needs a certificate with its key, in PEM, PKCS12 or JKS format";
             return Err(PropertyError::missing("ssl.keystore.location", why));
         }
-        let protocols = Protocols::new(properties, Role::Server)?;
+        let protocols = Protocols::new(properties, Role::Server);
         let stores = Stores { identity, trusted: stores::trusted(properties), clients, protocols };
         let config = Reloaded::new(stores.all(), || stores.load())?;
         Ok(Self { config, stores, names: Rules::new(properties)? })
@@ -105,12 +120,14 @@ impl Tls {
         let certificate = tls::parse(certificate)
             .map_err(|refusal| denied(format!("the client's certificate {refusal}")))?;
         let name = tls::distinguished_name(certificate.subject());
-        let user = self.names.apply(&name).ok_or_else(|| {
+        let former = Some(tls::hexadecimal_name(certificate.subject())).filter(|former| *former != name);
+        let former = former.and_then(|former| self.names.apply_to_hexadecimal(&former));
+        let user = self.names.apply(&name).or_else(|| former.clone()).ok_or_else(|| {
             denied(format!(
                 "no rule of ssl.principal.mapping.rules applies to the client's certificate of {name}"
             ))
         })?;
-        Ok(Principal::user(&user))
+        Ok(Principal::user(&user).with_alias(former.as_deref()))
     }
 }
 
