@@ -12,17 +12,17 @@ use verbatim_tests::programs;
 use verbatim_tests::run::{Output, run};
 
 /// The folders of a user: the current one, and `home` in it.
-struct Desk(TempDir);
+pub(super) struct Desk(pub(super) TempDir);
 
 impl Desk {
-    fn new() -> anyhow::Result<Self> {
+    pub(super) fn new() -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         fs::create_dir(folder.path().join("home"))?;
         Ok(Self(folder))
     }
 
     /// Writes a file, and returns its path.
-    fn write(&self, name: &str, content: impl AsRef<[u8]>) -> anyhow::Result<String> {
+    pub(super) fn write(&self, name: &str, content: impl AsRef<[u8]>) -> anyhow::Result<String> {
         let file = self.0.path().join(name);
         fs::write(&file, content)?;
         Ok(file.display().to_string())
@@ -36,7 +36,7 @@ impl Desk {
     }
 
     /// Checks the exit code of a command, and that it prints these texts.
-    fn expect(&self, line: &str, code: i32, texts: &[&str]) -> anyhow::Result<Output> {
+    pub(super) fn expect(&self, line: &str, code: i32, texts: &[&str]) -> anyhow::Result<Output> {
         let output = self.run(line)?;
         let is_printed = |text: &&str| output.stdout.contains(text) || output.stderr.contains(text);
         ensure!(output.status.code() == Some(code) && texts.iter().all(is_printed), "{texts:?}: {output}");

@@ -113,7 +113,7 @@ impl Running {
     }
 
     /// Waits until the output contains this text. An error has its last lines, beginning with the newest.
-    fn says(&self, part: &str) -> anyhow::Result<()> {
+    pub(super) fn says(&self, part: &str) -> anyhow::Result<()> {
         let said = wait_for(part, PATIENCE, || Ok(self.texts().concat().contains(part).then_some(())));
         said.with_context(|| {
             self.texts().map(|text| text.lines().rev().take(20).collect::<Vec<_>>().join("\n")).concat()

@@ -1,5 +1,7 @@
 //! Client properties, which configure the encryption and authentication of a command's connections.
 
+mod local;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
@@ -15,6 +17,7 @@ use super::values::{address, path};
 
 /// The broker to connect to if none is specified.
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
+const DEFAULT_PORT: u16 = 9092;
 
 /// The contents of client properties. By default, connections are neither encrypted nor authenticated.
 #[derive(Clone, Debug, Default)]
@@ -98,7 +101,26 @@ impl Client {
         given: Option<&str>,
     ) -> Result<Bootstrap, Usage> {
         let local = || Bootstrap::new(DEFAULT_BOOTSTRAP, self.security.clone(), side);
+        if let Err(Usage(doubt)) = self.check_unambiguous(side, given) {
+            tracing::warn!("{doubt}; the command uses bootstrap.servers");
+        }
         Ok(self.bootstrap(place, side, given)?.unwrap_or_else(local))
+    }
+
+    /// Returns an error if no address is given, and both defaults exist: the properties name another server than the one that
+    /// runs on this machine. Release b022b56 chose the latter.
+    pub(super) fn check_unambiguous(&self, side: Side, given: Option<&str>) -> Result<(), Usage> {
+        match self
+            .servers
+            .as_deref()
+            .filter(|servers| given.is_none() && local::has_rival(servers, DEFAULT_PORT))
+        {
+            None => Ok(()),
+            Some(servers) => Err(Usage(format!(
+                "--{} must choose between {DEFAULT_BOOTSTRAP}, where a server runs, and bootstrap.servers=`{servers}` in --{}",
+                side.address, side.properties
+            ))),
+        }
     }
 }
 

@@ -153,6 +153,10 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
     let client = Client::read(properties.as_ref(), "command-config")?;
     let bootstrap = |place| client.bootstrap_or_local(place, Side::CLUSTER, address.as_deref());
     let target = (&client, address.as_deref());
+    // These cannot be undone.
+    if matches!(cli.command, Command::Promote(_) | Command::Topic(topic::Topic::Delete { .. })) {
+        client.check_unambiguous(Side::CLUSTER, address.as_deref())?;
+    }
     let done = match cli.command {
         Command::Demo(demo) => demo.run(),
         Command::Verify(verify) => return verify.run(settings.verify, target, output),

@@ -22,7 +22,10 @@ impl Backoff {
     pub async fn wait(&mut self, reason: impl Display) {
         let reason = reason.to_string();
         if self.logged.as_ref().is_none_or(|(last, at)| *last != reason || at.elapsed() >= REMINDER) {
-            tracing::warn!(reason, "waiting for the cluster");
+            tracing::warn!(
+                reason,
+                "waiting for the cluster without a time limit; `serve --dry-run` fails instead"
+            );
             self.logged = Some((reason, Instant::now()));
         }
         self.pause = self.pause.saturating_mul(2).clamp(PAUSE_MIN, PAUSE_MAX);

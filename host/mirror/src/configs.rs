@@ -111,6 +111,8 @@ pub(crate) struct Comparison {
     pub(crate) changes: Vec<Change>,
     /// The differences that remain after these changes.
     pub(crate) differences: Vec<Item>,
+    /// A note about a change that may undo a choice of the operator.
+    pub(crate) note: Option<String>,
 }
 
 /// Compares a topic with its copy.
@@ -155,6 +157,14 @@ fn chosen_earlier(copy: &TopicSettings) -> BTreeMap<String, String> {
     chosen.filter(|(name, value)| copy.value(name) == Some(value)).collect()
 }
 
+/// Returns the `min.insync.replicas` that an operator may have set at a copy. Only mirrors set those of a direct copy, which
+/// reports the defaults of its cluster itself.
+fn own_min_insync(copy: Topic<'_>, at: AtTarget<'_>) -> Option<i32> {
+    let own =
+        copy.configs.all.get(MIN_INSYNC).filter(|own| own.is_override && at.cluster != Some(copy.configs))?;
+    own.value.as_deref()?.parse().ok()
+}
+
 impl Comparison {
     fn setting(
         &mut self,
@@ -184,6 +194,19 @@ impl Comparison {
         let possible = theirs.min(replicas.into());
         // The default of the source does not weaken that of the target.
         let ours = if is_override { possible } else { possible.max(default.unwrap_or(1)) };
+        match own_min_insync(copy, at).filter(|own| *own <= replicas.into()) {
+            Some(own) if own > ours => {
+                let why = "a mirror never lowers the value of a copy; delete this config at the host to follow the source";
+                return self.differs(MIN_INSYNC, (value, &own.to_string()), why);
+            }
+            Some(own) if own < ours => {
+                self.note = Some(format!(
+                    "{MIN_INSYNC} of the copy rises from {own} to {ours}; to prevent this, set it at the host and pass \
+                     --target-config {MIN_INSYNC}={own}"
+                ));
+            }
+            _ => {}
+        }
         let is_needed = at.cluster.is_some() && (is_override || ours != default.unwrap_or(1));
         self.set(MIN_INSYNC, is_needed.then(|| ours.to_string()).as_deref(), copy.configs);
         let why =

@@ -40,6 +40,26 @@ pub(crate) async fn compare(
     Ok(id.filter(|_| has_no_ids).map(|id| Same::Cluster(format!("both have the cluster id {id}"))))
 }
 
+/// Returns true if one node id belongs to two processes, as with a restored backup and its original. A broker reports the same
+/// configs at all its addresses.
+pub(crate) async fn are_twins(source: &Cluster, target: &Cluster) -> bool {
+    let (Ok(ours), Ok(theirs)) = (source.brokers().await, target.brokers().await) else { return false };
+    if ours.iter().any(|one| theirs.iter().any(|other| one.address == other.address)) {
+        return false;
+    }
+    let Some(node) = ours.iter().map(|one| one.id).find(|id| theirs.iter().any(|other| other.id == *id))
+    else {
+        return false;
+    };
+    for name in ["advertised.listeners", "listeners", "log.dirs"] {
+        let both = tokio::join!(source.broker_setting(node, name), target.broker_setting(node, name));
+        if matches!(both, (Ok(Some(ours)), Ok(Some(theirs))) if ours != theirs) {
+            return true;
+        }
+    }
+    false
+}
+
 fn shared_topic<'a>(ours: &'a [TopicInfo], theirs: &[TopicInfo]) -> Option<&'a TopicInfo> {
     let theirs: std::collections::HashSet<_> = theirs.iter().map(|topic| topic.id).collect();
     let shared = ours.iter().filter(|topic| !topic.id.is_nil() && theirs.contains(&topic.id));

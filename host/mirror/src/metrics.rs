@@ -74,6 +74,11 @@ const STATE: Family = Family {
     labels: &["mirror", "topic", "partition", "state"],
     help: "1 for the current state of the partition; other states have no series.",
 };
+const FORMER_STATE: Family = Family {
+    name: "verbatim_mirror_former_state",
+    help: "1 for the state that release b022b56 reports for the partition, if it is another one.",
+    ..STATE
+};
 const LAG_RECORDS: Family = Family {
     name: "verbatim_mirror_lag_records",
     kind: Kind::Gauge,
@@ -292,6 +297,12 @@ fn by_partition(out: &mut MetricsWriter<'_>, mirrors: &[Mirror<'_>]) -> fmt::Res
             series.gauge(&[mirror, &status.topic, &partition, status.state_name()], 1)
         })
     })?;
+    out.family(&FORMER_STATE, |series| {
+        each().try_for_each(|(mirror, status)| {
+            let Some(former) = status.former_state() else { return Ok(()) };
+            series.gauge(&[mirror, &status.topic, &status.partition.to_string(), former.name()], 1)
+        })
+    })?;
     out.family(&LAG_RECORDS, |series| {
         each().try_for_each(|(mirror, status)| {
             series.gauge(&[mirror, &status.topic, &status.partition.to_string()], status.lag_records)
@@ -360,6 +371,7 @@ mod tests {
             &BYTES,
             &SKIPPED,
             &STATE,
+            &FORMER_STATE,
             &LAG_RECORDS,
             &LAG_TIME,
             &REACHABLE,

@@ -255,16 +255,10 @@ impl Verifier {
     async fn both(&self, target: &Cluster) -> Result<Verification, VerifyError> {
         let shared = &self.shared;
         let clusters = Both { source: &shared.source, target };
-        let same = identity::compare(&shared.source, target).await;
-        if let Some(same) =
-            same.map_err(|(side, error)| VerifyError::cluster(side, clusters.of(side), error))?
-        {
-            return Err(VerifyError::Options(format!(
-                "source and target are the same cluster: {same}; compare two clusters"
-            )));
-        }
+        let twins = check_clusters(clusters).await?;
         let (topics, selected) = plan::both_topics((&shared.options, &self.selection), clusters).await?;
         let mut notes = left_out(Both { source: Some(&shared.source), target: Some(target) });
+        notes.extend(twins);
         let names: BTreeSet<String> = selected.topics.clone();
         let mut items = self.topic_items(selected, &topics.source, &mut notes).await?;
         let copies: Vec<&str> = topics.target.values().map(|copy| copy.name.as_str()).collect();
@@ -447,6 +441,22 @@ impl Verifier {
             }
         }))
     }
+}
+
+/// Refuses to compare a cluster with itself, which would always succeed. Returns a note if one side is a restored backup.
+async fn check_clusters(clusters: Both<&Cluster>) -> Result<Option<String>, VerifyError> {
+    let same = identity::compare(clusters.source, clusters.target).await;
+    let Some(same) = same.map_err(|(side, error)| VerifyError::cluster(side, clusters.of(side), error))?
+    else {
+        return Ok(None);
+    };
+    if identity::are_twins(clusters.source, clusters.target).await {
+        return Ok(Some(format!("one side seems to be a restored backup of the other: {same}")));
+    }
+    Err(VerifyError::Options(format!(
+        "source and target are the same cluster: {same}; compare two clusters; for a restored backup, keep its node ids and \
+         grant DescribeConfigs on both clusters, or use --digest-only"
+    )))
 }
 
 /// Returns the topics of each side that were omitted, with the reason.

@@ -30,7 +30,7 @@ fn commands_accept_the_usual_forms() -> anyhow::Result<()> {
     desk.expect(&format!("verify {files} --topic a --sample 100% --fetch-bytes-max 1MB"), 0, &[])?;
     desk.expect(&format!("verify {files} --topic a --digest-only"), 0, &[])?;
     desk.expect(
-        &format!("promote {files} --topic a --quiet-ms 0.1s --dry-run"),
+        &format!("promote {files} --bootstrap-server {new} --topic a --quiet-ms 0.1s --dry-run"),
         0,
         &["using bootstrap.servers"],
     )?;

@@ -83,6 +83,7 @@ fn the_mistake_in_a_client_file_is_named() -> anyhow::Result<()> {
     let desk = Desk::new()?;
     let list = format!("topic list --bootstrap-server {} --command-config client", free_address()?);
     for (login, code, expected) in [
+        ("username=\"a\" password=\"geheim\"\n awsRoleArn=\"b\";", 2, "add a backslash"),
         ("\\ \n username=\"a\" password=\"geheim\";", 2, "remove the space after the backslash"),
         ("username=\"a\" password \"geheim\";", 2, "a value is not specified for a key"),
         ("username=\"a\" password=\"geheim\"", 1, "not terminated by a semicolon"),

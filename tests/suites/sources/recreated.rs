@@ -119,7 +119,8 @@ fn dry_runs_and_later_mirrors_do_not_take_a_new_topic_for_the_copied_one() -> an
     recreate(&scene, [3, 0])?;
     scene.expect("mirror --topics t --dry-run", 1, &["deleted and created again"])?;
     scene.expect(&format!("promote t --source {}", scene.address), 1, &["deleted and created again"])?;
-    scene.expect("mirror --topics t --once", 1, &["source-recreated"])?;
+    let both = r#""state":"source-recreated","former_state":"diverged""#;
+    scene.expect("mirror --topics t --once --output json", 1, &[both])?;
     // No batch contradicts the copy any longer.
     produce(&scene.source, ID, 2)?;
     delete_records(&scene.source, "t", 0, 9)?;
@@ -127,6 +128,16 @@ fn dry_runs_and_later_mirrors_do_not_take_a_new_topic_for_the_copied_one() -> an
         scene.expect(&format!("mirror --topics t {command}"), 1, &["an earlier mirror has found this"])?;
     }
     assert_eq!((scene.copy.earliest(ID)?.0, scene.copy.latest(ID)?.0), (0, 9));
+    check_kept(&scene)
+}
+
+#[test]
+fn a_shorter_new_topic_also_has_the_former_state_of_a_truncation() -> anyhow::Result<()> {
+    let (scene, mirror) = mirrored(NO_IDS)?;
+    mirror.stop();
+    recreate(&scene, [0, 0])?;
+    let both = r#""state":"source-recreated","former_state":"source-truncated""#;
+    scene.expect("mirror --topics t --once --output json", 1, &[both])?;
     check_kept(&scene)
 }
 

@@ -32,6 +32,9 @@ struct Group<'a> {
     target_topic: &'a str,
     partition: i32,
     verdict: String,
+    /// The verdict of release b022b56, if it differs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    former_verdict: Option<String>,
     reason: &'a str,
     committed: &'a Both<Option<Committed>>,
 }
@@ -55,7 +58,17 @@ impl<'a> Json<'a> {
 fn groups(found: &Verification) -> Vec<Group<'_>> {
     fn group(report: &GroupReport, verdict: String) -> Group<'_> {
         let GroupReport { group, topic, target_topic, partition, reason, committed, .. } = report;
-        Group { group, topic, target_topic, partition: *partition, verdict, reason, committed }
+        let former_verdict = Some(report.verdict.to_string()).filter(|former| *former != verdict);
+        Group {
+            group,
+            topic,
+            target_topic,
+            partition: *partition,
+            verdict,
+            former_verdict,
+            reason,
+            committed,
+        }
     }
     let moved = found.moved.iter().map(|report| group(report, State::Moved.to_string()));
     let mut all: Vec<Group<'_>> = found

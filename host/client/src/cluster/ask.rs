@@ -27,6 +27,18 @@ pub(super) const NOT_ANSWERED: i16 = -1;
 const TOPIC: i8 = 2;
 /// The source of a setting that the topic itself overrides.
 pub(super) const SET_BY_TOPIC: i8 = 1;
+/// The sources of settings that the configuration of brokers defines for all topics.
+const SET_BY_BROKER: std::ops::RangeInclusive<i8> = 2..=4;
+/// Kafka's defaults of the settings that decide which data a topic accepts and keeps.
+const DATA_DEFAULTS: [(&str, &str); 7] = [
+    ("cleanup.policy", "delete"),
+    ("delete.retention.ms", "86400000"),
+    ("max.message.bytes", "1048588"),
+    ("message.timestamp.type", "CreateTime"),
+    ("min.compaction.lag.ms", "0"),
+    ("retention.bytes", "-1"),
+    ("retention.ms", "604800000"),
+];
 
 /// The first version of OffsetForLeaderEpoch that carries the current leader epoch.
 pub(super) const EPOCH_END_FENCED_FROM: i16 = 2;
@@ -143,11 +155,14 @@ pub(super) fn described_code(response: &DescribeConfigsResponse) -> i16 {
 
 pub(super) fn described(response: DescribeConfigsResponse) -> BTreeMap<String, TopicConfig> {
     let configs = response.results.into_iter().flat_map(|result| result.configs);
-    let config = |value: Option<StrBytes>, source| TopicConfig {
-        is_set: source == SET_BY_TOPIC,
-        value: value.map(|value| value.to_string()),
+    let config = |name: &str, value: Option<&str>, source| {
+        let keeps_other_data = DATA_DEFAULTS
+            .iter()
+            .any(|(known, default)| *known == name && value.is_some_and(|value| value != *default));
+        let is_set = source == SET_BY_TOPIC || SET_BY_BROKER.contains(&source) && keeps_other_data;
+        (name.to_owned(), TopicConfig { is_set, value: value.map(str::to_owned) })
     };
-    configs.map(|one| (one.name.to_string(), config(one.value, one.config_source))).collect()
+    configs.map(|one| config(&one.name, one.value.as_deref(), one.config_source)).collect()
 }
 
 pub(super) fn describe_producers(partition: &Partition) -> DescribeProducersRequest {

@@ -129,7 +129,8 @@ pub struct ListedOffset {
 pub struct TopicConfig {
     /// Its value; `None` if the cluster hides it.
     pub value: Option<String>,
-    /// True if the topic overrides it, false if it is a default.
+    /// True if the topic overrides it, or if the brokers' configuration makes the topic accept or keep other data than Kafka's
+    /// default would. [`Setting::is_override`](super::Setting::is_override) is true only in the first case.
     pub is_set: bool,
 }
 
@@ -216,9 +217,7 @@ impl ClusterError {
     /// Returns a remedy if the operator of the cluster can solve the problem.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
-            Self::Unavailable { last, .. } if last.contains(ClientError::LOGIN_FAILED) => {
-                Some(ClientError::LOGIN_REMEDY)
-            }
+            Self::Unavailable { .. } if self.is_denied() => Some(ClientError::LOGIN_REMEDY),
             Self::Unavailable { attempts: 1.., .. } => Some("start the cluster, or correct the address"),
             Self::Refused { code, .. } if *code == ErrorCode::GroupAuthorizationFailed.number() => {
                 Some(GROUP_PERMISSIONS)
@@ -232,6 +231,28 @@ impl ClusterError {
     #[doc(hidden)]
     pub fn withheld(why: String) -> Self {
         Self::Unavailable { what: "a change".to_owned(), attempts: 0, last: why }
+    }
+
+    /// Returns the error code with which the cluster has answered, whether [at once](Self::Refused) or to the [last
+    /// attempt](Self::Unavailable).
+    pub fn code(&self) -> Option<i16> {
+        match self {
+            Self::Refused { code, .. } => Some(*code),
+            // Programs construct this variant, so it cannot get a field for the code.
+            Self::Unavailable { last, .. } => {
+                let number = last.trim_end_matches(')').rsplit(['(', ' ']).next()?;
+                number.parse().ok().filter(|code| last.ends_with(&describe(*code)))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns true if the client was not let in, whether [for good](Self::Denied) or by a temporary failure of its login.
+    pub fn is_denied(&self) -> bool {
+        match self {
+            Self::Unavailable { last, .. } => last.contains(ClientError::LOGIN_FAILED),
+            other => matches!(other, Self::Denied(_)),
+        }
     }
 
     /// Returns true if the user lacks a permission.

@@ -151,3 +151,16 @@ async fn questions_about_offsets_are_repeated_unless_a_permission_is_missing() {
     assert_eq!(cluster.list_offset(&partition, At::Time(0), false).await.unwrap(), None);
     assert!(matches!(cluster.epoch_end(&partition, 0).await, Err(ClusterError::Refused { code: 29, .. })));
 }
+
+#[tokio::test]
+async fn an_error_has_its_code_whether_it_was_retried_or_not() {
+    let mut brokers = Brokers::start(1, vec![Log::new(1).filled(3, 10)]).await;
+    let (cluster, partition) = (cluster(&brokers), partition(0));
+    for code in [29, -1, 73, 9_999] {
+        brokers.state().codes = vec![code; 20];
+        assert_eq!(cluster.epoch_end(&partition, 0).await.unwrap_err().code(), Some(code));
+    }
+    brokers.kill(1).await;
+    let error = cluster.epoch_end(&partition, 0).await.unwrap_err();
+    assert!(error.code().is_none() && !error.is_denied(), "{error}");
+}

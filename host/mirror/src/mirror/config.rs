@@ -94,6 +94,15 @@ impl MirrorConfig {
         AtTarget { cluster, chosen: &self.target_config.properties, chosen_replicas: self.replication_factor }
     }
 
+    /// Logs that exact copies return after their deletion, if the host has joined a cluster with these defaults.
+    pub(super) fn log_returning_copies(&self, cluster: Option<&TopicSettings>) {
+        if cluster.is_some() && !self.once && self.target_config.direct().is_none() {
+            tracing::info!(
+                "in a cluster, a running mirror creates a deleted copy again: stop it or use --exclude before you delete one"
+            );
+        }
+    }
+
     /// Refuses configs with which the target could not store anything. `cluster` is that of its [`AtTarget`].
     pub(super) fn check_target(&self, cluster: Option<&TopicSettings>) -> Result<(), PartitionError> {
         match self.target_config.properties.get(MIN_INSYNC).and_then(|wanted| wanted.trim().parse().ok()) {

@@ -15,6 +15,7 @@ use super::audit::{Audit, stable};
 use super::comparing::difference;
 use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::{batch_at, batches_from, offset, question, read};
+use super::state::SHORTER;
 use super::target::{Direct, TopicSync, count, of_target};
 use super::task::Task;
 use super::topic::Topic;
@@ -180,7 +181,7 @@ async fn evidence(sides: Sides<'_>, topic: &Topic, index: i32) -> Result<Evidenc
     if epoch < copied || (epoch == copied && theirs.end < ours.end) {
         let end = theirs.end;
         let finding = format!(
-            "partition {index} ends at {end} under leader epoch {epoch}, its copy at {} under leader epoch {copied}",
+            "{SHORTER}: partition {index} ends at {end} under leader epoch {epoch}, its copy at {} under leader epoch {copied}",
             ours.end
         );
         return Err(replaced(topic, &finding));

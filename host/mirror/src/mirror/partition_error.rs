@@ -8,7 +8,7 @@ use verbatim_client::fetch::Stop;
 use verbatim_net::client::ClientError;
 use verbatim_protocol::error::ErrorCode;
 
-use super::state::State;
+use super::state::{RESTORED, State};
 use crate::inventory::{self, Item};
 use crate::verify::{BatchHeader, Difference};
 
@@ -122,7 +122,7 @@ impl FatalError {
 
     /// Describes a topic without an id whose batches show that it is not the copied one.
     pub(super) fn replaced(finding: &str) -> Self {
-        let reason = format!("{REPLACED}, or restored from a backup: {finding}");
+        let reason = format!("{REPLACED}, {RESTORED}: {finding}");
         Self::new(State::SourceRecreated, reason)
     }
 
@@ -260,7 +260,7 @@ impl FatalError {
         Self {
             remedy: "If the topic was promoted, exclude it (--exclude). Otherwise, use the address of a host as --target, not \
                 that of another broker, or add --direct. If a client has created the topic too early, and kafka-get-offsets.sh shows that it \
-                is empty, delete it.",
+                is empty, delete it: a running mirror then creates the copy.",
             ..Self::not_exact(format!(
                 "the target is not a Verbatim host, or has an ordinary topic: {topic} has no config {property}"
             ))
@@ -392,7 +392,7 @@ const fn remedy(state: State) -> &'static str {
         }
         State::TargetNotExact => {
             "Mirror into a topic that was created by the mirror on a Verbatim host, or exclude this one \
-             (--exclude)."
+             (--exclude). If another topic is in the way and you delete it, a running mirror creates the copy."
         }
         State::Failed => "Remove the cause named in the reason, then restart the mirror.",
         State::SourceUnreachable => {

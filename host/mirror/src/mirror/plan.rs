@@ -102,6 +102,7 @@ async fn compare(
     );
     let first = names.first().map(|name| config.rename.target_name(name));
     let cluster = admin.defaults(first.as_deref()).await.map_err(MirrorError::Target)?;
+    config.log_returning_copies(cluster.as_ref());
     let allowed = match admin.direct().filter(|direct| direct.config.probes) {
         Some(direct) => Some(Allowed::probe(direct).await),
         None => None,
@@ -135,12 +136,16 @@ async fn compare(
     let copied = topics.iter().filter(|topic| matches!(topic.step, Step::Create | Step::GoOn));
     let names = copied.map(|topic| (topic.topic.clone(), topic.target_topic.clone())).collect();
     let security = security::plan(config, (&source, &target), &names).await;
-    let unlisted = security.items.iter().filter(|item| item.state == State::Excluded || item.name == ALL);
-    notes.extend(described(unlisted));
+    notes.extend(described(security.items.iter().filter(|item| is_unlisted(item))));
     items.extend([planner.items, of_groups, security.items].concat());
     let (plan, inventory) =
         (Plan { topics, groups, security: security.changes, notes }, Inventory::new(items));
     Ok((Preview { plan, inventory, filling: planner.filling, additions: security.additions }, security.error))
+}
+
+/// Returns true for a notable item of the security settings that no change describes. Those of changes have their own text.
+fn is_unlisted(item: &Item) -> bool {
+    item.state == State::Excluded || item.name == ALL || item.state == State::Different && item.text.is_none()
 }
 
 fn described<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
@@ -298,9 +303,7 @@ impl Planner<'_> {
             direct::check_spoiled(direct, planned)
                 .filter(|_| found.is_some() && is_claimed)
                 .map_or(Ok(()), Err)?;
-            let time = allowed
-                .check_gaps((self.source, direct), planned, (configs::is_compacted(source), denied))
-                .await?;
+            let time = allowed.check_gaps((self.source, direct), planned, (source, denied)).await?;
             self.filling = self.filling.saturating_add(time);
         }
         Ok(is_claimed)
@@ -369,6 +372,7 @@ impl Planner<'_> {
         let cluster = self.admin.defaults_of(copy.configs, self.cluster.as_ref());
         let compared = configs::compare(source, copy, self.config.target(cluster));
         let mut items = compared.differences;
+        planned.notes.extend(compared.note);
         for change @ (name, value) in &compared.changes {
             // The target lists every config that it has. Others would have to be keys of a module.
             let is_unknown = !copy.configs.all.is_empty() && !copy.configs.all.contains_key(name);

@@ -6,6 +6,9 @@ use verbatim_protocol::names::first_of;
 
 /// The name of the state of a [promoted](PartitionStatus::is_promoted) partition.
 pub const PROMOTED: &str = "promoted";
+/// The words in the reason for a source without topic ids whose batches are not the copied ones, and for one that also ends earlier.
+pub(super) const RESTORED: &str = "or restored from a backup";
+pub(super) const SHORTER: &str = "it is shorter than its copy";
 
 /// The state of one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -164,6 +167,17 @@ impl PartitionStatus {
     pub fn state_name(&self) -> &'static str {
         if self.is_promoted() { PROMOTED } else { self.state.name() }
     }
+
+    /// Returns the state that release b022b56 reports for this partition, if it is another one.
+    pub fn former_state(&self) -> Option<State> {
+        let says = |words| self.reason.as_ref().is_some_and(|reason| reason.contains(words));
+        match self.state {
+            _ if self.is_promoted() => Some(State::TargetNotExact),
+            State::SourceRecreated if says(SHORTER) => Some(State::SourceTruncated),
+            State::SourceRecreated if says(RESTORED) => Some(State::Diverged),
+            _ => None,
+        }
+    }
 }
 
 impl Serialize for PartitionStatus {
@@ -174,6 +188,9 @@ impl Serialize for PartitionStatus {
         let mut out = serializer.serialize_map(None)?;
         fields!(out: topic, target_topic, partition);
         out.serialize_entry("state", self.state_name())?;
+        if let Some(former) = self.former_state() {
+            out.serialize_entry("former_state", &former)?;
+        }
         fields!(out: reason, remedy, end, source_start, source_end, source_epoch, lag_records, lag_ms);
         fields!(out: batches, records, bytes, copied_bytes, remaining_bytes, skipped);
         out.end()

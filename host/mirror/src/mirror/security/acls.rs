@@ -18,6 +18,7 @@ use crate::inventory::State;
 use crate::mirror::error::MirrorError;
 use crate::mirror::partition_error::Side;
 
+mod strangers;
 #[cfg(test)]
 mod tests;
 
@@ -63,6 +64,7 @@ pub(super) async fn copy(
     wanted.extend(
         source.iter().filter(|acl| is_for_future(acl, round) && may_stay_prefix(acl, &scope)).cloned(),
     );
+    strangers::keep_out(round, &scope, &found, &mut wanted, findings).await?;
     // Their users still need them after the promotion of their topics.
     wanted.extend(own.intersection(&source).filter(|acl| acl.resource == Acl::TRANSACTIONAL_ID).cloned());
     add_transactional_ids(&source, &scope, &mut wanted, findings);

@@ -13,6 +13,8 @@ pub(super) struct Findings {
     pub(super) same: Vec<String>,
     /// The descriptions of entries that the selection leaves out, each with the reason.
     pub(super) excluded: Vec<(String, &'static str)>,
+    /// The same for entries that are copied in a narrower form.
+    pub(super) narrowed: Vec<(String, &'static str)>,
     pub(super) changes: Vec<SecurityChange>,
 }
 
@@ -98,7 +100,11 @@ impl Findings {
             .excluded
             .iter()
             .map(|(entry, reason)| Item::new(kind, entry, State::Excluded).because(*reason));
-        same.chain(changed).chain(excluded).collect()
+        let narrowed = self
+            .narrowed
+            .iter()
+            .map(|(entry, reason)| Item::new(kind, entry, State::Different).because(*reason));
+        same.chain(changed).chain(excluded).chain(narrowed).collect()
     }
 }
 

@@ -134,6 +134,9 @@ impl Looker {
         let mut copies = admin.settings(&running).await.map_err(MirrorError::Target)?;
         let cluster = admin.defaults(running.first().copied()).await.map_err(MirrorError::Target)?;
         let mut sources: BTreeMap<_, _> = configs::read(source, &names).await.map_err(MirrorError::Source)?;
+        if self.topics.partitions() == 0 && !wanted.is_empty() {
+            config.log_returning_copies(cluster.as_ref());
+        }
         let mut topics = Vec::new();
         for info in wanted {
             let Some(source) = sources.remove(&info.name) else { continue };

@@ -130,6 +130,7 @@ impl Check<'_> {
         }
         topic_sync.grow_from(topic, present, count(info)).await.inspect_err(|_| _ = topic.doubt(true))?;
         let refused = topic_sync.settle(topic, &compared.changes).await?;
+        compared.note.into_iter().for_each(|note| context.registry.note(&info.name, note));
         let others = Item::new(Kind::Setting, ALL, State::Copied);
         let items = compared.differences.into_iter().chain(refused).chain([others]);
         learned.configs = Some(items.map(|item| item.of(&info.name)).collect());
