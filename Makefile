@@ -4,6 +4,8 @@
 
 CARGO ?= cargo
 QUICK = --locked --profile quick --workspace
+# The bundled rule json-schema has a workspace of its own.
+JSON_SCHEMA = --manifest-path guest/json-schema/Cargo.toml
 
 # Tests spend half of their time waiting for other programs.
 TEST_THREADS ?= $(shell expr 2 \* $$(getconf _NPROCESSORS_ONLN))
@@ -50,7 +52,7 @@ check: setup ## check formatting, run clippy and the fast tests; for use during 
 	$(CARGO) test $(QUICK) --quiet $(FAST_TESTS:%=--test %)
 
 tools: ## install the test tools (Apache Kafka, clients, their test suites, Prometheus); tests without their tool are skipped
-	@for tool in clang kcat kerberos kafka python node go prometheus; do sh tests/tools/$$tool.sh || true; done
+	@for tool in clang kcat kerberos kafka python node go prometheus readers applications; do sh tests/tools/$$tool.sh || true; done
 	@sh tests/tools/kafka-version.sh 3.7.2 || true
 	@sh tests/tools/zookeeper.sh 2.8.2 || true
 	@for suite in franz-go kafka-python; do sh tests/compat/$$suite.sh || true; done
@@ -73,6 +75,7 @@ lint: setup ## check Rust, Python, shell scripts, documentation and the licenses
 	@sh tests/tools/linters.sh
 	@sh tests/tools/lint.sh
 	target/tools/cargo-deny/bin/cargo-deny --locked check licenses bans sources
+	target/tools/cargo-deny/bin/cargo-deny --locked $(JSON_SCHEMA) check --allow license-exception-not-encountered licenses bans sources
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(QUICK) --no-deps
@@ -104,6 +107,7 @@ image: $(PROGRAM) ## build a container image
 
 portable: setup ## build the program for all distributions of the last five years, in target/portable
 	CARGO=$(CARGO) sh packages/portable.sh
+	target/portable/verbatim module inspect bundled:json-schema
 
 target/portable/verbatim: portable
 

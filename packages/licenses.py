@@ -7,19 +7,24 @@ import pathlib
 from common import output
 
 HEADING = "Verbatim contains the following libraries. Their licenses follow.\n"
+# The program, and the bundled rule that has a workspace of its own: package, manifest and platform.
+PARTS = (
+    ("verbatim", "Cargo.toml", "x86_64-unknown-linux-musl"),
+    ("json-schema", "guest/json-schema/Cargo.toml", "wasm32-unknown-unknown"),
+)
 
 
 @functools.cache
 def third_party():
     """Returns the license texts of all libraries, each text once, with the names of the libraries."""
-    metadata = json.loads(
-        output("cargo", "metadata", "--format-version=1", "--locked", "--filter-platform=x86_64-unknown-linux-musl")
-    )
-    packages = {package["id"]: package for package in metadata["packages"]}
-    users = {}
+    used, users = {}, {}
+    for root, manifest, platform in PARTS:
+        options = ("--format-version=1", "--locked", f"--manifest-path={manifest}", f"--filter-platform={platform}")
+        metadata = json.loads(output("cargo", "metadata", *options))
+        packages = {package["id"]: package for package in metadata["packages"]}
+        used.update((id, packages[id]) for id in linked(root, metadata["resolve"], packages))
     # Some libraries occur in several versions.
-    used = (packages[id] for id in linked(metadata["resolve"], packages))
-    for package in sorted(used, key=lambda one: (one["name"], one["version"])):
+    for package in sorted(used.values(), key=lambda one: (one["name"], one["version"])):
         name = f"{package['name']} {package['version']} ({package['license'] or 'see the text'})"
         folder = pathlib.Path(package["manifest_path"]).parent
         texts = [path.read_text(encoding="utf-8", errors="replace") for path in sorted(folder.iterdir()) if is_license(path)]
@@ -29,10 +34,10 @@ def third_party():
     return rule.join([HEADING, *("\n".join(names) + "\n\n" + text + "\n" for text, names in users.items())])
 
 
-def linked(resolve, packages):
-    """Returns the ids of the libraries of others that are linked into the program."""
+def linked(root, resolve, packages):
+    """Returns the ids of the libraries of others that are linked into the package with this name."""
     nodes = {node["id"]: node["deps"] for node in resolve["nodes"]}
-    pending = [id for id, package in packages.items() if package["name"] == "verbatim"]
+    pending = [id for id, package in packages.items() if package["name"] == root]
     found = set(pending)
     while pending:
         for dependency in nodes[pending.pop()]:

@@ -2,8 +2,8 @@
 //!
 //! The inner build always uses the target folder `<target>/guest`, whatever the outer profile is, and ignores
 //! the outer build's flags. Clippy, tests and release builds therefore share the built modules. If no
-//! compiler for wasm32 is found, the build fails. With `VERBATIM_WITHOUT_MODULES`, the generated constants
-//! hold the command to run instead: see `compiler` below and `MissingModule` in `src/lib.rs`.
+//! compiler for wasm32 is found, the build warns, and the generated constants hold the command to run instead: see `compiler` below and
+//! `MissingModule` in `src/lib.rs`.
 
 mod compiler;
 
@@ -22,7 +22,7 @@ struct Module {
     sources: &'static [&'static str],
 }
 
-/// All modules to build. A new module also needs a function in `src/lib.rs`.
+/// The modules of the main workspace. A new module also needs a function in `src/lib.rs`.
 const MODULES: &[Module] = &[
     Module {
         constant: "EXACT_MIRRORING",
@@ -42,6 +42,19 @@ const MODULES: &[Module] = &[
     Module { constant: "SUFFIX", package: "suffix", sources: &["tests/modules/rules"] },
 ];
 
+/// The module that has a workspace of its own, whose manifest this is.
+const JSON_SCHEMA_MANIFEST: &str = "guest/json-schema/Cargo.toml";
+const JSON_SCHEMA: Module = Module {
+    constant: "JSON_SCHEMA",
+    package: "json-schema",
+    sources: &[
+        JSON_SCHEMA_MANIFEST,
+        "guest/json-schema/Cargo.lock",
+        "guest/templates/json-schema/getrandom",
+        "guest/templates/json-schema/src",
+    ],
+};
+
 /// Sources that every module is built from.
 const SHARED: &[&str] = &[
     "Cargo.lock",
@@ -57,9 +70,6 @@ const SHARED: &[&str] = &[
     "wit",
 ];
 
-/// The environment variable that lets the build succeed without a compiler for wasm32.
-const WITHOUT_MODULES: &str = "VERBATIM_WITHOUT_MODULES";
-
 /// The cargo profile for modules, defined in the workspace's manifest.
 const PROFILE: &str = "guest";
 
@@ -72,22 +82,28 @@ fn main() -> Result<(), String> {
     match compiler::find(&workspace)? {
         Ok(compiler) => {
             let target_dir = target_dir(&out_dir)?.join("guest");
-            for module in MODULES {
-                let core = build(module, &compiler, &workspace, &target_dir)?;
+            let built = |module: &Module, manifest: &str| {
+                let core = build(module, &compiler, &workspace.join(manifest), &target_dir)?;
                 let component = out_dir.join(format!("{}.wasm", module.package));
                 fs::write(&component, componentize(module, &core)?)
                     .map_err(|error| format!("cannot write {}: {error}", component.display()))?;
-                declare(&mut generated, module, &format!("Ok(include_bytes!({component:?}))"));
+                Ok::<_, String>(format!("Ok(include_bytes!({component:?}))"))
+            };
+            for module in MODULES {
+                declare(&mut generated, module, &built(module, "Cargo.toml")?);
             }
-        }
-        // Cargo hides the warnings of dependencies, so that their users would learn of it only at run time.
-        Err(reason) if env::var_os(WITHOUT_MODULES).is_none() => {
-            eprintln!("{reason}; to build without the bundled modules, set {WITHOUT_MODULES}=1");
-            return Err("the bundled modules cannot be built".to_owned());
+            // A build without a network may have only the crates of the main workspace. Nothing else needs this module.
+            let value = built(&JSON_SCHEMA, JSON_SCHEMA_MANIFEST).unwrap_or_else(|error| {
+                let reason = format!("{error}; run `cargo fetch --locked --manifest-path {JSON_SCHEMA_MANIFEST}`, then build again");
+                println!("cargo::warning={reason}");
+                println!("cargo::rerun-if-changed={}", out_dir.join("absent").display());
+                format!("Err({reason:?})")
+            });
+            declare(&mut generated, &JSON_SCHEMA, &value);
         }
         Err(reason) => {
             println!("cargo::warning=the modules are not built: {reason}");
-            for module in MODULES {
+            for module in MODULES.iter().chain([&JSON_SCHEMA]) {
                 declare(&mut generated, module, &format!("Err({reason:?})"));
             }
         }
@@ -104,11 +120,10 @@ fn declare(generated: &mut String, module: &Module, value: &str) {
 /// Tells cargo what the modules depend on, so that this script runs again only when one of those files
 /// changes.
 fn watch(workspace: &Path) {
-    let sources = MODULES.iter().flat_map(|module| module.sources).chain(SHARED);
+    let sources = MODULES.iter().chain([&JSON_SCHEMA]).flat_map(|module| module.sources).chain(SHARED);
     for path in sources.map(|source| workspace.join(source)) {
         println!("cargo::rerun-if-changed={}", path.display());
     }
-    println!("cargo::rerun-if-env-changed={WITHOUT_MODULES}");
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=compiler.rs");
 }
@@ -117,13 +132,13 @@ fn watch(workspace: &Path) {
 fn build(
     module: &Module,
     compiler: &Compiler,
-    workspace: &Path,
+    manifest: &Path,
     target_dir: &Path,
 ) -> Result<Vec<u8>, String> {
     let mut cargo = Command::new(variable("CARGO")?);
     // `rustc --crate-type`: a library that is also built as an rlib gets no link-time optimisation.
     cargo.args(["rustc", "--lib", "--crate-type", "cdylib", "--target", TARGET, "--profile", PROFILE]);
-    cargo.args(["--package", module.package]).arg("--manifest-path").arg(workspace.join("Cargo.toml"));
+    cargo.args(["--package", module.package]).arg("--manifest-path").arg(manifest);
     cargo.args(["--locked", "--target-dir"]).arg(target_dir);
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_outer)) {
         cargo.env_remove(name);

@@ -1,4 +1,4 @@
-//! A build without a compiler for wasm32 fails, unless it is asked to leave out the modules. Functions that need a module then
+//! A build without a compiler for wasm32 warns and leaves out the modules. Functions that need a module then
 //! fail with the command that installs the compiler.
 
 use anyhow::{Context, ensure};
@@ -22,7 +22,7 @@ fn main() {
 "#;
 
 #[test]
-fn modules_are_left_out_only_on_request() -> anyhow::Result<()> {
+fn modules_are_left_out_with_a_warning() -> anyhow::Result<()> {
     let folder = tempfile::Builder::new().prefix("verbatim-no-compiler-").tempdir()?;
     let out = folder.path().join("target/debug/build/x/out");
     fs::create_dir_all(&out)?;
@@ -37,9 +37,7 @@ fn modules_are_left_out_only_on_request() -> anyhow::Result<()> {
     script.env("HOST", "none").env("TARGET", "none");
     let reason = "no Rust compiler for wasm32-unknown-unknown was found; run `rustup target add wasm32-unknown-unknown`, \
                   or `make setup` in a clone, then build again";
-    let failed = run::run(script.env_remove("VERBATIM_WITHOUT_MODULES"), b"")?;
-    ensure!(!failed.status.success() && failed.stderr.contains(reason), "{failed}");
-    let printed = run::run(script.env("VERBATIM_WITHOUT_MODULES", "1"), b"")?.success()?;
+    let printed = run::run(&mut script, b"")?.success()?;
     let warning = format!("cargo::warning=the modules are not built: {reason}");
     ensure!(printed.lines().any(|line| line == warning), "no {warning:?} in {printed}");
 

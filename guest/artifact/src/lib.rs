@@ -1,8 +1,7 @@
 //! Builds the modules for wasm32 and provides their component bytes to the host.
 //!
 //! Only the command, tests and dev-dependencies use this crate, so the engine builds without a wasm compiler.
-//! If no such compiler is found, the build fails and says what to run. If the environment variable
-//! `VERBATIM_WITHOUT_MODULES` is set, it succeeds, and each function returns that error.
+//! If no such compiler is found, the build warns, and each function returns an error that says what to run.
 //!
 //! The environment variable `VERBATIM_WASM_COMPILER` (`rustup` or `distribution`) restricts the search to one
 //! kind of compiler.
@@ -24,6 +23,14 @@ pub fn exact_mirroring() -> Result<&'static [u8], MissingModule> {
 /// Fails if no compiler for wasm32 was found when this crate was built.
 pub fn redact() -> Result<&'static [u8], MissingModule> {
     REDACT.map_err(|reason| MissingModule { module: "redact", reason })
+}
+
+/// Returns the rule `json-schema` as a component.
+///
+/// # Errors
+/// Fails if no compiler for wasm32 was found when this crate was built, or if the rule's dependencies were not available.
+pub fn json_schema() -> Result<&'static [u8], MissingModule> {
+    JSON_SCHEMA.map_err(|reason| MissingModule { module: "json-schema", reason })
 }
 
 /// Returns a module, as a component, whose partition number selects how it misbehaves. For tests of hosts.

@@ -10,7 +10,7 @@ use verbatim_engine::MAX_MODULE_LEN;
 /// The prefix of the names of bundled modules, which can be used in place of a file: `bundled:redact`.
 const BUNDLED: &str = "bundled:";
 
-/// Returns the bytes of the module in this file, or of `bundled:exact-mirroring` or `bundled:redact`.
+/// Returns the bytes of the module in this file, or of `bundled:exact-mirroring`, `bundled:json-schema` or `bundled:redact`.
 ///
 /// # Errors
 /// Returns errors of the operating system. Also fails if the path is not a regular file, if the file exceeds the
@@ -21,9 +21,12 @@ pub fn read(file: &Path) -> io::Result<Cow<'static, [u8]>> {
     };
     let bundled = match name {
         "exact-mirroring" => verbatim_artifact::exact_mirroring(),
+        "json-schema" => verbatim_artifact::json_schema(),
         "redact" => verbatim_artifact::redact(),
         _ => {
-            let text = format!("there is no bundled module `{name}`, expected `exact-mirroring` or `redact`");
+            let text = format!(
+                "there is no bundled module `{name}`, expected `exact-mirroring`, `json-schema` or `redact`"
+            );
             return Err(io::Error::new(io::ErrorKind::NotFound, text));
         }
     };
@@ -68,7 +71,7 @@ mod tests {
 
     #[test]
     fn only_existing_bundled_modules_can_be_read() {
-        for name in ["bundled:exact-mirroring", "bundled:redact"] {
+        for name in ["bundled:exact-mirroring", "bundled:json-schema", "bundled:redact"] {
             assert!(read(Path::new(name)).is_ok_and(|bytes| bytes.starts_with(b"\0asm")), "{name}");
         }
         let unknown = read(Path::new("bundled:unknown")).map_err(|error| error.to_string());
