@@ -3,6 +3,7 @@
 //! The file has one JSON object per line, with `topic`, `partition`, `offset`, `timestamp`, `key`, `value` and `headers`. A
 //! key or value is a string, `null`, or `{"base64":"…"}` if it is not UTF-8.
 
+mod file;
 mod line;
 mod replay;
 
@@ -15,6 +16,7 @@ use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 use verbatim_mirror::mirror::stranded::{Finder, Stranded, StrandedRecord};
 
+use file::RecordFile;
 use line::Line;
 pub use replay::{Replayed, replay};
 
@@ -56,9 +58,11 @@ impl<'a> Saving<'a> {
         if path.symlink_metadata().is_ok() {
             ensure!(path.is_file(), "--save-stranded must be a regular file, file=`{}`", path.display());
             // The topics of an earlier run may have been replaced since.
-            let earlier =
-                line::read(path).context("--save-stranded does not overwrite a file with other contents")?;
-            earlier.iter().try_for_each(|(_, line)| saving.add(line))?;
+            let other = "--save-stranded does not overwrite a file with other contents";
+            let earlier = RecordFile::open(path).context(other)?;
+            for line in earlier.lines()? {
+                saving.add(&line.context(other)?.1)?;
+            }
         }
         Ok(saving)
     }

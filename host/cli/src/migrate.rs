@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::{Receiver, channel};
 use verbatim_admin::migration::{Migration, MigrationConfig, Phase, Report, Stopped};
 use verbatim_monitor::Endpoint;
 use verbatim_net::server::Protection;
+use verbatim_protocol::files::lines_within;
 
 use super::client::Client;
 use super::mirror::{another, every, serve_metrics};
@@ -183,11 +184,13 @@ impl Terminal {
 }
 
 /// Returns the lines that the operator types.
-fn responses() -> UnboundedReceiver<String> {
-    let (sender, receiver) = unbounded_channel();
+fn responses() -> Receiver<String> {
+    let (sender, receiver) = channel(1);
     // A thread that waits for input does not keep the process alive.
     std::thread::spawn(move || {
-        std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line))
+        let mut lines =
+            lines_within(std::io::stdin().lock(), 1).map_while(|line| String::from_utf8(line.ok()?).ok());
+        lines.try_for_each(|line| sender.blocking_send(line))
     });
     receiver
 }

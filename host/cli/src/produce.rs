@@ -2,13 +2,12 @@
 //!
 //! The command is intended for experiments. The lines are sent in batches, with one request for each.
 
-use std::io::BufRead as _;
-
 use anyhow::Context as _;
 use clap::Args;
 use serde::Serialize;
 use verbatim_admin::append::Appender;
 use verbatim_admin::connect::{Bootstrap, connect};
+use verbatim_protocol::files::lines_within;
 
 use super::Usage;
 use super::output::Output;
@@ -17,6 +16,8 @@ use super::output::Output;
 const LINES_MAX: usize = 1_000;
 /// The maximum size of the lines in a batch; the last line may exceed it.
 const BYTES_MAX: usize = 512 * 1024;
+/// The maximum size of a line in MiB, which is more than a host accepts by default.
+const LINE_MIB_MAX: u32 = 128;
 
 #[derive(Debug, Args)]
 pub(super) struct Produce {
@@ -56,7 +57,7 @@ impl Produce {
         let target = Appender::find(&broker, &self.topic, self.partition, self.epoch).await?;
         let mut position = target.position().await?;
         let mut next = self.offset;
-        let mut lines = std::io::stdin().lock().lines();
+        let mut lines = lines_within(std::io::stdin().lock(), LINE_MIB_MAX);
         loop {
             let batch = next_lines(&mut lines)?;
             let Some(count) = i64::try_from(batch.len()).ok().filter(|count| *count > 0) else { break };
@@ -95,11 +96,12 @@ impl Written {
     }
 }
 
-fn next_lines(lines: &mut impl Iterator<Item = std::io::Result<String>>) -> anyhow::Result<Vec<String>> {
+fn next_lines(lines: &mut impl Iterator<Item = std::io::Result<Vec<u8>>>) -> anyhow::Result<Vec<String>> {
     let (mut batch, mut bytes) = (Vec::new(), 0_usize);
     while batch.len() < LINES_MAX && bytes < BYTES_MAX {
         let Some(line) = lines.next() else { break };
-        let line = line.context("cannot read stdin")?;
+        let line =
+            String::from_utf8(line.context("cannot read stdin")?).context("cannot read stdin as UTF-8")?;
         bytes = bytes.saturating_add(line.len());
         batch.push(line);
     }

@@ -131,7 +131,10 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Read(error) => write!(f, "{error}"),
-            Self::Syntax(error) => write!(f, "{error}"),
+            Self::Syntax(error) => {
+                // The error quotes a line, which may be the whole file.
+                error.to_string().lines().try_for_each(|line| writeln!(f, "{line:.1000}"))
+            }
             Self::Scenario { line, name, text } => write!(f, "line {line}: scenario `{name}`: {text}"),
             Self::NoTests => f.write_str("the file has neither a [[record]] nor a [[scenario]]"),
             Self::Empty => f.write_str("the folder contains no .toml file"),

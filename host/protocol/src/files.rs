@@ -1,18 +1,69 @@
 //! Files as people save and name them.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, BufRead, Read as _};
 use std::path::{Path, PathBuf};
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
+/// The size limit of [`read_text`] in MiB. Parsing a text can take twenty times its size.
+const TEXT_MIB_MAX: u32 = 16;
+/// The number of bytes after which a file is refused if it cannot be a text.
+const HEAD_LEN: u64 = 4096;
+
 /// Reads a text file in UTF-8 or UTF-16, with or without a byte order mark, or else in Latin-1, which Java expects.
 ///
 /// # Errors
-/// The file cannot be read, or is not a text in one of these encodings. The error contains nothing of the file.
+/// The file cannot be read, is larger than 16 MiB, or is not a text in one of these encodings. The error contains nothing of the file.
 pub fn read_text(file: &Path) -> io::Result<String> {
-    decode(&std::fs::read(file)?).ok_or_else(|| {
-        io::Error::new(io::ErrorKind::InvalidData, "it is not a text in UTF-8, UTF-16 or Latin-1")
-    })
+    read_text_within(file, TEXT_MIB_MAX)
+}
+
+/// Works like [`read_text`] with another size limit, which also applies to pipes and devices.
+///
+/// # Errors
+/// The same as those of [`read_text`].
+pub fn read_text_within(file: &Path, mib_max: u32) -> io::Result<String> {
+    let (file, len_max) = (File::open(file)?, u64::from(mib_max) << 20);
+    let not_text =
+        || io::Error::new(io::ErrorKind::InvalidData, "it is not a text in UTF-8, UTF-16 or Latin-1");
+    if file.metadata()?.len() > len_max {
+        return Err(too_large("it", mib_max));
+    }
+    let (mut limited, mut bytes) = (file.take(len_max + 1), Vec::new());
+    limited.by_ref().take(HEAD_LEN).read_to_end(&mut bytes)?;
+    // This is a null character in each of the encodings.
+    if bytes.windows(3).any(|three| three == [0; 3]) {
+        return Err(not_text());
+    }
+    limited.read_to_end(&mut bytes)?;
+    if limited.limit() == 0 {
+        return Err(too_large("it", mib_max));
+    }
+    decode(&bytes).ok_or_else(not_text)
+}
+
+/// Returns the lines of an input without their ends. A line beyond the size limit is an error, after which the caller must stop.
+pub fn lines_within(mut input: impl BufRead, mib_max: u32) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+    let len_max = u64::from(mib_max) << 20;
+    let mut next = move || {
+        let mut line = Vec::new();
+        if input.by_ref().take(len_max + 2).read_until(b'\n', &mut line)? == 0 {
+            return Ok(None);
+        }
+        if line.pop_if(|last| *last == b'\n').is_some() {
+            line.pop_if(|last| *last == b'\r');
+        }
+        if line.len() as u64 > len_max { Err(too_large("a line", mib_max)) } else { Ok(Some(line)) }
+    };
+    std::iter::from_fn(move || next().transpose())
+}
+
+fn too_large(what: &str, mib_max: u32) -> io::Error {
+    let text = format!(
+        "{what} is larger than the limit of {mib_max} MiB; check that this is the right file, or shorten it"
+    );
+    io::Error::new(io::ErrorKind::FileTooLarge, text)
 }
 
 /// Decodes a text by the rules of [`read_text`].
@@ -62,6 +113,14 @@ mod tests {
         for bytes in [&b"\xff\xfe\0\0a\0\0\0"[..], b"\xff\xfea", b"\xfe\xed\xfe\xed\0\0\0\x02"] {
             assert_eq!(decode(bytes), None, "{bytes:?}");
         }
+    }
+
+    #[test]
+    fn a_line_may_reach_the_limit_but_not_exceed_it() {
+        let longest = vec![b'a'; 1 << 20];
+        let input = [&longest[..], b"\r\n\nb\n", &longest[..], b"c"].concat();
+        let lens = lines_within(input.as_slice(), 1).map(|line| line.ok().map(|line| line.len()));
+        assert_eq!(Vec::from_iter(lens), [Some(1 << 20), Some(0), Some(1), None]);
     }
 
     #[test]

@@ -1,16 +1,9 @@
 //! The lines of a file with records.
 
-use std::path::Path;
-
-use anyhow::{Context as _, anyhow, ensure};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 use verbatim_mirror::mirror::stranded::StrandedRecord;
-use verbatim_protocol::files::read_text;
-
-/// The maximum size of a file that is read.
-const BYTES_MAX: u64 = 1 << 30;
 
 /// A record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,55 +76,25 @@ impl Line {
                 .collect(),
         }
     }
-}
 
-/// Returns all records of a file, each with the number of its line.
-pub(super) fn read(path: &Path) -> anyhow::Result<Vec<(usize, Line)>> {
-    let file = path.display();
-    let size = path.metadata().map_or(0, |metadata| metadata.len());
-    ensure!(size <= BYTES_MAX, "the file is larger than 1 GiB; divide it with `split -C 1G`, file=`{file}`");
-    let text = read_text(path).with_context(|| format!("cannot read the records, file=`{file}`"))?;
-    let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
-    let parsed = lines.map(|(number, line)| match serde_json::from_str(line.trim()) {
-        // Kafka stores -1 for a record without a time.
-        Ok(Line { timestamp: ..-1, .. }) => {
-            Err(anyhow!("the timestamp must be in milliseconds since 1970, file=`{file}`, line=`{number}`"))
+    /// Parses a line of a file. Returns `None` if it is empty.
+    pub(super) fn parse(text: &str) -> Result<Option<Self>, String> {
+        if text.trim().is_empty() {
+            return Ok(None);
         }
-        Ok(line) => Ok((number, line)),
-        Err(error) => {
-            let error = error.to_string();
-            let problem = error.split(" at line ").next().unwrap_or_default();
-            Err(anyhow!(
-                "each line must be one JSON object with the fields in `replay --help`: {problem:.200}, file=`{file}`, line=`{number}`"
-            ))
-        }
-    });
-    parsed.collect()
-}
-
-#[cfg(test)]
-#[expect(clippy::unwrap_used, reason = "tests")]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn texts_stay_readable_and_other_bytes_survive() {
-        let text = r#"{"topic":"a","partition":1,"offset":7,"timestamp":5,"key":"kä\n","value":{"base64":"/wA="},"headers":[{"key":"h","value":null}]}"#;
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let of = |text: &str| {
-            std::fs::write(file.path(), text).map_err(anyhow::Error::new).and_then(|()| read(file.path()))
-        };
-        let (number, line) = of(&format!("\u{feff}\r\n{text} \r\n")).unwrap().remove(0);
-        assert_eq!((number, &line.value), (2, &Some(Data(vec![0xff, 0]))));
-        assert_eq!(serde_json::to_string(&line).unwrap(), text);
-        for (wrong, expected) in [
-            (text.replace(r#""value":{"base64":"/wA="},"#, ""), "missing field `value`"),
-            (text.replace("/wA=", "?"), "line=`1`"),
-            (text.replace(":5,", ":-5,"), "milliseconds"),
-            (text.replace(r#""key":"kä"#, r#""kye":"kä"#), "unknown field `kye`"),
-        ] {
-            let error = of(&wrong).unwrap_err().to_string();
-            assert!(error.contains(expected), "{error}");
+        match serde_json::from_str(text.trim()) {
+            // Kafka stores -1 for a record without a time.
+            Ok(Self { timestamp: ..-1, .. }) => {
+                Err("the timestamp must be in milliseconds since 1970".to_owned())
+            }
+            Ok(line) => Ok(Some(line)),
+            Err(error) => {
+                let error = error.to_string();
+                let problem = error.split(" at line ").next().unwrap_or_default();
+                Err(format!(
+                    "each line must be one JSON object with the fields in `replay --help`: {problem:.200}"
+                ))
+            }
         }
     }
 }

@@ -13,7 +13,8 @@ use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use verbatim_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse, TopicName};
 
-use super::line::{self, Data, Line};
+use super::file::RecordFile;
+use super::line::{Data, Line};
 use crate::connect::{Bootstrap, check, connect};
 
 /// The size up to which records share a batch, which is the default of Kafka's producer, and an allowance for each record.
@@ -38,29 +39,36 @@ pub struct Replayed {
 /// # Errors
 /// Nothing was written if the file is invalid, or a partition is missing or a copy. Other errors name the last written line.
 pub async fn replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Replayed>> {
-    let lines = line::read(file)?;
-    ensure!(!lines.is_empty(), "the file has no records, file=`{}`", file.display());
+    let (records, mut first_lines) = (RecordFile::open(file)?, BTreeMap::new());
+    for line in records.lines()? {
+        let (number, line) = line?;
+        first_lines.entry(place(&line)).or_insert(number);
+    }
+    ensure!(!first_lines.is_empty(), "the file has no records, file=`{}`", file.display());
     connect(bootstrap).await?;
     let cluster = Cluster::new(bootstrap.cluster());
-    check_partitions(&cluster, &lines).await?;
+    check_partitions(&cluster, &first_lines).await?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let producer = cluster.call_any("InitProducerId", 0, &request, |response| response.error_code).await?;
     check(producer.error_code, None).context("the cluster assigns no producer id")?;
-    let (mut written, mut rest) = (BTreeMap::<Partition, i32>::new(), lines.as_slice());
-    while let Some((number, first)) = rest.first() {
-        let (partition, mut bytes) = (place(first), 0_usize);
-        let fitting = rest.iter().take_while(|(_, line)| {
+    let (mut written, mut rest) = (BTreeMap::<Partition, i32>::new(), records.lines()?.peekable());
+    while let Some(first) = rest.next() {
+        let (number, first) =
+            first.context("the file cannot be read again; the lines before this one were written")?;
+        let (partition, mut bytes, mut batch) = (place(&first), size(&first), vec![first]);
+        let mut fits = |line: &Line| {
             bytes = bytes.saturating_add(size(line));
-            (&line.topic, line.partition) == (&first.topic, first.partition) && bytes <= BATCH_BYTES
-        });
-        let batch;
-        (batch, rest) = rest.split_at(fitting.count().max(1));
+            (&line.topic, line.partition) == (&partition.topic, partition.index) && bytes <= BATCH_BYTES
+        };
+        while let Some(Ok((_, line))) = rest.next_if(|next| next.as_ref().is_ok_and(|(_, line)| fits(line))) {
+            batch.push(line);
+        }
         let sequence = written.entry(partition.clone()).or_default();
         let builder =
             BatchBuilder::new(0).producer(producer.producer_id.0, producer.producer_epoch, *sequence);
         let built = (0..)
-            .zip(batch)
-            .fold(builder, |builder, (delta, (_, line))| builder.record(record(delta, line)))
+            .zip(&batch)
+            .fold(builder, |builder, (delta, line)| builder.record(record(delta, line)))
             .build()?;
         produce(&cluster, &partition, built.into()).await.map_err(|error| {
             anyhow!(
@@ -76,20 +84,21 @@ pub async fn replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Re
         .collect())
 }
 
-async fn check_partitions(cluster: &Cluster, lines: &[(usize, Line)]) -> anyhow::Result<()> {
-    let names = Vec::from_iter(lines.iter().map(|(_, line)| line.topic.as_str()).collect::<BTreeSet<_>>());
+async fn check_partitions(cluster: &Cluster, first_lines: &BTreeMap<Partition, usize>) -> anyhow::Result<()> {
+    let names =
+        Vec::from_iter(first_lines.keys().map(|partition| partition.topic.as_str()).collect::<BTreeSet<_>>());
     let listed = cluster.topics(Topics::All).await?;
     let counts: BTreeMap<&str, usize> =
         listed.iter().map(|topic| (topic.name.as_str(), topic.partitions.len())).collect();
-    for (number, line) in lines {
-        let exists = usize::try_from(line.partition)
+    for (partition, number) in first_lines {
+        let exists = usize::try_from(partition.index)
             .ok()
-            .zip(counts.get(&*line.topic))
+            .zip(counts.get(&*partition.topic))
             .is_some_and(|(index, count)| index < *count);
         ensure!(
             exists,
             "nothing was written: there is no partition {:.300}; create it, or correct line {number}",
-            place(line).to_string()
+            partition.to_string()
         );
     }
     let copies = Copies::new(cluster.config()).describe(&names).await?;

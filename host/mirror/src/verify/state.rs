@@ -8,6 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 use verbatim_client::cluster::{Partition, id_text};
+use verbatim_protocol::files::read_text_within;
 
 use super::aborted::Aborted;
 use super::compare::Comparison;
@@ -19,6 +20,8 @@ use super::report::{Both, Bounds, Count, PartitionReport, Range, Verdict};
 
 /// The version of the file format.
 const VERSION: u32 = 3;
+/// The maximum size of the file in MiB. A partition needs a few KiB.
+const FILE_MIB_MAX: u32 = 1024;
 
 /// The options that must be unchanged to resume a verification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,17 @@ struct Call {
 struct Content {
     call: Call,
     partitions: Vec<Entry>,
+}
+
+/// The part that the files of all versions have. Unlike a tree of values, it takes no memory for the rest.
+#[derive(Deserialize)]
+struct Head {
+    call: Version,
+}
+
+#[derive(Deserialize)]
+struct Version {
+    version: u32,
 }
 
 /// The state of both sides of a partition at the first request.
@@ -283,19 +297,16 @@ impl Entry {
 }
 
 fn read(path: &Path) -> Result<Option<Content>, String> {
-    let text = match std::fs::read_to_string(path) {
+    let text = match read_text_within(path, FILE_MIB_MAX) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(format!("cannot be read: {error}")),
     };
     let unknown = |error: serde_json::Error| format!("is not the state of a verification: {error}");
     // Another version has other fields, so check the version first.
-    let content: serde_json::Value = serde_json::from_str(&text).map_err(unknown)?;
-    match content.pointer("/call/version") {
-        Some(version) if *version != VERSION => {
-            Err(format!("has another version: its version is `{version}`, expected `{VERSION}`"))
-        }
-        _ => serde_json::from_value(content).map(Some).map_err(unknown),
+    match serde_json::from_str::<Head>(&text).map_err(unknown)?.call.version {
+        VERSION => serde_json::from_str(&text).map(Some).map_err(unknown),
+        version => Err(format!("has another version: its version is `{version}`, expected `{VERSION}`")),
     }
 }
 
