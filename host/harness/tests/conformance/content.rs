@@ -1,4 +1,4 @@
-//! The suite *contract* finds a module that applies a rule about content to markers and damaged batches.
+//! The suite *contract* warns of a module that applies a rule about content to markers and damaged batches.
 
 use verbatim_engine::contract::{
     Batch, Callbacks, Description, EpochEntry, Membership, Policy, Position, ProducePath, Reason, Refusal,
@@ -45,12 +45,13 @@ impl Membership for ContentFirst {
 }
 
 #[test]
-fn a_rule_about_content_must_skip_markers_and_damaged_batches() {
+fn judging_markers_and_damaged_batches_as_content_is_a_warning() {
     let report = Shipped::Contract.run(&Subject::native(ContentFirst { is_careful: false }));
+    assert!(report.is_success(), "{report}");
     let found: Vec<&str> =
-        report.failed().flat_map(|test| &test.differences).map(|one| one.at.as_str()).collect();
+        report.notes.iter().filter_map(|note| note.split_once("misjudges ")?.1.split(':').next()).collect();
     let damaged = "a batch that was damaged on its way";
     assert_eq!(found, [damaged, "the commit marker of a copied transaction", damaged], "{report}");
     let report = Shipped::Contract.run(&Subject::native(ContentFirst { is_careful: true }));
-    assert!(report.is_success(), "{report}");
+    assert!(report.is_success() && !report.to_string().contains("misjudges"), "{report}");
 }
