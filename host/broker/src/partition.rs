@@ -22,6 +22,7 @@ mod open;
 pub(crate) mod produce;
 mod promote;
 mod reader;
+pub(crate) mod refusals;
 mod replicate;
 pub(crate) mod retention;
 mod role;

@@ -28,6 +28,12 @@ pub trait Judge<P: Partition> {
         Vec::new()
     }
 
+    /// Returns the offset delta of the record on which a rule trapped in its last call, unless an automatic rollback may
+    /// still bring a version that stores it.
+    fn trapped_on(&self) -> Option<i32> {
+        None
+    }
+
     /// Decides whether `replica`, whose log ends at `replica_end`, may join the in-sync set of a partition at
     /// `position` (R41b).
     ///

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::collections::VecDeque;
 
 use sha2::{Digest as _, Sha256};
+use verbatim_batch::{Codec, HEADER_LEN, Records};
 
 use crate::stage::cut_text;
 use crate::{Call, Digest, Failure, Stamp};
@@ -49,6 +50,31 @@ impl Key {
         for batch in &call.batches {
             batches.update(&batch.bytes);
         }
+        Self::of(module, call, batches)
+    }
+
+    /// Creates a key that all retries of a producer share. librdkafka builds each retry anew, with another producer epoch, other
+    /// sequence numbers and further records, so that only the beginning stays the same.
+    ///
+    /// Valid requests may have the same key. Use it only to make a further failure final, never to skip the module.
+    #[must_use]
+    pub fn of_retries(module: Stamp, call: &Call) -> Self {
+        let mut beginning = Sha256::new_with_prefix(b"retries");
+        if let Some(batch) = call.batches.first() {
+            let header = &batch.facts.header;
+            beginning.update(header.producer_id.to_be_bytes());
+            beginning.update(header.base_timestamp.to_be_bytes());
+            let plain =
+                batch.bytes.get(HEADER_LEN..).filter(|_| header.attributes.codec() == Ok(Codec::None));
+            if let Some(Ok(first)) = plain.and_then(|plain| Records::new(plain, header.record_count).next()) {
+                beginning.update(first.key.unwrap_or_default());
+                beginning.update(first.value.unwrap_or_default());
+            }
+        }
+        Self::of(module, call, beginning)
+    }
+
+    fn of(module: Stamp, call: &Call, batches: Sha256) -> Self {
         let batches = Digest::from_bytes(batches.finalize().into());
         Self { module, topic_id: call.policy.topic_id, partition: call.policy.partition, batches }
     }

@@ -21,6 +21,14 @@ pub struct RefusedRecord {
     pub message: String,
 }
 
+impl RefusedRecord {
+    /// Creates the refusal of the record with this offset delta.
+    #[must_use]
+    pub fn new(offset_delta: i32, message: String) -> Self {
+        Self { offset_delta, message }
+    }
+}
+
 /// Lets `rule` judge the batches of an accepted request, and adds its changes to the plan.
 pub(crate) fn review<P: Partition>(judged: Judged<P>, rule: impl FnOnce(Call, P) -> Judged<P>) -> Judged<P> {
     let Judged { call, mut partition, verdict } = judged;

@@ -77,6 +77,12 @@ pub trait Judges: Send + Sync + 'static {
         false
     }
 
+    /// Returns the generation in service if the module can be swapped.
+    fn generation(&self, module: &str) -> Option<u64> {
+        let _ = module;
+        None
+    }
+
     /// Returns the digest under which failures of a judge are counted if the judge does not provide one
     /// ([`Judge::follow`]). Returns `None` if there is no such module, or if all its judges provide one.
     fn digest(&self, module: &str) -> Option<Digest>;

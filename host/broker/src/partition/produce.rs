@@ -22,6 +22,7 @@ use super::append::report;
 use super::job::{Done, Outcome, Pending, Refused, Submission};
 use super::local::LocalPartition;
 use super::reader::not_leader;
+use super::refusals;
 use super::role::Role;
 pub(crate) use super::warned::Warned;
 use super::worker::Worker;
@@ -114,6 +115,14 @@ impl Worker {
                 self.counters.failed(&failure);
                 module_failed(&partition, &request, &batches, &failure, by.as_ref())
             }
+            Err(Denial::Trapped(failure, by, offset_delta)) => {
+                self.counters.failed(&failure);
+                trapped(
+                    &partition,
+                    module_failed(&partition, &request, &batches, &failure, Some(&by)),
+                    offset_delta,
+                )
+            }
             Err(Denial::Poisoned(by, failure)) => {
                 self.counters.poisoned();
                 poisoned(&partition, id, &request, &by, &failure)
@@ -145,6 +154,9 @@ impl Worker {
         let outcome = apply(partition, id, request, plan);
         if outcome.is_done() {
             self.counters.appended(partition.policy().exact, plan, batches);
+            if !plan.appends().is_empty() {
+                partition.reader().refusals.stored();
+            }
         }
         outcome
     }
@@ -164,6 +176,10 @@ impl Worker {
             tracing::warn!(topic, partition = index, reason, %by, "a module refused a write");
         }
         refusal.text = format!("{}, refused by {by}", refusal.text);
+        if let Some(kind) = refusals::Kind::of(partition.policy(), refusal.reason, &by.name, by.may_change) {
+            let refusals = &partition.reader().refusals;
+            refusals.record(partition.topic(), kind, &by.name, by.stamp, &refusal.text);
+        }
         records.iter_mut().for_each(|record| record.message = format!("{}, refused by {by}", record.message));
         let mut outcome = refused(partition, request, refusal);
         if let Err(refused) = &mut outcome.result {
@@ -351,6 +367,17 @@ fn poisoned(
     );
     let error = ApiError::new(errors::poisoned_code(), text);
     Outcome { tag: tag(partition, request, None), ..Outcome::refused(error) }
+}
+
+/// Makes the failure of a rule on one record final. The producer is not throttled, which would delay its valid records.
+fn trapped(partition: &LocalPartition, mut outcome: Outcome, offset_delta: i32) -> Outcome {
+    if let Err(refused) = &mut outcome.result {
+        let text = format!("record {offset_delta} of the batch: {}", refused.error.text);
+        partition.reader().write_failed(&text);
+        refused.records = vec![RefusedRecord::new(offset_delta, text.clone())];
+        refused.error = ApiError::new(errors::poisoned_code(), text);
+    }
+    Outcome { failed: false, ..outcome }
 }
 
 fn module_failed(

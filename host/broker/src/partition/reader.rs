@@ -11,6 +11,7 @@ use verbatim_protocol::error::ErrorCode;
 
 use super::health::Health;
 use super::leadership::{Assignment, Leadership};
+use super::refusals::Refusals;
 use super::role::Role;
 use crate::catalogue::{PartitionId, Topic};
 use crate::errors::ApiError;
@@ -26,6 +27,7 @@ pub(crate) struct Reader {
     topic: Arc<Topic>,
     index: u32,
     pub(super) health: Health,
+    pub(crate) refusals: Refusals,
 }
 
 impl Reader {
@@ -38,6 +40,7 @@ impl Reader {
             topic,
             index,
             health: Health::new(),
+            refusals: Refusals::default(),
         }
     }
 

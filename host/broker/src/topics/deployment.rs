@@ -26,6 +26,13 @@ impl ModuleUsage {
         own.chain(copies).collect()
     }
 
+    /// Returns the names of all topics of the cluster that the host has joined, including those that no module judges.
+    #[must_use]
+    pub fn cluster_topics(&self) -> Vec<String> {
+        let image = self.host.upgrade().and_then(|topics| Some(topics.cluster.as_ref()?.member.image()));
+        image.iter().flat_map(|image| image.topics()).map(|topic| topic.name.clone()).collect()
+    }
+
     /// Lets `edit` change the current configs of a topic, with the checks of IncrementalAlterConfigs. Blocks the thread.
     ///
     /// # Errors

@@ -3,9 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
+
 use super::Topics;
 use super::mirrors::MirrorClient;
 use crate::catalogue::{Topic, module_keys};
+
+/// The limits of [`ModuleUsage::latest_batches`] for each partition. Its first batch may be larger.
+const LATEST_OFFSETS: i64 = 20;
+const LATEST_BYTES: usize = 256 << 10;
 
 /// Reports which topics use which module, for hosts that replace modules at run time. Cheap to clone. Returns
 /// nothing after the broker has been shut down.
@@ -49,6 +55,30 @@ impl ModuleUsage {
         let of_mode =
             chosen.filter(|topic| if exact { topic.is_exact_on_disk() } else { !topic.config.exact });
         of_mode.map(|topic| topic.name.clone()).collect()
+    }
+
+    /// Returns the name of the topic whose id has these high and low 64 bits.
+    #[must_use]
+    pub fn topic_name(&self, (high, low): (u64, u64)) -> Option<String> {
+        let snapshot = self.host.upgrade()?.catalogue.snapshot();
+        snapshot.topic_by_id(uuid::Uuid::from_u64_pair(high, low)).map(|topic| topic.name.clone())
+    }
+
+    /// Returns a few of the latest batches of a topic, for up to this number of the partitions that this host can read. Blocks
+    /// the thread.
+    #[must_use]
+    pub fn latest_batches(&self, topic: &str, partitions: usize) -> Vec<Bytes> {
+        let Some(topics) = self.host.upgrade() else { return Vec::new() };
+        let snapshot = topics.catalogue.snapshot();
+        let Some(topic) = snapshot.topic(topic) else { return Vec::new() };
+        let latest = |index| {
+            let reader = topics.partitions.opened(topic, index).ok()?;
+            let view = reader.view();
+            let from = view.end.saturating_sub(LATEST_OFFSETS).max(view.start);
+            Some(reader.log.read(from, LATEST_BYTES, view.end, true).ok()?.bytes)
+                .filter(|bytes| !bytes.is_empty())
+        };
+        (0..topic.partitions).filter_map(latest).take(partitions).collect()
     }
 
     /// Returns the mirrors that have recently written to topics that use a module, each with the number of

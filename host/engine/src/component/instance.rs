@@ -83,6 +83,13 @@ impl<P: Partition> Judge<P> for Instance<P> {
         }
     }
 
+    fn trapped_on(&self) -> Option<i32> {
+        match &*self.running() {
+            Running::Admission(_) => None,
+            Running::Rule(rule) => rule.trapped_on(),
+        }
+    }
+
     fn memory_bytes(&self) -> usize {
         Self::memory_bytes(self)
     }

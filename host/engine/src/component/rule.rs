@@ -31,6 +31,7 @@ pub(super) struct Rule {
     trace: TraceBudget,
     memory_bytes: usize,
     refused: Vec<RefusedRecord>,
+    trapped_on: Option<i32>,
 }
 
 impl Rule {
@@ -45,6 +46,7 @@ impl Rule {
             configured: None,
             trace: TraceBudget::default(),
             refused: Vec::new(),
+            trapped_on: None,
         })
     }
 
@@ -58,6 +60,11 @@ impl Rule {
         &self.refused
     }
 
+    /// Returns the offset delta of the record on which the last call trapped.
+    pub(super) fn trapped_on(&self) -> Option<i32> {
+        self.trapped_on
+    }
+
     pub(super) fn check_configuration(&self, keys: &[(String, String)]) -> Result<(), Misconfigured> {
         check_configuration(&self.engine, &self.linked, &self.name, keys)
     }
@@ -69,6 +76,7 @@ impl Rule {
         mut partition: Box<dyn Partition>,
     ) -> Judged<Box<dyn Partition>> {
         self.refused.clear();
+        self.trapped_on = None;
         let live = self.live.take().map_or_else(|| Live::new(&self.engine, &self.linked), Ok);
         let mut live = match live {
             Ok(live) => live,
@@ -104,7 +112,9 @@ impl Rule {
             self.configured = Some(keys);
         }
         let mut review = batch::Review::new(live, call, partition, &mut self.refused);
-        (0..).zip(&call.batches).map(|(index, batch)| review.batch(index, batch)).collect()
+        let appends = (0..).zip(&call.batches).map(|(index, batch)| review.batch(index, batch)).collect();
+        self.trapped_on = review.trapped_on;
+        appends
     }
 }
 

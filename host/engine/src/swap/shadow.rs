@@ -17,7 +17,7 @@ pub(super) use queue::{Meter, Tap};
 
 use super::slot::WeakSlot;
 use super::{Replay, Slot, Stamp};
-use crate::{Digest, Failure, Instance, Module};
+use crate::{Denied, Digest, Failure, Instance, Module};
 
 /// The maximum number of differences that are kept. All differences are counted.
 pub const MAX_DIFFERENCES: usize = 100;
@@ -99,6 +99,8 @@ pub struct Shadow {
 #[derive(Debug)]
 struct Run {
     report: Mutex<ShadowReport>,
+    /// The number of calls on which the candidate failed, and its first failure.
+    failures: Mutex<Option<(u64, Failure)>>,
     ended: Condvar,
     stop: AtomicBool,
     meter: Arc<Meter>,
@@ -115,6 +117,7 @@ impl Shadow {
         let report = ShadowReport::new(candidate.digest(), slot.current().stamp());
         let run = Arc::new(Run {
             report: Mutex::new(report),
+            failures: Mutex::default(),
             ended: Condvar::new(),
             stop: AtomicBool::new(false),
             meter: Arc::clone(cases.meter()),
@@ -161,6 +164,13 @@ impl Shadow {
     pub fn report(&self) -> ShadowReport {
         let report = self.run.report().clone();
         ShadowReport { dropped: self.run.meter.dropped(), ..report }
+    }
+
+    /// Returns the number of calls on which the candidate has failed, with its first failure. They include those on which the
+    /// module in service fails too, but no inconclusive ones.
+    #[must_use]
+    pub fn failures(&self) -> Option<(u64, Failure)> {
+        self.run.failures.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
@@ -277,6 +287,11 @@ impl Work {
         let outcome = if judged.partition.is_inconclusive() {
             Outcome::Inconclusive
         } else {
+            if let Err(Denied::Failed(failure)) = &judged.verdict {
+                let mut failures = self.run.failures.lock().unwrap_or_else(PoisonError::into_inner);
+                let (count, _) = failures.get_or_insert_with(|| (0, failure.clone()));
+                *count = count.saturating_add(1);
+            }
             match Difference::between(&judged.call, &live, &judged.verdict) {
                 Some(difference) => Outcome::Different(Box::new(difference)),
                 None => Outcome::Same,

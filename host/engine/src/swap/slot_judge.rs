@@ -25,6 +25,8 @@ pub struct SlotJudge<P: Partition> {
     serving: Serving<P>,
     /// The previous generation, once it was needed.
     former: Option<Serving<P>>,
+    /// Whether another generation may judge the retry of the last failed request.
+    may_be_replaced: bool,
 }
 
 /// A generation and this slot judge's instance of it.
@@ -37,7 +39,7 @@ struct Serving<P: Partition> {
 impl<P: Partition> SlotJudge<P> {
     pub(super) fn new(slot: Slot) -> Self {
         let serving = Serving::new(slot.current());
-        Self { service: slot.watch(), slot, serving, former: None }
+        Self { service: slot.watch(), slot, serving, former: None, may_be_replaced: false }
     }
 
     /// Returns the slot.
@@ -81,8 +83,9 @@ impl<P: Partition> SlotJudge<P> {
     fn examine(&mut self, call: Call, partition: P, failure: &Failure) -> (Call, P) {
         let service = Arc::clone(self.service.load());
         let failing = &self.serving.generation;
+        self.may_be_replaced = service.generation.number() != failing.number();
         // The module was swapped in the meantime, or there is no generation to compare it with.
-        if service.generation.number() != failing.number() || !failing.evidence().is_open() {
+        if self.may_be_replaced || !failing.evidence().is_open() {
             return (call, partition);
         }
         // The previous rule might store what this one masks, and a writer could force its return.
@@ -90,6 +93,7 @@ impl<P: Partition> SlotJudge<P> {
             return (call, partition);
         }
         let Some(before) = self.slot.fallback(&service) else { return (call, partition) };
+        self.may_be_replaced = true;
         if !failing.evidence().begin(&call) {
             return (call, partition);
         }
@@ -99,7 +103,8 @@ impl<P: Partition> SlotJudge<P> {
             _ => Serving::new(before),
         };
         let (former, Judged { call, partition, verdict }) = former.probe(call, partition);
-        if !matches!(verdict, Err(Denied::Failed(_))) {
+        self.may_be_replaced = !matches!(verdict, Err(Denied::Failed(_)));
+        if self.may_be_replaced {
             self.add_evidence(Witness::new(&call, failure.clone()), &former.generation);
         }
         self.former = Some(former);
@@ -135,6 +140,10 @@ impl<P: Partition> Judge<P> for SlotJudge<P> {
 
     fn refused_records(&self) -> Vec<RefusedRecord> {
         self.serving.instance.as_ref().map(Judge::refused_records).unwrap_or_default()
+    }
+
+    fn trapped_on(&self) -> Option<i32> {
+        self.serving.instance.as_ref().and_then(Judge::trapped_on).filter(|_| !self.may_be_replaced)
     }
 
     fn may_join(

@@ -8,9 +8,11 @@ use serde::Serialize;
 use verbatim_monitor::{Listed, Problem, Section, quoted};
 use verbatim_protocol::names::first_of;
 
+use crate::catalogue::properties::DEFAULT_MODULE;
 use crate::catalogue::{State, Topic};
 use crate::host::Host;
 use crate::partition::PartitionView;
+use crate::partition::refusals::{self, Kind};
 
 /// The maximum number of listed partitions.
 const PARTITIONS_MAX: usize = 100;
@@ -58,6 +60,8 @@ pub(super) fn section(host: &Host, partitions: &[PartitionView]) -> serde_json::
     order.sort_by_key(|(state, lag, _)| (*state, *lag));
     let mut problems: Vec<Problem> = partitions.iter().filter_map(|one| problem(host, one)).collect();
     problems.extend(of_topics(host));
+    let by_topic = partitions.chunk_by(|one, next| one.topic.id == next.topic.id);
+    problems.extend(by_topic.filter_map(|topic| refusing(host, topic)));
     problems.extend(outdated(partitions));
     let listed = Listed::new(order.iter().map(|(state, _, one)| row(one, *state, lag(one))), PARTITIONS_MAX);
     Ok(Section { name: "partitions", content: serde_json::to_value(listed)?, problems })
@@ -130,10 +134,41 @@ fn problem(host: &Host, partition: &PartitionView) -> Option<Problem> {
     } else if let Some(reason) = reader.and_then(|reader| reader.read_failure()) {
         (reason, format!("Check the disk. Then {}", repair()))
     } else {
-        let remedy = "Resolve the cause that the error names. Clients and mirrors repeat failed writes.";
+        let remedy = "Resolve the cause that the error names. Clients and mirrors repeat failed writes, unless they get error 87.";
         (reader?.write_failure()?, remedy.to_owned())
     };
     Some(Problem { subject: format!("partition {topic}-{index}"), problem, remedy })
+}
+
+/// Returns the problem of a topic with these partitions whose module keeps writers out.
+fn refusing(host: &Host, partitions: &[PartitionView]) -> Option<Problem> {
+    let topic = &partitions.first()?.topic;
+    let all = partitions.iter().filter_map(|one| Some(&one.slot.as_ref().ok()?.refusals));
+    let last = refusals::problem(topic, all, |module| host.topics.judges.generation(module))?;
+    let (what, remedy) = match last.kind {
+        Kind::Unchangeable => (
+            "the writes that a module would change",
+            "Only a topic that was created with produce.at.offset.rewrite=allow can have changed records. Deploy a version that \
+             changes none",
+        ),
+        Kind::Blocking | Kind::Invalid => {
+            ("all writes to one or more partitions", "Correct the records, the module or its keys")
+        }
+    };
+    let undo = match last.module.as_str() {
+        DEFAULT_MODULE => format!("restore the previous module: `verbatim module rollback {DEFAULT_MODULE}"),
+        module => format!(
+            "store the records without the module: `verbatim module remove {} --topics {}",
+            quoted(module),
+            quoted(&topic.name)
+        ),
+    };
+    let data = quoted(&host.partitions.folder.path().display().to_string());
+    Some(Problem {
+        subject: format!("topic {}", topic.name),
+        problem: format!("refuses {what}; the last reason: {}", last.text),
+        remedy: format!("{remedy}, or {undo} --data {data}`."),
+    })
 }
 
 /// Returns one problem for all copies to which no mirror writes.

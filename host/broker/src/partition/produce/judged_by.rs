@@ -15,6 +15,8 @@ pub(super) struct JudgedBy {
     /// The name by which the topic selects it.
     pub(super) name: String,
     pub(super) stamp: Option<Stamp>,
+    /// Whether it is of a kind that may change records.
+    pub(super) may_change: bool,
     module: String,
     rollback: Option<String>,
 }
@@ -32,7 +34,8 @@ impl JudgedBy {
         // The refusal of a rule is its purpose, and its reader is the author of an application.
         let rollback = (judges.can_roll_back(name) && !judges.is_rule(name))
             .then(|| format!("verbatim module rollback {name} --data DIR"));
-        Self { name: name.to_owned(), stamp, module, rollback }
+        let may_change = described.rewrites || judges.is_rule(name);
+        Self { name: name.to_owned(), stamp, may_change, module, rollback }
     }
 
     /// Returns the rollback command if there is a previous version.

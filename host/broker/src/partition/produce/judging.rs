@@ -1,7 +1,9 @@
 //! Lets a topic's module judge a request, and then each of its rules.
 
 use verbatim_contract::Refusal;
-use verbatim_engine::{Call, Denied, Failure, Judged, Plan, PoisonKey, RefusedRecord, Stamp};
+use verbatim_engine::{
+    Call, Denied, Failure, Judged, Partition as _, Plan, Poison, PoisonKey, RefusedRecord, Stamp,
+};
 
 use super::judged_by::JudgedBy;
 use super::keys;
@@ -13,6 +15,8 @@ use crate::partition::{LocalPartition, Worker};
 pub(super) enum Denial {
     Refused(Refusal, JudgedBy, Vec<RefusedRecord>),
     Failed(Failure, Option<JudgedBy>),
+    /// A rule has trapped on the record with this offset delta.
+    Trapped(Failure, JudgedBy, i32),
     /// The module has failed on these batches too often, the last time for this reason.
     Poisoned(JudgedBy, String),
     UnsupportedKeys(ApiError),
@@ -43,6 +47,30 @@ impl Worker {
 
     /// Returns the plan that remains after all rules, or the first denial.
     pub(super) fn ask_all(&mut self, topic: &Topic, call: Call, partition: LocalPartition) -> Asked {
+        let (mut asked, mut renewed) = (self.ask_each(topic, call, partition), Vec::new());
+        // A trap may come from the state of the rule's instance, so it is final only if the new instance traps too.
+        loop {
+            let (call, mut partition, failure, by, offset_delta) = match asked {
+                (call, partition, Err(Denial::Trapped(failure, by, at))) if !renewed.contains(&by.name) => {
+                    (call, partition, failure, by, at)
+                }
+                other => return other,
+            };
+            partition.start_over();
+            asked = self.ask_each(topic, call, partition);
+            if let Err(Denial::Trapped(_, again, _) | Denial::Failed(Failure::Trap { .. }, Some(again))) =
+                &asked.2
+                && again.name == by.name
+            {
+                return (asked.0, asked.1, Err(Denial::Trapped(failure, by, offset_delta)));
+            }
+            self.counters.failed(&failure);
+            tracing::warn!(topic = topic.name, module = by.name, %failure, "a rule trapped, and a new instance judged the request");
+            renewed.push(by.name);
+        }
+    }
+
+    fn ask_each(&mut self, topic: &Topic, call: Call, partition: LocalPartition) -> Asked {
         let first = self.ask(&topic.config.module, call, partition, None);
         topic.config.rules.iter().fold(first, |asked, rule| match asked {
             (call, partition, Ok(plan)) => self.ask(rule, call, partition, Some(plan)),
@@ -85,12 +113,28 @@ impl Worker {
             },
             Err(Denied::Refused(refusal)) => Err(Denial::Refused(refusal, by(), judge.refused_records())),
             Err(Denied::Failed(failure)) => {
-                if let Some(stamp) = stamp {
-                    self.poison.failed_with(PoisonKey::new(stamp, &call), &failure);
-                }
-                Err(Denial::Failed(failure, Some(by())))
+                // A mirror cannot skip a batch, so that it gains nothing from an early end of its retries.
+                let may_be_final = !call.policy.exact && matches!(failure, Failure::Trap { .. });
+                Err(match judge.trapped_on().filter(|_| may_be_final) {
+                    Some(offset_delta) => Denial::Trapped(failure, by(), offset_delta),
+                    None => count_failure(&mut self.poison, &call, failure, by()),
+                })
             }
         };
         (call, partition, verdict)
     }
+}
+
+/// Counts a failure that a retry may overcome, and makes it final if there were too many.
+fn count_failure(poison: &mut Poison, call: &Call, failure: Failure, by: JudgedBy) -> Denial {
+    let Some(stamp) = by.stamp else { return Denial::Failed(failure, Some(by)) };
+    poison.failed_with(PoisonKey::new(stamp, call), &failure);
+    if !call.policy.exact {
+        let retries = PoisonKey::of_retries(stamp, call);
+        if poison.is_poisoned(&retries) {
+            return Denial::Poisoned(by, failure.to_string());
+        }
+        poison.failed(retries);
+    }
+    Denial::Failed(failure, Some(by))
 }

@@ -23,6 +23,8 @@ pub(super) struct Review<'a> {
     refused: &'a mut Vec<RefusedRecord>,
     /// The bytes that further rewritten batches may have (I7).
     room: usize,
+    /// The offset delta of the record on which the rule has trapped.
+    pub(super) trapped_on: Option<i32>,
 }
 
 /// The effect of a verdict.
@@ -42,7 +44,7 @@ impl<'a> Review<'a> {
     ) -> Self {
         let received = usize::try_from(call.len_bytes()).unwrap_or(usize::MAX);
         let room = received.saturating_mul(2).saturating_add(MAX_REWRITTEN_LEN);
-        Self { live, call, partition, refused, room }
+        Self { live, call, partition, refused, room, trapped_on: None }
     }
 
     /// Returns the batch to store.
@@ -83,8 +85,11 @@ impl<'a> Review<'a> {
             let Some(record) = records.next() else { break };
             let record = record.map_err(|error| malformed(index, &error))?;
             let bytes = before.get(..before.len().saturating_sub(records.rest().len())).unwrap_or_default();
-            let verdict = self.live.judge(&shown(&record), timestamp(header, &record), bytes.len())?;
-            match self.effect(verdict, &record, bytes) {
+            let verdict = self.live.judge(&shown(&record), timestamp(header, &record), bytes.len());
+            if matches!(verdict, Err(Failure::Trap { .. })) {
+                self.trapped_on = Some(record.offset_delta);
+            }
+            match self.effect(verdict?, &record, bytes) {
                 Effect::Keeps => {
                     changed.iter_mut().for_each(|changed: &mut Vec<u8>| changed.extend_from_slice(bytes))
                 }
