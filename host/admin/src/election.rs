@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use serde::Serialize;
+use verbatim_mirror::inventory::Note;
 use verbatim_mirror::selection::Selection;
 use verbatim_net::client::Connection;
+use verbatim_protocol::messages::MetadataRequest;
 
 use crate::Notify;
 use crate::connect::{self, Bootstrap, Temporary, connect};
@@ -75,7 +77,11 @@ pub async fn elect(
     let mut elections = Elections::new();
     let attempt = async |first: &Connection| {
         let mut status = survey(bootstrap, first).await?;
-        select(&mut status, options.selection.as_ref())?;
+        if let Some(selection) = &options.selection {
+            let listed = first.call(&MetadataRequest::default().with_topics(None)).await?;
+            let all = listed.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.as_str().to_owned()));
+            select(&mut status, selection, &Vec::from_iter(all), notify)?;
+        }
         options.attempt(bootstrap, &status, &mut elections).await
     };
     patiently(bootstrap, notify, attempt).await?;
@@ -149,11 +155,17 @@ impl Election {
     }
 }
 
-/// Keeps the selected copies.
-fn select(status: &mut Status, selection: Option<&Selection>) -> anyhow::Result<()> {
-    let Some(selection) = selection else { return Ok(()) };
+/// Keeps the selected copies. `all` are the topics of the cluster.
+fn select(
+    status: &mut Status,
+    selection: &Selection,
+    all: &[String],
+    notify: Notify<'_>,
+) -> anyhow::Result<()> {
     let names: BTreeSet<&str> = status.copies.iter().map(|copy| copy.topic.as_str()).collect();
-    let selected = selection.select(names.into_iter().map(|name| (name, false)));
+    let selected = selection.select_eligible(&names, all);
+    selected.warnings.iter().for_each(|warning| notify(warning));
+    Note::all(&selected.excluded.items).iter().for_each(|note| notify(&format!("note: {note}")));
     let unmatched = selected.unmatched.join(", ");
     ensure!(unmatched.is_empty(), "no copy matches {unmatched}; `verbatim cluster status` shows all copies");
     status.copies.retain(|copy| selected.topics.contains(&copy.topic));

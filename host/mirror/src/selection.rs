@@ -109,6 +109,17 @@ impl Selection {
         selected
     }
 
+    /// Works like [`Self::select`] for a command that applies only to the `eligible` ones of `all` topics. The name of another
+    /// topic then counts as unmatched, instead of selecting one that looks like it.
+    pub fn select_eligible(&self, eligible: &BTreeSet<&str>, all: &[String]) -> Selected {
+        let names: BTreeSet<&str> = all.iter().map(String::as_str).chain(eligible.iter().copied()).collect();
+        let mut selected = self.select(names.iter().map(|name| (*name, false)));
+        selected.topics.retain(|name| eligible.contains(name.as_str()));
+        selected.excluded.items.retain(|item| eligible.contains(item.name.as_str()));
+        selected.unmatched = self.topics.unmatched_among(eligible, &names);
+        selected
+    }
+
     /// Returns a warning if a wildcard selects topics that look internal. Leaving them out could lose the data of applications.
     fn underscored(&self, topics: &BTreeSet<String>) -> Option<String> {
         let is_implied = |name: &&str| name.starts_with("__") && !self.topics.matches_with(name, "__");
@@ -229,6 +240,13 @@ mod tests {
         }
         assert_eq!(select(&["orders.eu|ordersXeu"], &[]).topics.len(), 2);
         assert_eq!(select(&["orders..u"], &[]).topics.len(), 2);
+    }
+
+    #[test]
+    fn the_name_of_a_topic_that_is_not_eligible_selects_no_lookalike() {
+        let selection = Selection::new(&[Regex::new("orders.eu").unwrap()], &[]);
+        let selected = selection.select_eligible(&["ordersXeu"].into(), &TOPICS.map(str::to_owned));
+        assert!(selected.topics.is_empty() && selected.unmatched == ["orders.eu"], "{selected:?}");
     }
 
     #[test]

@@ -18,6 +18,9 @@ pub(crate) struct Elect {
     /// Copies to elect leaders for, as regular expressions that match the whole name, separated by commas [default: all]
     #[arg(long, alias = "topic", value_name = "PATTERN,..")]
     topics: Vec<String>,
+    /// Leave out the copies whose whole name matches one of these regular expressions
+    #[arg(long, value_name = "PATTERN,..", requires = "topics")]
+    exclude: Vec<String>,
     /// Only show which replicas would lead
     #[arg(long)]
     dry_run: bool,
@@ -30,7 +33,9 @@ impl Elect {
     pub(super) async fn run(self, bootstrap: &Bootstrap, output: Output) -> anyhow::Result<()> {
         let (given, mut options) =
             (patterns("cluster elect", "topics", &self.topics)?, ElectionOptions::default());
-        options.selection = (!given.is_empty()).then(|| Selection::new(&given, &[]));
+        let exclude = patterns("cluster elect", "exclude", &self.exclude)?;
+        options.selection =
+            (!given.is_empty() || !exclude.is_empty()).then(|| Selection::new(&given, &exclude));
         (options.dry_run, options.allow_unresponsive_brokers) =
             (self.dry_run, self.allow_unresponsive_brokers);
         let elections = elect(bootstrap, &options, &print_message).await?;

@@ -76,7 +76,16 @@ impl Patterns {
         unmatched.map(|pattern| pattern.text.clone()).collect()
     }
 
-    /// Returns a warning for each pattern that looks like a glob, and would match other names as one.
+    /// Does the same as [`Self::unmatched`] by the rules of [`Self::matches_among`].
+    pub(super) fn unmatched_among(&self, names: &BTreeSet<&str>, all: &BTreeSet<&str>) -> Vec<String> {
+        let is_matched = |pattern: &Pattern| {
+            names.iter().any(|name| pattern.matches(name) && !pattern.means_other(name, all))
+        };
+        self.0.iter().filter(|pattern| !is_matched(pattern)).map(|pattern| pattern.text.clone()).collect()
+    }
+
+    /// Returns a warning for each pattern that looks like a glob, and would match other names as one, and for each name
+    /// that matches only others.
     pub(crate) fn globs(&self, names: &[&str]) -> Vec<String> {
         let warning = |pattern: &Pattern| {
             let meant = pattern.as_glob()?;
@@ -92,7 +101,25 @@ impl Patterns {
                 )
             })
         };
-        self.0.iter().filter_map(warning).collect()
+        self.0
+            .iter()
+            .filter_map(warning)
+            .chain(self.names().filter_map(|name| self.lookalike(&name, names)))
+            .collect()
+    }
+
+    /// Returns a warning if a name with dots is not among `names`, but matches one of them.
+    fn lookalike(&self, name: &str, names: &[&str]) -> Option<String> {
+        if !name.contains('.') || name.split('.').any(str::is_empty) || names.contains(&name) {
+            return None;
+        }
+        let is_like = |other: &&&str| {
+            is_same_except_for_dots(name, other) && self.matches(other) && !self.is_named(other)
+        };
+        names
+            .iter()
+            .find(is_like)
+            .map(|other| format!("warning: there is no {name}, but its dots also match {other}"))
     }
 }
 
