@@ -3,6 +3,10 @@
 //! Most tests use the rule `suffix` of `tests/modules/rules`, which changes, drops and fails.
 
 mod cluster;
+mod crashes;
+mod deployments;
+mod files;
+mod json_schema;
 mod languages;
 mod samples;
 
@@ -20,10 +24,11 @@ use verbatim_tests::{BesideLog as _, programs};
 const REWRITE: &str = "produce.at.offset.rewrite=allow";
 const FOREVER: &str = "retention.ms=-1";
 const KEY: &str = "suffix.suffix=!";
+const PAGE: [&str; 2] = ["--metrics-listen", "127.0.0.1:0"];
 
 const CORRUPT_MESSAGE: i16 = 2;
 const POLICY_VIOLATION: i16 = 44;
-const STORAGE_ERROR: i16 = 56;
+const INVALID_RECORD: i16 = 87;
 
 #[test]
 fn rules_change_and_drop_only_new_data_records() -> anyhow::Result<()> {
@@ -33,7 +38,7 @@ fn rules_change_and_drop_only_new_data_records() -> anyhow::Result<()> {
     host.create_topic("exact", 1, &[REWRITE, EXACT])?;
     host.create_topic("fixed", 1, &[FOREVER])?;
     host.create_topic("other", 1, &[FOREVER])?;
-    let deploy = ["deploy", "suffix.wasm", "--topics", "normal,exact|fixed", "--config", KEY];
+    let deploy = ["deploy", "suffix.wasm", "--topics", "normal,exact|fixed", "--config", KEY, "--force"];
     let deployed = folder.at(&host, &deploy)?.success()?;
     ensure!(deployed.contains("it judges 3 topics (exact, fixed, normal)"), "{deployed}");
     folder.at(&host, &["deploy", "suffix.wasm", "--name", "again", "--topics", "normal"])?.success()?;
@@ -64,13 +69,8 @@ fn of_producers(client: &Client) -> anyhow::Result<()> {
     *damaged.last_mut().context("no bytes")? ^= 1;
     ensure!(produce(&damaged)?.error_code == CORRUPT_MESSAGE, "a damaged batch");
     let failed = write(client, "normal", &["b", "boom"])?;
-    ensure!(failed.error_code == STORAGE_ERROR && failed.error_message.contains("boom"), "{failed:?}");
-    let bytes = batch(0, -1, &["boom"])?;
-    for _ in 0..3 {
-        produce(&bytes)?;
-    }
-    let last = produce(&bytes)?;
-    ensure!(last.error_message.contains("3 times") && last.error_message.contains("boom"), "{last:?}");
+    ensure!(failed.error_code == INVALID_RECORD && failed.error_message.contains("boom"), "{failed:?}");
+    ensure!(matches!(failed.record_errors[..], [(1, _)]), "{failed:?}");
     ensure!(write(client, "normal", &["c"])?.error_code == 0, "after a failure");
     let expected =
         [(0, "a!!"), (3, "!!"), (4, "!!"), (5, "c!!")].map(|(offset, value)| (offset, value.to_owned()));
@@ -187,7 +187,9 @@ fn a_mirror_continues_with_further_rules_and_verify_names_them() -> anyhow::Resu
     fails(run(&mirror), "produce.rules")?;
 
     // The rules of a source are not copied.
-    folder.at(&source, &["deploy", "suffix.wasm", "--topics", "orders", "--config", KEY])?.success()?;
+    folder
+        .at(&source, &["deploy", "suffix.wasm", "--topics", "orders", "--config", KEY, "--force"])?
+        .success()?;
     let planned = run(&["mirror", "--dry-run"])?;
     ensure!(format!("{planned}").contains("suffix at the source, again at the"), "{planned}");
     Ok(())
@@ -219,6 +221,18 @@ impl Folder {
         run::run(&mut self.command(arguments)?, b"")
     }
 
+    /// Builds the rule `check` from the body of its function in C. `options` are those of `module build`.
+    fn build_in_c(&self, file: &str, body: &str, options: &[&str]) -> anyhow::Result<()> {
+        let dir = format!("{file}.project");
+        self.module(&["new", "check", "--language", "c", "--dir", &dir])?.success()?;
+        let head = "#include \"glue.h\"\nverdict judge(struct record record, int64_t time) { (void)record; (void)time;";
+        fs::write(
+            self.0.path().join(&dir).join("rule.c"),
+            format!("{head}\n{body}\nreturn verdict_accept(); }}\n"),
+        )?;
+        self.module(&[&["build", &dir, "--out", file], options].concat())?.success().map(drop)
+    }
+
     /// Runs `verbatim module` for a host.
     fn at(&self, host: &Host, arguments: &[&str]) -> anyhow::Result<Output> {
         run::run_within(self.command(arguments)?.arg("--data").arg(host.data()), b"", languages::PATIENCE)
@@ -232,6 +246,19 @@ fn fails(output: anyhow::Result<Output>, expected: &str) -> anyhow::Result<()> {
         "no {expected:?} in {output}"
     );
     Ok(())
+}
+
+/// Returns the problem that the status page shows for a topic, with its remedy.
+fn problem(host: &Host, topic: &str) -> anyhow::Result<Option<String>> {
+    let response = super::metrics::get(host.metrics_address()?, "/status.json")?;
+    let status: serde_json::Value =
+        serde_json::from_str(response.split_once("\r\n\r\n").context("no body")?.1)?;
+    let problems =
+        status.pointer("/problems/first").and_then(|all| all.as_array()).context("no list of problems")?;
+    Ok(problems
+        .iter()
+        .map(ToString::to_string)
+        .find(|one| one.contains(&format!(r#""subject":"topic {topic}""#))))
 }
 
 fn write(client: &Client, topic: &str, values: &[&str]) -> anyhow::Result<Response> {

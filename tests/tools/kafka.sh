@@ -68,6 +68,7 @@ command_for java-basics Basics
 command_for java-client Client
 command_for java-make-topics MakeTopics
 command_for java-group-member GroupMember
+command_for java-paced Paced
 command_for java-sequence Sequence
 command_for java-move-at-each-stop MoveAtEachStop
 command_for java-runner Runner

@@ -62,6 +62,9 @@ pub(super) enum Operation {
         length: u64,
         /// Regular expressions for the topics to apply it to.
         topics: Vec<String>,
+        /// Regular expressions for topics to leave out.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        exclude: Vec<String>,
         /// Keys to set on these topics.
         config: Vec<(String, String)>,
         /// As for a swap.
@@ -77,6 +80,9 @@ pub(super) enum Operation {
         name: String,
         /// Regular expressions for the topics.
         topics: Vec<String>,
+        /// Regular expressions for topics to leave out.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        exclude: Vec<String>,
     },
     /// Lists the modules in service.
     Status,

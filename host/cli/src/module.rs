@@ -23,6 +23,7 @@ mod inspect;
 mod new;
 mod running;
 mod samples;
+mod schema;
 mod templates;
 mod test;
 

@@ -21,6 +21,8 @@ use selection::Selection;
 
 /// The maximum length of a name in bytes.
 const NAME_LEN_MAX: usize = 128;
+const UNTRIED: &str =
+    "warning: the shadow run covers only the topics and keys that the module has now, not the new ones";
 
 /// The parameters of [`Modules::deploy`].
 #[derive(Clone, Debug)]
@@ -36,7 +38,7 @@ pub struct Deployment<'a> {
     pub keys: Vec<(String, String)>,
     /// Lets a new version judge live requests for this period first.
     pub shadow: Option<Bound>,
-    /// Only checks the module and the keys.
+    /// Only performs the checks.
     pub dry_run: bool,
     /// See [`Swap::force`].
     pub force: bool,
@@ -135,8 +137,12 @@ impl Modules {
         let context = (cluster.as_ref().map_or(topics, |cluster| cluster), requester);
         let Deployment { module: bytes, shadow, dry_run, force, .. } = *deployment;
         let swap = Swap { name, module: bytes, kafka: false, shadow, dry_run, force };
+        self.try_on(&selection.topics, &swap, &module, context)?;
         let is_other = self.get(name).is_some_and(|named| named.slot.current().digest() != module.digest());
         let found = if is_other {
+            if shadow.is_some() && selection.changes_configs() {
+                requester.report(UNTRIED.to_owned());
+            }
             self.replace(&swap, OnceCell::from(module.clone()), cluster.is_some(), context)?.shadow
         } else if shadow.is_some() {
             return Err(DeployError::Invalid(format!(
@@ -148,9 +154,11 @@ impl Modules {
             self.introduce(&swap, (&module, &subject), cluster.is_some(), context).map(|()| None)?
         };
         let text = if dry_run {
-            let count = deployment.topics.len();
+            let mut all = selection::users(name, context.0);
+            all.extend(deployment.topics.iter().cloned());
+            let judged = Judged { topics: all.len(), normal: Vec::from_iter(all), ..Judged::default() };
             format!(
-                "{name}: {} can be deployed to {count} of the topics; nothing was changed",
+                "{name}: {} can be deployed, and would judge {judged}; nothing was changed",
                 described(&module)
             )
         } else {

@@ -77,6 +77,7 @@ impl Admission for DirectAdmission {
     fn judge<'a>(&'a self, remote: &'a Remote, batches: Bytes) -> BoxFuture<'a, Result<Bytes, Refusal>> {
         Box::pin(async move {
             let rules = self.0.rules(&remote.partition.topic, &remote.properties).map_err(Refusal::Final)?;
+            rules.id.get_or_init(|| remote.copy_id.as_u64_pair());
             let judges_headers = rules.module == DEFAULT_MODULE && rules.rules.is_empty() && !rules.validates;
             if judges_headers && batches.len() <= INLINE_BYTES_MAX {
                 return self.0.judge(&rules, remote, batches);
@@ -208,6 +209,20 @@ impl Topics for DirectAdmission {
             TopicKeys { topic, read, unread: if is_rule(&rules) { Vec::new() } else { unread } }
         };
         choosing.map(keys).collect()
+    }
+
+    fn configs(&self) -> BTreeMap<String, BTreeMap<String, String>> {
+        lock(&self.0.topics)
+            .iter()
+            .map(|(topic, rules)| (topic.clone(), (*rules.properties).clone()))
+            .collect()
+    }
+
+    fn name_of(&self, id: (u64, u64)) -> Option<String> {
+        lock(&self.0.topics)
+            .iter()
+            .find(|(_, rules)| rules.id.get() == Some(&id))
+            .map(|(topic, _)| topic.clone())
     }
 }
 

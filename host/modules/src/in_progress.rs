@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
-use verbatim_engine::{Bound, Module, Shadow, ShadowError, ShadowReport, Slot};
+use verbatim_engine::{Bound, Failure, Module, Shadow, ShadowError, ShadowReport, Slot};
 use verbatim_protocol::clock::now_ms;
 
 use crate::store::described;
@@ -70,6 +70,13 @@ pub struct CandidateStatus {
     pub different: u64,
 }
 
+/// The result of a shadow period.
+pub(super) struct Findings {
+    pub(super) report: ShadowReport,
+    /// The number of requests on which the candidate failed, and its first failure.
+    pub(super) failures: Option<(u64, Failure)>,
+}
+
 /// Marks a swap as in progress until it is dropped.
 pub(super) struct Running<'a>(&'a InProgress);
 
@@ -126,7 +133,7 @@ impl Running<'_> {
         bound: Bound,
         wait: Duration,
         check: impl Fn() -> Result<(), E>,
-    ) -> Result<ShadowReport, E> {
+    ) -> Result<Findings, E> {
         let shadow = slot.begin_shadow(module.clone(), bound, SHADOW_QUEUE)?;
         let since_ms = u64::try_from(now_ms()).unwrap_or_default();
         let candidate = Arc::new(Candidate { module: module.clone(), since_ms, shadow });
@@ -142,7 +149,7 @@ impl Running<'_> {
         }
         let report = shadow.wait();
         self.0.lock().candidate = None;
-        wanted.map(|()| report)
+        wanted.map(|()| Findings { report, failures: shadow.failures() })
     }
 }
 

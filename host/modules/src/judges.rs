@@ -64,6 +64,10 @@ impl Judges for Modules {
         }
     }
 
+    fn generation(&self, module: &str) -> Option<u64> {
+        self.get(module).map(|named| named.slot.current().stamp().generation)
+    }
+
     fn digest(&self, _: &str) -> Option<Digest> {
         // Each of these judges reports its digest itself.
         None

@@ -17,6 +17,7 @@ use verbatim_log::DiskIo;
 use verbatim_protocol::clock::now_ms;
 
 mod config;
+mod declaration;
 mod deploy;
 mod direct;
 mod events;
@@ -34,8 +35,10 @@ mod store;
 mod swap;
 mod swap_error;
 mod topics;
+mod trial;
 
 pub use config::ModulesConfig;
+pub use declaration::declare_rewrites;
 pub use deploy::{DeployError, Deployed, Deployment};
 pub use direct::DirectAdmission;
 pub use file::read;

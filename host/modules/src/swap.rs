@@ -5,12 +5,14 @@
 //! step.
 
 use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 
 use serde::Serialize;
-use serde_json::{Value, json};
-use verbatim_broker::{Distribution, ModuleUsage};
-use verbatim_engine::{Bound, Digest, Generation, Module, ShadowEnd, ShadowReport};
+use serde_json::Value;
+use verbatim_broker::properties::selects;
+use verbatim_broker::{Distribution, Judges as _, ModuleUsage};
+use verbatim_engine::{Bound, Digest, Generation, Module, ShadowEnd};
 use verbatim_harness::{Report, Shipped, Subject};
 use verbatim_protocol::clock::now_ms;
 
@@ -21,7 +23,9 @@ use super::store::{Change, Entry, cut};
 use super::topics::{self, Judged, Topics};
 use super::{Modules, Named};
 use crate::store::described;
+use crate::trial::Trial;
 
+mod findings;
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests;
@@ -30,7 +34,7 @@ pub use crate::swap_error::SwapError;
 
 /// The maximum number of failed tests that an error lists.
 const FAILED_SHOWN: usize = 5;
-/// The maximum number of differences that are reported if there were too few live requests.
+/// The maximum number of differences that are reported if a shadow period fails.
 const DIFFERENCES_SHOWN: usize = 5;
 
 /// The parameters of a swap.
@@ -47,7 +51,8 @@ pub struct Swap<'a> {
     /// Does everything except the swap itself.
     pub dry_run: bool,
     /// Swaps even if the module does not accept the configuration keys of topics that select it. These topics refuse
-    /// all writes until the keys are deleted or a module that accepts them is in service.
+    /// all writes until the keys are deleted or a module that accepts them is in service. Also swaps if the module cannot
+    /// work on one of its topics, or fails in the shadow period.
     pub force: bool,
 }
 
@@ -162,24 +167,66 @@ impl Modules {
             step.check_requester()?;
             test(suite, &subject, requester)?;
         }
+        if module.is_rule() {
+            let mut configs = topics.configs();
+            configs.retain(|_, properties| selects(properties, swap.name));
+            self.try_on(&configs, swap, &module, (topics, requester))?;
+        }
         let Some(bound) = swap.shadow else { return Ok((module, None)) };
         requester.report("judging live requests in parallel with the module in service".to_owned());
         let wait = self.shadow_requests_wait;
-        let report =
+        let found =
             step.running.judge_in_shadow(&named.slot, &module, bound, wait, || step.check_requester())?;
         if named.slot.current().number() != current.number() {
             return Err(SwapError::Overtaken { name: swap.name.to_owned() });
         }
         // Topics may have been created since the first check.
         suits(&module)?;
-        if let (Bound::Requests(expected), Some(ShadowEnd::Stopped)) = (bound, report.end) {
-            for difference in report.differences.iter().take(DIFFERENCES_SHOWN) {
-                requester.report(difference.to_string());
-            }
-            return Err(SwapError::TooFew { expected, waited: wait, counted: counted(&report) });
+        let passed =
+            unless_forced(found.check(), swap, requester).and_then(|()| match (bound, found.report.end) {
+                (Bound::Requests(expected), Some(ShadowEnd::Stopped)) => {
+                    Err(SwapError::TooFew { expected, waited: wait, counted: found.counted() })
+                }
+                _ => Ok(()),
+            });
+        if passed.is_err() {
+            found
+                .differences(topics)
+                .into_iter()
+                .take(DIFFERENCES_SHOWN)
+                .for_each(|line| requester.report(line));
         }
-        requester.report(counted(&report));
-        Ok((module, Some(shadow(&report))))
+        passed?;
+        requester.report(found.counted());
+        if found.report.judged == found.report.inconclusive {
+            requester.report(
+                "warning: the shadow run has compared no request; to require some, give --shadow a number"
+                    .to_owned(),
+            );
+        }
+        Ok((module, Some(found.json(topics))))
+    }
+
+    /// Checks that a module can work on topics with these configs, unless the swap is forced.
+    pub(super) fn try_on(
+        &self,
+        configs: &BTreeMap<String, BTreeMap<String, String>>,
+        swap: &Swap<'_>,
+        module: &Module,
+        (topics, requester): (&dyn Topics, &dyn Requester),
+    ) -> Result<(), SwapError> {
+        let current = self.get(swap.name).map(|named| named.slot.current());
+        let serving = current.as_deref().map(Generation::module);
+        let trial = Trial {
+            name: swap.name,
+            module,
+            serving,
+            bytes: swap.module,
+            names: self.names(),
+            topics,
+            requester,
+        };
+        unless_forced(trial.run(configs), swap, requester)
     }
 
     /// Swaps in a module that passed all checks.
@@ -271,6 +318,22 @@ impl Step<'_> {
     }
 }
 
+/// Turns a failed check into a warning if the swap is forced.
+fn unless_forced(
+    checked: Result<(), SwapError>,
+    swap: &Swap<'_>,
+    requester: &dyn Requester,
+) -> Result<(), SwapError> {
+    match checked {
+        Err(error) if swap.force => {
+            tracing::warn!(module = swap.name, %error, "ignoring a failed check, as requested");
+            requester.report(format!("forced: {error}"));
+            Ok(())
+        }
+        checked => checked,
+    }
+}
+
 fn is_too_long(bound: Bound) -> bool {
     matches!(bound, Bound::Time(requested) if requested > SHADOW_TIME_MAX)
 }
@@ -290,6 +353,7 @@ pub(super) fn test(suite: Shipped, subject: &Subject, requester: &dyn Requester)
     if !report.is_success() {
         return Err(SwapError::Suite { suite: suite.name(), failed: failed(&report) });
     }
+    report.notes.iter().for_each(|note| requester.report(format!("warning: {note}")));
     requester.report(format!("suite {}: {} passed", suite.name(), report.passed()));
     Ok(())
 }
@@ -341,23 +405,4 @@ fn failed(report: &Report) -> String {
     let more = report.failed().count().saturating_sub(shown.len());
     let more = if more == 0 { String::new() } else { format!("; and {more} more") };
     format!("{}{more}", shown.join("; "))
-}
-
-fn counted(report: &ShadowReport) -> String {
-    format!(
-        "judged {} live requests: {} identical, {} different, {} inconclusive; {} were skipped",
-        report.judged, report.same, report.different, report.inconclusive, report.dropped
-    )
-}
-
-fn shadow(report: &ShadowReport) -> Value {
-    let differences: Vec<String> = report.differences.iter().map(ToString::to_string).collect();
-    json!({
-        "judged": report.judged,
-        "same": report.same,
-        "different": report.different,
-        "inconclusive": report.inconclusive,
-        "dropped": report.dropped,
-        "differences": differences,
-    })
 }

@@ -8,6 +8,10 @@ use crate::StoreError;
 use crate::in_progress::SHADOW_TIME_MAX;
 use crate::store::Outcome;
 
+/// The names in [`SwapError::Suite`] of the tests with a host's own records.
+pub(crate) const SHADOW: &str = "shadow";
+pub(crate) const TRIAL: &str = "topics";
+
 /// The reason for which nothing was changed.
 #[derive(Debug, thiserror::Error)]
 pub enum SwapError {
@@ -39,9 +43,9 @@ pub enum SwapError {
     #[error(transparent)]
     Load(#[from] LoadError),
     /// The module does not pass a suite.
-    #[error("the module does not pass the suite {suite}: {failed}")]
+    #[error("the module does not pass {}: {failed}", title(.suite))]
     Suite {
-        /// The name of the suite.
+        /// The name of the suite; `shadow` for the shadow run, or `topics` for the trial on its topics.
         suite: &'static str,
         /// The first failed tests with their differences.
         failed: String,
@@ -134,6 +138,14 @@ pub enum SwapError {
     /// The module cannot be stored, or a stored module cannot be read.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+fn title(suite: &str) -> String {
+    match suite {
+        SHADOW => "the shadow run".to_owned(),
+        TRIAL => "the trial on its topics".to_owned(),
+        _ => format!("the suite {suite}"),
+    }
 }
 
 impl SwapError {

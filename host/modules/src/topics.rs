@@ -32,6 +32,16 @@ pub trait Topics {
     fn host(&self) -> Option<&ModuleUsage> {
         None
     }
+
+    /// Returns the configs of all topics by name. By default, these are the topics of the host.
+    fn configs(&self) -> BTreeMap<String, BTreeMap<String, String>> {
+        self.host().map(ModuleUsage::properties).unwrap_or_default()
+    }
+
+    /// Returns the name of the topic whose id has these high and low 64 bits. By default, the host is asked.
+    fn name_of(&self, id: (u64, u64)) -> Option<String> {
+        self.host()?.topic_name(id)
+    }
 }
 
 /// The maximum number of listed topics.

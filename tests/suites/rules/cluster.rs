@@ -1,6 +1,6 @@
 //! A rule that is deployed to one host of a cluster reaches all of them.
 
-use super::{Folder, POLICY_VIOLATION, fails};
+use super::{Folder, PAGE, POLICY_VIOLATION, fails, problem};
 use anyhow::ensure;
 use rustix::process::Signal;
 use std::time::Duration;
@@ -21,14 +21,18 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     let home = |node, more: &[&str]| {
         anyhow::Ok(Home::new()?.arguments(&["--join", &kafka.bootstrap(), "--node-id", node]).arguments(more))
     };
-    let (folder, homes) = (Folder::new()?, [home("100", &[])?, home("101", &[])?]);
+    let (folder, homes) = (Folder::new()?, [home("100", &PAGE)?, home("101", &[])?]);
     let (first, second) = (joined(&homes[0], &folder)?, joined(&homes[1], &folder)?);
     first.create_topic("orders", 1, &[EXACT])?;
-    let deploy = ["deploy", "suffix.wasm", "--topics", "orders", "--config", super::KEY];
+    let deploy = ["deploy", "suffix.wasm", "--topics", "orders", "--config", super::KEY, "--force"];
+    wait_for("refusal", PATIENCE, || {
+        Ok(fails(folder.at(&second, &deploy[..6]), "refuse such writes: orders").ok())
+    })?;
     wait_for("deployment", PATIENCE, || Ok(folder.at(&second, &deploy)?.status.success().then_some(())))
         .beside("the host", || second.log())?;
     // A record that is stored without the rule would be acknowledged from then on.
     is_answered(&first, (POLICY_VIOLATION, "the rule changes or drops"))?;
+    ensure!(problem(&first, "orders")?.is_some(), "the copy is not shown as a problem");
     let digest = |host: &Host| {
         let status = folder.at(host, &["status"])?.success()?;
         let row = status.lines().find(|line| line.starts_with("suffix")).unwrap_or_default();
@@ -42,7 +46,7 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
 
     // A frozen host is fenced, and follows later.
     first.signal(Signal::STOP)?;
-    let deployed = folder.at(&second, &["deploy", "second.wasm"])?;
+    let deployed = folder.at(&second, &["deploy", "second.wasm", "--force"])?;
     ensure!(deployed.status.success() && deployed.stderr.contains("host 100 is not running"), "{deployed}");
     is_answered(&second, (POLICY_VIOLATION, "the rule changes or drops"))?;
     first.kill()?;
@@ -55,20 +59,29 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     for host in [&first, &second] {
         fails(folder.at(host, &["rollback", "suffix"]), "was rolled back itself")?;
     }
+    only_a_host_with_the_version_leads(&folder, homes, [first, second])
+}
 
-    // A host that cannot load the next version must neither judge with the previous one nor lead.
-    first.stop()?;
-    second.stop()?;
+/// Checks that a host that cannot load the next version neither judges with the previous one nor leads.
+fn only_a_host_with_the_version_leads(
+    folder: &Folder,
+    homes: [Home; 2],
+    hosts: [Host; 2],
+) -> anyhow::Result<()> {
+    hosts.into_iter().try_for_each(Host::stop)?;
     let [first, second] = homes;
     // Its earlier modules are compiled already.
     let limited = second.arguments(&["--module-compile-memory", "1MiB"]);
-    let (second, other) = (joined(&limited, &folder)?, joined(&first, &folder)?);
+    let (second, other) = (joined(&limited, folder)?, joined(&first, folder)?);
     let third = [verbatim_artifact::suffix_rule()?, &[0, 2, 1, b'm']].concat();
     std::fs::write(folder.0.path().join("third.wasm"), third)?;
     // It may take a moment until the cluster counts that host as running.
     let is_reported = || {
-        Ok(fails(folder.at(&other, &["deploy", "third.wasm"]), "host 101: the module cannot be compiled")
-            .ok())
+        Ok(fails(
+            folder.at(&other, &["deploy", "third.wasm", "--force"]),
+            "host 101: the module cannot be compiled",
+        )
+        .ok())
     };
     wait_for("report of the other host", PATIENCE, is_reported).beside("the host", || second.log())?;
     other.stop()?;
@@ -78,8 +91,10 @@ fn all_hosts_get_a_deployed_rule_before_they_accept_writes() -> anyhow::Result<(
     folder.at(&second, &["remove", "suffix", "--topics", "orders"])?.success()?;
     folder.at(&second, &["remove", "suffix"])?.success()?;
     is_answered(&second, (0, ""))?;
-    let first = joined(&first, &folder)?;
-    ensure!(digest(&first)?.is_none() && digest(&second)?.is_none(), "the rule is still there");
+    let first = joined(&first, folder)?;
+    for host in [&first, &second] {
+        ensure!(!folder.at(host, &["status"])?.success()?.contains("suffix"), "the rule is still there");
+    }
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The build results of Rust and Go are kept in `target/modules`, so that only the first build takes long.
 
-use super::{FOREVER, Folder, fails, values, write};
+use super::{FOREVER, Folder, INVALID_RECORD, fails, values, write};
 use anyhow::{Context, ensure};
 use std::fs;
 use std::path::PathBuf;
@@ -16,7 +16,6 @@ use verbatim_tests::{not_run, programs, soak, tools, workspace};
 
 /// The time limit for a step, which may download tools or compile an interpreter.
 pub(super) const PATIENCE: Duration = Duration::from_secs(900);
-const INVALID_RECORD: i16 = 87;
 const MESSAGE: &str = "the value must be JSON with a string field id";
 
 #[test]

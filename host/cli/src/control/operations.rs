@@ -1,11 +1,11 @@
 //! The operations that a host or a direct mirror offers to operators.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use regex::Regex;
 use serde::Serialize;
+use verbatim_mirror::inventory::Note;
+use verbatim_mirror::selection::Selection;
 use verbatim_modules::{
     Bound, DeployError, Deployed, Deployment, Modules, Requester, Swap, SwapError, Topics,
 };
@@ -31,8 +31,8 @@ pub(crate) fn handler(
                 Swap { name: &name, module: &module, kafka, shadow: shadow.map(bound), dry_run, force };
             ended(modules.swap(&swap, &choosing, requester))
         }
-        Operation::Deploy { name, topics, config, shadow, dry_run, force, .. } => {
-            deployed(matching(&topics, &choosing).and_then(|topics| {
+        Operation::Deploy { name, topics, exclude, config, shadow, dry_run, force, .. } => {
+            deployed(select(&topics, &exclude, &choosing, requester).and_then(|topics| {
                 let mut deployment = Deployment::new(&module);
                 (deployment.name, deployment.topics, deployment.keys) = (name, topics, config);
                 (deployment.shadow, deployment.dry_run, deployment.force) =
@@ -40,8 +40,8 @@ pub(crate) fn handler(
                 modules.deploy(&deployment, &choosing, requester)
             }))
         }
-        Operation::Remove { name, topics } => deployed(
-            matching(&topics, &choosing)
+        Operation::Remove { name, topics, exclude } => deployed(
+            select(&topics, &exclude, &choosing, requester)
                 .and_then(|topics| modules.remove(&name, &topics, &choosing, requester)),
         ),
     })
@@ -54,27 +54,35 @@ fn bound(bound: super::Bound) -> Bound {
     }
 }
 
-/// Returns the topics whose whole name matches a pattern. Each pattern must match one.
-fn matching(texts: &[String], topics: &dyn Topics) -> Result<Vec<String>, DeployError> {
+/// Returns the selected topics, and reports those that are left out. Each pattern must match one.
+fn select(
+    texts: &[String],
+    exclude: &[String],
+    topics: &dyn Topics,
+    requester: &dyn Requester,
+) -> Result<Vec<String>, DeployError> {
     // A direct mirror refuses any topic, and explains why.
-    let Some(host) = topics.host() else { return Ok(texts.to_vec()) };
-    let patterns =
-        values::patterns("module", "topics", texts).map_err(|error| DeployError::Invalid(error.0))?;
-    let unmatched = |text: &str| {
-        let kind = if host.is_in_cluster() { "; in a cluster, modules judge only copies" } else { "" };
-        DeployError::Invalid(format!("no topic matches the regular expression{kind}, topics=`{text}`"))
+    let Some(host) = topics.host().filter(|_| !texts.is_empty()) else { return Ok(texts.to_vec()) };
+    let patterns = |field, texts| {
+        values::patterns("module", field, texts).map_err(|error| DeployError::Invalid(error.0))
     };
-    if patterns.is_empty() && !texts.is_empty() {
-        return Err(unmatched(""));
+    let selection = Selection::new(&patterns("topics", texts)?, &patterns("exclude", exclude)?);
+    let selected = selection
+        .select_eligible(&host.properties().keys().map(String::as_str).collect(), &host.cluster_topics());
+    selected.warnings.into_iter().for_each(|warning| requester.report(warning));
+    Note::all(&selected.excluded.items).iter().for_each(|note| requester.report(format!("note: {note}")));
+    // Without topics, a removal would concern the module itself.
+    if selected.unmatched.is_empty() && !selected.topics.is_empty() {
+        return Ok(Vec::from_iter(selected.topics));
     }
-    let (all, mut found) = (host.properties(), BTreeSet::new());
-    for pattern in patterns {
-        let whole = Regex::new(&format!("^(?:{pattern})$")).map_err(|_| unmatched(pattern.as_str()))?;
-        let mut names = all.keys().filter(|name| whole.is_match(name)).peekable();
-        names.peek().ok_or_else(|| unmatched(pattern.as_str()))?;
-        found.extend(names.cloned());
-    }
-    Ok(found.into_iter().collect())
+    let (left_out, unmatched) = match selected.unmatched.is_empty() {
+        true => (" without being left out", texts.join(",")),
+        false => ("", selected.unmatched.join(",")),
+    };
+    let kind = if host.is_in_cluster() { "; in a cluster, modules judge only copies" } else { "" };
+    Err(DeployError::Invalid(format!(
+        "no topic matches the regular expression{left_out}{kind}, topics=`{unmatched}`"
+    )))
 }
 
 fn deployed(result: Result<Deployed, DeployError>) -> Response {

@@ -15,10 +15,13 @@ use super::super::values::Millis;
 use super::Broker;
 use super::samples::Samples;
 
+/// The maximum number of sample records that are measured.
+const SAMPLES_MAX: usize = 1_000;
+
 /// Measure the cost of judging with a module, compared with the built-in rules
 #[derive(Debug, Args)]
 pub(crate) struct Bench {
-    /// Module to measure: a WebAssembly component, bundled:exact-mirroring or bundled:redact
+    /// Module to measure: a WebAssembly component, or a bundled module such as bundled:redact
     file: PathBuf,
     /// Number of rounds to measure, after one warm-up round
     #[arg(long, value_name = "N", default_value_t = 11, value_parser = value_parser!(u32).range(1..=1000))]
@@ -64,15 +67,14 @@ impl Bench {
         let module = super::load(&self.file, &bytes, self.budgets.or(budgets))?;
         let subject = self.samples.subject(&module)?;
         let (mut judge, mut native) = (subject.judge()?, Subject::built_in().judge()?);
-        let mut samples: Option<Vec<Sample>> =
-            samples.map(|all| all.into_iter().map(|(_, sample)| sample).collect());
-        let cases = match &mut samples {
+        // A refusal would end each request early.
+        let is_stored =
+            |sample: &Sample| !matches!(sample.fate(judge.as_mut()), Fate::Refused(_) | Fate::Failed(_));
+        let samples: Option<Vec<Sample>> = samples
+            .map(|all| all.iter().map(|(_, sample)| sample).filter(is_stored).take(SAMPLES_MAX).collect());
+        let cases = match &samples {
             None => harness::bench(judge.as_mut(), native.as_mut(), self.rounds, self.seconds),
             Some(samples) => {
-                // A refusal would end each request early.
-                samples.retain(|sample| {
-                    !matches!(sample.fate(judge.as_mut()), Fate::Refused(_) | Fate::Failed(_))
-                });
                 let measured = harness::bench_samples(
                     judge.as_mut(),
                     native.as_mut(),

@@ -10,6 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
+use verbatim_modules::declare_rewrites;
 use wasmparser::Parser;
 
 use super::super::budgets::Budgets;
@@ -25,6 +26,9 @@ pub(crate) struct Build {
     /// File to write [default: named after the module, in its folder]
     #[arg(short = 'o', long, value_name = "FILE")]
     out: Option<PathBuf>,
+    /// Declare that the rule changes or drops records, so that it is deployed only to topics that allow this
+    #[arg(long)]
+    rewrites: bool,
     #[command(flatten)]
     budgets: Budgets,
 }
@@ -37,6 +41,9 @@ pub(crate) struct Wrap {
     /// File to write
     #[arg(short = 'o', long, value_name = "FILE")]
     out: PathBuf,
+    /// Declare that the rule changes or drops records, so that it is deployed only to topics that allow this
+    #[arg(long)]
+    rewrites: bool,
     #[command(flatten)]
     budgets: Budgets,
 }
@@ -67,7 +74,11 @@ impl Build {
         );
         let built = if has_script { scripted(&self.dir)? } else { compiled(&manifest)? };
         let bytes = super::read(&built)?;
-        let component = if Parser::is_component(&bytes) { bytes.into_owned() } else { component(&built)? };
+        let mut component =
+            if Parser::is_component(&bytes) { bytes.into_owned() } else { component(&built)? };
+        if self.rewrites {
+            declare_rewrites(&mut component);
+        }
         let module = super::load(&built, &component, budgets)?;
         let name = match has_script {
             true => module.inspect().description.name.replace('/', "-"),
@@ -80,7 +91,10 @@ impl Build {
 
 impl Wrap {
     pub(super) fn run(self, budgets: Budgets, output: Output) -> anyhow::Result<()> {
-        let component = component(&self.core)?;
+        let mut component = component(&self.core)?;
+        if self.rewrites {
+            declare_rewrites(&mut component);
+        }
         write(&component, &super::load(&self.core, &component, self.budgets.or(budgets))?, &self.out, output)
     }
 }

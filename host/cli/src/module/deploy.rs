@@ -10,10 +10,11 @@ use super::super::output::Output;
 use super::super::serve::ServeOptions;
 use super::super::values;
 use super::running::{bound, swapped};
+use super::schema::SchemaFile;
 
 #[derive(Debug, Args)]
 pub(crate) struct Deploy {
-    /// Module to deploy: a WebAssembly component, or bundled:redact
+    /// Module to deploy: a WebAssembly component, bundled:json-schema or bundled:redact
     file: PathBuf,
     /// Name by which topics select the module [default: the name in its description]
     #[arg(long)]
@@ -21,16 +22,21 @@ pub(crate) struct Deploy {
     /// Also apply it to the existing topics whose whole name matches one of these regular expressions; can be repeated
     #[arg(long, alias = "topic", value_name = "PATTERN,..")]
     topics: Vec<String>,
+    /// Leave out the topics whose whole name matches one of these regular expressions
+    #[arg(long, value_name = "PATTERN,..", requires = "topics")]
+    exclude: Vec<String>,
     /// Key of the module to set on these topics; can be repeated
     #[arg(long, value_parser = values::property, value_name = "KEY=VALUE")]
     config: Vec<(String, String)>,
+    #[command(flatten)]
+    schema: SchemaFile,
     /// First let a new version judge live requests without effect; see `verbatim module swap --help`
     #[arg(long, value_name = "TIME|N")]
     shadow: Option<String>,
-    /// Only check the module and the keys
+    /// Perform all checks, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Deploy a new version even if it does not accept the keys that topics have now
+    /// Deploy it even if it cannot work on a topic, fails in the shadow run, or does not accept the keys that topics have now
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -44,19 +50,24 @@ pub(crate) struct Remove {
     /// Only take it off the topics whose whole name matches one of these regular expressions, and delete its keys there
     #[arg(long, alias = "topic", value_name = "PATTERN,..")]
     topics: Vec<String>,
+    /// Leave out the topics whose whole name matches one of these regular expressions
+    #[arg(long, value_name = "PATTERN,..", requires = "topics")]
+    exclude: Vec<String>,
     #[command(flatten)]
     host: HostAddress,
 }
 
 impl Deploy {
     pub(crate) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
-        let Self { name, topics, config, dry_run, force, .. } = self;
+        let config = self.schema.keys(&self.config)?;
+        let Self { name, topics, exclude, dry_run, force, .. } = self;
         let shadow = self.shadow.as_deref().map(bound).transpose()?;
         let module = super::read(&self.file)?;
         let ask = Operation::Deploy {
             name,
             length: u64::try_from(module.len())?,
             topics,
+            exclude,
             config,
             shadow,
             dry_run,
@@ -69,7 +80,7 @@ impl Deploy {
 
 impl Remove {
     pub(crate) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
-        let ask = Operation::Remove { name: self.name, topics: self.topics };
+        let ask = Operation::Remove { name: self.name, topics: self.topics, exclude: self.exclude };
         let done = self.host.request(file.data.as_deref(), ask, &[], print_progress(output))?;
         output.write("removal", &done, || swapped(&done))
     }

@@ -18,7 +18,7 @@ use super::super::values::{self, Millis};
 pub(crate) struct Swap {
     /// Name by which topics select the module
     name: String,
-    /// New module: a WebAssembly component, bundled:exact-mirroring or bundled:redact
+    /// New module: a WebAssembly component, or a bundled module such as bundled:redact
     file: PathBuf,
     /// Also test it with the suite of Kafka's rules; the contract suite is always required
     #[arg(long, value_name = "kafka")]
@@ -26,15 +26,16 @@ pub(crate) struct Swap {
     /// First let the new module judge live requests without effect, and report all verdicts that differ
     ///
     /// The value is a duration of at most 60 minutes, such as 30s or 5m, or a number of requests, for which the
-    /// command waits up to 10 minutes. Stopping the command during this period abandons the swap.
+    /// command waits up to 10 minutes. Stopping the command during this period abandons the swap, and so does a
+    /// failure of the new module.
     #[arg(long, value_name = "TIME|N")]
     shadow: Option<String>,
     /// Do everything except the swap itself
     #[arg(long)]
     dry_run: bool,
-    /// Swap even if topics have keys that the module does not accept, such as redaction rules
+    /// Swap even if the module fails in the shadow run, cannot work on a topic, or does not accept its keys
     ///
-    /// These topics refuse all writes until the keys are deleted or a module that accepts them is in service.
+    /// Topics with such keys refuse all writes until the keys are deleted or a module that accepts them is in service.
     #[arg(long)]
     force: bool,
     #[command(flatten)]

@@ -11,15 +11,18 @@ use verbatim_client::cluster::{At, Cluster, Partition, Topics};
 use verbatim_client::reader::{Isolation, Position, Reader, ReaderConfig, Record, Seek};
 use verbatim_engine::{Judge, Memory, Module};
 use verbatim_harness::{Fate, Sample, Subject};
-use verbatim_protocol::files::read_text;
+use verbatim_protocol::files::read_text_within;
 
 use super::super::{Usage, block_on, values};
 use super::Broker;
+use super::schema::SchemaFile;
 
 /// The number of the latest offsets of a topic that are read by default.
 const TOPIC_RECORDS: u32 = 1_000;
-/// The maximum size of a file with records in bytes.
-const FILE_LEN_MAX: u64 = 256 << 20;
+/// The maximum size of a file with records in MiB.
+const FILE_MIB_MAX: u32 = 256;
+/// The maximum number of records whose verdicts are kept. All are counted.
+const KEPT_MAX: usize = 1_000_000;
 /// The time limit for the next record of a topic.
 const READ_MAX: Duration = Duration::from_secs(60);
 /// The interval at which the reader's position is compared with the end, which it may reach without a record.
@@ -43,10 +46,28 @@ pub(super) struct Samples {
     /// Key of the module, as a topic would have it; can be repeated
     #[arg(long, value_parser = values::property, value_name = "KEY=VALUE")]
     config: Vec<(String, String)>,
+    #[command(flatten)]
+    schema: SchemaFile,
 }
 
 /// A sample and its place, such as `line 3` or `orders-0 offset 17`.
 pub(super) type PlacedSample = (String, Sample);
+
+/// The sample records. Those of a file are created one at a time, because short lines would take many times its size.
+#[derive(Default)]
+pub(super) struct Found {
+    of_file: String,
+    of_topic: Vec<PlacedSample>,
+}
+
+impl Found {
+    pub(super) fn iter(&self) -> impl Iterator<Item = PlacedSample> {
+        let lines = self.of_file.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'));
+        let values = (1_u64..).zip(lines).filter(|(_, line)| !line.trim().is_empty());
+        let of_file = values.map(|(number, line)| (format!("line {number}"), Sample::new(Some(line.into()))));
+        of_file.chain(self.of_topic.iter().cloned())
+    }
+}
 
 /// The verdicts on the samples.
 #[derive(Default, Serialize)]
@@ -74,47 +95,40 @@ impl Samples {
     /// Returns the module with the given keys, which it must accept if there are samples or keys.
     pub(super) fn subject(&self, module: &Module) -> Result<Subject, Usage> {
         let prefix = format!("{}.", module.inspect().description.name);
-        if let Some((key, _)) = self.config.iter().find(|(key, _)| !key.starts_with(&prefix)) {
+        let keys = self.schema.keys(&self.config)?;
+        if let Some((key, _)) = keys.iter().find(|(key, _)| !key.starts_with(&prefix)) {
             return Err(Usage(format!("the keys of this module begin with `{prefix}`, key=`{key}`")));
         }
         let subject = Subject::module(module)
-            .with_keys(self.config.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())));
-        if self.records.is_some() || self.topic.is_some() || !self.config.is_empty() {
-            subject
-                .check_keys()
-                .map_err(|error| Usage(format!("the module refuses the keys of --config: {error}")))?;
+            .with_keys(keys.iter().map(|(key, value)| (key.clone(), value.trim().to_owned())));
+        if self.records.is_some() || self.topic.is_some() || !keys.is_empty() {
+            subject.check_keys().map_err(|error| Usage(format!("the module refuses its keys: {error}")))?;
         }
         Ok(subject)
     }
 
     /// Returns the records, or `None` if none were requested.
-    pub(super) fn read(&self, broker: Broker<'_>) -> anyhow::Result<Option<Vec<PlacedSample>>> {
+    pub(super) fn read(&self, broker: Broker<'_>) -> anyhow::Result<Option<Found>> {
         let found = match (&self.records, &self.topic) {
-            (Some(file), _) => of_file(file)?,
+            (Some(file), _) => Found { of_file: of_file(file)?, ..Found::default() },
             (_, Some(topic)) => {
-                block_on(of_topic(&broker()?, topic.trim(), self.latest.unwrap_or(TOPIC_RECORDS)))?
+                let of_topic =
+                    block_on(of_topic(&broker()?, topic.trim(), self.latest.unwrap_or(TOPIC_RECORDS)))?;
+                Found { of_topic, ..Found::default() }
             }
             (None, None) => return Ok(None),
         };
         ensure!(
-            !found.is_empty(),
+            found.iter().next().is_some(),
             Usage("there are no sample records in the file or at the end of the topic".to_owned())
         );
         Ok(Some(found))
     }
 }
 
-fn of_file(file: &Path) -> Result<Vec<PlacedSample>, Usage> {
-    let unreadable = |cause: &dyn std::fmt::Display| {
-        Usage(format!("cannot read the records, records=`{}`: {cause}", file.display()))
-    };
-    if std::fs::metadata(file).is_ok_and(|file| file.len() > FILE_LEN_MAX) {
-        return Err(unreadable(&format!("use a file of at most {} MiB", FILE_LEN_MAX >> 20)));
-    }
-    let text = read_text(file).map_err(|error| unreadable(&error))?;
-    let lines = text.lines().flat_map(|line| line.trim_end_matches('\r').split('\r'));
-    let values = (1_u64..).zip(lines).filter(|(_, line)| !line.trim().is_empty());
-    Ok(values.map(|(number, line)| (format!("line {number}"), Sample::new(Some(line.into())))).collect())
+fn of_file(file: &Path) -> Result<String, Usage> {
+    read_text_within(file, FILE_MIB_MAX)
+        .map_err(|error| Usage(format!("cannot read the records, records=`{}`: {error}", file.display())))
 }
 
 async fn of_topic(broker: &Bootstrap, topic: &str, count: u32) -> anyhow::Result<Vec<PlacedSample>> {
@@ -167,12 +181,12 @@ fn sample(record: &Record) -> Sample {
 }
 
 impl Verdicts {
-    pub(super) fn of(samples: &[PlacedSample], judge: &mut dyn Judge<Memory>) -> Self {
+    pub(super) fn of(samples: &Found, judge: &mut dyn Judge<Memory>) -> Self {
         let mut all = Self::default();
         let value = |sample: &Sample| {
             sample.value.as_deref().map_or("null".into(), String::from_utf8_lossy).into_owned()
         };
-        for (place, sample) in samples {
+        for (place, sample) in samples.iter() {
             let fate = sample.fate(judge);
             let (count, detail) = match &fate {
                 Fate::Refused(text) => (&mut all.refused, text.clone()),
@@ -185,12 +199,14 @@ impl Verdicts {
                 }
             };
             *count += 1;
-            all.records.push(Verdict {
-                place: place.clone(),
-                verdict: fate.name(),
-                detail,
-                value: short(&value(sample)),
-            });
+            if all.records.len() < KEPT_MAX {
+                all.records.push(Verdict {
+                    place,
+                    verdict: fate.name(),
+                    detail,
+                    value: short(&value(&sample)),
+                });
+            }
         }
         all
     }

@@ -18,7 +18,7 @@ use super::samples::{Samples, Verdicts};
 /// The exit code is 0 if all tests pass, 1 if a test fails, and 2 if the arguments are invalid.
 #[derive(Debug, Args)]
 pub(crate) struct Test {
-    /// Module to test: a WebAssembly component, bundled:exact-mirroring or bundled:redact
+    /// Module to test: a WebAssembly component, or a bundled module such as bundled:redact
     file: PathBuf,
     /// Scenario files, or folders that contain them
     scenarios: Vec<PathBuf>,

@@ -20,7 +20,7 @@ pub(super) struct Selection<'a> {
     host: Option<&'a ModuleUsage>,
     edit: Edit,
     /// The configs that the topics would have if they were changed now.
-    topics: BTreeMap<String, Properties>,
+    pub(super) topics: BTreeMap<String, Properties>,
     /// The keys of the module on one of them.
     keys: Vec<(String, String)>,
 }
@@ -119,6 +119,12 @@ impl<'a> Selection<'a> {
     /// Returns the keys of one of the topics.
     pub(super) fn keys(&self) -> Vec<(String, String)> {
         self.keys.clone()
+    }
+
+    /// Returns true unless all topics have these configs already.
+    pub(super) fn changes_configs(&self) -> bool {
+        let all = self.host.map(ModuleUsage::properties).unwrap_or_default();
+        self.topics.iter().any(|(topic, properties)| all.get(topic) != Some(properties))
     }
 
     /// Validates the change of all topics, and then makes it.

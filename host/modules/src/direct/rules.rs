@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use verbatim_broker::Judges as _;
 use verbatim_broker::properties::{
@@ -30,6 +30,8 @@ pub(super) struct Rules {
     pub(super) may_rewrite: bool,
     pub(super) validates: bool,
     pub(super) generation: u64,
+    /// The id of the copy, once its batches have been judged.
+    pub(super) id: OnceLock<(u64, u64)>,
     /// For each name, the last module that was found to support the topic.
     supported_by: Mutex<BTreeMap<String, Stamp>>,
 }
@@ -62,6 +64,7 @@ impl Rules {
             may_rewrite: value(REWRITE) == Some("allow"),
             validates: value(VALIDATION) == Some("records"),
             generation: GENERATIONS.fetch_add(1, Relaxed),
+            id: OnceLock::new(),
             supported_by: Mutex::default(),
         })
     }

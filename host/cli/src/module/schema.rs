@@ -1,0 +1,71 @@
+//! The option `--schema`, which gives the bundled rule `json-schema` its key from a file.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use serde_json::Value;
+use verbatim_protocol::files::read_text_within;
+
+use super::super::Usage;
+
+const KEY: &str = "json-schema.schema";
+const FILE_MIB_MAX: u32 = 1;
+/// The maximum length of the value of a topic's config in bytes.
+const VALUE_LEN_MAX: usize = 32_767;
+/// The keywords of all drafts by which a schema can refuse a value.
+const CONSTRAINTS: &str = "$dynamicRef $recursiveRef $ref additionalProperties allOf anyOf const contains contentEncoding \
+    contentMediaType dependencies dependentRequired dependentSchemas enum exclusiveMaximum exclusiveMinimum format if items maxItems \
+    maxLength maxProperties maximum minItems minLength minProperties minimum multipleOf not oneOf pattern patternProperties \
+    prefixItems properties propertyNames required type unevaluatedItems unevaluatedProperties uniqueItems";
+
+#[derive(Debug, Args)]
+pub(super) struct SchemaFile {
+    /// File with the JSON Schema for bundled:json-schema; it sets the key json-schema.schema
+    #[arg(long, value_name = "FILE")]
+    schema: Option<PathBuf>,
+}
+
+impl SchemaFile {
+    /// Returns the keys of `--config`, and that of the file if there is one.
+    pub(super) fn keys(&self, config: &[(String, String)]) -> Result<Vec<(String, String)>, Usage> {
+        let Some(file) = &self.schema else { return Ok(config.to_vec()) };
+        if config.iter().any(|(key, _)| key == KEY) {
+            return Err(Usage(format!("--schema and --config both set {KEY}: leave out one of them")));
+        }
+        let schema = read(file)
+            .map_err(|cause| Usage(format!("cannot use the schema, schema=`{}`: {cause}", file.display())))?;
+        Ok(config.iter().cloned().chain([(KEY.to_owned(), schema)]).collect())
+    }
+}
+
+fn read(file: &Path) -> Result<String, String> {
+    let text = read_text_within(file, FILE_MIB_MAX).map_err(|error| error.to_string())?;
+    let json = serde_json::from_str(&text)
+        .map_err(|error| format!("it must be one JSON value without comments: {error}"))?;
+    // A sample record or the response of a schema registry is a valid schema too, and would protect nothing.
+    if let Value::Object(members) = json
+        && !members.is_empty()
+        && !CONSTRAINTS.split(' ').any(|keyword| members.contains_key(keyword))
+    {
+        return Err("it has no keyword such as `type`, `properties` or `$ref` at the top; to accept any JSON, write `{}`".to_owned());
+    }
+    let compact = without_white_space(text);
+    if compact.len() > VALUE_LEN_MAX {
+        return Err(format!(
+            "it has {} bytes without white space, but a topic's key can have {VALUE_LEN_MAX}; remove descriptions and examples",
+            compact.len()
+        ));
+    }
+    Ok(compact)
+}
+
+/// Removes the white space between the tokens of valid JSON. Writing the parsed value instead could change its numbers.
+fn without_white_space(mut json: String) -> String {
+    let (mut is_in_string, mut is_escaped) = (false, false);
+    json.retain(|char| {
+        is_in_string ^= char == '"' && !is_escaped;
+        is_escaped = char == '\\' && !is_escaped;
+        is_in_string || !char.is_ascii_whitespace()
+    });
+    json
+}

@@ -1,0 +1,55 @@
+//! Describes and judges the findings of a shadow period.
+
+use serde_json::{Value, json};
+use verbatim_engine::{Difference, ShadowReport};
+
+use crate::in_progress::Findings;
+use crate::swap_error::{SHADOW, SwapError};
+use crate::topics::Topics;
+
+impl Findings {
+    fn failed(&self) -> u64 {
+        self.failures.as_ref().map_or(0, |(count, _)| *count)
+    }
+
+    /// Fails if the candidate has failed on a request.
+    pub(super) fn check(&self) -> Result<(), SwapError> {
+        let Some((count, first)) = &self.failures else { return Ok(()) };
+        let failed = format!(
+            "it failed on {count} of {} live requests, first because {}. Correct it, or accept this with --force",
+            self.report.judged,
+            first.to_string().lines().next().unwrap_or_default()
+        );
+        Err(SwapError::Suite { suite: SHADOW, failed })
+    }
+
+    pub(super) fn counted(&self) -> String {
+        let ShadowReport { judged, same, different, inconclusive, dropped, .. } = self.report;
+        format!(
+            "judged {judged} live requests: {same} identical, {different} different, {inconclusive} inconclusive; {dropped} were \
+             skipped; the new module failed on {}",
+            self.failed()
+        )
+    }
+
+    pub(super) fn differences(&self, topics: &dyn Topics) -> Vec<String> {
+        let named = |difference: &Difference| match topics.name_of(difference.topic_id) {
+            Some(name) => format!("{difference}, topic=`{name}`"),
+            None => difference.to_string(),
+        };
+        self.report.differences.iter().map(named).collect()
+    }
+
+    pub(super) fn json(&self, topics: &dyn Topics) -> Value {
+        let report = &self.report;
+        json!({
+            "judged": report.judged,
+            "same": report.same,
+            "different": report.different,
+            "failed": self.failed(),
+            "inconclusive": report.inconclusive,
+            "dropped": report.dropped,
+            "differences": self.differences(topics),
+        })
+    }
+}

@@ -1,0 +1,180 @@
+//! Finds out whether a module can work on a topic, before it judges the topic's writes.
+//!
+//! Most rules do not declare that they change records, so they are tried: on made-up records, and on the topic's latest ones.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use verbatim_batch::{Batch, Records, TimestampType, frames};
+use verbatim_broker::module_keys;
+use verbatim_broker::properties::{REWRITE, selects};
+use verbatim_compression::{DEFAULT_LIMIT_BYTES, inflate};
+use verbatim_engine::{Judge, LoadError, Memory, Module};
+use verbatim_harness::{Fate, Sample, Subject};
+use verbatim_protocol::names::first_of;
+
+use crate::declaration::declares_rewrites;
+use crate::in_progress::Requester;
+use crate::swap_error::{SwapError, TRIAL};
+use crate::topics::Topics;
+
+/// The maximum number of partitions of a topic whose records are tried, and of records of each.
+const PARTITIONS_MAX: usize = 5;
+const RECORDS_MAX: usize = 20;
+
+/// The values of the made-up records.
+const VALUES: [Option<&str>; 4] = [
+    Some(
+        r#"{"id":"1","name":"Ann Lee","email":"ann@example.com","phone":"+1 202 555 0100","password":"secret"}"#,
+    ),
+    Some("Ann Lee, ann@example.com, 4111 1111 1111 1111"),
+    Some("{}"),
+    None,
+];
+
+type Properties = BTreeMap<String, String>;
+
+/// The trial of a module.
+pub(crate) struct Trial<'a> {
+    /// The name that topics select the module by.
+    pub(crate) name: &'a str,
+    pub(crate) module: &'a Module,
+    /// The version in service, if there is one.
+    pub(crate) serving: Option<&'a Module>,
+    pub(crate) bytes: &'a [u8],
+    /// The names of the loaded modules, each with the name in its description.
+    pub(crate) names: BTreeMap<String, String>,
+    pub(crate) topics: &'a dyn Topics,
+    pub(crate) requester: &'a dyn Requester,
+}
+
+impl Trial<'_> {
+    /// Checks that the module can work on topics with these configs.
+    pub(crate) fn run(&self, configs: &BTreeMap<String, Properties>) -> Result<(), SwapError> {
+        let description = &self.module.inspect().description;
+        if !self.module.is_rule() && !description.rewrites {
+            return Ok(());
+        }
+        let mut by_keys = BTreeMap::<_, Vec<_>>::new();
+        for (topic, properties) in configs {
+            let may_rewrite = properties.get(REWRITE).is_some_and(|value| value.trim() == "allow");
+            let keys = module_keys(properties, &self.names, &description.name);
+            by_keys.entry(keys).or_default().push((topic, may_rewrite));
+        }
+        let (current, mut unchangeable) = (self.topics.configs(), Vec::new());
+        let is_declared = declares_rewrites(self.bytes);
+        for (keys, topics) in by_keys {
+            // Without keys, a module such as `redact` changes nothing.
+            let is_declared = is_declared || description.rewrites && !keys.is_empty();
+            let mut judge =
+                Subject::module(self.module).with_keys(keys).judge().map_err(LoadError::Failed)?;
+            let of_made_up = fates(made_up(), judge.as_mut());
+            let changes = is_declared || of_made_up.iter().any(is_change);
+            for (topic, may_rewrite) in topics {
+                let rewritten_with = current.get(topic).filter(|now| may_rewrite && selects(now, self.name));
+                let fates = fates(self.stored(topic, rewritten_with).into_iter(), judge.as_mut());
+                if !may_rewrite && (changes || fates.iter().any(is_change)) {
+                    unchangeable.push(topic);
+                } else if fates.is_empty() {
+                    // That it refuses made-up records is worth no warning.
+                    conclude(&format!("made-up records with the keys of {topic}"), &of_made_up)?;
+                } else if let Some(warning) = conclude(&format!("recent records of {topic}"), &fates)? {
+                    self.requester.report(warning);
+                }
+            }
+        }
+        if unchangeable.is_empty() {
+            return Ok(());
+        }
+        let failed = format!(
+            "it changes or drops records, so that these topics would refuse such writes: {}. Use topics that were created with \
+             {REWRITE}=allow, which copies in a cluster cannot be, or accept the refusals with --force",
+            first_of(&unchangeable, unchangeable.len())
+        );
+        Err(SwapError::Suite { suite: TRIAL, failed })
+    }
+
+    /// Returns recent records of a topic. If the version in service may have changed them, with these configs, leaves out those
+    /// that it would not store either: a module need not understand its own results.
+    fn stored(&self, topic: &str, rewritten_with: Option<&Properties>) -> Vec<Sample> {
+        let batches = self.topics.host().map(|host| host.latest_batches(topic, PARTITIONS_MAX));
+        let mut stored: Vec<Sample> = batches.iter().flatten().flat_map(samples).collect();
+        if let Some((serving, properties)) = self.serving.zip(rewritten_with).filter(|_| !stored.is_empty()) {
+            let keys = module_keys(properties, &self.names, &serving.inspect().description.name);
+            if let Ok(mut judge) = Subject::module(serving).with_keys(keys).judge() {
+                stored.retain(|sample| {
+                    !matches!(sample.fate(judge.as_mut()), Fate::Failed(_) | Fate::Refused(_))
+                });
+            }
+        }
+        stored
+    }
+}
+
+fn is_change(fate: &Fate) -> bool {
+    matches!(fate, Fate::Changed(_) | Fate::Dropped)
+}
+
+/// Judges records. Leaves out accepted tombstones, which do not show that a module works.
+fn fates(samples: impl Iterator<Item = Sample>, judge: &mut dyn Judge<Memory>) -> Vec<Fate> {
+    samples
+        .filter_map(|sample| {
+            Some(sample.fate(judge)).filter(|fate| sample.value.is_some() || *fate != Fate::Accepted)
+        })
+        .collect()
+}
+
+/// Fails if the module fails on all these records. Returns a warning if it would not have stored some of them, which may
+/// be its purpose.
+fn conclude(records: &str, fates: &[Fate]) -> Result<Option<String>, SwapError> {
+    let (mut failed, mut refused, all) = (Vec::new(), Vec::new(), fates.len());
+    for fate in fates {
+        match fate {
+            Fate::Failed(text) => failed.push(text),
+            Fate::Refused(text) => refused.push(text),
+            _ => {}
+        }
+    }
+    let (verb, texts) = if failed.is_empty() { ("refuses", &refused) } else { ("fails on", &failed) };
+    let Some(first) = texts.first().and_then(|text| text.lines().next()) else { return Ok(None) };
+    let text = format!("{verb} {} of {all} {records}: {first}", texts.len());
+    if failed.len() == all {
+        return Err(SwapError::Suite {
+            suite: TRIAL,
+            failed: format!("it {text}. Correct it, or accept this with --force"),
+        });
+    }
+    Ok(Some(format!("warning: the module {text}")))
+}
+
+fn made_up() -> impl Iterator<Item = Sample> {
+    VALUES.into_iter().map(|value| {
+        let mut sample = Sample::new(value.map(Vec::from));
+        (sample.key, sample.headers) =
+            (Some(b"1".to_vec()), vec![(b"source".to_vec(), Some(b"shop".to_vec()))]);
+        sample
+    })
+}
+
+/// Returns the first data records of these batches. A copy may have batches that cannot be read, which are left out.
+fn samples(batches: &Bytes) -> Vec<Sample> {
+    let of_batch = |bytes: &[u8]| {
+        let batch = Batch::parse(bytes).ok().filter(|batch| !batch.header().attributes.is_control())?;
+        let header = batch.header();
+        let plain =
+            inflate(header.attributes, batches.slice_ref(batch.payload()), DEFAULT_LIMIT_BYTES).ok()?;
+        let records = Records::new(&plain, header.record_count).map_while(Result::ok).take(RECORDS_MAX);
+        let samples = records.map(|record| {
+            let mut sample = Sample::new(record.value.map(Vec::from));
+            sample.key = record.key.map(Vec::from);
+            sample.headers = record.headers.map(|one| (one.key.to_vec(), one.value.map(Vec::from))).collect();
+            sample.timestamp = match header.attributes.timestamp_type() {
+                TimestampType::CreateTime => header.base_timestamp.saturating_add(record.timestamp_delta),
+                TimestampType::LogAppendTime => header.max_timestamp,
+            };
+            sample
+        });
+        Some(samples.collect::<Vec<_>>())
+    };
+    frames(batches).filter_map(|frame| of_batch(frame.bytes())).flatten().take(RECORDS_MAX).collect()
+}
