@@ -47,7 +47,7 @@ fn a_rule_that_changes_records_needs_topics_that_allow_it() -> anyhow::Result<()
     folder.build_in_c("declared.wasm", MASKING, &["--rewrites"])?;
     for (module, topics) in [
         (&["suffix.wasm", "--config", KEY][..], "empty, used"),
-        (&["bundled:redact", "--config", "redact.mask.json=iban"], "empty, used"),
+        (&["bundled:redact", "--config", "redact.mask.json=$.iban"], "empty, used"),
         (&["declared.wasm", "--dry-run"], "empty, used"),
         (&["silent.wasm"], "used"),
     ] {
