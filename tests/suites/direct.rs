@@ -10,7 +10,6 @@ mod kinds;
 mod logs;
 mod mirror;
 mod sharing;
-mod streams;
 
 use anyhow::Context;
 use compare::Consumers;
@@ -21,7 +20,7 @@ use verbatim_tests::kafka::sources::EveryKind;
 use verbatim_tests::kafka::target::{Target, User};
 use verbatim_tests::kafka::{Kafka, LIVELY};
 use verbatim_tests::parts::{self, Part};
-use verbatim_tests::{not_run, soak, tools};
+use verbatim_tests::{not_run, soak};
 
 /// The time limit for each step.
 const PATIENCE: Duration = Duration::from_secs(240);
@@ -69,14 +68,8 @@ fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
         return Ok(());
     };
     let mut scene = Scene { target, consumers };
-    let application = if soak() {
-        tools::for_part("Kafka Streams", || tools::find("java-streams-count"))?
-    } else {
-        not_run("Kafka Streams, which `make soak` covers");
-        None
-    };
     let copied = together(vec![
-        ("source", Box::new(|| from_kafka(&scene, seeds[1], application.as_ref()))),
+        ("source", Box::new(|| from_kafka(&scene, seeds[1]))),
         ("sharing", Box::new(|| sharing::mirrors_share_a_job(&scene, seeds[2]))),
     ]);
     let survived = together(vec![("faults", Box::new(|| faults::run(&mut scene, faults, seeds[3])))]);
@@ -84,7 +77,7 @@ fn run(settings: &[&str], faults: usize) -> anyhow::Result<()> {
 }
 
 /// Runs the parts whose source is Apache Kafka.
-fn from_kafka(scene: &Scene, seed: u64, application: Option<&tools::Tool>) -> anyhow::Result<()> {
+fn from_kafka(scene: &Scene, seed: u64) -> anyhow::Result<()> {
     let mut source = EveryKind::start(seed)?.context("no source")?;
     kinds::add_more(&mut source)?;
     let EveryKind { kafka, maker } = &mut source;
@@ -95,9 +88,6 @@ fn from_kafka(scene: &Scene, seed: u64, application: Option<&tools::Tool>) -> an
     let mut parts = Vec::from([User::Admin, User::Limited, User::Fixed].map(kinds));
     parts.push(("existing", Box::new(|| existing::only_prefixes_are_continued(scene, kafka))));
     parts.push(("changes", Box::new(|| changes::are_followed_or_stop_the_copy(scene, kafka, maker))));
-    if let Some(application) = application {
-        parts.push(("streams", Box::new(|| streams::counts_continue(scene, kafka, application))));
-    }
     let copied = together(parts);
     copied.and(together(vec![(
         "truncation",

@@ -4,10 +4,9 @@
 //! excludes the start of its connector. One worker runs all connectors, and the first rounds of each topic only let Java compile its
 //! code. `VERBATIM_BENCH_ROUNDS` sets the number of measured rounds, and `VERBATIM_BENCH_PERCENT` scales the number of records.
 
-mod worker;
-
 use crate::bench::{self, Topic, median, megabytes};
 use crate::client::Client;
+use crate::connect::Worker;
 use crate::kafka::{Kafka, STEADY};
 use crate::load::setting;
 use crate::run::{Cost, cpu_seconds, measure};
@@ -19,7 +18,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fmt, fs, thread};
-use worker::Worker;
 
 /// The settings of both brokers. The operating system chooses the sizes of socket buffers, and deleted copies are removed at once.
 pub const BROKER: &[&str] = &[
@@ -55,6 +53,13 @@ const CONNECTOR: &[(&str, &str)] = &[
 const WARM_UP: usize = 2;
 /// The time limit for each step.
 pub const PATIENCE: Duration = Duration::from_secs(240);
+
+/// The settings of MirrorMaker's standalone worker.
+const WORKER: &str = "\
+    key.converter=org.apache.kafka.connect.converters.ByteArrayConverter\n\
+    value.converter=org.apache.kafka.connect.converters.ByteArrayConverter\n\
+    header.converter=org.apache.kafka.connect.converters.ByteArrayConverter\n\
+    offset.storage.file.filename=offsets";
 
 /// The cost of one copy.
 #[derive(Debug, Serialize)]
@@ -126,7 +131,8 @@ impl Comparison {
         let Some(mirrormaker) = tools::find("mirrormaker")? else { return Ok(None) };
         let start = || Kafka::start_with(1, &[STEADY, BROKER].concat());
         let (Some(source), Some(target)) = (start()?, start()?) else { return Ok(None) };
-        Ok(Some(Self { worker: Worker::start(&mirrormaker, &target)?, source, target, rounds, percent }))
+        let worker = Worker::start(&mirrormaker, &target, tempfile::tempdir()?, WORKER)?;
+        Ok(Some(Self { worker, source, target, rounds, percent }))
     }
 
     /// Scales a size by `VERBATIM_BENCH_PERCENT`.
@@ -213,7 +219,7 @@ impl Comparison {
         rustix::fs::sync();
         self.worker.request("PUT", &format!("/connectors/{copy}/config"), &settings)?;
         self.wait_for_first_record(filled, &copy)?;
-        let run = self.clock(Some(self.worker.child.id()), || filled.wait_for_ends(&target, &copy))?;
+        let run = self.clock(Some(self.worker.process()), || filled.wait_for_ends(&target, &copy))?;
         self.worker.request("DELETE", &format!("/connectors/{copy}"), &Value::Null)?;
         Ok((run, self.check_and_delete(filled, &target, &copy)?))
     }

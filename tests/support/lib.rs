@@ -7,6 +7,7 @@ pub mod browser;
 pub mod captures;
 pub mod client;
 pub mod comparison;
+pub mod connect;
 pub mod distance;
 pub mod exact;
 pub mod host;

@@ -99,6 +99,16 @@ done_with() {
     cat "$@" | cksum >"$stamp"
 }
 
+# launcher NAME COMMAND-LINE: creates a command in target/tools/bin. The line can use the variable `tools`.
+launcher() {
+    cat >"$tools/bin/$1" <<END
+#!/bin/sh
+tools=\$(cd "\$(dirname "\$0")/.." && pwd)
+exec $2 "\$@"
+END
+    chmod +x "$tools/bin/$1"
+}
+
 # go_module MODULE@VERSION SUM FOLDER: copies a Go module with its tests, after verifying its checksum.
 go_module() {
     found=$(limit 300 go mod download -json "$1") || return 1

@@ -17,8 +17,8 @@ pub(super) const UNCOMMITTED: &str = "read_uncommitted";
 pub(super) struct Record {
     pub(super) offset: i64,
     timestamp: i64,
-    pub(super) key: Option<String>,
-    pub(super) value: Option<String>,
+    key: Option<String>,
+    value: Option<String>,
     headers: Vec<(String, Option<String>)>,
 }
 

@@ -3,7 +3,9 @@ import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
@@ -11,6 +13,7 @@ import java.util.Set;
 import java.util.TreeMap;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.Future;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
@@ -18,6 +21,7 @@ import org.apache.kafka.clients.admin.GroupListing;
 import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
 import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.RecordsToDelete;
 import org.apache.kafka.clients.admin.TopicDescription;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -44,8 +48,11 @@ import org.apache.kafka.common.serialization.StringSerializer;
  *
  * <pre>
  * create TOPIC PARTITIONS REPLICAS [KEY=VALUE ...]    grow TOPIC PARTITIONS       delete TOPIC
- * set TOPIC KEY [VALUE]      default KEY VALUE        setting TOPIC KEY           replicas TOPIC
+ * set TOPIC,.. KEY [VALUE]   default KEY VALUE        setting TOPIC KEY           replicas TOPIC
  * write TOPIC PARTITION COUNT [BYTES]                 put TOPIC KEY [VALUE]       keys TOPIC
+ * batch TOPIC PARTITION PRODUCER TIME:KEY:BYTES ...   (the key - and the size -1 are null)
+ * end PRODUCER commit|abort                           (a producer is CODEC, or CODEC/NAME with transactions)
+ * trim TOPIC PARTITION OFFSET                         (DeleteRecords)
  * commit GROUP TOPIC PARTITION OFFSET                 offset GROUP TOPIC PARTITION
  * forget GROUP [TOPIC PARTITION]                      consume GROUP TOPIC         (as a member, to the end)
  * share GROUP TOPIC [OFFSET]                          groups
@@ -61,6 +68,8 @@ public final class Operator {
 
     private final String bootstrap;
     private final Admin admin;
+    private final Map<String, KafkaProducer<String, String>> producers = new HashMap<>();
+    private final Set<String> inTransaction = new HashSet<>();
     private long written;
 
     private Operator(String bootstrap) {
@@ -93,12 +102,15 @@ public final class Operator {
                 admin.deleteTopics(List.of(w[1])).all().get();
                 yield until(() -> !admin.listTopics().names().get().contains(w[1]));
             }
-            case "set" -> set(new ConfigResource(ConfigResource.Type.TOPIC, w[1]), w[2], w.length > 3 ? last : null);
-            case "default" -> set(new ConfigResource(ConfigResource.Type.BROKER, ""), w[1], last);
+            case "set" -> set(ConfigResource.Type.TOPIC, w[1], w[2], w.length > 3 ? last : null);
+            case "default" -> set(ConfigResource.Type.BROKER, "", w[1], last);
             case "setting" -> settings(w[1]).get(last);
             case "replicas" -> described(w[1]).partitions().get(0).replicas().size();
             case "write" -> write(place(w, 1), Integer.parseInt(w[3]), null, "v".repeat(w.length > 4 ? Integer.parseInt(last) : 9));
             case "put" -> write(new TopicPartition(w[1], 0), 1, w[2], w.length > 3 ? last : null);
+            case "batch" -> batch(place(w, 1), w[3], List.of(w).subList(4, w.length));
+            case "end" -> end(w[1], last.equals("commit"));
+            case "trim" -> admin.deleteRecords(Map.of(place(w, 1), RecordsToDelete.beforeOffset(Long.parseLong(last)))).all().get();
             case "keys" -> String.join(",", read(new TopicPartition(w[1], 0)).stream().map(ConsumerRecord::key).distinct().toList());
             case "commit" -> commit(w[1], place(w, 2), Long.parseLong(last));
             case "offset" -> Optional.ofNullable(offsets(w[1]).get(place(w, 2))).map(OffsetAndMetadata::offset).orElse(-1L);
@@ -151,14 +163,18 @@ public final class Operator {
         return until(() -> described(words[1]).partitions().stream().allMatch(one -> one.leader() != null));
     }
 
-    private boolean set(ConfigResource resource, String key, String value) throws Exception {
+    private boolean set(ConfigResource.Type kind, String names, String key, String value) throws Exception {
         AlterConfigOp.OpType type = value == null ? AlterConfigOp.OpType.DELETE : AlterConfigOp.OpType.SET;
-        admin.incrementalAlterConfigs(Map.of(resource, List.of(new AlterConfigOp(new ConfigEntry(key, value), type)))).all().get();
-        return until(() -> {
-            ConfigEntry entry = admin.describeConfigs(List.of(resource)).all().get().get(resource).get(key);
+        Map<ConfigResource, Collection<AlterConfigOp>> changes = new HashMap<>();
+        for (String name : names.split(",")) {
+            changes.put(new ConfigResource(kind, name), List.of(new AlterConfigOp(new ConfigEntry(key, value), type)));
+        }
+        admin.incrementalAlterConfigs(changes).all().get();
+        return until(() -> admin.describeConfigs(changes.keySet()).all().get().values().stream().allMatch(config -> {
+            ConfigEntry entry = config.get(key);
             return value == null ? entry.source() != ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG
                     : entry != null && value.equals(entry.value());
-        });
+        }));
     }
 
     private Map<String, String> settings(String topic) throws Exception {
@@ -177,6 +193,53 @@ public final class Operator {
             }
             return producer.send(new ProducerRecord<>(to.topic(), to.partition(), key == null ? "k" + written++ : key, value)).get().offset() + 1;
         }
+    }
+
+    /** Writes one batch, in which some records have a header. */
+    private boolean batch(TopicPartition to, String name, List<String> records) throws Exception {
+        KafkaProducer<String, String> producer = producers.computeIfAbsent(name, this::producer);
+        if (name.contains("/") && inTransaction.add(name)) {
+            producer.beginTransaction();
+        }
+        List<Future<?>> sent = new ArrayList<>();
+        for (String text : records) {
+            String[] fields = text.split(":");
+            int bytes = Integer.parseInt(fields[2]);
+            String key = fields[1].equals("-") ? null : fields[1];
+            String value = bytes < 0 ? null : text.repeat(bytes / text.length() + 1).substring(0, bytes);
+            var record = new ProducerRecord<>(to.topic(), to.partition(), Long.valueOf(fields[0]), key, value);
+            if (bytes % 3 == 0) {
+                record.headers().add("origin", text.getBytes(StandardCharsets.UTF_8));
+            }
+            sent.add(producer.send(record));
+        }
+        producer.flush();
+        for (Future<?> one : sent) {
+            one.get();
+        }
+        return true;
+    }
+
+    private KafkaProducer<String, String> producer(String name) {
+        Map<String, Object> config = new HashMap<>(Map.of("bootstrap.servers", bootstrap, "compression.type", name.split("/")[0],
+                "linger.ms", 10_000, "batch.size", 500_000, "retry.backoff.ms", 5, "enable.metrics.push", false));
+        if (name.contains("/")) {
+            config.put("transactional.id", name);
+        }
+        KafkaProducer<String, String> producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer());
+        if (name.contains("/")) {
+            producer.initTransactions();
+        }
+        return producer;
+    }
+
+    private boolean end(String name, boolean commits) {
+        if (commits) {
+            producers.get(name).commitTransaction();
+        } else {
+            producers.get(name).abortTransaction();
+        }
+        return inTransaction.remove(name);
     }
 
     private KafkaConsumer<String, String> consumer(Map<String, Object> more) {

@@ -1,17 +1,31 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Kafka Streams, for the suite `direct`. Nothing is built from this file. -->
+<!-- Kafka Streams and Kafka Connect, for the suite `direct_applications`. Nothing is built from this file. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>verbatim</groupId>
-  <artifactId>streams</artifactId>
+  <artifactId>applications</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
+
+  <properties>
+    <kafka.version>4.3.1</kafka.version>
+  </properties>
 
   <dependencies>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka-streams</artifactId>
-      <version>4.4.0</version>
+      <version>${kafka.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-runtime</artifactId>
+      <version>${kafka.version}</version>
+    </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-file</artifactId>
+      <version>${kafka.version}</version>
     </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
