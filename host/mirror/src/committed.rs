@@ -43,6 +43,11 @@ impl Batch {
         self.header.next_offset().unwrap_or(i64::MAX)
     }
 
+    /// Returns true unless a cleaner has removed some of its records.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.header.last_offset_delta.checked_add(1) == Some(self.header.record_count)
+    }
+
     /// Returns the visible records, or the reason why they cannot be decompressed.
     pub(crate) fn records(&self) -> Result<Cursor, String> {
         let left = if self.is_visible { self.header.record_count } else { 0 };

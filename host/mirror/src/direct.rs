@@ -14,6 +14,7 @@ pub(crate) mod claims;
 mod copies;
 mod foreign;
 pub(crate) mod held;
+pub(crate) mod housekeeping;
 pub(crate) mod mandate;
 pub(crate) mod means;
 pub(crate) mod permissions;

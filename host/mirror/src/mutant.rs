@@ -23,11 +23,15 @@ pub enum Mutant {
     LateConfigs,
     /// The silence of the source goes on while it does not answer.
     OutageAsSilence,
+    /// A copy is complete before the target has stored the deletion of its fillers.
+    UnstoredStart,
+    /// Transactions fill a gap up to its end at the same time.
+    FullRounds,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::OverwrittenPromotion,
         Self::StaleConfigs,
         Self::LiftedFence,
@@ -35,6 +39,8 @@ impl Mutant {
         Self::FalseTransaction,
         Self::LateConfigs,
         Self::OutageAsSilence,
+        Self::UnstoredStart,
+        Self::FullRounds,
     ];
 
     /// Gives the current thread this fault.

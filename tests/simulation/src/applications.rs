@@ -193,6 +193,10 @@ impl World {
                 if !cluster.allows(APPLICATION, Operation::Write, name) {
                     return;
                 }
+                let topic = cluster.topics.get_mut(name).unwrap();
+                if now() == 0 && index == 0 && topic.configs.contains_key("cleanup.policy") {
+                    topic.logs[0].end += within(&mut self.random, 0..3);
+                }
                 let is_transactional = self.scenario.has_transactions && self.random.one_in(2);
                 self.write(side, &partition, is_transactional);
             }

@@ -47,6 +47,8 @@ pub(crate) enum Mishap {
     NewCoordinator,
     ExpiredProducers,
     Compaction,
+    /// All brokers lose the log start offsets that they have not stored.
+    Crash,
     Outage,
 }
 
@@ -137,7 +139,11 @@ impl World {
             {
                 self.failures -= 1;
                 process.delays.push(now()..now() + BACKOFF);
-                failure(random)
+                if call.kind() == "EndTxn" && random.one_in(2) {
+                    Fault::Cluster(Mishap::NewCoordinator)
+                } else {
+                    failure(random)
+                }
             }
             None => return None,
         };
@@ -191,7 +197,10 @@ impl World {
             Mishap::NewCoordinator => cluster.coordinator = (cluster.coordinator + 1) % brokers,
             // Only the records from before the simulation are old enough.
             Mishap::ExpiredProducers => logs.for_each(|log| log.expire_producers(START)),
-            Mishap::Compaction => cluster.log(STATE_TOPIC, 0).into_iter().for_each(|log| log.compact()),
+            Mishap::Compaction => {
+                cluster.log(STATE_TOPIC, 0).into_iter().for_each(|log| log.compact(log.end))
+            }
+            Mishap::Crash => logs.for_each(|log| log.crash()),
             Mishap::Outage if sockets::is_down(side) => {}
             Mishap::Outage => {
                 until += pick(&mut self.random, &[200, 2_500, 4_000, 8_000]);
@@ -199,6 +208,10 @@ impl World {
                 self.outages[side].push(now()..until);
                 self.schedule(until, Event::Recovery(side));
             }
+        }
+        if matches!(mishap, Mishap::NewLeaders | Mishap::NewCoordinator) {
+            let repeated = self.clusters[side].repeat_markers();
+            self.judge_repeated(side, &repeated);
         }
         self.processes.iter_mut().for_each(|process| {
             process.delays.push(now()..until + BACKOFF * if until > now() { 2 } else { 1 })
@@ -208,13 +221,13 @@ impl World {
 
 fn failure(random: &mut Random) -> Fault {
     use Fault::{LateRequest, LateResponse, LostRequest, LostResponse};
-    use Mishap::{Compaction, ExpiredProducers, NewCoordinator, NewLeaders, Outage};
+    use Mishap::{Compaction, Crash, ExpiredProducers, NewCoordinator, NewLeaders, Outage};
     if random.one_in(2) {
         pick(random, &[LostRequest, LateRequest, LateRequest, LostResponse, LostResponse, LateResponse])
     } else {
         Fault::Cluster(pick(
             random,
-            &[NewLeaders, NewLeaders, NewCoordinator, ExpiredProducers, Compaction, Outage, Outage],
+            &[NewLeaders, NewLeaders, NewCoordinator, ExpiredProducers, Compaction, Crash, Outage, Outage],
         ))
     }
 }

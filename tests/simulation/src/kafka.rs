@@ -9,6 +9,7 @@ mod membership;
 mod metadata;
 mod offsets;
 mod produce;
+mod storage;
 mod topics;
 mod transactions;
 pub(crate) mod wire;
@@ -171,10 +172,11 @@ impl Cluster {
         Self { side, setup, topics, groups, acls, changes, transactors, coordinator: 0, last_id: 0 }
     }
 
-    /// Ends the sessions and transactions whose time is up.
+    /// Ends the sessions and transactions whose time is up, and runs the periodic tasks.
     pub(crate) fn expire(&mut self) {
         self.groups.values_mut().for_each(Group::expire);
         self.expire_transactions();
+        self.keep_house();
     }
 
     pub(crate) fn log(&mut self, topic: &str, index: i32) -> Result<&mut Log, ErrorCode> {

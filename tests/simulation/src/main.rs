@@ -28,7 +28,7 @@ use scenario::{Scenario, Weather};
 
 const SEEDS: u64 = 1_000;
 /// The seeds among which one must find a mutant.
-const SEARCHED: u64 = 1_000;
+const SEARCHED: u64 = 5_000;
 const SOAK_SEEDS: u64 = 5_000;
 
 #[test]
@@ -75,6 +75,8 @@ fn is_found(mutant: Mutant) -> bool {
         Mutant::FalseTransaction => &[Violation::FalseReason, Violation::NoOffer],
         Mutant::LateConfigs => &[Violation::FalseSuccess],
         Mutant::OutageAsSilence => &[Violation::NotQuiet],
+        Mutant::UnstoredStart => &[Violation::Filler],
+        Mutant::FullRounds => &[Violation::Overrun],
     };
     runner::given_seeds(SEARCHED)
         .filter(|seed| can_show(&Scenario::new(&mut Random::new(*seed)), mutant))
@@ -97,7 +99,12 @@ fn can_show(scenario: &Scenario, mutant: Mutant) -> bool {
             scenario.weather == Weather::Intrusion && !scenario.setups[Side::New].has_topic_ids
         }
         Mutant::FalseTransaction => scenario.weather == Weather::Steady,
-        Mutant::LateConfigs => scenario.weather == Weather::Fair,
+        Mutant::LateConfigs | Mutant::UnstoredStart => scenario.weather == Weather::Fair,
+        Mutant::FullRounds => {
+            matches!(scenario.weather, Weather::Failures | Weather::Storm)
+                && scenario.has_transactions
+                && !scenario.setups[Side::New].allows_markers
+        }
         Mutant::OutageAsSilence => scenario.weather == Weather::Failures && scenario.quiet > 1_000,
     }
 }

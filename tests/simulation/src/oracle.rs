@@ -1,6 +1,7 @@
 //! Judges the commands by the true state of the clusters.
 
 mod changes;
+mod gaps;
 pub(crate) mod limits;
 mod results;
 
@@ -29,6 +30,12 @@ pub(crate) enum Violation {
     Deletion,
     /// A promoted copy lacks a record, or has one at another offset.
     Misplaced,
+    /// A promoted copy has a filler, or would have one after a crash.
+    Filler,
+    /// A promoted copy has a marker where fillers were possible.
+    Marker,
+    /// Repeated markers have spoiled a copy although their gap had room for a repetition.
+    Overrun,
     BothWritable,
     NotWritable,
     /// A command has succeeded although something is missing, or left over.
@@ -48,7 +55,7 @@ pub(crate) enum Violation {
 
 /// Returns an offset from `from` on at which a copy differs from its source.
 pub(crate) fn difference(source: &Log, copy: &Log, from: i64) -> Option<i64> {
-    let added = lacking(source, copy.records().filter(|record| record.offset >= from));
+    let added = lacking(source, copy.records().filter(|record| record.offset >= from && !record.is_filler()));
     let omitted =
         lacking(copy, source.records().filter(|record| (source.start..copy.end).contains(&record.offset)));
     added.or(omitted).or((copy.end > source.end).then_some(source.end))

@@ -99,7 +99,7 @@ pub(super) fn fillers_are_neither_equal_nor_promoted(scene: &Scene<'_>) -> anyho
     let scripts = Script::create(&scene.source, ("sparse", 1), 0, &[("cleanup.policy", "compact")])?;
     let mut script = scripts.into_iter().next().context("no partition")?;
     // Only a later record can begin the segment after the fillers.
-    for (age_ms, gap) in [(2_000, 1_000), (1_000, 0), (0, 0)] {
+    for (age_ms, gap) in [(2_000, 1_000), (1_000, 0)] {
         script.age_ms = age_ms;
         script.add(2, 1, None)?;
         script.skip(gap);

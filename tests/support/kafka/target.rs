@@ -208,6 +208,7 @@ impl Target {
                 self.run(&format!(
                     "acl ALLOW {name} READ GROUP {name}+
                      acl ALLOW {name} READ GROUP {OWN}
+                     acl ALLOW {name} DESCRIBE_CONFIGS CLUSTER kafka-cluster
                      acl ALLOW {name} WRITE TRANSACTIONAL_ID {OWN}+"
                 ))?;
             }

@@ -19,8 +19,8 @@ use super::roles::{self, AsFound, Role, Roles};
 use super::{estimate, groups, host};
 use crate::connect::connect;
 
-/// The beginning of the notes about permissions that a copy can do without.
-const DENIES: &str = "the target denies";
+/// The beginnings of the notes about differences that consumers can notice, and about permissions that a copy can do without.
+const SHOWN: [&str; 2] = ["at the copy,", "the target denies"];
 
 pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters) -> Plan {
     let Clusters { source, target } = clusters;
@@ -144,22 +144,25 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
             && !(item.state == State::Unknown && will_join && roles.has_records)
     });
     plan.problems.extend(Note::all(missing).iter().map(ToString::to_string));
+    let mut shown: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
+    for topic in &planned.topics {
+        topic
+            .notes
+            .iter()
+            .filter(|note| SHOWN.iter().any(|beginning| note.starts_with(beginning)))
+            .for_each(|note| shown.entry(note).or_default().push(&topic.topic));
+    }
+    plan.notes.extend(shown.iter().map(|(note, topics)| format!("{}: {note}", topics.join(", "))));
     plan.notes.extend(
         Note::all(inventory.items.iter().filter(|item| item.state == State::Different))
             .iter()
             .map(ToString::to_string),
     );
-    let mut denials: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
-    for topic in &planned.topics {
-        topic
-            .notes
-            .iter()
-            .filter(|note| note.starts_with(DENIES))
-            .for_each(|note| denials.entry(note).or_default().push(&topic.topic));
-    }
-    plan.notes.extend(denials.iter().map(|(note, topics)| format!("{}: {note}", named(topics))));
     plan.notes.extend(
-        planned.notes.into_iter().filter(|note| note.starts_with("warning") && !note.contains("--exclude")),
+        planned
+            .notes
+            .into_iter()
+            .filter(|note| note.starts_with("warning") && !note.starts_with("warning: --exclude")),
     );
     let mut open: Vec<&str> = Vec::new();
     open.extend(

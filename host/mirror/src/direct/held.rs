@@ -18,6 +18,8 @@ pub(crate) const SEGMENT_BYTES: &str = "segment.bytes";
 const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
 pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 const AFTER_MAX: &str = "message.timestamp.after.max.ms";
+const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
+const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
 const TOMBSTONES: &str = "delete.retention.ms";
 const UNLIMITED: &str = "9223372036854775807";
 
@@ -25,8 +27,8 @@ const UNLIMITED: &str = "9223372036854775807";
 const TIMESTAMPS: [(&str, &str); 4] = [
     (TIMESTAMP_TYPE, "CreateTime"),
     (AFTER_MAX, UNLIMITED),
-    ("message.timestamp.before.max.ms", UNLIMITED),
-    ("message.timestamp.difference.max.ms", UNLIMITED),
+    (BEFORE_MAX, UNLIMITED),
+    (DIFFERENCE_MAX, UNLIMITED),
 ];
 /// A copy deletes only what its source deletes, and keeps the source's compression.
 const ALWAYS: [(&str, &str); 4] = [
@@ -43,7 +45,7 @@ const CLEANING: [(&str, &str); 4] = [
     ("min.compaction.lag.ms", "0"),
     ("max.compaction.lag.ms", UNLIMITED),
 ];
-const ROLLING: (&str, &str) = ("segment.ms", "1");
+pub(crate) const ROLLING: (&str, &str) = ("segment.ms", "1");
 /// The source may have accepted larger batches than it does now, and another compression may need more bytes.
 const MESSAGE_BYTES_MIN: i64 = 8 << 20;
 const MESSAGE_BYTES_MORE: i64 = 64 << 10;
@@ -156,6 +158,10 @@ pub(crate) struct Held {
     /// the promotion must be able to store that.
     pub(crate) pass_max: usize,
     pub(crate) merge_max: usize,
+    pub(crate) segment_bytes: usize,
+    pub(crate) segment_ms: i64,
+    /// The age above which the topic refuses a record.
+    pub(crate) age_max_ms: i64,
 }
 
 impl Held {
@@ -165,6 +171,7 @@ impl Held {
         let size = |value: Option<&str>| value.and_then(|value| value.parse().ok()).unwrap_or(usize::MAX);
         let pass_max = size(real.value(MESSAGE_BYTES)).min(size(real.value(SEGMENT_BYTES)));
         let promoted_max = size(configs.value(MESSAGE_BYTES)).min(size(configs.value(SEGMENT_BYTES)));
+        let ms = |name: &str| real.value(name).and_then(|value| value.parse().ok()).unwrap_or(i64::MAX);
         Self {
             claim,
             properties: configs.properties(),
@@ -176,6 +183,9 @@ impl Held {
             is_held: configs.value(CLEANUP_POLICY).is_some_and(|promoted| !is_same(promoted, policy)),
             pass_max,
             merge_max: pass_max.min(promoted_max).saturating_sub(HEADER_LEN).min(MERGED_BYTES),
+            segment_bytes: size(real.value(SEGMENT_BYTES)),
+            segment_ms: ms(ROLLING.0),
+            age_max_ms: ms(BEFORE_MAX).min(ms(DIFFERENCE_MAX)),
         }
     }
 

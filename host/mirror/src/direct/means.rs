@@ -10,6 +10,7 @@ use super::STATE_TOPIC;
 use super::batcher::{Batcher, Failure, Led, Request};
 use super::transactions::Coordinators;
 use crate::committed::{self, Scan};
+use crate::mutant::Mutant;
 
 /// The errors that tell a user that it may not, or that the target cannot: INVALID_REQUEST, POLICY_VIOLATION, and those for
 /// versions, topics, clusters and transactional ids.
@@ -54,6 +55,12 @@ impl Gaps {
         self.largest = self.largest.max(offsets);
     }
 
+    /// Returns the gaps after a part of them.
+    pub(crate) fn without(self, part: Self) -> Self {
+        let offsets = self.offsets.saturating_sub(part.offsets);
+        Self { count: self.count.saturating_sub(part.count), offsets, largest: self.largest.min(offsets) }
+    }
+
     /// Adds the gaps of a part that occurs this many times.
     pub(crate) fn merge(&mut self, part: Self, times: u64) {
         self.count = self.count.saturating_add(part.count.saturating_mul(times));
@@ -63,8 +70,15 @@ impl Gaps {
 }
 
 impl Means {
-    /// Returns the number of offsets that are filled with one round of requests.
-    pub(crate) const fn at_once(self) -> usize {
+    /// Returns how many of a gap's remaining offsets the next round of requests fills. A coordinator may write each of its markers
+    /// twice, so these leave room for that. Only the last one cannot.
+    pub(crate) fn next_round(self, remaining: u64) -> usize {
+        let may_repeat = self == Self::Transactions && !Mutant::FullRounds.is_active();
+        let safe = if may_repeat { remaining / 2 } else { remaining };
+        usize::try_from(safe).unwrap_or(usize::MAX).clamp(1, self.at_once())
+    }
+
+    const fn at_once(self) -> usize {
         match self {
             Self::Markers => 1_000,
             Self::Transactions => 16,
@@ -93,10 +107,11 @@ impl Means {
 impl Cost {
     /// Estimates fillers before the start of a log or, `with_keys`, in the gaps of a compacted one.
     pub(crate) fn of_fillers(offsets: u64, with_keys: bool, round_trip: Duration) -> Self {
-        let (per_batch, offset_nanos) = if with_keys { (25_000, 700) } else { (100_000, 120) };
+        let (per_batch, offset_nanos, offset_bytes) =
+            if with_keys { (25_000, 700, 30) } else { (100_000, 120, 2) };
         let waiting = times(round_trip.max(ROUND_TRIP_MIN), offsets.div_ceil(per_batch));
         let time = waiting.saturating_add(times(Duration::from_nanos(offset_nanos), offsets));
-        Self { bytes: offsets.saturating_mul(2), time }
+        Self { bytes: offsets.saturating_mul(offset_bytes), time }
     }
 }
 

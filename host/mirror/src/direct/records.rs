@@ -72,6 +72,12 @@ pub(crate) struct Checkpoint {
     pub(crate) last_filler: Option<i64>,
     /// The largest timestamp of the batch with which the active segment begins, unless the segment's size has begun another.
     pub(crate) segment_ms: Option<i64>,
+    /// The offset of the last write that was to begin a segment, and its largest timestamp.
+    pub(crate) roll: Option<(i64, i64)>,
+    /// The offset after the fillers that lead to the log start offset. Release 329cb8dd has left it at 0.
+    pub(crate) filled_start: i64,
+    /// True while these are deleted, but a crash could bring them back, or they disturb searches by time.
+    pub(crate) is_start_pending: bool,
     /// A difference from the source that does not stop the copy.
     pub(crate) difference: Option<String>,
     /// The highest log start offset that the source has had.
@@ -83,6 +89,14 @@ pub(crate) struct Checkpoint {
     pub(crate) source_seen_ms: u64,
     /// The reason why the copy is wrong from `end` on. A client cannot truncate a log, so this is final.
     pub(crate) spoiled: Option<String>,
+}
+
+impl Checkpoint {
+    /// Returns the offset below which a copy of this claim may have had fillers.
+    pub(crate) fn fillers_end(&self, claim: &Claim) -> i64 {
+        let unrecorded = self.first_record.unwrap_or(self.end).min(self.source_start);
+        self.filled_start.max(if claim.producers.is_none() { unrecorded } else { 0 })
+    }
 }
 
 /// The records of a partition that the source does not have. It exists while consumers can see any.

@@ -6,6 +6,8 @@
 
 mod aligning;
 mod fillers;
+mod replicas;
+mod rolling;
 mod session;
 mod shape;
 mod standby;
@@ -42,10 +44,27 @@ pub(super) struct Memory {
     bytes_max: Option<usize>,
     /// True if the target has refused the sequence number that the last alignment found.
     doubts_sequence: bool,
+    /// True if the topic may lack the configs for the stage of the fillers.
+    doubts_configs: bool,
+    /// The time since which the fillers before the start are known to be deleted.
+    deleted_at: Option<Instant>,
+    cleaning: Cleaning,
+    /// The last time at which another partition was seen to begin a segment.
+    roll_seen: Option<Instant>,
+}
+
+/// The progress of the fillers in gaps.
+#[derive(Debug, Default)]
+struct Cleaning {
     /// The time since which the partition waits for the target's cleaner.
-    rolled_at: Option<Instant>,
-    /// The first and the last time at which other partitions were seen to begin segments without a pause.
-    rolls_seen: Option<(Instant, Instant)>,
+    since: Option<Instant>,
+    /// The number of segments that it has begun for them.
+    rolls: u32,
+    /// A filler that the cleaner has kept, and true until another segment has begun because of it.
+    kept: Option<i64>,
+    is_kept_new: bool,
+    /// True while the next segment waits for a replica that is not in sync.
+    lacks_replica: bool,
 }
 
 /// The reason why a session ends.

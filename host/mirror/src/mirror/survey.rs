@@ -1,10 +1,16 @@
-//! Measures the gaps in a log by the headers of its batches, and chooses how a direct copy fills them.
+//! Measures the gaps in a log, and chooses how a direct copy fills them.
+//!
+//! The cleaner omits the active segment, so a gap can get fillers only if a write after its next record begins another one.
+//! Kafka does this for a batch that is later than the segment's first one. A marker is, because it has the current time.
 
 use std::time::Duration;
+
+use verbatim_protocol::clock::now_ms;
 
 use super::partition_error::FatalError;
 use super::target::Direct;
 use crate::committed::Batch;
+use crate::direct::housekeeping::Cleaner;
 use crate::direct::means::{Gaps, Means};
 
 /// The time that it usually takes until a cleaner has run. It sleeps for 15 seconds by default.
@@ -13,68 +19,106 @@ pub(super) const CLEANING: Duration = Duration::from_secs(20);
 /// The gaps of the batches that were added.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Survey {
-    /// The offset after the last batch, and after the last one with records.
+    /// The offset after the last batch, and after the last visible record.
     pub(super) end: i64,
     records_end: i64,
+    /// The markers and aborted records since that record.
+    hidden: u64,
     gaps: Gaps,
-    /// The end of the last batch that shows the work of the source's cleaner, with the gaps up to there.
-    pub(super) cleaned: Option<(i64, Gaps)>,
-    /// The bytes since that batch.
+    /// The gaps up to the last one that the source's cleaner has made, and those before it.
+    cleaned: Part,
+    before_last: Part,
+    /// The bytes since that gap.
     pub(super) bytes_since: usize,
-    /// An offset at which the next write would begin a segment at the target if `segment.ms` is 1: the first one after the
-    /// cleaned part if there is any, otherwise the last one.
-    pub(super) roll: Option<i64>,
-    has_records: bool,
-    /// No segment begins with a later timestamp.
-    max_timestamp: Option<i64>,
+    /// The last offset at which a write could begin a segment.
+    pub(super) last_roll: Option<i64>,
+    /// The timestamp with which the copy's active segment begins.
+    segment_ms: Option<i64>,
+    /// The earliest timestamp of a marker that is written for this log.
+    marker_ms: i64,
+    pub(super) has_transactions: bool,
+}
+
+/// The beginning of a log up to a record.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Part {
+    /// The offset after that record.
+    pub(super) end: i64,
+    pub(super) gaps: Gaps,
+}
+
+/// Returns true if a batch with this timestamp begins a segment while `segment.ms` is 1.
+pub(super) const fn is_later(timestamp: i64, segment_ms: i64) -> bool {
+    // Without a timestamp, the age of the segment counts.
+    segment_ms < 0 || timestamp > segment_ms.saturating_add(1)
 }
 
 impl Survey {
-    pub(super) fn new(start: i64) -> Self {
-        Self { end: start, records_end: start, ..Self::default() }
-    }
-
-    /// Considers that the copy's active segment begins with this timestamp.
-    pub(super) fn after(self, segment_ms: Option<i64>) -> Self {
-        Self { max_timestamp: segment_ms, ..self }
+    pub(super) fn new(start: i64, segment_ms: Option<i64>) -> Self {
+        // The configs for a new segment take longer than this to apply.
+        let marker_ms = now_ms().saturating_add(100);
+        Self { end: start, records_end: start, segment_ms, marker_ms, ..Self::default() }
     }
 
     pub(super) fn add(&mut self, batch: &Batch) {
-        let (header, end) = (&batch.header, batch.end());
-        if end <= self.end {
+        let header = &batch.header;
+        if batch.end() <= self.end {
             return;
         }
-        let has_records = batch.is_visible && header.record_count > 0;
-        let span = end.abs_diff(header.base_offset);
-        let removed = span.saturating_sub(u64::try_from(header.record_count).unwrap_or(0));
-        // A marker has the current time.
-        let is_later = !has_records
-            || header.base_offset > self.end
-            || self.max_timestamp.is_some_and(|before| header.max_timestamp > before.saturating_add(1));
-        if is_later && !self.has_roll() && self.records_end == self.end && self.has_records {
-            self.roll = Some(self.end);
-        }
-        if has_records {
-            self.gaps.add(u64::try_from(header.base_offset.saturating_sub(self.records_end)).unwrap_or(0));
-            let inner = removed.min(u64::try_from(header.record_count).unwrap_or(0));
-            self.gaps.count = self.gaps.count.saturating_add(inner);
-            self.gaps.offsets = self.gaps.offsets.saturating_add(removed);
-            self.max_timestamp = self.max_timestamp.max(Some(header.max_timestamp));
-            self.has_records = true;
-        }
-        // A gap ends only with the next record.
-        let ends_gap = self.cleaned.is_some_and(|(cleaned, _)| cleaned > self.records_end);
+        self.end = batch.end();
         self.bytes_since = self.bytes_since.saturating_add(header.total_len().unwrap_or(0));
-        if header.base_offset > self.end || removed > 0 || ends_gap {
-            (self.cleaned, self.bytes_since) = (Some((end, self.gaps)), 0);
+        self.has_transactions |= header.attributes.is_transactional();
+        if !batch.is_visible {
+            self.hidden = self.hidden.saturating_add(header.record_count.unsigned_abs().into());
+        } else if batch.is_whole() && header.base_offset == self.records_end && self.segment_ms.is_some() {
+            self.add_record(header.base_offset, header.max_timestamp);
+            self.records_end = self.end;
+        } else {
+            // The copy reports records that cannot be read.
+            for record in batch.records().into_iter().flatten().flatten() {
+                self.add_record(record.offset, record.timestamp);
+            }
         }
-        self.end = end;
-        self.records_end = if has_records { end } else { self.records_end };
     }
 
-    /// Returns true unless the cleaned part lacks a roll after it.
+    fn add_record(&mut self, offset: i64, timestamp: i64) {
+        let Ok(gap) = u64::try_from(offset.saturating_sub(self.records_end)) else { return };
+        // The first batch of a copy has only one record, or one filler with the time 0.
+        let segment_ms = *self.segment_ms.get_or_insert(if gap > 0 { 0 } else { timestamp });
+        let before = Part { end: self.records_end, gaps: self.gaps };
+        if (gap > 0 && self.can_marker_roll()) || is_later(timestamp, segment_ms) {
+            self.last_roll = Some(before.end);
+        }
+        self.gaps.add(gap);
+        self.records_end = offset.saturating_add(1);
+        if gap > std::mem::take(&mut self.hidden) {
+            self.cleaned = Part { end: self.records_end, gaps: self.gaps };
+            (self.before_last, self.bytes_since) = (before, 0);
+        }
+    }
+
+    /// Returns true if a segment can begin after all gaps that the cleaner has made.
     pub(super) fn has_roll(&self) -> bool {
-        self.cleaned.is_none_or(|(cleaned, _)| self.roll.is_some_and(|roll| roll >= cleaned))
+        self.last_roll.unwrap_or(0) >= self.cleaned.end
+            || (self.records_end < self.end && self.can_marker_roll())
+    }
+
+    fn can_marker_roll(&self) -> bool {
+        is_later(self.marker_ms, self.segment_ms.unwrap_or(0))
+    }
+
+    /// Returns the part that the source has compacted.
+    pub(super) const fn cleaned(&self) -> Part {
+        self.cleaned
+    }
+
+    /// Returns the part whose gaps can get fillers.
+    pub(super) fn fillable(&self) -> Part {
+        match self.last_roll {
+            _ if self.has_roll() => self.cleaned,
+            Some(roll) if roll >= self.before_last.end => self.before_last,
+            _ => Part::default(),
+        }
     }
 
     /// Returns all gaps up to `end`, if no record follows the last batch before it.
@@ -85,10 +129,14 @@ impl Survey {
     }
 }
 
-/// Returns true if fillers, which must wait for the cleaner, are better than this means for the gaps of a compacted topic.
-pub(super) fn prefers_fillers(gaps: Gaps, means: Option<Means>, direct: &Direct) -> bool {
-    let time = |means: Means| means.cost(gaps, direct.batcher.round_trip()).time;
-    gaps.largest > direct.config.markers_max || means.is_none_or(|means| time(means) > CLEANING)
+/// Returns true if the gaps of a compacted topic get fillers instead of this means. Fillers leave no trace, but need the cleaner.
+pub(super) fn prefers_fillers(gaps: Gaps, means: Option<Means>, cleaner: Cleaner, direct: &Direct) -> bool {
+    let is_slow = |means: Means| means.cost(gaps, direct.batcher.round_trip()).time > CLEANING;
+    match cleaner {
+        Cleaner::Prompt => true,
+        Cleaner::Slow => gaps.largest > direct.config.markers_max || means.is_none_or(is_slow),
+        Cleaner::Disabled => false,
+    }
 }
 
 impl FatalError {

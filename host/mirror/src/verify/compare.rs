@@ -2,6 +2,7 @@
 //! side.
 
 pub(crate) mod by_records;
+mod features;
 
 use by_records::Position;
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use super::redaction::{MIXED, Redaction, Rewriting, redacted};
 use super::report::{Both, Count, Difference};
 use super::words;
 use crate::identity::Side;
+pub(super) use features::Features;
 
 /// Maximum number of timestamps to be stored for later requests.
 const TIMES_MAX: usize = 16;
@@ -73,6 +75,9 @@ pub(super) struct Comparison {
     /// The largest timestamps of a few batches: the first one, and then one each time the number of batches
     /// has doubled.
     pub(super) times: Vec<i64>,
+    /// The source's largest timestamp.
+    pub(super) newest: i64,
+    pub(super) features: Both<Features>,
     /// The leader epochs of the last compared batches; -1 if there is none.
     pub(super) last_epochs: Both<i32>,
     /// The first batch whose records only one side lists as aborted.
@@ -88,6 +93,8 @@ impl Comparison {
             count: Both::default(),
             digest: Both::default(),
             times: Vec::new(),
+            newest: -1,
+            features: Both::default(),
             last_epochs: Both { source: -1, target: -1 },
             position: Position::new(rules.from, rules.records_to.unwrap_or(i64::MAX)),
             disputed: None,
@@ -217,6 +224,10 @@ impl Comparison {
         let count = self.count.of_mut(side);
         let header = &head.batch.header;
         count.add(header, head.batch.bytes.len());
+        self.features.of_mut(side).add(header);
+        if side == Side::Source {
+            self.newest = self.newest.max(header.max_timestamp);
+        }
         if side == Side::Source && count.batches.is_power_of_two() {
             if self.times.len() == TIMES_MAX {
                 self.times.remove(1);

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 
-use super::logs::Recorded;
-use super::report::{Both, Difference, PartitionReport, Verdict};
+use super::logs::{Feed as _, FilledStart, Logs, ReadError, Recorded};
+use super::report::{Both, Difference, PartitionReport, Range, Verdict};
 use super::shared::Shared;
 use crate::direct::STATE_TOPIC;
 use crate::direct::claims::Claims;
-use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
+use crate::direct::records::{Checkpoint, Claim, Fillers, Origin, Stage};
+use crate::identity::Side;
 
 /// The topics that are compared record by record.
 #[derive(Debug)]
@@ -64,13 +65,24 @@ impl ByRecords {
         let Some(claim) = self.copies.get(&partition.topic) else { return Ok(Recorded::default()) };
         let (store, index) = (&self.claims.store, Some(partition.index));
         store.sync().await?;
-        let Checkpoint { end, spoiled, .. } = store.get(claim, index)?.unwrap_or_default();
+        let checkpoint: Checkpoint = store.get(claim, index)?.unwrap_or_default();
+        let fillers_end = checkpoint.fillers_end(claim);
+        let Checkpoint { end, spoiled, producer, filled_start, is_start_pending, .. } = checkpoint;
         let spoiled =
             spoiled.map(|why| Difference::new(end, format!("the mirror has stopped for good: {why}")));
         // No mirror updates the record after a promotion.
         let is_promoted = store.stage(claim)? != Stage::Copy;
         let fillers = store.get(claim, index)?.filter(|stage| !is_promoted || *stage == Fillers::Start);
-        Ok(Recorded { spoiled, fillers })
+        let start = FilledStart {
+            end: fillers_end,
+            producer,
+            is_pending: is_start_pending && !is_promoted,
+            is_young: fillers_end > filled_start
+                && store.get::<Origin>(claim, None)?.is_none()
+                && !store.held_configs(claim)?.is_compacted(),
+            is_promoted,
+        };
+        Ok(Recorded { spoiled, fillers, start })
     }
 }
 
@@ -103,5 +115,53 @@ impl Recorded {
         }
         report.notes.extend((self.fillers != Some(Fillers::Start)).then_some(fillers));
         report
+    }
+}
+
+impl FilledStart {
+    /// Adds the effects of these fillers to a report.
+    pub(super) async fn examine<L: Logs>(self, logs: &L, mut report: PartitionReport) -> PartitionReport {
+        let (start, end) = (report.bounds.target.map_or(i64::MAX, |bounds| bounds.start), self.end);
+        report.notes.extend(self.is_young.then(|| format!(
+            "release 329cb8dd gave the fillers below offset {end} the time of the copy: until their segment is deleted, searches by time \
+             can skip records, and retention keeps records longer; if the topic is not promoted, copy it again"
+        )));
+        let visible = format!(
+            "consumers can see the fillers below offset {end}, whose deletion a crash of the target has undone"
+        );
+        let (verdict, reason) = match self.are_visible(logs, start).await {
+            Ok(true) if self.is_promoted => {
+                let reason = format!(
+                    "{visible}; delete the records below that offset with kafka-delete-records.sh. If cleanup.policy lacks delete, \
+                     first set retention.ms=-1 and retention.bytes=-1, then add it, and afterwards remove it before you restore these"
+                );
+                report.difference.get_or_insert_with(|| Difference::new(start, reason.clone()));
+                (Verdict::Diverged, reason)
+            }
+            Ok(true) => (Verdict::Behind, format!("{visible}; run the mirror, which deletes them again")),
+            Ok(false) | Err(ReadError::Moved(_)) if self.is_pending => (
+                Verdict::Behind,
+                "the fillers before the log start are not gone for good yet; let the mirror run".to_owned(),
+            ),
+            Ok(false) | Err(ReadError::Moved(_)) => return report,
+            Err(error) => (Verdict::Undecided, format!("the start of the target cannot be read: {error:?}")),
+        };
+        if report.verdict.state().is_success() || (verdict == Verdict::Diverged && report.verdict != verdict)
+        {
+            return report.with_verdict(verdict, reason);
+        }
+        report.notes.push(reason);
+        report
+    }
+
+    /// Returns true if a log with this start has some of them. Without DeleteRecords, it has markers instead.
+    async fn are_visible<L: Logs>(self, logs: &L, start: i64) -> Result<bool, ReadError> {
+        if start >= self.end {
+            return Ok(false);
+        }
+        let mut feed = logs.open(Side::Target, Range { from: start, to: start.saturating_add(1) }, self.end);
+        feed.load().await?;
+        let first = feed.head().map(|head| head.batch.header);
+        Ok(first.is_some_and(|first| first.producer_id == self.producer && first.base_offset < self.end))
     }
 }

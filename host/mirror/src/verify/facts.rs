@@ -6,6 +6,7 @@
 
 mod epochs;
 mod producers;
+pub(super) mod searches;
 mod times;
 
 use std::time::Duration;

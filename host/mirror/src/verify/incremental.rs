@@ -76,7 +76,7 @@ impl Incremental {
                             partition::compare(
                                 &shared,
                                 &pair,
-                                Job { partition, stood, permits, saved: None, from },
+                                Job { partition, stood, permits, saved: None, from: from.or(Some(0)) },
                             )
                             .await
                         }

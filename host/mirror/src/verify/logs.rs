@@ -123,4 +123,18 @@ pub(super) async fn bounds<L: Logs>(logs: &L, side: Side) -> Result<Bounds, Clus
 pub(super) struct Recorded {
     pub(super) spoiled: Option<Difference>,
     pub(super) fillers: Option<Fillers>,
+    pub(super) start: FilledStart,
+}
+
+/// The fillers that have led a copy to its log start offset.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct FilledStart {
+    /// The offset below which the copy has no record that the source had at that time.
+    pub(super) end: i64,
+    pub(super) producer: i64,
+    /// True while a mirror waits until they are gone for good.
+    pub(super) is_pending: bool,
+    /// True if they have the time of the copy, as release 329cb8dd wrote them.
+    pub(super) is_young: bool,
+    pub(super) is_promoted: bool,
 }

@@ -4,7 +4,7 @@ use verbatim_client::cluster::{ClusterError, Partition, id_text};
 
 use super::aborted::Aborted;
 use super::compaction::Rules;
-use super::compare::Comparison;
+use super::compare::{Comparison, Features};
 use super::decide::{Findings, compacted_text, decide, unreadable};
 use super::facts::{self, Compared, Scope};
 use super::logs::{Feed as _, Logs, ReadError, Standing};
@@ -33,7 +33,7 @@ pub(super) struct Job {
     pub(super) permits: Permits,
     /// The progress of an earlier run.
     pub(super) saved: Option<Saved>,
-    /// The first offset to compare, instead of that in the options.
+    /// The first offset to compare, instead of that in the options. Of a direct copy, only the records are compared then.
     pub(super) from: Option<i64>,
 }
 
@@ -147,7 +147,8 @@ async fn once<L: Logs>(shared: &Shared, logs: &L, job: &Job) -> PartitionReport 
         Ok(span) => within(shared, logs, job, span, report).await,
         Err(why) => (report.with_verdict(Verdict::Undecided, why), None),
     };
-    recorded.correct(report, filler)
+    let report = recorded.correct(report, filler);
+    if job.from.is_none() { recorded.start.examine(logs, report).await } else { report }
 }
 
 /// Compares the common part of the logs. Also returns the offset of the first filler.
@@ -177,6 +178,7 @@ async fn within<L: Logs>(
     };
     let facts = match walked {
         Walked::Equal if !job.permits.by_records => facts::compare(logs, &scope, &work.times()).await,
+        Walked::Equal if job.from.is_none() => facts::searches::compare(logs, &scope, &work.times()).await,
         _ => Compared::default(),
     };
     let mut report = work.report;
@@ -298,6 +300,9 @@ impl<'a, L: Logs> Work<'a, L> {
         let walked = walked.unwrap_or_else(|(side, error)| unreadable(side, error));
         self.range = range;
         self.finish(&comparison, &walked);
+        if self.job.permits.by_records && walked == Walked::Equal && self.filler.is_none() {
+            self.report.notes.extend(Features::notes(comparison.features));
+        }
         self.aborted = aborted.difference(range, self.stable(), comparison.compaction.side());
         if self.job.permits.cleanup != Cleanup::Keeps {
             // Cleaners forget an aborted transaction at different times once its records are gone.
@@ -404,14 +409,15 @@ impl<'a, L: Logs> Work<'a, L> {
             self.report.notes.push(format!("both sides are compacted: {}", compacted_text(source)));
         }
         self.times.extend(&comparison.times);
+        self.times.extend(self.job.permits.by_records.then_some(comparison.newest));
     }
 
-    /// Returns some of the collected timestamps, and one after the largest.
+    /// Returns some of the collected timestamps, and one after the largest. A direct copy gets the largest instead.
     fn times(&self) -> Vec<i64> {
         let mut times: Vec<i64> = self.times.iter().copied().filter(|time| *time >= 0).collect();
         times.sort_unstable();
         times.dedup();
-        let behind = times.last().and_then(|last| last.checked_add(1));
+        let behind = times.last().and_then(|last| last.checked_add((!self.job.permits.by_records).into()));
         let step = times.len().div_ceil(TIMES_MAX).max(1);
         times.into_iter().step_by(step).chain(behind).collect()
     }

@@ -48,7 +48,7 @@ pub(crate) async fn compare_partition(
     Ok(partition::compare(
         &shared,
         &pair,
-        Job { partition: partition.clone(), stood, permits, saved: None, from: None },
+        Job { partition: partition.clone(), stood, permits, saved: None, from: Some(0) },
     )
     .await)
 }

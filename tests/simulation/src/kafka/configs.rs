@@ -18,7 +18,11 @@ const SET: i8 = 0;
 const FROM_TOPIC: i8 = 1;
 const FROM_DEFAULT: i8 = 5;
 const UNLIMITED: &str = "9223372036854775807";
-const BROKER_DEFAULTS: &[(&str, &str)] = &[("offsets.retention.minutes", "10080")];
+const BROKER_DEFAULTS: &[(&str, &str)] = &[
+    ("offsets.retention.minutes", "10080"),
+    ("log.flush.start.offset.checkpoint.interval.ms", "3000"),
+    ("log.cleaner.backoff.ms", "500"),
+];
 pub(crate) const DEFAULTS: &[(&str, &str)] = &[
     ("cleanup.policy", "delete"),
     ("compression.type", "producer"),

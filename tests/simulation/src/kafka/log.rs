@@ -17,6 +17,10 @@ const REMEMBERED: usize = 5;
 pub(crate) struct Log {
     pub(crate) leader: i32,
     pub(crate) start: i64,
+    /// The start after a crash, while a deletion by Verbatim is only in memory.
+    pub(crate) stored_start: Option<i64>,
+    /// Its base offset and the timestamp of its first batch.
+    pub(super) active_segment: Option<(i64, i64)>,
     pub(crate) end: i64,
     /// Includes those below the start, for the oracles.
     pub(crate) batches: Vec<Batch>,
@@ -174,13 +178,21 @@ impl Log {
         self.producers.retain(|id, producer| producer.timestamp >= before || self.open.contains_key(id));
     }
 
-    /// Keeps only the last record of each key, and all tombstones among these.
-    pub(crate) fn compact(&mut self) {
-        let all = self.batches.iter().flat_map(|batch| &batch.records);
+    /// Keeps only the last record of each key below an offset, and all tombstones among these.
+    pub(crate) fn compact(&mut self, below: i64) {
+        let all = self.records().filter(|record| record.offset < below);
         let last: BTreeMap<_, _> = all.map(|record| (record.key.clone(), record.offset)).collect();
         self.batches.retain_mut(|Batch { header, records, bytes, .. }| {
-            records.retain(|record| last[&record.key] == record.offset);
-            let mut batch = BatchBuilder::new(header.base_offset).leader_epoch(header.leader_epoch);
+            let before = records.len();
+            records.retain(|record| last.get(&record.key).is_none_or(|last| *last <= record.offset));
+            if records.len() == before {
+                return true;
+            }
+            let mut batch = BatchBuilder::new(header.base_offset).leader_epoch(header.leader_epoch).producer(
+                header.producer_id,
+                header.producer_epoch,
+                header.base_sequence,
+            );
             for record in &*records {
                 batch = batch.record(NewRecord {
                     key: record.key.as_deref().map(str::as_bytes),
@@ -208,6 +220,13 @@ impl Log {
 
     pub(crate) fn records(&self) -> impl Iterator<Item = &Record> {
         self.valid().flat_map(|batch| &batch.records)
+    }
+}
+
+impl Record {
+    /// Applications write no tombstones.
+    pub(crate) const fn is_filler(&self) -> bool {
+        self.value.is_none()
     }
 }
 

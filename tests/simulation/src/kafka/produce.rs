@@ -48,7 +48,10 @@ impl Cluster {
         let before = log.batches.len();
         let offset = log.append(batch.to_vec(), Author::Verbatim)?;
         let records = log.batches.get(before).map(|batch| batch.records.clone());
-        self.changes.extend(records.map(|records| Change::Records { partition, records }));
+        if let Some(records) = records {
+            self.roll(&partition);
+            self.changes.push(Change::Records { partition, records });
+        }
         Ok(offset)
     }
 
@@ -88,6 +91,7 @@ impl Cluster {
 
     pub(super) fn mark(&mut self, partition: Partition, marker: Marker) -> Result<(), ErrorCode> {
         let offset = self.log(&partition.topic, partition.index)?.mark(marker, Author::Verbatim)?;
+        self.roll(&partition);
         self.changes.push(Change::Marker { partition, offset });
         Ok(())
     }
@@ -123,6 +127,7 @@ impl Cluster {
         if offset <= log.start {
             return Ok(log.start);
         }
+        log.stored_start.get_or_insert(log.start);
         log.start = offset;
         self.changes.push(Change::Start { partition, offset });
         Ok(offset)

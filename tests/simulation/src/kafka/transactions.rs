@@ -1,4 +1,4 @@
-//! The transaction coordinator. It writes each marker once, before it responds.
+//! The transaction coordinator. It writes each marker before it responds, and again if it or the leader moves just afterwards.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,9 @@ use super::log::Marker;
 use super::{Cluster, Context, Operation, Partition, code, message, require};
 use crate::system::{Ms, now};
 
+/// The time in which the coordinator completes a transaction.
+const COMPLETION: Ms = 20;
+
 /// The state of a transactional id.
 #[derive(Default)]
 pub(super) struct Transactor {
@@ -23,6 +26,8 @@ pub(super) struct Transactor {
     timeout: Ms,
     begun: Option<Ms>,
     partitions: BTreeSet<Partition>,
+    /// The markers of a commit that is not recorded as complete, with their time.
+    unconfirmed: Vec<(Partition, Marker, Ms)>,
 }
 
 impl Cluster {
@@ -98,6 +103,15 @@ impl Cluster {
         }
     }
 
+    /// Writes the markers of incomplete transactions again, and returns the partition of each.
+    pub(crate) fn repeat_markers(&mut self) -> Vec<Partition> {
+        let mut all = Vec::from_iter(self.transactors.values_mut().flat_map(|one| one.unconfirmed.drain(..)));
+        all.retain(|(partition, marker, at)| {
+            at + COMPLETION >= now() && self.mark(partition.clone(), *marker).is_ok()
+        });
+        all.into_iter().map(|(partition, ..)| partition).collect()
+    }
+
     pub(crate) fn has_transactions(&self) -> bool {
         self.transactors.values().any(|one| one.begun.is_some())
     }
@@ -119,6 +133,13 @@ impl Cluster {
         let marker =
             Marker { producer: transactor.producer, epoch: transactor.epoch, coordinator_epoch: 0, commits };
         transactor.begun = None;
+        // A response to the next request proves the completion.
+        transactor.unconfirmed = transactor
+            .partitions
+            .iter()
+            .filter(|_| commits)
+            .map(|one| (one.clone(), marker, now()))
+            .collect();
         for partition in std::mem::take(&mut transactor.partitions) {
             // The topic may have been deleted.
             let _ = self.mark(partition, marker);

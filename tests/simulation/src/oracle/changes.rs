@@ -112,6 +112,7 @@ impl World {
         self.judge(is_home && !is_final, Violation::ErasedPromotion, text);
         if matches!(state.stage, Stage::Promoted { .. }) && !is_home && !is_final {
             self.judge_promotion(side, process, name);
+            self.judge_gaps(side, name);
         }
     }
 

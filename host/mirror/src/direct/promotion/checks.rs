@@ -10,6 +10,7 @@ use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
 use verbatim_protocol::promotion::Obstacle;
 
 use super::{ASKED_MAX, NotPromoted, Open, PromotionOptions, Run, final_configs, report};
+use crate::committed::{self, Scan};
 use crate::concurrently;
 use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::foreign::{self, offset};
@@ -255,6 +256,19 @@ async fn reasons(
         );
         return Ok(found);
     };
+    if has_start_fillers(
+        (&claims.cluster, partition),
+        start..end.min(checkpoint.fillers_end(claim)),
+        &checkpoint,
+    )
+    .await?
+    {
+        found
+            .insert(Reason::Fillers, format!("the target has brought back the fillers of partition {index}"));
+    } else if checkpoint.is_start_pending {
+        let fact = format!("a crash of the target could still bring back the fillers of partition {index}");
+        found.entry(Reason::Fillers).or_insert(fact);
+    }
     if end < checkpoint.source_end {
         let fact =
             format!("partition {index} ends at offset {end}, and its source at {}", checkpoint.source_end);
@@ -283,6 +297,22 @@ async fn reasons(
         wrong.map(|why| (Reason::Diverged, format!("partition {index} differs from its source: {why}"))),
     );
     Ok(found)
+}
+
+/// Returns true if these offsets before the first record have fillers, and not the markers of a user who may not delete.
+async fn has_start_fillers(
+    (cluster, partition): (&Cluster, &Partition),
+    offsets: Range<i64>,
+    checkpoint: &Checkpoint,
+) -> Result<bool, ClusterError> {
+    if offsets.start < checkpoint.filled_start {
+        return Ok(true);
+    }
+    let first = Scan::new(cluster, partition, offsets)
+        .next()
+        .await
+        .map_err(|stop| committed::failure(partition, stop))?;
+    Ok(first.is_some_and(|batch| batch.header.producer_id == checkpoint.producer))
 }
 
 #[cfg(test)]

@@ -242,7 +242,8 @@ async fn check_records(
     checkpoint.sequence = found.sequence.unwrap_or(checkpoint.sequence);
     checkpoint.first_record = checkpoint.first_record.or(found.first_record);
     checkpoint.last_record = found.last_record.or(checkpoint.last_record);
-    checkpoint.segment_ms = checkpoint.segment_ms.or(found.first_ms);
+    // The active segment of a continued topic is taken to be no later than its last record.
+    checkpoint.segment_ms = checkpoint.segment_ms.or(known.first_ms).or(found.first_ms);
     checkpoint.last_filler = found.last_filler.or(checkpoint.last_filler);
     Ok(())
 }

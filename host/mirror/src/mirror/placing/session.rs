@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
@@ -17,7 +18,7 @@ use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
 use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::state::State;
-use crate::mirror::survey::{Survey, prefers_fillers};
+use crate::mirror::survey::{Survey, is_later, prefers_fillers};
 use crate::mirror::target::Direct;
 use crate::mirror::task::Task;
 use crate::mirror::tries::Tries;
@@ -30,6 +31,8 @@ const PASS_MIN: usize = 48 * 1024;
 const MERGED_PER_MICRO: usize = 50;
 /// The bytes without a gap after which the compacted part of a log is assumed to have ended.
 const SURVEY_BYTES: usize = 32 << 20;
+/// A merged batch spans at most this part of `segment.ms`.
+const SEGMENT_PARTS: i64 = 8;
 
 pub(super) struct Session<'a> {
     task: &'a Task,
@@ -40,8 +43,10 @@ pub(super) struct Session<'a> {
     place: FetchPosition,
     /// The end that must be reached to have caught up once.
     goal: i64,
-    /// The offset up to which the gaps of a compacted source are known, and that up to which they get fillers.
-    surveyed: i64,
+    /// The offsets from the beginning of the last survey to the end of the compacted part, and true once one has read the whole log.
+    surveyed: Range<i64>,
+    has_surveyed_all: bool,
+    /// The offset up to which gaps get fillers.
     fillers_until: i64,
     /// True if the session ends only to compare the source again.
     is_interrupted: bool,
@@ -67,7 +72,8 @@ impl<'a> Session<'a> {
             source,
             place,
             goal: source.end,
-            surveyed: 0,
+            surveyed: -1..0,
+            has_surveyed_all: false,
             fillers_until: 0,
             is_interrupted: false,
         };
@@ -93,7 +99,15 @@ impl<'a> Session<'a> {
         writer.at.has_begun |= self.source.start == 0;
         writer.save().await?;
         writer.confirm().await?;
+        if writer.memory.doubts_configs {
+            writer.hold().await?;
+        }
+        Box::pin(writer.complete_roll()).await?;
         writer.reach(self.source.start).await?;
+        if writer.at.last_filler > writer.at.last_record {
+            // The record of these fillers belongs into their segment.
+            self.fillers_until = writer.at.end.saturating_add(1);
+        }
         let last_epoch = writer
             .at
             .source_epoch
@@ -113,7 +127,7 @@ impl<'a> Session<'a> {
         self.beat().await?;
         let mut due = self.next_beat();
         loop {
-            if self.writer.at.end >= self.goal && self.writer.fillers.is_none() {
+            if self.writer.at.end >= self.goal && self.writer.is_readable() {
                 self.tries.tombstones.caught_up();
                 if task.context.config.once && !self.tries.tombstones.is_due() {
                     return self.complete().await;
@@ -149,16 +163,19 @@ impl<'a> Session<'a> {
         let (task, writer) = (self.task, &mut self.writer);
         writer.ready().await?;
         writer.set_fillers(writer.fillers).await?;
-        let start = writer.confirm().await?;
-        writer.at.difference = writer.follow_start(start, self.source.start).await?;
+        writer.start = writer.confirm().await?;
+        Box::pin(writer.settle_start()).await?;
+        writer.at.difference = writer.follow_start(self.source.start).await?;
         show_difference(task, writer.at.difference.clone());
-        if writer.fillers == Some(Fillers::Cleaning)
+        if writer.memory.cleaning.lacks_replica {
+            Box::pin(writer.check_replicas()).await?;
+        } else if writer.fillers == Some(Fillers::Cleaning)
             || (writer.fillers.is_some() && writer.at.end >= self.source.end)
         {
             writer.enter(Some(Fillers::Cleaning)).await?;
-            writer.check_cleaned().await?;
+            Box::pin(writer.check_cleaned()).await?;
         }
-        if writer.fillers.is_none() && !task.handle.is_copying() {
+        if writer.is_readable() && !task.handle.is_copying() {
             task.handle.enter(State::Mirroring, None);
             task.handle.acknowledged(writer.at.end, Default::default());
         }
@@ -167,6 +184,9 @@ impl<'a> Session<'a> {
 
     async fn complete(&mut self) -> Result<Infallible, Break> {
         self.beat().await?;
+        if !self.writer.is_readable() {
+            return Err(Break::Again);
+        }
         let at = &mut self.writer.at;
         at.has_begun = true;
         if let Some(open) = open_transaction(at.end, at.source_end).filter(|_| at.end >= self.source.end) {
@@ -213,15 +233,17 @@ impl<'a> Session<'a> {
         else {
             return self.without_data(followed).await;
         };
-        if let Some(retention) =
-            self.task.topic.tombstone_retention().filter(|_| is_cleaned(&batches, self.place.offset))
+        let retention =
+            self.task.topic.tombstone_retention().filter(|_| is_cleaned(&batches, self.place.offset));
+        if self.writer.at.last_record.is_some()
+            && retention.is_some_and(|time| !self.tries.tombstones.may_skip(time))
         {
-            if self.writer.at.last_record.is_some() && !self.tries.tombstones.may_skip(retention) {
-                return Err(Break::Again);
-            } else if next.offset > self.surveyed {
-                drop((piece, batches));
-                return self.survey(followed).await;
-            }
+            return Err(Break::Again);
+        } else if (retention.is_some() && self.has_new_gaps(&batches))
+            || (self.writer.memory.cleaning.is_kept_new && !self.has_surveyed_all)
+        {
+            drop((piece, batches));
+            return self.survey(followed).await;
         }
         if let Some(admission) = self.writer.direct.config.admission() {
             let remote = self.writer.held.remote(&self.task.copy, self.writer.at.end, self.source);
@@ -239,6 +261,12 @@ impl<'a> Session<'a> {
             self.writer.at.source_epoch = (next.last_epoch >= 0).then_some((next.last_epoch, next.offset));
         }
         Ok(())
+    }
+
+    /// Returns true if a piece has gaps that no survey has seen. The source's cleaner goes on during the copy.
+    fn has_new_gaps(&self, batches: &VecDeque<Batch>) -> bool {
+        self.surveyed.start != self.place.offset
+            && is_cleaned(batches, self.place.offset.max(self.surveyed.end))
     }
 
     /// Fills the gap at the end of a compacted source, if a response proves that there is one.
@@ -269,10 +297,11 @@ impl<'a> Session<'a> {
 
     /// Reads ahead to the end of the compacted part of the source, and chooses the means for its gaps.
     async fn survey(&mut self, followed: &mut PartitionStream) -> Result<(), Break> {
-        let (mut survey, end) =
-            (Survey::new(self.writer.at.end).after(self.writer.at.segment_ms), self.source.end);
+        let (mut survey, end) = (Survey::new(self.writer.at.end, self.writer.at.segment_ms), self.source.end);
+        // The record that removes a kept filler may be anywhere.
+        let needs_all = self.writer.memory.cleaning.is_kept_new;
         followed.resume(self.place, self.source.epoch);
-        while survey.end < end && (survey.bytes_since < SURVEY_BYTES || !survey.has_roll()) {
+        while survey.end < end && (needs_all || survey.bytes_since < SURVEY_BYTES || !survey.has_roll()) {
             let piece = self.task.stop.run_until_cancelled(followed.next()).await.ok_or(Break::Done)?;
             let piece = self.check(piece).await?;
             self.writer.ready().await?;
@@ -282,37 +311,51 @@ impl<'a> Session<'a> {
             committed::batches(&piece.batches, &piece.aborted).iter().for_each(|batch| survey.add(batch));
         }
         followed.resume(self.place, self.source.epoch);
-        self.surveyed = survey.end.max(self.place.offset.saturating_add(1));
-        let (direct, gaps) = (self.writer.direct, survey.cleaned.map(|(_, gaps)| gaps).unwrap_or_default());
-        let means = direct.means(false).await?;
-        let is_cheaper = self.writer.fillers.is_some() || prefers_fillers(gaps, means.clone().ok(), direct);
-        match survey.roll.filter(|_| is_cheaper) {
-            Some(roll) if direct.may_clean(&self.writer.held.claim).await? => self.fillers_until = roll,
+        self.surveyed = self.place.offset..survey.cleaned().end;
+        self.has_surveyed_all |= needs_all;
+        self.fillers_until = self.fillers_until.max(survey.last_roll.filter(|_| needs_all).unwrap_or(0));
+        self.choose_means(&survey).await
+    }
+
+    async fn choose_means(&mut self, survey: &Survey) -> Result<(), Break> {
+        let (direct, part, mut marked) = (self.writer.direct, survey.fillable(), survey.cleaned().gaps);
+        let (means, cleaner) = (direct.means(false).await?, direct.housekeeping().await?.cleaner);
+        if part.gaps.offsets > 0
+            && (self.writer.fillers.is_some() || prefers_fillers(marked, means.clone().ok(), cleaner, direct))
+            && direct.may_clean(&self.writer.held.claim).await?
+        {
+            self.fillers_until = self.fillers_until.max(part.end);
+            marked = marked.without(part.gaps);
+        }
+        if marked.offsets > 0 {
             // A partition that cannot be completed stops before its first record.
-            _ if gaps.offsets > 0 => {
-                let what = format!("the {} offsets in the gaps of the compacted part", gaps.offsets);
-                FatalError::check_gaps(&what, gaps, means, direct).map_err(PartitionError::Fatal)?;
-            }
-            _ => {}
+            let what = format!("the {} offsets in the gaps of the compacted part", marked.offsets);
+            FatalError::check_gaps(&what, marked, means, direct).map_err(PartitionError::Fatal)?;
         }
         Ok(())
     }
 
     async fn write(&mut self, mut shaper: Shaper) -> Result<(), Break> {
-        let limits = self.limits();
-        let (writer, is_compacted) = (&mut self.writer, self.task.topic.tombstone_retention().is_some());
-        while let Some(step) = shaper.next(writer.at.end, limits).map_err(unreadable)? {
-            let is_after_fillers = match &step {
-                Step::Gap(to) => *to >= limits.fillers_until,
-                Step::Append(_) => writer.at.end >= limits.fillers_until,
+        let is_compacted = self.task.topic.tombstone_retention().is_some();
+        loop {
+            let (limits, writer) = (self.limits(is_compacted), &mut self.writer);
+            let Some(step) = shaper.next(writer.at.end, limits).map_err(unreadable)? else { return Ok(()) };
+            let rolls = match &step {
+                Step::Gap(to) => *to >= limits.fillers_until && writer.needs_roll(),
+                // The last record is worth a try, because the segment of a follower may have begun earlier.
+                Step::Append(append) => limits.rolls_after.is_some_and(|segment_ms| {
+                    is_later(append.max_timestamp, segment_ms)
+                        || writer.at.end.saturating_add(append.count.into()) >= self.source.end
+                }),
             };
-            if matches!(&step, Step::Append(append) if append.last_filler.is_some()) {
-                writer.enter(Some(Fillers::Writing)).await?;
-            } else if is_after_fillers && writer.needs_roll() {
+            if rolls {
                 Box::pin(writer.roll(&step)).await?;
                 // Other partitions need the memory of this response while the cleaner runs.
                 return Err(Break::Again);
-            } else if is_after_fillers && is_compacted {
+            } else if matches!(&step, Step::Append(append) if append.last_filler.is_some()) {
+                writer.enter(Some(Fillers::Writing)).await?;
+            }
+            if is_compacted {
                 writer.wait_for_rolls().await?;
             }
             match step {
@@ -320,11 +363,11 @@ impl<'a> Session<'a> {
                 Step::Append(append) => writer.append(&append).await?,
             }
         }
-        Ok(())
     }
 
-    fn limits(&self) -> Limits {
-        let Writer { held, memory, direct, .. } = &self.writer;
+    fn limits(&mut self, is_compacted: bool) -> Limits {
+        let must_roll = self.writer.at.end >= self.fillers_until && self.writer.needs_roll();
+        let Writer { held, memory, direct, at, .. } = &self.writer;
         let refused = memory.bytes_max.unwrap_or(usize::MAX);
         let (merge_max, micros) = (held.merge_max.min(refused), direct.batcher.round_trip().as_micros());
         let pass_min =
@@ -334,13 +377,20 @@ impl<'a> Session<'a> {
             pass_max: held.pass_max.min(refused),
             merge_max,
             fillers_until: self.fillers_until,
+            merge_ms: if is_compacted { i64::MAX } else { held.segment_ms / SEGMENT_PARTS },
+            is_single: if is_compacted {
+                at.segment_ms.is_none()
+            } else {
+                at.end > 0 && at.end == at.filled_start
+            },
+            rolls_after: must_roll.then_some(at.segment_ms.unwrap_or(0)),
         }
     }
 }
 
 /// Returns true if the source lacks an offset from `from` on, which only its cleaner removes.
 fn is_cleaned(batches: &VecDeque<Batch>, from: i64) -> bool {
-    let mut survey = Survey::new(from);
-    batches.iter().for_each(|batch| survey.add(batch));
-    survey.cleaned.is_some()
+    let next =
+        |end: i64, batch: &Batch| (batch.header.base_offset <= end && batch.is_whole()).then(|| batch.end());
+    batches.iter().filter(|batch| batch.end() > from).try_fold(from, next).is_none()
 }

@@ -13,6 +13,7 @@ use verbatim_batch::{
 use verbatim_compression::deflate;
 
 use crate::committed::{Batch, Cursor, FILLER, Placed};
+use crate::mirror::survey::is_later;
 
 /// Number of fillers in a batch before the start of a log, and the most bytes that each has before it is compressed.
 const START_FILLERS: usize = 100_000;
@@ -20,7 +21,7 @@ const START_FILLER_BYTES: usize = 10;
 /// The most bytes by which a record grows in another batch, where its offset and timestamp have other deltas.
 const GROWTH: usize = 16;
 
-/// The sizes of batches in bytes.
+/// The limits of batches. Sizes are in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     /// The smallest batch that is worth a request of its own, and the largest one that the target accepts.
@@ -30,6 +31,12 @@ pub(super) struct Limits {
     pub(super) merge_max: usize,
     /// The gaps before records below this offset get fillers.
     pub(super) fillers_until: i64,
+    /// The time within which batches are merged. Retention keeps a record as long as the latest one in its batch.
+    pub(super) merge_ms: i64,
+    /// True if the next batch has only one offset, so that its timestamp is as early as possible.
+    pub(super) is_single: bool,
+    /// The first timestamp of the active segment, if the next batch must begin another one. It ends with the first later record.
+    pub(super) rolls_after: Option<i64>,
 }
 
 /// The next write.
@@ -64,6 +71,8 @@ pub(super) struct Shaper {
     open: Option<(Cursor, Codec)>,
     /// The offset after the response.
     end: i64,
+    /// The largest timestamp in the batches that were merged.
+    newest: i64,
 }
 
 /// Records with consecutive offsets.
@@ -71,8 +80,9 @@ struct Merged {
     start: i64,
     count: i32,
     plain: Vec<u8>,
-    /// The codec of the first record and its timestamp.
-    first: Option<(Codec, i64)>,
+    base_timestamp: Option<i64>,
+    /// The codec of the source's first record.
+    codec: Option<Codec>,
     max_timestamp: i64,
     records: u64,
     real: Option<(i64, i64)>,
@@ -81,12 +91,12 @@ struct Merged {
 
 impl Shaper {
     pub(super) fn new(batches: VecDeque<Batch>, end: i64) -> Self {
-        Self { batches, open: None, end }
+        Self { batches, open: None, end, newest: -1 }
     }
 
     /// Returns the write for a copy that ends at `end`, or the reason why the records cannot be read.
     pub(super) fn next(&mut self, end: i64, limits: Limits) -> Result<Option<Step>, String> {
-        let mut merged = Merged::new(end);
+        let (mut merged, mut since) = (Merged::new(end), self.newest);
         let gap = loop {
             if let Some((records, codec)) = &mut self.open {
                 match merged.take(records, *codec, limits)? {
@@ -105,12 +115,15 @@ impl Shaper {
             if is_first && may_pass {
                 return Ok(self.batches.pop_front().map(|batch| Step::Append(Append::whole(batch))));
             } else if may_pass
+                || (!is_first && batch.header.max_timestamp > since.saturating_add(limits.merge_ms))
                 || (base >= limits.fillers_until
                     && (base > at || end < limits.fillers_until)
                     && !(is_first && base == at))
             {
                 break base;
             }
+            self.newest = self.newest.max(batch.header.max_timestamp);
+            since = if is_first { self.newest } else { since };
             self.open = Some((batch.records()?, batch.header.attributes.codec().unwrap_or(Codec::None)));
             self.batches.pop_front();
         };
@@ -119,8 +132,12 @@ impl Shaper {
 
     /// Returns true if the next batch is sent as it is: because it is large, or because there is nothing to merge it with.
     fn passes(&self, batch: &Batch, is_first: bool, limits: Limits) -> bool {
-        let Header { attributes, record_count, last_offset_delta, .. } = batch.header;
-        let is_whole = last_offset_delta.checked_add(1) == Some(record_count)
+        let Header { attributes, base_offset, .. } = batch.header;
+        let is_cut = limits.is_single
+            || limits.rolls_after.is_some()
+            || (base_offset < limits.fillers_until && limits.fillers_until < batch.end());
+        let is_whole = batch.is_whole()
+            && !is_cut
             && attributes.timestamp_type() == TimestampType::CreateTime
             && batch.payload.len().saturating_add(HEADER_LEN) <= limits.pass_max;
         let joins = |next: &Batch| {
@@ -151,7 +168,8 @@ impl Merged {
             start,
             count: 0,
             plain: Vec::new(),
-            first: None,
+            base_timestamp: None,
+            codec: None,
             max_timestamp: -1,
             records: 0,
             real,
@@ -169,15 +187,16 @@ impl Merged {
             let offset = placed.offset;
             if let Some(key) =
                 placed.record.key.filter(|_| offset > self.end() && offset < limits.fillers_until)
+                && !self.fill(key, (&placed, codec), limits)?
             {
-                self.fill(key, &placed, limits.merge_max)?;
+                return Ok(Taken::Until(offset));
             }
-            let is_full = self.count > 0
-                && self.plain.len().saturating_add(length).saturating_add(GROWTH) > limits.merge_max;
+            let is_full = !self.has_room(length, limits);
             if offset > self.end() || (offset == self.end() && is_full) {
                 return Ok(Taken::Until(offset));
             } else if offset == self.end() {
-                self.push(&placed.record, placed.timestamp, codec)?;
+                self.push(&placed.record, placed.timestamp)?;
+                self.codec.get_or_insert(codec);
                 self.records = self.records.saturating_add(1);
                 self.real = Some((self.real.map_or(offset, |(first, _)| first), offset));
             } else if self.count > 0 {
@@ -188,20 +207,40 @@ impl Merged {
         Ok(Taken::All)
     }
 
-    /// Adds tombstones before a record with this key. The cleaner removes them, because the record replaces them.
-    fn fill(&mut self, key: &[u8], next: &Placed<'_>, bytes_max: usize) -> Result<(), String> {
-        let model = encoded(NewRecord::new(0, 0).key(key).header(FILLER, None))?;
-        let Some(Ok(filler)) = Records::new(&model, 1).next() else { return Ok(()) };
-        let bytes_max = bytes_max.saturating_sub(model.len()).saturating_sub(GROWTH);
-        while self.end() < next.offset && (self.count == 0 || self.plain.len() <= bytes_max) {
-            self.last_filler = Some(self.end());
-            self.push(&filler, next.timestamp, Codec::Zstd)?;
-        }
-        Ok(())
+    fn has_room(&self, length: usize, limits: Limits) -> bool {
+        let is_complete = limits.is_single
+            || self.end() == limits.fillers_until
+            || limits.rolls_after.is_some_and(|segment_ms| is_later(self.max_timestamp, segment_ms));
+        self.count == 0
+            || !is_complete
+                && self.plain.len().saturating_add(length).saturating_add(GROWTH) <= limits.merge_max
     }
 
-    fn push(&mut self, record: &Record<'_>, timestamp: i64, codec: Codec) -> Result<(), String> {
-        let (_, base) = *self.first.get_or_insert((codec, timestamp));
+    /// Adds tombstones before a record with this key. The cleaner removes them, because the record replaces them. Returns true
+    /// if the record may share their batch.
+    fn fill(
+        &mut self,
+        key: &[u8],
+        (next, codec): (&Placed<'_>, Codec),
+        limits: Limits,
+    ) -> Result<bool, String> {
+        let model = encoded(NewRecord::new(0, 0).key(key).header(FILLER, None))?;
+        let Some(Ok(filler)) = Records::new(&model, 1).next() else { return Ok(false) };
+        // Many fillers are worth a batch of their own, which can be compressed.
+        let bytes = next.offset.abs_diff(self.end()).saturating_mul(model.len() as u64);
+        let is_apart = codec == Codec::None && bytes / 2 > limits.pass_min as u64;
+        while self.end() < next.offset
+            && self.has_room(model.len(), limits)
+            && !(is_apart && self.records > 0)
+        {
+            self.last_filler = Some(self.end());
+            self.push(&filler, if limits.is_single { 0 } else { next.timestamp })?;
+        }
+        Ok(!is_apart)
+    }
+
+    fn push(&mut self, record: &Record<'_>, timestamp: i64) -> Result<(), String> {
+        let base = *self.base_timestamp.get_or_insert(timestamp);
         let moved =
             Record { offset_delta: self.count, timestamp_delta: timestamp.wrapping_sub(base), ..*record };
         moved.write(moved.value, |header| header, &mut self.plain).map_err(|error| error.to_string())?;
@@ -212,8 +251,9 @@ impl Merged {
 
     fn finish(self) -> Result<Option<Append>, String> {
         let Self { count, plain, max_timestamp, records, real, last_filler, .. } = self;
-        let Some((codec, base_timestamp)) = self.first else { return Ok(None) };
-        let codec = if last_filler.is_some() { Codec::Zstd } else { codec };
+        let Some(base_timestamp) = self.base_timestamp else { return Ok(None) };
+        // Not every client has zstd, but a batch of fillers disappears as a whole.
+        let codec = self.codec.unwrap_or(Codec::Zstd);
         let payload = if codec == Codec::None {
             plain
         } else {
@@ -258,7 +298,7 @@ impl Append {
             for filler in
                 Records::new(&model, 1).flatten().flat_map(|filler| std::iter::repeat_n(filler, count))
             {
-                merged.push(&filler, 0, Codec::Zstd)?;
+                merged.push(&filler, 0)?;
             }
             merged.finish()?.ok_or_else(|| "there are no offsets to fill".to_owned())
         };

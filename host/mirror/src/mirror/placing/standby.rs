@@ -68,7 +68,9 @@ async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, Par
     };
     if let Some(reason) = &checkpoint.spoiled {
         return Err(spoiled(reason, checkpoint.end));
-    } else if store.get::<Fillers>(&held.claim, index).map_err(of_target)?.is_some() {
+    } else if checkpoint.is_start_pending
+        || store.get::<Fillers>(&held.claim, index).map_err(of_target)?.is_some()
+    {
         return Ok(None);
     }
     // The copy is asked first, so that it cannot be ahead of the source.

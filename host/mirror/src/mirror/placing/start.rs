@@ -1,17 +1,28 @@
 //! Gives a direct copy the log start offset of its source.
 
+use std::time::Duration;
+
+use tokio::time::Instant;
+use verbatim_client::cluster::At;
+
 use super::Break;
 use super::shape::Append;
 use super::writer::{Writer, now};
+use crate::committed::Scan;
+use crate::direct::housekeeping::{START_INTERVAL, WAIT_MAX};
 use crate::direct::means::Cost;
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
 use crate::mirror::config::OnDataLost;
-use crate::mirror::partition_error::{FatalError, PartitionError};
+use crate::mirror::partition_error::{FatalError, PartitionError, Side};
+use crate::mirror::peek::question;
 use crate::mirror::state::State;
+use crate::mutant::Mutant;
 
 /// Number of fillers after which they are deleted, so that they do not fill the target's disk.
 const DELETE_EVERY: i64 = 50_000_000;
+/// The time in which a broker writes its log start offsets to its disk.
+const STORING: Duration = Duration::from_millis(500);
 
 impl Writer<'_> {
     /// Moves the end of the copy to the source's log start offset, if it is below.
@@ -25,7 +36,8 @@ impl Writer<'_> {
         }
         if self.fillers == Some(Fillers::Start) {
             // A new leader of the source may have a lower start. A late record of this stage must not cost real records.
-            self.delete_fillers(self.at.end.min(self.at.source_start)).await?;
+            self.at.filled_start = self.at.end.min(self.at.source_start);
+            self.hide_fillers().await?;
             self.set_fillers(None).await?;
         }
         Ok(())
@@ -46,13 +58,12 @@ impl Writer<'_> {
                 Some(format!("moving the start of the copy to offset {start}, which takes {cost}")),
             );
         }
+        let timestamp = Box::pin(self.filler_time(start, cost)).await;
         while self.at.end < start {
             let bytes_max = self.memory.bytes_max.unwrap_or(self.held.merge_max);
-            // The broker keeps the state of a producer with current timestamps. But after them, no record of a compacted topic
-            // could begin a segment.
-            let now = if self.task.topic.tombstone_retention().is_some() { 0 } else { now() };
             self.append(
-                &Append::before_start(start.abs_diff(self.at.end), bytes_max, now).map_err(unreadable)?,
+                &Append::before_start(start.abs_diff(self.at.end), bytes_max, timestamp)
+                    .map_err(unreadable)?,
             )
             .await?;
             if self.at.end.saturating_sub(self.start) >= DELETE_EVERY {
@@ -60,6 +71,75 @@ impl Writer<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Chooses the timestamp of fillers. Searches by time and retention go by the largest one in a segment, even if it is deleted.
+    /// Fillers therefore share segment and time with the first record. If they cannot, they are as old as possible.
+    async fn filler_time(&self, start: i64, cost: Cost) -> i64 {
+        let (task, age_max) = (self.task, self.held.age_max_ms);
+        let oldest = now().saturating_sub(age_max.saturating_sub(age_max / 10)).max(0);
+        // A compacted copy does not begin segments by time, and after old fillers any record can begin one when it must.
+        if task.topic.tombstone_retention().is_some() || cost.bytes > self.held.segment_bytes as u64 / 2 {
+            return oldest;
+        }
+        let mut scan = Scan::new(&task.context.source, &task.partition, start..self.at.source_end);
+        match task.stop.run_until_cancelled(scan.next()).await {
+            // A marker follows them.
+            Some(Ok(Some(batch))) if !batch.is_visible => now(),
+            Some(Ok(Some(batch))) => {
+                let first = batch.records().into_iter().flatten().flatten().find(|one| one.offset >= start);
+                first.map_or(oldest, |first| first.timestamp)
+            }
+            _ => oldest,
+        }
+    }
+
+    async fn hide_fillers(&mut self) -> Result<(), Break> {
+        (self.at.is_start_pending, self.memory.deleted_at) = (true, None);
+        self.task.handle.enter(State::Aligning, None);
+        self.save().await?;
+        self.delete_fillers(self.at.filled_start.min(self.at.end)).await
+    }
+
+    /// Deletes the fillers again if the target has brought them back, and records when they are gone for good.
+    pub(super) async fn settle_start(&mut self) -> Result<(), Break> {
+        if self.start < self.at.filled_start.min(self.at.end) {
+            self.hide_fillers().await?;
+        }
+        if !self.at.is_start_pending {
+            return Ok(());
+        }
+
+        let age = self.memory.deleted_at.get_or_insert_with(Instant::now).elapsed();
+        let interval = self.direct.housekeeping().await?.start_interval;
+        let reason = match interval.filter(|_| !Mutant::UnstoredStart.is_active()) {
+            Some(interval) if age < interval + interval / 20 + STORING => format!(
+                "the target needs {} to store the new log start offset ({START_INTERVAL})", humantime::format_duration(interval)
+            ),
+            Some(_) if age < WAIT_MAX && self.is_search_blocked().await? => {
+                "the target has yet to remove the segments of the deleted fillers (log.retention.check.interval.ms)".to_owned()
+            }
+            _ => {
+                self.at.is_start_pending = false;
+                return self.save().await;
+            }
+        };
+        if self.fillers.is_none() {
+            self.show_waiting(reason);
+        }
+        Ok(())
+    }
+
+    /// Returns true if a search for the earliest time ends in a segment that has only deleted fillers.
+    async fn is_search_blocked(&self) -> Result<bool, PartitionError> {
+        let (task, context) = (self.task, &self.task.context);
+        Ok(self.at.last_record >= Some(self.start)
+            && question(Side::Target, context.target.list_offset(&task.copy, At::Time(0), false))
+                .await?
+                .is_none()
+            && question(Side::Source, context.source.list_offset(&task.partition, At::Time(0), false))
+                .await?
+                .is_some())
     }
 
     async fn delete_fillers(&mut self, to: i64) -> Result<(), Break> {
@@ -71,9 +151,9 @@ impl Writer<'_> {
         Ok(self.delete(to).await?.map_err(refused)?)
     }
 
-    /// Deletes what the source has deleted, given the starts of both. Returns the difference that remains.
-    pub(super) async fn follow_start(&mut self, ours: i64, theirs: i64) -> Result<Option<String>, Break> {
-        self.start = ours;
+    /// Deletes what the source has deleted, given its start. Returns the difference that remains.
+    pub(super) async fn follow_start(&mut self, theirs: i64) -> Result<Option<String>, Break> {
+        let ours = self.start;
         if ours > theirs {
             let reason =
                 format!("the target has deleted the offsets {theirs} to {ours}, which the source still has");

@@ -23,6 +23,7 @@ use crate::direct::store::Store;
 use crate::direct::transactions::Transactor;
 use crate::inventory::now_ms;
 use crate::mirror::partition_error::{FatalError, PartitionError};
+use crate::mirror::state::State;
 use crate::mirror::status::Amount;
 use crate::mirror::target::{Direct, of_target};
 use crate::mirror::task::Task;
@@ -116,6 +117,15 @@ impl<'a> Writer<'a> {
             }
             self.task.stop.run_until_cancelled(store.sync()).await.transpose().map_err(of_target)?;
         }
+    }
+
+    /// Returns true unless fillers can affect consumers.
+    pub(super) const fn is_readable(&self) -> bool {
+        self.fillers.is_none() && !self.at.is_start_pending
+    }
+
+    pub(super) fn show_waiting(&self, reason: String) {
+        self.task.handle.enter(State::Aligning, Some(reason));
     }
 
     /// Checks that no one else has written, and returns the log start offset.
@@ -212,8 +222,7 @@ impl<'a> Writer<'a> {
         let means = self.means(to).await?;
         self.at.segment_ms.get_or_insert_with(now);
         while self.at.end < to {
-            let count =
-                usize::try_from(to.saturating_sub(self.at.end)).unwrap_or(usize::MAX).min(means.at_once());
+            let count = means.next_round(to.abs_diff(self.at.end));
             let (producer, generation) = (self.at.marker_producer, self.at.generation);
             let end = match means {
                 Means::Markers => self.write(Request::Markers { producer, generation, count }).await?,
@@ -302,6 +311,9 @@ impl<'a> Writer<'a> {
 
     async fn advance(&mut self, count: i64, amount: Amount) -> Result<(), Break> {
         self.at.end = self.at.end.saturating_add(count);
+        if !self.is_readable() {
+            self.task.handle.resume_aligning();
+        }
         self.task.handle.acknowledged(self.at.end, amount);
         self.save_if_due().await
     }

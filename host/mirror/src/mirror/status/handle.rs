@@ -193,6 +193,13 @@ impl StatusHandle {
         }
     }
 
+    /// Ends a failure after progress that does not make the copy usable yet.
+    pub(in crate::mirror) fn resume_aligning(&self) {
+        if lock(&self.inner).is_stalled {
+            self.change(State::Aligning, None, None);
+        }
+    }
+
     /// Records that a mirror with `once` copies the partition again.
     pub(in crate::mirror) fn reopen(&self) {
         lock(&self.inner).is_complete = false;

@@ -20,6 +20,7 @@ use crate::configs::{Change, is_same};
 use crate::direct::batcher::Batcher;
 use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::held::{self, Held};
+use crate::direct::housekeeping::Housekeeping;
 use crate::direct::means::{self, FORBIDDEN, Means};
 use crate::direct::records::{Claim, CopyState, Fillers, HeldConfigs, Stage};
 
@@ -57,6 +58,7 @@ pub(in crate::mirror) struct Direct {
     has_state_topic: OnceCell<()>,
     producers: OnceCell<(i64, i64)>,
     means: OnceCell<Means>,
+    housekeeping: OnceCell<Housekeeping>,
 }
 
 impl Direct {
@@ -85,6 +87,7 @@ impl Direct {
             has_state_topic: OnceCell::new(),
             producers: OnceCell::new(),
             means: OnceCell::new(),
+            housekeeping: OnceCell::new(),
         }
     }
 
@@ -151,6 +154,13 @@ impl Direct {
                 Ok(means) => Ok(Ok(*means)),
                 Err(reasons) => reasons.map(Err).map_err(of_target),
             }
+        })
+    }
+
+    pub(in crate::mirror) fn housekeeping(&self) -> BoxFuture<'_, Result<Housekeeping, PartitionError>> {
+        Box::pin(async move {
+            let asked = self.housekeeping.get_or_try_init(|| Housekeeping::ask(&self.claims.cluster));
+            asked.await.copied().map_err(of_target)
         })
     }
 
@@ -244,7 +254,7 @@ impl Direct {
         let changes = configs.to_hold(&real, &[Fillers::Rolling, Fillers::Cleaning]);
         match self.claims.validate(&claim.topic, &changes).await {
             Err(Denied::Passing(text)) => Err(PartitionError::Retriable(format!("target: {text}").into())),
-            checked => Ok(checked.is_ok()),
+            checked => Ok(checked.is_ok() && real.value(held::ROLLING.0).is_some()),
         }
     }
 

@@ -102,30 +102,12 @@ impl Unlike {
         }
         let is_source = self.listed.source.is_some_and(|listed| listed.offset == offset);
         let first = if is_source { Side::Source } else { Side::Target };
-        let has = |side| self.has_record(logs, side, offset, scope);
+        let has = |side| has_record(logs, side, (offset, self.time), true, scope);
         Ok(match (has(first).await?, has(first.other()).await?) {
             (true, true) => Some(first.other()),
             (false, false) => Some(first),
             _ => None,
         })
-    }
-
-    /// Returns true if a side has a record at this offset with this timestamp or a later one.
-    async fn has_record<L: Logs>(
-        &self,
-        logs: &L,
-        side: Side,
-        offset: i64,
-        scope: &Scope,
-    ) -> Result<bool, (Side, ReadError)> {
-        let range = Range { from: offset, to: offset.saturating_add(1) };
-        let mut feed = logs.open(side, range, scope.bounds.of(side).last_stable_offset);
-        feed.load().await.map_err(|error| (side, error))?;
-        let Some(head) = feed.head() else { return Ok(false) };
-        let inflated = head.batch.inflated(scope.inflate_bytes_max);
-        let inflated = inflated.map_err(|why| (side, ReadError::Failed(why.to_string())))?;
-        let is_it = inflated.records().any(|one| one.offset == offset && one.timestamp >= self.time);
-        Ok(is_it)
     }
 
     fn what(&self) -> String {
@@ -138,6 +120,27 @@ impl Unlike {
         let (s, t) = (describe(self.listed.source), describe(self.listed.target));
         format!("the first offset at or after time {} differs: source {s}, target {t}", self.time)
     }
+}
+
+/// Returns true if a side has a record at this offset with this timestamp or a later one.
+pub(super) async fn has_record<L: Logs>(
+    logs: &L,
+    side: Side,
+    (offset, time): (i64, i64),
+    counts_markers: bool,
+    scope: &Scope,
+) -> Result<bool, (Side, ReadError)> {
+    let range = Range { from: offset, to: offset.saturating_add(1) };
+    let mut feed = logs.open(side, range, scope.bounds.of(side).last_stable_offset);
+    feed.load().await.map_err(|error| (side, error))?;
+    let Some(head) = feed.head().filter(|head| counts_markers || !head.batch.header.attributes.is_control())
+    else {
+        return Ok(false);
+    };
+    let inflated = head.batch.inflated(scope.inflate_bytes_max);
+    let inflated = inflated.map_err(|why| (side, ReadError::Failed(why.to_string())))?;
+    let is_it = inflated.records().any(|one| one.offset == offset && one.timestamp >= time);
+    Ok(is_it)
 }
 
 #[cfg(test)]

@@ -12,6 +12,15 @@ use crate::mirror::survey::Survey;
 type Described = (i64, u8, usize, Vec<(i32, usize)>);
 
 const ABORTED: i64 = 7;
+const WIDE: Limits = Limits {
+    pass_min: 500,
+    pass_max: 100_000,
+    merge_max: 100_000,
+    fillers_until: 0,
+    merge_ms: i64::MAX,
+    is_single: false,
+    rolls_after: None,
+};
 
 fn log(described: &[Described]) -> (Bytes, Vec<(i64, i64)>, i64) {
     let (mut bytes, mut aborted, mut end, value) = (Vec::new(), Vec::new(), 0, [b'v'; 300]);
@@ -65,12 +74,12 @@ proptest! {
         described in described(), start in 0..12_i64, has_fillers: bool, sizes in (0..900_usize, 400..3_000_usize, 400..3_000_usize),
     ) {
         let (source, aborted, source_end) = log(&described);
-        let mut survey = Survey::new(start);
+        let mut survey = Survey::new(start, None);
         committed::batches(&source, &aborted).iter().for_each(|batch| survey.add(batch));
-        let fillers_until = survey.roll.filter(|_| has_fillers).unwrap_or(0);
-        let limits = Limits { pass_min: sizes.0, pass_max: sizes.1, merge_max: sizes.2, fillers_until };
+        let fillers_until = if has_fillers { survey.fillable().end } else { 0 };
+        let limits = Limits { pass_min: sizes.0, pass_max: sizes.1, merge_max: sizes.2, fillers_until, ..WIDE };
         let (mut shaper, mut end, mut copy) = (Shaper::new(committed::batches(&source, &aborted), source_end), start, Vec::new());
-        while let Some(step) = shaper.next(end, limits).unwrap() {
+        while let Some(step) = shaper.next(end, Limits { is_single: end == start, ..limits }).unwrap() {
             match step {
                 Step::Gap(to) => {
                     prop_assert!(to > end && to >= fillers_until);
@@ -79,6 +88,8 @@ proptest! {
                 Step::Append(append) => {
                     let mut batch = append.by(1, 0).unwrap().to_vec();
                     prop_assert!(crc_matches(&batch) && !append.attributes.is_transactional());
+                    let has_codec = |one: &Described| Codec::ALL.get(one.2).copied() == append.attributes.codec().ok();
+                    prop_assert!(append.records == 0 || described.iter().any(has_codec), "the source lacks the codec");
                     verbatim_batch::place(&mut batch, end, 0).unwrap();
                     let stored = records(&batch.into(), &[]);
                     let next = end + i64::from(append.count);
@@ -108,9 +119,9 @@ fn large_batches_keep_their_bytes_and_small_ones_are_merged() {
     let (small, large) = ((0, 7, 0, vec![(0, 1)]), (0, 7, 3, (0..300).map(|size| (0, size)).collect()));
     let (source, _, end) = log(&[small.clone(), small.clone(), large, small]);
     let (batches, mut at, mut steps) = (committed::batches(&source, &[]), 0, Vec::new());
-    let limits = Limits { pass_min: 500, pass_max: 100_000, merge_max: 100_000, fillers_until: 0 };
+
     let mut shaper = Shaper::new(batches.clone(), end);
-    while let Some(Step::Append(append)) = shaper.next(at, limits).unwrap() {
+    while let Some(Step::Append(append)) = shaper.next(at, WIDE).unwrap() {
         at += i64::from(append.count);
         steps.push((
             append.count,
@@ -133,4 +144,46 @@ fn fillers_before_the_start_fit_their_limit() {
         );
         assert!(stored.iter().all(|record| record.timestamp == 123 && record.key() == Some(b"")));
     }
+}
+
+/// Returns batches with these offsets and timestamps of records. Each reaches up to the next one.
+fn timed(batches: &[&[(i32, i64)]]) -> VecDeque<Batch> {
+    let mut bytes = Vec::new();
+    for (index, records) in batches.iter().enumerate() {
+        let base = records.first().unwrap().0;
+        let end =
+            batches.get(index + 1).map_or(records.last().unwrap().0 + 1, |next| next.first().unwrap().0);
+        let batch = records.iter().fold(BatchBuilder::new(base.into()), |batch, (offset, time)| {
+            batch.record(NewRecord::new(offset - base, *time).key(b"key"))
+        });
+        bytes.extend(batch.last_offset_delta(end - 1 - base).build().unwrap());
+    }
+    committed::batches(&bytes.into(), &[])
+}
+
+#[test]
+fn a_gap_gets_fillers_if_a_later_record_can_begin_a_segment() {
+    let filled = |batches: &[&[(i32, i64)]]| {
+        let mut survey = Survey::new(0, None);
+        timed(batches).iter().for_each(|batch| survey.add(batch));
+        (survey.fillable().end, survey.fillable().gaps.offsets)
+    };
+    assert_eq!(filled(&[&[(0, 50)], &[(4, 99), (5, 10), (6, 52)]]), (5, 3));
+    assert_eq!(filled(&[&[(2, 50), (3, 50)]]), (3, 2), "the first filler has the time 0");
+    assert_eq!(filled(&[&[(0, 50), (2, 50), (9, 99)], &[(10, 51)]]), (3, 1), "the last gap needs markers");
+    assert_eq!(filled(&[&[(0, 1 << 50), (2, 50), (9, 99)]]), (0, 0), "not even a marker is later");
+}
+
+#[test]
+fn batches_end_where_segments_should() {
+    let first = |limits| {
+        let mut shaper = Shaper::new(timed(&[&[(0, 50)], &[(1, 40), (2, 60), (3, 0)], &[(4, 900)]]), 5);
+        let Some(Step::Append(append)) = shaper.next(0, limits).unwrap() else { return 0 };
+        append.count
+    };
+    assert_eq!(first(WIDE), 5);
+    assert_eq!(first(Limits { merge_ms: 100, ..WIDE }), 4);
+    assert_eq!(first(Limits { rolls_after: Some(50), ..WIDE }), 3);
+    assert_eq!(first(Limits { fillers_until: 2, ..WIDE }), 2);
+    assert_eq!(first(Limits { is_single: true, ..WIDE }), 1);
 }

@@ -12,7 +12,6 @@ use crate::direct::held::is_held;
 use crate::direct::mandate::changed;
 use crate::direct::records::{Checkpoint, Claim, CopyState, HeldConfigs, Origin, Stage};
 use crate::direct::{Copies, Described};
-use crate::inventory::now_ms;
 use crate::mirror::config::OnDataLost;
 use crate::mirror::overlap::{Candidate, Overlap};
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
@@ -190,7 +189,7 @@ impl Direct {
                 has_begun: !ours.is_empty(),
                 first_record: (!ours.is_empty()).then_some(ours.start),
                 last_record: *last_record,
-                segment_ms: i64::try_from(now_ms()).ok().filter(|_| ours.end > 0),
+
                 source_start: ours.start,
                 ..Checkpoint::default()
             });

@@ -1,0 +1,136 @@
+//! Begins a segment at all replicas of a copy, by one write while `segment.ms` is 1.
+//!
+//! The source may have only one record for this, and a replica that gets it under another config would keep its fillers.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::Break;
+use super::shape::Step;
+use super::writer::{Writer, now};
+use crate::direct::held::ROLLING;
+use crate::direct::records::Fillers;
+use crate::mirror::partition_error::PartitionError;
+use crate::mirror::target::of_target;
+
+/// The time within which a broker's logs apply a config that it reports, and that within which all brokers apply one.
+const APPLYING: Duration = Duration::from_millis(500);
+const SPREADING: Duration = Duration::from_millis(1_500);
+/// The time for which the topic has the config for a replica that fails meanwhile.
+const REPLICA_MAX: Duration = Duration::from_secs(45);
+/// The time after which a partition that began a segment counts as stopped.
+const ABANDONED: Duration = Duration::from_secs(100);
+const PAUSE: Duration = Duration::from_millis(200);
+
+impl Writer<'_> {
+    /// Writes the beginning of a step into a new segment. The next session [completes](Self::complete_roll) this.
+    pub(super) async fn roll(&mut self, step: &Step) -> Result<(), Break> {
+        if !self.check_replicas().await? {
+            return Ok(());
+        }
+        self.at.roll =
+            Some((self.at.end, if let Step::Append(append) = step { append.max_timestamp } else { now() }));
+        self.save().await?;
+        self.enter(Some(Fillers::Rolling)).await?;
+        // Another mirror may restore the config at the same time.
+        self.spread_config().await?;
+        sleep(APPLYING).await;
+        if self.spread_config().await? {
+            sleep(APPLYING).await;
+        }
+        match step {
+            Step::Gap(_) => self.fill(self.at.end.saturating_add(1)).await,
+            Step::Append(append) => self.append(append).await,
+        }
+    }
+
+    /// Returns true if all replicas are in sync. Otherwise the copy waits.
+    pub(super) async fn check_replicas(&mut self) -> Result<bool, Break> {
+        let absent = self.replicas().await?.into_iter().find(|one| !one.is_in_sync).map(|one| one.node);
+        self.memory.cleaning.lacks_replica = absent.is_some();
+        if let Some(node) = absent {
+            self.show_waiting(format!(
+                "waiting until broker {node} of the target is in sync, so that it can remove the fillers"
+            ));
+        }
+        Ok(absent.is_none())
+    }
+
+    /// Waits until all replicas know the config. Returns true if one has lacked it.
+    async fn spread_config(&self) -> Result<bool, Break> {
+        let (begun, mut has_lacked) = (Instant::now(), false);
+        for replica in self.replicas().await? {
+            while !self.has_config(replica.node, ROLLING).await? {
+                if begun.elapsed() > REPLICA_MAX {
+                    let reason = format!(
+                        "target: broker {} does not report segment.ms=1, without which the fillers remain",
+                        replica.node
+                    );
+                    return Err(PartitionError::Retriable(reason.into()).into());
+                }
+                has_lacked = true;
+                self.pause().await?;
+                self.direct.hold(&self.task.topic).await?;
+            }
+        }
+        Ok(has_lacked)
+    }
+
+    /// Restores the config, once the write has reached all replicas or is known to be lost.
+    pub(super) async fn complete_roll(&mut self) -> Result<(), Break> {
+        if self.fillers != Some(Fillers::Rolling) {
+            return Ok(());
+        }
+        let Some((offset, timestamp)) = self.at.roll.filter(|(offset, _)| *offset < self.at.end) else {
+            self.memory.roll_seen = Some(Instant::now());
+            return self.enter(Some(Fillers::Writing)).await;
+        };
+        let begun = Instant::now();
+        for replica in self.replicas().await? {
+            while begun.elapsed() < REPLICA_MAX
+                && self.batch_at(replica.node, offset.max(self.start)).await?.is_none()
+            {
+                self.pause().await?;
+            }
+        }
+        self.at.segment_ms = Some(timestamp);
+        self.memory.roll_seen = Some(Instant::now());
+        let cleaning = &mut self.memory.cleaning;
+        (cleaning.since, cleaning.is_kept_new) = (None, false);
+        cleaning.rolls = cleaning.rolls.saturating_add(1);
+        self.save().await?;
+        self.enter(Some(Fillers::Cleaning)).await
+    }
+
+    /// Waits while another partition begins a segment. Each write would begin one here as well.
+    pub(super) async fn wait_for_rolls(&mut self) -> Result<(), Break> {
+        let (store, mut known, mut since) = (&self.direct.claims.store, Vec::new(), Instant::now());
+        loop {
+            let mut stages = store.all::<Fillers>(&self.held.claim).map_err(of_target)?;
+            stages.retain(|_, stage| *stage == Fillers::Rolling);
+            if !stages.is_empty() {
+                self.memory.roll_seen = Some(Instant::now());
+            } else if self.memory.roll_seen.is_none_or(|seen| seen.elapsed() >= SPREADING) {
+                return Ok(());
+            }
+            if !stages.keys().eq(&known) {
+                (known, since) = (Vec::from_iter(stages.into_keys()), Instant::now());
+            } else if since.elapsed() > ABANDONED {
+                for index in &known {
+                    store
+                        .put(&self.held.claim, Some(*index), Some(&Fillers::Writing))
+                        .await
+                        .map_err(of_target)?;
+                }
+                self.direct.hold(&self.task.topic).await?;
+            }
+            self.pause().await?;
+        }
+    }
+
+    async fn pause(&self) -> Result<(), Break> {
+        sleep(PAUSE).await;
+        self.ready().await
+    }
+}

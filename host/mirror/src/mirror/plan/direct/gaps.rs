@@ -1,0 +1,205 @@
+//! Estimates the gaps of a topic from samples of its logs, and tells what they cost and what consumers can notice.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{Cluster, Partition, TopicSettings};
+use verbatim_client::fetch::Stop;
+
+use super::super::types::{PlannedPartition, PlannedTopic, Step};
+use super::Allowed;
+use crate::committed::Scan;
+use crate::direct::held::CLEANUP_POLICY;
+use crate::direct::means::{Cost, Gaps};
+use crate::direct::permissions::Operation;
+use crate::direct::records::Stage;
+use crate::mirror::partition_error::{FatalError, PartitionError, Side};
+use crate::mirror::survey::{CLEANING, Survey, prefers_fillers};
+use crate::mirror::target::Direct;
+use crate::{concurrently, configs};
+
+/// Number of places at which a log is read, and the bytes at each one.
+const SAMPLES: i64 = 6;
+const SAMPLE_BYTES: usize = 100_000;
+/// Number of partitions that are read at the same time.
+const READING_MAX: usize = 16;
+
+const TRANSACTIONS: &str = "at the copy, aborted records are left out, and markers have the time of the copy: a search by time can \
+    return an earlier offset, or none after the log start has moved, and retention keeps records longer";
+const MARKERS: &str = "at the copy, some gaps get transaction markers, which kafka-go and kafka-python 2.0 deliver as messages; markers have \
+    the time of the copy: a search by time can return an earlier offset, or none after the log start has moved, and retention keeps records longer";
+const EARLIER: &str = "at the copy, release 329cb8dd may have left fillers and markers that disturb searches by time, retention and some \
+    clients: run `verbatim verify` before the promotion";
+const SEGMENTS: &str = "at the copy, segments are larger, so retention can keep the copied records until the latest of them expires";
+
+/// The gaps of one or more partitions.
+#[derive(Debug, Default)]
+struct Estimate {
+    before_start: u64,
+    /// Those that get fillers, and the others.
+    filled: Gaps,
+    marked: Gaps,
+    has_transactions: bool,
+}
+
+impl Allowed {
+    /// Notes the cost of a topic's gaps and returns their time, or the reason why they cannot be filled.
+    pub(in crate::mirror::plan) async fn check_gaps(
+        &self,
+        (source, direct): (&Cluster, &Direct),
+        planned: &mut PlannedTopic,
+        (topic, denied): (&TopicSettings, &[Operation]),
+    ) -> Result<Duration, PartitionError> {
+        let is_compacted = configs::is_compacted(topic);
+        let Estimate { before_start, filled, marked, has_transactions } =
+            self.estimate((source, direct), planned, (is_compacted, denied)).await?;
+        let (round_trip, mut notes, mut time) = (direct.batcher.round_trip(), Vec::new(), Duration::ZERO);
+        if before_start > 0 {
+            let cost = Cost::of_fillers(before_start, false, round_trip);
+            time = cost.time;
+            notes.push(format!(
+                "{before_start} offsets before the start get fillers, which are deleted at once: {cost}"
+            ));
+            notes.extend(direct.housekeeping().await?.start_interval.map(|interval| {
+                format!("at the copy, the log start offset is safe from a crash only after {}, so the copy takes at least that long", humantime::format_duration(interval))
+            }));
+        }
+        if filled.offsets > 0 {
+            let mut cost = Cost::of_fillers(filled.offsets, true, round_trip);
+            cost.time = cost.time.saturating_add(CLEANING);
+            time = time.saturating_add(cost.time);
+            notes.push(format!(
+                "about {} offsets in gaps get fillers, which the target's cleaner removes: {cost}",
+                filled.offsets
+            ));
+        }
+        if is_compacted && !notes.is_empty() && planned.step == Step::Create {
+            notes.push("these fillers need a change of cleanup.policy, which a policy of the target may still refuse".to_owned());
+        }
+        planned.notes.append(&mut notes);
+        if marked.offsets > 0 {
+            let what = format!("about {} offsets in gaps", marked.offsets);
+            let means = FatalError::check_gaps(&what, marked, self.means.clone(), direct)
+                .map_err(PartitionError::Fatal)?;
+            let cost = means.cost(marked, round_trip);
+            time = time.saturating_add(cost.time);
+            planned.notes.push(format!("{what} are filled with {}: {cost}", means.name()));
+        } else if before_start == 0 && filled.offsets == 0 {
+            planned.notes.push("no gaps were found".to_owned());
+        }
+        let is_earlier = planned.step != Step::Create
+            && direct
+                .claims
+                .store
+                .state(&planned.target_topic)
+                .is_ok_and(|state| state.stage == Stage::Copy && state.claim.producers.is_none());
+        let differences = [
+            (is_earlier, EARLIER),
+            (has_transactions, TRANSACTIONS),
+            (!has_transactions && marked.offsets > 0, MARKERS),
+            (
+                is_compacted && topic.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("delete")),
+                SEGMENTS,
+            ),
+        ];
+        planned
+            .notes
+            .extend(differences.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()));
+        Ok(time)
+    }
+
+    async fn estimate(
+        &self,
+        (source, direct): (&Cluster, &Direct),
+        planned: &PlannedTopic,
+        (is_compacted, denied): (bool, &[Operation]),
+    ) -> Result<Estimate, PartitionError> {
+        let may_change = !denied.contains(&Operation::AlterConfigs);
+        let may_delete = !denied.contains(&Operation::Delete) && (may_change || !is_compacted);
+        let sampled = planned
+            .partitions
+            .iter()
+            .map(|one| Box::pin(sample(source, &planned.topic, one)) as BoxFuture<'_, _>);
+        let sampled = concurrently(READING_MAX, sampled.collect()).await;
+        let mut all = Estimate::default();
+        for one in sampled {
+            let one: Estimate = one?;
+            if may_delete {
+                all.before_start = all.before_start.saturating_add(one.before_start)
+            } else {
+                all.marked.add(one.before_start)
+            }
+            let has_fillers = is_compacted
+                && may_change
+                && one.filled.offsets > 0
+                && prefers_fillers(
+                    one.filled,
+                    self.means.clone().ok(),
+                    direct.housekeeping().await?.cleaner,
+                    direct,
+                );
+            if has_fillers {
+                all.filled.merge(one.filled, 1)
+            } else {
+                all.marked.merge(one.filled, 1)
+            }
+            all.marked.merge(one.marked, 1);
+            all.has_transactions |= one.has_transactions;
+        }
+        Ok(all)
+    }
+}
+
+/// Estimates the gaps in the part of a partition that remains to be copied, for a target that can remove fillers.
+async fn sample(
+    source: &Cluster,
+    topic: &str,
+    planned: &PlannedPartition,
+) -> Result<Estimate, PartitionError> {
+    let partition = Partition { topic: topic.to_owned(), index: planned.partition };
+    let end = planned.open_transactions.first().map_or(planned.source_end, |open| open.first_offset);
+    let mut found = Estimate {
+        before_start: u64::try_from(planned.source_start.saturating_sub(planned.end.max(0))).unwrap_or(0),
+        has_transactions: !planned.open_transactions.is_empty(),
+        ..Estimate::default()
+    };
+    let mut from = planned.end.max(planned.source_start);
+    let stride = (end.saturating_sub(from) / SAMPLES).max(1);
+    while from < end {
+        let (read_to, survey) = match read(source, &partition, from..end).await {
+            // The source has deleted these offsets meanwhile.
+            Err(Stop::OutOfRange) => {
+                from = from.saturating_add(stride);
+                continue;
+            }
+            read => read.map_err(|stop| PartitionError::of_stop(Side::Source, &partition, stop))?,
+        };
+        let read = read_to.saturating_sub(from).max(1);
+        let times = (stride.min(end.saturating_sub(from)) / read).max(1);
+        let gaps = survey.gaps_until(read_to);
+        let filled = match survey.has_transactions {
+            _ if read_to >= end => survey.fillable().gaps,
+            true => survey.cleaned().gaps,
+            false => gaps,
+        };
+        found.filled.merge(filled, times.unsigned_abs());
+        found.marked.merge(gaps.without(filled), times.unsigned_abs());
+        found.has_transactions |= survey.has_transactions;
+        from = from.saturating_add(read.saturating_mul(times));
+    }
+    Ok(found)
+}
+
+/// Reads the beginning of a range. Returns the offset after it, and its gaps.
+async fn read(source: &Cluster, partition: &Partition, range: Range<i64>) -> Result<(i64, Survey), Stop> {
+    // Whatever precedes these records is taken to be older.
+    let mut survey = Survey::new(range.start, (range.start > 0).then_some(0));
+    let (mut scan, mut bytes) = (Scan::new(source, partition, range.clone()), 0_usize);
+    while bytes < SAMPLE_BYTES {
+        let Some(batch) = scan.next().await? else { return Ok((range.end, survey)) };
+        bytes = bytes.saturating_add(batch.header.total_len().unwrap_or(0));
+        survey.add(&batch);
+    }
+    Ok((survey.end, survey))
+}
