@@ -48,6 +48,9 @@ impl Trial {
         wait_for("running host", PATIENCE, || Ok((broker.brokers()? == 4).then_some(())))?;
         self.kafka.freeze(STOPPED, true)?;
         wait_for("fenced broker", PATIENCE, || Ok((broker.brokers()? == 3).then_some(())))?;
+        // If the stopped broker was the active controller, another one forwards to it until its own request times out.
+        let nothing = CreateTopicsRequest::default().with_timeout_ms(30_000);
+        wait_for("forwarded request", PATIENCE, || Ok(self.stock_broker()?.call(&nothing).ok()))?;
         create(&broker, TOPIC, &PLACED, false)?;
         let (addresses, written) = (self.kafka.addresses(), batch(0, -1, &["a"])?);
         let running = addresses.get(..STOPPED - 1).context("no brokers")?;
