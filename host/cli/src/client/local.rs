@@ -45,9 +45,9 @@ mod tests {
     fn only_a_listening_server_that_the_properties_do_not_name_is_a_rival() {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = server.local_addr().unwrap();
-        assert!(has_rival("kafka.example:9092", address.port()));
-        assert!(!has_rival(&format!("kafka.example,{address}"), address.port()));
+        assert!(has_rival("192.0.2.1:9092", address.port()));
+        assert!(!has_rival(&format!("192.0.2.1,{address}"), address.port()));
         let client = TcpStream::connect(address).unwrap();
-        assert!(!has_rival("kafka.example:9092", client.local_addr().unwrap().port()));
+        assert!(!has_rival("192.0.2.1:9092", client.local_addr().unwrap().port()));
     }
 }

@@ -58,6 +58,8 @@ impl Incremental {
                     (Arc::clone(&self.verifier.shared), target.clone(), by_records.clone());
                 let permits = self.permits.get(&partition.topic).cloned().unwrap_or_default();
                 (partition.clone(), async move {
+                    // With an offset, only the records of a direct copy are compared.
+                    let from = from.or(shared.options.from_offset).or(Some(0));
                     let pair = Pair::new(&shared, &target, &partition);
                     let pair = match &by_records {
                         Some(by_records) => pair.among(by_records),
@@ -76,7 +78,7 @@ impl Incremental {
                             partition::compare(
                                 &shared,
                                 &pair,
-                                Job { partition, stood, permits, saved: None, from: from.or(Some(0)) },
+                                Job { partition, stood, permits, saved: None, from },
                             )
                             .await
                         }

@@ -189,7 +189,6 @@ impl Direct {
                 has_begun: !ours.is_empty(),
                 first_record: (!ours.is_empty()).then_some(ours.start),
                 last_record: *last_record,
-
                 source_start: ours.start,
                 ..Checkpoint::default()
             });
