@@ -79,6 +79,7 @@ impl Process {
             .enable_time()
             .start_paused(true)
             .on_thread_unpark(follow)
+            .on_thread_start(|| panic!("a blocking task would leave the simulation"))
             .build()
             .unwrap();
         let migration = runtime.block_on(async { Arc::new(Migration::new(config(scenario, command))) });
