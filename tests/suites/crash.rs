@@ -5,7 +5,6 @@
 
 use anyhow::{Context, ensure};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
@@ -61,13 +60,15 @@ fn kill_9_loses_nothing_that_was_acknowledged() -> anyhow::Result<()> {
 
 /// Runs three writers in parallel until their connections break.
 fn write_until_killed(host: Host, random: &mut Random, known: &mut Known) -> anyhow::Result<()> {
-    let address = host.address();
+    // The kill may come before a thread has run.
+    let [plain, copy, topics] = [(); 3].map(|()| Client::connect(host.address()));
+    let (plain, copy, topics) = (plain?, copy?, topics?);
     let round = random.number();
     let copied = known.copy_batches;
     let (writing, begun) = mpsc::channel();
-    let plain = thread::spawn(move || write_plain(address, round, &writing));
-    let copy = thread::spawn(move || write_copy(address, copied));
-    let topics = thread::spawn(move || create_topics(address, round));
+    let plain = thread::spawn(move || write_plain(&plain, round, &writing));
+    let copy = thread::spawn(move || write_copy(&copy, copied));
+    let topics = thread::spawn(move || create_topics(&topics, round));
     begun.recv_timeout(Duration::from_secs(30)).context("nothing is acknowledged")?;
     thread::sleep(random.millis(0, 300));
     host.kill()?;
@@ -81,11 +82,10 @@ fn write_until_killed(host: Host, random: &mut Random, known: &mut Known) -> any
 /// Writes unique values to the normal topic, and signals the first acknowledgement. Returns all acknowledged values
 /// by offset.
 fn write_plain(
-    address: SocketAddr,
+    client: &Client,
     round: u64,
     writing: &mpsc::Sender<()>,
 ) -> anyhow::Result<Vec<(i64, String)>> {
-    let client = Client::connect(address)?;
     let mut acknowledged = Vec::new();
     for i in 0.. {
         let value = format!("{round:x}-{i}");
@@ -99,10 +99,8 @@ fn write_plain(
 }
 
 /// Continues writing to the exact topic, and returns the number of acknowledged batches after the first `from`.
-fn write_copy(address: SocketAddr, from: i64) -> anyhow::Result<i64> {
-    let client = Client::connect(address)?;
-    // The last batch of the previous round may have been stored although its acknowledgement was lost.
-    let mut next = batches_below(client.latest(COPY)?.0);
+fn write_copy(client: &Client, from: i64) -> anyhow::Result<i64> {
+    let mut next = from;
     loop {
         let before = (end_after(next - 1), if next == 0 { -1 } else { epoch_of(next - 1) });
         let order = order(before, (0, end_after(next)), epoch_of(next));
@@ -113,8 +111,7 @@ fn write_copy(address: SocketAddr, from: i64) -> anyhow::Result<i64> {
     Ok(next - from)
 }
 
-fn create_topics(address: SocketAddr, round: u64) -> anyhow::Result<Vec<String>> {
-    let client = Client::connect(address)?;
+fn create_topics(client: &Client, round: u64) -> anyhow::Result<Vec<String>> {
     let mut created = Vec::new();
     // A few topics are sufficient; thousands would dominate the runtime of the test.
     for i in 0..5 {
