@@ -9,6 +9,7 @@ use verbatim_client::cluster::{At, ClusterError, Partition, Permit as _, TopicIn
 use super::foreign::{self, offset};
 use super::mandate::{Mandate, Unchanged, changed};
 use super::records::{Checkpoint, Claim, CopyState, Fillers, Origin, Stage};
+use super::transactions::Coordinators;
 use super::{Copies, protection};
 use crate::{concurrently, fence};
 
@@ -189,7 +190,28 @@ impl Copies {
         Ok(states)
     }
 
+    /// Ends the transactions that killed mirrors have left open. Their markers would reach the next topic with the name.
+    pub(crate) async fn end_transactions(&self, states: &[Arc<CopyState>]) -> Result<(), ClusterError> {
+        let (cluster, mut ids) = (&self.claims.cluster, Vec::new());
+        for state in states {
+            let checkpoints = self.claims.store.all::<Checkpoint>(&state.claim)?;
+            for (index, open) in checkpoints.into_iter().filter(|(_, one)| one.is_open) {
+                ids.extend((0..open.transactional_ids).map(|lane| state.claim.transactional_id(index, lane)));
+            }
+        }
+        if ids.is_empty() {
+            return Ok(());
+        }
+        let Some(node) = cluster.brokers().await?.pop().map(|broker| broker.id) else { return Ok(()) };
+        let coordinators = Coordinators::new(cluster.clone());
+        let ending = ids.iter().map(|id| Box::pin(coordinators.init(node, id)) as BoxFuture<'_, _>);
+        let results = concurrently(READING_MAX, ending.collect()).await;
+        // A user without the permission for these ids can still give up the copy.
+        results.into_iter().filter_map(Result::err).find(ClusterError::is_temporary).map_or(Ok(()), Err)
+    }
+
     async fn vacate(&self, states: &[Arc<CopyState>]) -> Result<(), ClusterError> {
+        self.end_transactions(states).await?;
         protection::remove(&self.claims, states).await?;
         let is_used = |state: &&Arc<CopyState>| {
             state.stage != Stage::Vacant || !matches!(self.claims.store.intent(&state.claim.topic), Ok(None))

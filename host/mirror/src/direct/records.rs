@@ -32,6 +32,11 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
+    /// Returns the part of a partition's transactional id after the common prefix.
+    pub(crate) fn transactional_id(&self, index: i32, lane: u32) -> String {
+        format!("{}.{index}.{lane}", self.copy_id)
+    }
+
     /// Returns the owner of records that belong to no copy. The name must not be that of a topic.
     pub(crate) fn owner(name: String) -> Self {
         let nil = Uuid::nil();
@@ -72,6 +77,8 @@ pub(crate) struct Checkpoint {
     pub(crate) last_filler: Option<i64>,
     /// The largest timestamp of the batch with which the active segment begins, unless the segment's size has begun another.
     pub(crate) segment_ms: Option<i64>,
+    /// True if the copy of a compacted topic has markers. Any of them may have begun a segment.
+    pub(crate) has_markers: bool,
     /// The offset of the last write that was to begin a segment, and its largest timestamp.
     pub(crate) roll: Option<(i64, i64)>,
     /// The offset after the fillers that lead to the log start offset. Release 329cb8dd has left it at 0.

@@ -35,6 +35,8 @@ pub(super) struct Topic {
     is_copy: AtomicBool,
     /// Locked by the partition that temporarily changes configs of the copy.
     pub(super) changing: Mutex<()>,
+    /// Shared by the appends to a compacted direct copy that must not begin a segment.
+    pub(super) appending: tokio::sync::RwLock<()>,
     /// The last known state of a direct copy, and the time at which its configs were last held, unless they are in doubt.
     held: std::sync::Mutex<(Option<Arc<Held>>, Option<Instant>)>,
     /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
@@ -89,6 +91,7 @@ impl Topic {
             id,
             is_copy: AtomicBool::new(false),
             changing: Mutex::new(()),
+            appending: tokio::sync::RwLock::new(()),
             held: std::sync::Mutex::default(),
             tombstones_ms: AtomicI64::new(-1),
             end: watch::Sender::new(None),

@@ -12,7 +12,7 @@ use verbatim_client::cluster::{At, ClusterError};
 use verbatim_client::exact_producer::{AlignError, SourcePosition};
 use verbatim_client::membership::Lease;
 
-use super::writer::{Aligned, check_not_promoted, failed, transactional_id};
+use super::writer::{Aligned, check_not_promoted, failed};
 use super::{Memory, spoiled};
 use crate::direct::batcher::{Led, Request};
 use crate::direct::held::Held;
@@ -112,8 +112,9 @@ async fn lead(
     }
     let led = direct.batcher.lead(&task.copy, false).await.map_err(of_target)?;
     if checkpoint.is_open {
-        let ids: Vec<String> =
-            (0..checkpoint.transactional_ids).map(|lane| transactional_id(held, &led, lane)).collect();
+        let ids: Vec<String> = (0..checkpoint.transactional_ids)
+            .map(|lane| held.claim.transactional_id(task.copy.index, lane))
+            .collect();
         try_join_all(ids.iter().map(|id| direct.coordinators.init(led.node, id))).await.map_err(of_target)?;
         direct.batcher.send(&led, Request::End, None).await.map_err(failed)?;
         sleep(QUIET).await;

@@ -32,7 +32,10 @@ impl Writer<'_> {
         self.at.roll =
             Some((self.at.end, if let Step::Append(append) = step { append.max_timestamp } else { now() }));
         self.save().await?;
-        self.enter(Some(Fillers::Rolling)).await?;
+        self.set_fillers(Some(Fillers::Rolling)).await?;
+        // Other partitions wait from now on, but their last appends may still be on their way.
+        drop(self.task.topic.appending.write().await);
+        self.hold().await?;
         // Another mirror may restore the config at the same time.
         self.spread_config().await?;
         sleep(APPLYING).await;
@@ -43,6 +46,15 @@ impl Writer<'_> {
             Step::Gap(_) => self.fill(self.at.end.saturating_add(1)).await,
             Step::Append(append) => self.append(append).await,
         }
+    }
+
+    /// Returns the timestamp that a write must exceed to begin a segment after further fillers.
+    pub(super) fn assume_segment(&mut self) -> Option<i64> {
+        // A marker that arrives while another partition begins a segment does so too, with the current time.
+        if self.at.has_markers && self.fillers.is_none() {
+            self.at.segment_ms = self.at.segment_ms.max(Some(now()));
+        }
+        self.at.segment_ms
     }
 
     /// Returns true if all replicas are in sync. Otherwise the copy waits.
@@ -106,6 +118,10 @@ impl Writer<'_> {
     /// Waits while another partition begins a segment. Each write would begin one here as well.
     pub(super) async fn wait_for_rolls(&mut self) -> Result<(), Break> {
         let (store, mut known, mut since) = (&self.direct.claims.store, Vec::new(), Instant::now());
+        if self.fillers.is_some() {
+            // The other partition may belong to another mirror.
+            self.task.stop.run_until_cancelled(store.sync()).await.ok_or(Break::Done)?.map_err(of_target)?;
+        }
         loop {
             let mut stages = store.all::<Fillers>(&self.held.claim).map_err(of_target)?;
             stages.retain(|_, stage| *stage == Fillers::Rolling);

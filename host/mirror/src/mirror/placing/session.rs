@@ -297,7 +297,8 @@ impl<'a> Session<'a> {
 
     /// Reads ahead to the end of the compacted part of the source, and chooses the means for its gaps.
     async fn survey(&mut self, followed: &mut PartitionStream) -> Result<(), Break> {
-        let (mut survey, end) = (Survey::new(self.writer.at.end, self.writer.at.segment_ms), self.source.end);
+        let (mut survey, end) =
+            (Survey::new(self.writer.at.end, self.writer.assume_segment()), self.source.end);
         // The record that removes a kept filler may be anywhere.
         let needs_all = self.writer.memory.cleaning.is_kept_new;
         followed.resume(self.place, self.source.epoch);
@@ -360,7 +361,10 @@ impl<'a> Session<'a> {
             }
             match step {
                 Step::Gap(to) => writer.fill(to).await?,
-                Step::Append(append) => writer.append(&append).await?,
+                Step::Append(append) => {
+                    let _appending = self.task.topic.appending.read().await;
+                    writer.append(&append).await?;
+                }
             }
         }
     }

@@ -221,6 +221,10 @@ impl<'a> Writer<'a> {
     pub(super) async fn fill(&mut self, to: i64) -> Result<(), Break> {
         let means = self.means(to).await?;
         self.at.segment_ms.get_or_insert_with(now);
+        if !self.at.has_markers && self.task.topic.tombstone_retention().is_some() {
+            self.at.has_markers = true;
+            self.save().await?;
+        }
         while self.at.end < to {
             let count = means.next_round(to.abs_diff(self.at.end));
             let (producer, generation) = (self.at.marker_producer, self.at.generation);
@@ -253,7 +257,8 @@ impl<'a> Writer<'a> {
         }
         self.ready().await?;
         let lanes = (0..wanted).skip(self.transactors.len());
-        let ids: Vec<String> = lanes.map(|lane| transactional_id(&self.held, &self.led, lane)).collect();
+        let ids: Vec<String> =
+            lanes.map(|lane| self.held.claim.transactional_id(self.task.copy.index, lane)).collect();
         let more = try_join_all(ids.iter().map(|id| coordinators.init(self.led.node, id))).await;
         self.transactors.extend(more.map_err(of_target)?);
         self.ready().await?;
@@ -384,11 +389,6 @@ impl<'a> Writer<'a> {
 /// Returns the timestamp that a broker would give a marker.
 pub(super) fn now() -> i64 {
     i64::try_from(now_ms()).unwrap_or(i64::MAX)
-}
-
-/// Returns the part of a transactional id after the common prefix.
-pub(super) fn transactional_id(held: &Held, led: &Led, lane: u32) -> String {
-    format!("{}.{}.{lane}", held.claim.copy_id, led.partition.index)
 }
 
 /// Returns a problem if a promotion or an abort has begun. The task then finds out whether it has succeeded.

@@ -91,7 +91,9 @@ impl Direct {
     /// Ends the claims of deleted topics without ids, which would fit new topics with their names.
     async fn forget_deleted(&self, names: &[&str]) -> Result<(), ClusterError> {
         let copies = Copies::of(&self.claims);
-        let deleted = copies.deleted(names).await?.into_iter().filter(|state| state.is_of(Uuid::nil()));
+        let deleted = copies.deleted(names).await?;
+        copies.end_transactions(&deleted).await?;
+        let deleted = deleted.into_iter().filter(|state| state.is_of(Uuid::nil()));
         let vacant = deleted.map(|state| state.then(Stage::Vacant)).collect();
         self.config.mandate().check().await?;
         copies.advance_all(vacant).await.map(drop)
