@@ -57,7 +57,7 @@ pub(super) struct Promote {
     /// In a cluster, skip the check that no unresponsive broker can assign copied producer ids
     #[arg(long)]
     allow_unresponsive_brokers: bool,
-    /// The same as --allow-missing-records --allow-wrong-records --allow-unresponsive-brokers
+    /// The same as --allow-missing-records --allow-wrong-records --allow-unresponsive-brokers; also promote direct copies whose configs the target does not store
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -80,6 +80,7 @@ impl Promote {
         options.accepted.aborts = self.open_transactions == OpenTransactions::Abort;
         options.accepted.missing_records = self.force || self.allow_missing_records;
         options.accepted.wrong_records = self.force || self.allow_wrong_records;
+        options.accepted.other_configs = self.force;
         options.accepted.unresponsive_brokers = self.force || self.allow_unresponsive_brokers;
         let promotions = promote(bootstrap, &options, &print_message).await?;
         // Report the completed promotions even if the connection was lost.

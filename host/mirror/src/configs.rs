@@ -3,6 +3,7 @@
 mod read;
 #[cfg(test)]
 mod tests;
+mod translation;
 
 use std::collections::BTreeMap;
 
@@ -11,16 +12,18 @@ use verbatim_protocol::topic_properties::{COMPACTION, EXACT, PREFIX, REPORT, REW
 
 use crate::inventory::{Inventory, Item, Kind, State};
 pub(crate) use read::{cluster_defaults, is_protected, read};
+pub(crate) use translation::{AFTER_MAX, BEFORE_MAX, DIFFERENCE_MAX, TOMBSTONES, UNLIMITED};
 
 /// The configs that decide which records a topic accepts and keeps. A copy without them is incomplete.
-const ESSENTIAL: [&str; 11] = [
+const ESSENTIAL: [&str; 12] = [
     CLEANUP_POLICY,
     COMPRESSION_TYPE,
-    "delete.retention.ms",
+    TOMBSTONES,
     "max.compaction.lag.ms",
     "max.message.bytes",
     AFTER_MAX,
     BEFORE_MAX,
+    DIFFERENCE_MAX,
     "message.timestamp.type",
     "min.compaction.lag.ms",
     "retention.bytes",
@@ -63,11 +66,6 @@ const KEEPING: [&str; 17] = [
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const COMPRESSION_TYPE: &str = "compression.type";
 pub(crate) const MIN_INSYNC: &str = "min.insync.replicas";
-const AFTER_MAX: &str = "message.timestamp.after.max.ms";
-const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
-/// The config that stands for both limits of timestamps before Kafka 4.
-const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
-const UNLIMITED: &str = "9223372036854775807";
 /// The name of the item for the replication factor.
 pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
 
@@ -120,7 +118,11 @@ pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, target: AtTarget<'_>) 
     let mut chosen = chosen_earlier(copy.configs);
     chosen.extend(target.chosen.clone());
     let (mut found, target) = (Comparison::default(), AtTarget { chosen: &chosen, ..target });
-    let effective = effective(source.configs);
+    let mut effective = effective(source.configs);
+    if let Some((name, theirs, ours)) = translation::to_target(&mut effective, copy.configs) {
+        let why = "the target has one limit for earlier and later timestamps";
+        found.differs(name, (&theirs.to_string(), &ours.to_string()), why);
+    }
     for (name, theirs) in effective.iter().filter(|(name, _)| !target.chosen.contains_key(*name)) {
         match theirs.value.as_deref() {
             Some(value) if name == MIN_INSYNC => found.min_insync((value, theirs.is_override), copy, target),
@@ -313,13 +315,19 @@ impl Comparison {
     }
 }
 
+pub(crate) fn is_essential(name: &str) -> bool {
+    ESSENTIAL.contains(&name)
+}
+
+/// Returns the configs that a topic sets itself, unless their values are hidden.
+pub(crate) fn overrides(topic: &TopicSettings) -> BTreeMap<String, String> {
+    let own = topic.all.iter().filter(|(_, one)| one.is_override);
+    own.filter_map(|(name, one)| Some((name.clone(), one.value.clone()?))).collect()
+}
+
 /// Returns the item of a change that the target refuses.
 pub(crate) fn refused((name, value): &Change, reason: &str) -> Item {
-    let state = if ESSENTIAL.contains(&name.as_str()) || name == COMPACTION {
-        State::Failed
-    } else {
-        State::Different
-    };
+    let state = if is_essential(name) || name == COMPACTION { State::Failed } else { State::Different };
     let item = Item { source_value: value.clone(), ..Item::new(Kind::Setting, name, state) };
     let text = format!("setting {} is not copied: {reason}", words(&[(name.clone(), value.clone())]));
     item.because(format!("the target refuses it: {reason}"))
@@ -354,14 +362,7 @@ pub(crate) fn pending(
 pub(crate) fn effective(source: &TopicSettings) -> BTreeMap<String, Setting> {
     let mut all = source.all.clone();
     all.retain(|name, _| !name.starts_with(PREFIX) && !THROTTLES.contains(&name.as_str()));
-    if let Some(both) = all.remove(DIFFERENCE_MAX) {
-        for name in [AFTER_MAX, BEFORE_MAX] {
-            let own = all.entry(name.to_owned()).or_insert_with(|| both.clone());
-            if own.value.as_deref() == Some(UNLIMITED) && both.value != own.value {
-                own.clone_from(&both);
-            }
-        }
-    }
+    translation::to_current(&mut all);
     all
 }
 
@@ -379,6 +380,7 @@ pub(crate) fn is_same(one: &str, other: &str) -> bool {
     };
     let fraction = |text: &str| text.parse::<f64>().ok().filter(|number| (0.0..=1.0).contains(number));
     one == other
+        || [one, other].into_iter().all(translation::is_unlimited)
         || words(one) == words(other)
         || fraction(one).is_some_and(|one| Some(one) == fraction(other))
 }

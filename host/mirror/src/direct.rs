@@ -11,6 +11,7 @@ mod altering;
 pub(crate) mod batcher;
 mod changes;
 pub(crate) mod claims;
+pub(crate) mod configuring;
 mod copies;
 mod foreign;
 pub(crate) mod held;
@@ -21,6 +22,7 @@ pub(crate) mod permissions;
 mod promotion;
 pub(crate) mod protection;
 pub(crate) mod records;
+pub(crate) mod scratch;
 mod state_topic;
 pub(crate) mod store;
 pub(crate) mod transactions;
@@ -35,6 +37,8 @@ pub use verbatim_protocol::names::STATE_TOPIC;
 
 pub use additions::Additions;
 pub use admission::{Admission, Refusal, Remote};
+#[doc(hidden)]
+pub use copies::Choices;
 pub use copies::{Copies, Described};
 #[doc(hidden)]
 pub use mandate::{Mandate, Overtaken};

@@ -89,6 +89,8 @@ pub use inspector::Inspector;
 pub use plan::{
     OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step, dry_run, plan, preview,
 };
+#[doc(hidden)]
+pub use plan::{Rehearsal, rehearse};
 pub use security::{SecurityAction, SecurityChange};
 
 use crate::inventory::Inventory;

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use regex::Regex;
 use verbatim_client::cluster::{Cluster, ClusterError};
+use verbatim_protocol::names::is_scratch_topic;
 
 use crate::inventory::{Inventory, Item, Kind, State};
 pub(crate) use patterns::{Patterns, as_written};
@@ -72,7 +73,7 @@ impl Selection {
 
     /// Selects among these topics, each with its name and true if it is marked as internal.
     pub fn select<'a>(&self, all: impl IntoIterator<Item = (&'a str, bool)>) -> Selected {
-        let all: Vec<(&str, bool)> = all.into_iter().collect();
+        let all: Vec<(&str, bool)> = all.into_iter().filter(|(name, _)| !is_scratch_topic(name)).collect();
         let names: BTreeSet<&str> = all.iter().map(|(name, _)| *name).collect();
         let mut selected = Selected::default();
         for (name, is_marked) in all.into_iter().filter(|(name, _)| self.topics.matches(name)) {

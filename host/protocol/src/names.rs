@@ -28,6 +28,18 @@ pub const HOSTS_TOPIC: &str = "__verbatim";
 /// and their transactional ids begin with it.
 pub const STATE_TOPIC: &str = "__verbatim_direct";
 
+/// The beginning of the names of the topics on which the steps of direct copies are tried.
+#[doc(hidden)]
+pub const SCRATCH_PREFIX: &str = "__verbatim_direct.rehearsal.";
+
+/// Returns true if the name is [`SCRATCH_PREFIX`] with 32 hexadecimal digits.
+#[doc(hidden)]
+#[must_use]
+pub fn is_scratch_topic(name: &str) -> bool {
+    let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    name.strip_prefix(SCRATCH_PREFIX).is_some_and(|id| id.len() == 32 && id.bytes().all(is_digit))
+}
+
 /// The beginning of the id of a *receipt*: a group in which mirrors record the offsets that they committed for the group
 /// with the rest of the id.
 pub const RECEIPT_PREFIX: &str = "__verbatim.";

@@ -39,5 +39,15 @@ fn is_migrated(version: &str) -> anyhow::Result<()> {
     let read = |broker| kcat.succeed(&["-C", "-e", "-b", broker, "-t", &topic, "-f", "%o %T %s\n"]);
     let (written, copied) = (read(&source)?, read(&target)?);
     ensure!(written.lines().count() == 20 && copied == written, "{written}has become\n{copied}");
+    // Earlier versions cannot change single configs.
+    if version == "2.4.1" {
+        kcat.output(&["-P", "-b", &target, "-t", &topic], b"new\n")?.success()?;
+        migrate(&["--back", "--yes", "--quiet-ms", "1000"])?.end(0)?;
+        let returned = read(&source)?;
+        ensure!(
+            returned.lines().count() == 21 && returned == read(&target)?,
+            "the old cluster has {returned}"
+        );
+    }
     Ok(())
 }

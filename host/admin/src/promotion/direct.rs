@@ -90,6 +90,7 @@ impl Direct {
         (options.ignores_report, options.only_check) = (true, true);
         options.allows_missing_records = rules.accepted.missing_records;
         options.allows_wrong_records = rules.accepted.wrong_records;
+        options.allows_other_configs = rules.accepted.other_configs;
         let open = self.topics.keys().filter(|name| !outcomes.contains_key(*name));
         let mut open: BTreeMap<String, Watched> = open.map(|name| (name.clone(), Watched::new())).collect();
         let mut has_looked = false;
@@ -109,13 +110,14 @@ impl Direct {
             }
             if !std::mem::replace(&mut has_looked, true) {
                 // A refusal need not wait until the source is quiet.
-                let checked = self.call(open.keys().filter(|name| !due.contains(*name)), &options).await?;
+                let checked =
+                    self.call(open.keys().filter(|name| !due.contains(*name)), &options, notify).await?;
                 let is_refused =
                     |one: &Outcome| matches!(one, Outcome::Refused(refusal) if !refusal.tokens.is_empty());
                 results.extend(checked.into_iter().filter(|(_, one)| is_refused(one)));
             }
             options.only_check = rules.dry_run;
-            results.extend(self.call(&due, &options).await?);
+            results.extend(self.call(&due, &options, notify).await?);
             for (name, outcome) in results {
                 let outcome = match outcome {
                     Outcome::Refused(refusal @ Refusal { may_pass: true, .. }) if rules.waits => {
@@ -142,12 +144,18 @@ impl Direct {
         &self,
         topics: impl IntoIterator<Item = &'a String>,
         options: &PromotionOptions,
+        notify: Notify<'_>,
     ) -> anyhow::Result<Vec<(String, Outcome)>> {
         let topics = names(topics);
         if topics.is_empty() {
             return Ok(Vec::new());
         }
         let results = self.promoter.promote(&topics, options).await.map_err(unreadable)?;
+        for (name, result) in &results {
+            if let Ok(Promoted::Now { other_configs: Some(why), .. }) = result {
+                notify(&format!("warning: {name} is promoted, but {why}"));
+            }
+        }
         Ok(results.into_iter().map(|(name, result)| (name, outcome(result))).collect())
     }
 }

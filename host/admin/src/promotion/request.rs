@@ -41,6 +41,8 @@ pub struct Accepted {
     pub missing_records: bool,
     /// Accepts direct copies with fillers, with records of other clients, or with records at wrong offsets.
     pub wrong_records: bool,
+    /// Accepts direct copies that keep other configs than their final ones, because the target does not store these.
+    pub other_configs: bool,
     /// Accepts that a broker which does not answer may assign copied producer ids.
     pub unresponsive_brokers: bool,
 }

@@ -94,3 +94,25 @@ fn a_chosen_property_is_kept_and_its_missing_effect_is_reported() {
     let found = compared((&source, 1), (&copy, 1), AtTarget { chosen: &chosen, ..STANDALONE });
     assert_eq!(found, (format!("{COMPACTION}=true"), vec!["retention.ms".to_owned()]));
 }
+
+#[test]
+fn configs_get_the_names_and_values_that_the_target_has() {
+    const YEARS: &str = "9223372036854";
+    let one = |name, default| settings(&[(name, None, Some(default))]);
+    let limits =
+        |after, before| settings(&[(AFTER_MAX, Some(after), None), (BEFORE_MAX, None, Some(before))]);
+    let old = one(DIFFERENCE_MAX, UNLIMITED);
+    for (source, copy, changes, differences) in [
+        (limits(UNLIMITED, UNLIMITED), old.clone(), "", 0),
+        (limits("5", "5"), old.clone(), "message.timestamp.difference.max.ms=5", 0),
+        (limits("5", UNLIMITED), old.clone(), "", 1),
+        (one(DIFFERENCE_MAX, "5"), old, "message.timestamp.difference.max.ms=5", 0),
+        (limits(UNLIMITED, UNLIMITED), one("retention.ms", "1"), "", 0),
+        (one(BEFORE_MAX, UNLIMITED), one(BEFORE_MAX, YEARS), "", 0),
+        (one(TOMBSTONES, "-1"), one(TOMBSTONES, "1"), "delete.retention.ms=9223372036854", 0),
+        (one(TOMBSTONES, "-1"), one(TOMBSTONES, "-1"), "", 0),
+    ] {
+        let found = compared((&source, 1), (&copy, 1), STANDALONE);
+        assert_eq!((found.0.as_str(), found.1.len()), (changes, differences), "{source:?}, {copy:?}");
+    }
+}

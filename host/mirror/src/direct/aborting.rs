@@ -6,6 +6,7 @@ use std::sync::Arc;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{At, ClusterError, Partition, Permit as _, TopicInfo, Topics};
 
+use super::configuring::{Configuring, Ignored};
 use super::foreign::{self, offset};
 use super::mandate::{Mandate, Unchanged, changed};
 use super::records::{Checkpoint, Claim, CopyState, Fillers, Origin, Stage};
@@ -132,10 +133,13 @@ impl Copies {
             let changes = names.into_iter().map(|name| (name.clone(), overrides.get(name).cloned()));
             let changes: Vec<_> =
                 changes.filter(|(name, value)| value.as_deref() != real.value(name)).collect();
-            claims
-                .alter((&state, &real), &changes)
-                .await
-                .map_err(|denied| kept(topic, &denied.to_string()))?;
+            let ignored = Ignored::default();
+            let mut copy = Configuring::copy((claims, &ignored), &state, real);
+            let unmet = copy.apply(changes).await.map_err(|denied| kept(topic, &denied.to_string()))?;
+            let configs = store.held_configs(&state.claim)?;
+            if let Some(unmet) = unmet.iter().find(|one| configs.has_effect(&one.change, &copy.real)) {
+                return Err(kept(topic, &unmet.to_string()));
+            }
             if protection::added(claims, topic)?.contains(&fence::denial(topic))
                 && fence::fenced(&claims.cluster).await?.contains(topic)
             {

@@ -25,11 +25,20 @@ const SPREAD: Duration = Duration::from_millis(500);
 impl Claims {
     /// Checks whether the cluster would make these changes.
     pub(crate) async fn validate(&self, topic: &str, changes: &[Change]) -> Result<(), Denied> {
+        self.send_changes(topic, changes, true).await
+    }
+
+    /// Changes a scratch topic, which no late request can harm.
+    pub(super) async fn alter_scratch(&self, topic: &str, changes: &[Change]) -> Result<(), Denied> {
+        self.send_changes(topic, changes, false).await
+    }
+
+    async fn send_changes(&self, topic: &str, changes: &[Change], only_check: bool) -> Result<(), Denied> {
         if changes.is_empty() {
             return Ok(());
         }
         let (cluster, request) =
-            (self.cluster.without_permit(), requests::alter(topic, changes).with_validate_only(true));
+            (self.cluster.without_permit(), requests::alter(topic, changes).with_validate_only(only_check));
         result(cluster.call_controller("IncrementalAlterConfigs", 0, &request, |_| 0).await?)
     }
 

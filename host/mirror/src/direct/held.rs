@@ -10,18 +10,14 @@ use verbatim_protocol::topic_properties::REPORT;
 
 use super::Remote;
 use super::records::{Claim, Fillers, HeldConfigs};
-use crate::configs::{Change, is_same};
+use crate::configs::{AFTER_MAX, BEFORE_MAX, Change, DIFFERENCE_MAX, TOMBSTONES, UNLIMITED, is_same};
 
 pub(crate) const CLEANUP_POLICY: &str = "cleanup.policy";
+const LAG_MAX: &str = "max.compaction.lag.ms";
 const MESSAGE_BYTES: &str = "max.message.bytes";
 pub(crate) const SEGMENT_BYTES: &str = "segment.bytes";
-const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
+pub(crate) const RETENTION: [&str; 2] = ["retention.ms", "retention.bytes"];
 pub(crate) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const AFTER_MAX: &str = "message.timestamp.after.max.ms";
-const BEFORE_MAX: &str = "message.timestamp.before.max.ms";
-const DIFFERENCE_MAX: &str = "message.timestamp.difference.max.ms";
-const TOMBSTONES: &str = "delete.retention.ms";
-const UNLIMITED: &str = "9223372036854775807";
 
 /// The values without which the target would change or refuse timestamps. Kafka 4 lacks the last config.
 const TIMESTAMPS: [(&str, &str); 4] = [
@@ -43,7 +39,7 @@ const CLEANING: [(&str, &str); 4] = [
     (CLEANUP_POLICY, "compact,delete"),
     ("min.cleanable.dirty.ratio", "0"),
     ("min.compaction.lag.ms", "0"),
-    ("max.compaction.lag.ms", UNLIMITED),
+    (LAG_MAX, UNLIMITED),
 ];
 pub(crate) const ROLLING: (&str, &str) = ("segment.ms", "1");
 /// The source may have accepted larger batches than it does now, and another compression may need more bytes.
@@ -76,7 +72,37 @@ pub(crate) fn is_about_timestamps(name: &str) -> bool {
     TIMESTAMPS.iter().any(|(held, _)| *held == name)
 }
 
+/// Returns true if fillers in gaps need the held value of this config.
+pub(crate) fn is_for_cleaning(name: &str) -> bool {
+    [ROLLING.0, TOMBSTONES].contains(&name)
+        || name != LAG_MAX && CLEANING.iter().any(|(held, _)| *held == name)
+}
+
+/// Returns true if a topic with these configs replaces the timestamps of records.
+pub(crate) fn restamps(real: &TopicSettings) -> bool {
+    real.value(TIMESTAMP_TYPE).is_some_and(|kind| kind != "CreateTime")
+}
+
 impl HeldConfigs {
+    pub(crate) fn change(&mut self, changes: &[Change]) {
+        for (name, value) in changes {
+            match value {
+                Some(value) => self.overrides.insert(name.clone(), value.clone()),
+                None => self.overrides.remove(name),
+            };
+        }
+    }
+
+    /// Returns false if a topic with the configs `real` has the value already, and only its origin would change.
+    pub(crate) fn has_effect(&self, (name, value): &Change, real: &TopicSettings) -> bool {
+        let default = real.all.get(name).and_then(|one| one.default.as_ref()).or(self.defaults.get(name));
+        !value
+            .as_ref()
+            .or(default)
+            .zip(real.value(name))
+            .is_some_and(|(wanted, present)| is_same(wanted, present))
+    }
+
     /// Returns the effective value of a held config after the promotion.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.overrides.get(name).or(self.defaults.get(name)).map(String::as_str)
@@ -112,7 +138,7 @@ impl HeldConfigs {
             held.into_iter().map(|(name, value)| (name, value.to_owned())).collect();
         let bytes = self.number(MESSAGE_BYTES).unwrap_or(0).saturating_add(MESSAGE_BYTES_MORE);
         held.insert(MESSAGE_BYTES, bytes.clamp(MESSAGE_BYTES_MIN, i32::MAX.into()).to_string());
-        if is_cleaning {
+        if is_cleaning && self.number(TOMBSTONES) != Some(-1) {
             held.insert(TOMBSTONES, self.number(TOMBSTONES).unwrap_or(0).max(TOMBSTONES_MIN_MS).to_string());
         }
         self.changes(real, &held)
@@ -136,7 +162,7 @@ impl HeldConfigs {
 /// timestamps is not among them, because the source has applied it.
 pub(crate) fn lacking(real: &TopicSettings) -> Vec<(&'static str, &'static str)> {
     let is_lacking = |(name, wanted): &(&str, &str)| {
-        *name != AFTER_MAX && real.value(name).is_some_and(|value| value != *wanted)
+        *name != AFTER_MAX && real.value(name).is_some_and(|value| !is_same(value, wanted))
     };
     TIMESTAMPS.into_iter().filter(is_lacking).collect()
 }
@@ -162,6 +188,8 @@ pub(crate) struct Held {
     pub(crate) segment_ms: i64,
     /// The age above which the topic refuses a record.
     pub(crate) age_max_ms: i64,
+    /// True if the topic would replace timestamps with its final configs, or with the defaults.
+    pub(crate) may_restamp: bool,
 }
 
 impl Held {
@@ -186,6 +214,9 @@ impl Held {
             segment_bytes: size(real.value(SEGMENT_BYTES)),
             segment_ms: ms(ROLLING.0),
             age_max_ms: ms(BEFORE_MAX).min(ms(DIFFERENCE_MAX)),
+            may_restamp: [&configs.overrides, &configs.defaults]
+                .iter()
+                .any(|all| all.get(TIMESTAMP_TYPE).is_some_and(|kind| kind != "CreateTime")),
         }
     }
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::cluster::{ClusterError, Partition};
-use verbatim_net::client::{ClientError, Connection};
+use verbatim_net::client::ClientError;
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use verbatim_protocol::messages::describe_producers_request::TopicRequest;
@@ -14,8 +14,8 @@ use verbatim_protocol::messages::{
 
 use super::STATE_TOPIC;
 use super::claims::Claims;
-use super::held::CLEANUP_POLICY;
 use super::means::FORBIDDEN;
+use crate::configs::Change;
 use crate::fence;
 use crate::requests::{self, Denied, text};
 
@@ -51,21 +51,26 @@ pub(crate) async fn denied(
     topic: &str,
     to_create: bool,
 ) -> Result<Vec<Operation>, ClusterError> {
-    let (cluster, nowhere) = (&claims.cluster, Partition { topic: topic.to_owned(), index: i32::MAX });
-    let connection =
-        cluster.connect_to(cluster.brokers().await?.first().map_or(-1, |broker| broker.id)).await?;
-    let change = [(CLEANUP_POLICY.to_owned(), Some("delete".to_owned()))];
+    let (cluster, change) = (&claims.cluster, any_change());
+    // Even a validation counts against the controller's quota.
+    let create = async {
+        if to_create {
+            claims.create(vec![requests::topic(topic, 1, None, [])], true).await
+        } else {
+            Vec::new()
+        }
+    };
     let (codes, created, described, changed) = tokio::join!(
-        codes(&connection, &nowhere),
-        claims.create(vec![requests::topic(topic, 1, None, [])], true),
+        codes(claims, topic),
+        create,
         claims.real_configs(topic),
         claims.validate(topic, &change),
     );
     let mut denied = Vec::new();
     let may_not_create = created.iter().any(|one| one.as_ref().is_err_and(Denied::is_unauthorized));
-    denied.extend((to_create && may_not_create).then_some(Operation::Create));
+    denied.extend(may_not_create.then_some(Operation::Create));
     denied.extend(
-        codes.into_iter().filter(|(_, code)| FORBIDDEN.contains(code)).map(|(operation, _)| operation),
+        codes?.into_iter().filter(|(_, code)| FORBIDDEN.contains(code)).map(|(operation, _)| operation),
     );
     denied
         .extend(described.is_err_and(|error| error.is_unauthorized()).then_some(Operation::DescribeConfigs));
@@ -82,8 +87,26 @@ pub(crate) async fn denied(
     Ok(denied)
 }
 
+/// Returns false if an ACL keeps this user from reading, writing, configuring or deleting a topic.
+pub(super) async fn may_experiment(claims: &Claims, topic: &str) -> Result<bool, ClusterError> {
+    let is_denied = |(operation, code): (Operation, i16)| {
+        operation != Operation::Alter && code == ErrorCode::TopicAuthorizationFailed.number()
+    };
+    let may_change =
+        !claims.validate(topic, &any_change()).await.is_err_and(|denied| denied.is_unauthorized());
+    Ok(may_change && !codes(claims, topic).await?.into_iter().any(is_denied))
+}
+
+/// Returns a change that each copy gets, and that every known service allows.
+fn any_change() -> [Change; 1] {
+    [("retention.ms".to_owned(), Some("-1".to_owned()))]
+}
+
 /// Returns the error codes of requests about a partition that does not exist.
-async fn codes(connection: &Connection, nowhere: &Partition) -> [(Operation, i16); 4] {
+async fn codes(claims: &Claims, topic: &str) -> Result<[(Operation, i16); 4], ClusterError> {
+    let (cluster, nowhere) = (&claims.cluster, &Partition { topic: topic.to_owned(), index: i32::MAX });
+    let connection =
+        &cluster.connect_to(cluster.brokers().await?.first().map_or(-1, |broker| broker.id)).await?;
     let (name, unsupported) = (TopicName(text(&nowhere.topic)), ErrorCode::UnsupportedVersion.number());
     let batch = Bytes::from(BatchBuilder::new(0).record(NewRecord::new(0, 0)).build().unwrap_or_default());
     let write = requests::produce([(nowhere, batch)]);
@@ -122,12 +145,12 @@ async fn codes(connection: &Connection, nowhere: &Partition) -> [(Operation, i16
     let only_denial = |code: Option<i16>| {
         code.filter(|code| *code == ErrorCode::TopicAuthorizationFailed.number()).unwrap_or(0)
     };
-    [
+    Ok([
         (Operation::Read, only_denial(read)),
         (Operation::Write, only_denial(write)),
         (Operation::Delete, if lacks_delete { unsupported } else { deleted.unwrap_or(0) }),
         (Operation::Alter, only_denial(alter)),
-    ]
+    ])
 }
 
 /// Returns true if this user may not join the group of the mirrors.

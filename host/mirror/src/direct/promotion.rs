@@ -5,7 +5,8 @@
 //! 1. It is sealed. Within [`WRITE_LEASE`], all mirrors stop writing.
 //! 2. The partitions are checked again. After a refusal, the topic is a copy as before.
 //! 3. It is promoted with its ends, unless someone has unsealed it meanwhile. This cannot be undone.
-//! 4. The topic gets its configs and loses its protection. Then the promotion is complete.
+//! 4. The topic gets its configs and loses its protection. Then the promotion is complete. It loses the protection even if the
+//!    target refuses a config, because the source may be fenced for good.
 
 mod checks;
 mod restore;
@@ -21,6 +22,7 @@ use verbatim_client::membership::wanted_topics;
 use verbatim_protocol::topic_properties::REPORT;
 
 use super::claims::Claims;
+use super::configuring::Ignored;
 use super::mandate::{Mandate, closed};
 use super::records::{Checkpoint, Claim, CopyState, HeldConfigs, Stage};
 use super::{STATE_TOPIC, WRITE_LEASE, protection};
@@ -67,6 +69,8 @@ struct Open {
     partitions: i32,
     /// The stage that the checks of the sealed copy propose.
     proposal: Option<Stage>,
+    /// A description of the final configs that the target has not stored.
+    other_configs: Option<String>,
 }
 
 /// The topics of one call. Each is either open or has its result.
@@ -75,6 +79,7 @@ struct Run<'a> {
     options: &'a PromotionOptions,
     open: Vec<Open>,
     results: Promotions,
+    ignored: Ignored,
 }
 
 impl Promoter {
@@ -136,8 +141,8 @@ impl Promoter {
             let mut run = Run::new(&self.claims, options);
             run.find(topics).await?;
             run.check().await;
+            run.check_configs().await;
             if options.only_check {
-                run.check_configs().await;
                 run.finish(&Promoted::Possible);
                 return Ok(run.results);
             }
@@ -164,6 +169,7 @@ impl Promoter {
         run.find(topics).await?;
         mandate.check().await?;
         run.check().await;
+        run.check_configs().await;
         if run.results.is_empty() {
             run.seal().await;
             run.find_ends().await;
@@ -232,8 +238,8 @@ impl Sealed {
 }
 
 impl<'a> Run<'a> {
-    const fn new(claims: &'a Claims, options: &'a PromotionOptions) -> Self {
-        Self { claims, options, open: Vec::new(), results: Promotions::new() }
+    fn new(claims: &'a Claims, options: &'a PromotionOptions) -> Self {
+        Self { claims, options, open: Vec::new(), results: Promotions::new(), ignored: Ignored::default() }
     }
 
     async fn find(&mut self, topics: &[&str]) -> Result<(), ClusterError> {
@@ -249,6 +255,7 @@ impl<'a> Run<'a> {
                         state,
                         partitions: count.try_into().unwrap_or(i32::MAX),
                         proposal: None,
+                        other_configs: None,
                     });
                     continue;
                 }
@@ -291,10 +298,11 @@ impl<'a> Run<'a> {
     }
 
     async fn complete(&mut self) {
-        self.restore_configs().await;
+        self.restore_configs(false).await;
         self.remove_protection().await;
         // A mirror may have changed a held config once more.
-        self.restore_configs().await;
+        self.restore_configs(true).await;
+        self.require_configs();
         let completed = |open: &Open| match open.state.stage.clone() {
             Stage::Promoted { ends, configs, others, .. } => {
                 Some(Stage::Promoted { ends, configs, others, is_complete: true })
@@ -304,7 +312,12 @@ impl<'a> Run<'a> {
         let results = self.advance(completed).await;
         let now = self.open.iter().filter(|open| open.state.stage.is_complete());
         let now: Vec<_> = now
-            .map(|open| (open.state.claim.topic.clone(), Ok(Promoted::Now { ends: open.ends() })))
+            .map(|open| {
+                (
+                    open.state.claim.topic.clone(),
+                    Ok(Promoted::Now { ends: open.ends(), other_configs: open.other_configs.clone() }),
+                )
+            })
             .collect();
         self.require(results, Stage::is_complete);
         self.results.extend(now);

@@ -48,6 +48,10 @@ pub(crate) struct HeldConfigs {
     pub(crate) defaults: BTreeMap<String, String>,
 }
 
+/// The configs with which a copy was created, and that the target has accepted but not stored. Written with its claim.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Unstored(pub(crate) BTreeMap<String, String>);
+
 /// The progress of a partition. Written by the mirror that owns it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -226,6 +230,10 @@ impl Record for Verified {
 
 impl Record for HeldConfigs {
     const KIND: &'static str = "settings";
+}
+
+impl Record for Unstored {
+    const KIND: &'static str = "unstored";
 }
 
 impl Record for Checkpoint {

@@ -26,6 +26,7 @@ use crate::direct::DirectConfig;
 use crate::direct::permissions::Operation;
 use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
 use direct::Allowed;
+pub use direct::{Rehearsal, rehearse};
 pub use types::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step};
 
 /// A boxed future is not compiled again by each caller.

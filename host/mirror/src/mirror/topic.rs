@@ -186,7 +186,9 @@ impl Topic {
     /// Updates the facts that depend on the configs of the source.
     pub(super) fn learn(&self, source: &TopicSettings) {
         self.is_copy.store(configs::is_copy(source), Ordering::Relaxed);
-        let retention = source.value("delete.retention.ms").and_then(|ms| ms.parse().ok()).unwrap_or(0);
+        let retention = source.value(configs::TOMBSTONES).and_then(|ms| ms.parse().ok()).unwrap_or(0);
+        // Redpanda keeps tombstones for ever with -1.
+        let retention = if retention < 0 { i64::MAX } else { retention };
         self.tombstones_ms
             .store(if configs::is_compacted(source) { retention } else { -1 }, Ordering::Relaxed);
     }

@@ -11,28 +11,80 @@ use super::{ASKED_MAX, NotPromoted, Open, Run};
 use crate::concurrently;
 use crate::configs::{Change, words};
 use crate::direct::claims::Claims;
+use crate::direct::configuring::{Cause, Configuring, Unmet};
+use crate::direct::held::is_temporary;
 use crate::direct::protection;
+use crate::direct::records::{HeldConfigs, Stage};
 use crate::requests::Denied;
 
 /// The time in which a broker reports changed configs, and the first pause between two looks.
 const APPLIED_MAX: Duration = Duration::from_secs(30);
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+const REPEAT: &str = "and repeat the promotion; or accept the present values with `verbatim promote --force`";
+
+/// The final configs of a copy, and those that its topic has now.
+type Found = Result<(HeldConfigs, TopicSettings), ClusterError>;
 
 impl Run<'_> {
-    /// Refuses the copies whose settings the target would not change.
+    /// Refuses the copies whose configs the target would not change, before their promotion begins.
     pub(super) async fn check_configs(&mut self) {
-        let altered = self.alter(Instant::now()).await;
-        self.keep(altered.into_iter().map(|result| result.map(drop)));
+        if !self.options.allows_other_configs {
+            let found = self.read_configs().await;
+            let checks = self
+                .open
+                .iter()
+                .zip(found)
+                .map(|(open, found)| Box::pin(self.check_one(open, found)) as BoxFuture<'_, _>);
+            let results = concurrently(ASKED_MAX, checks.collect()).await;
+            self.keep(results);
+        }
     }
 
-    /// Changes the configs until the cluster reports the final ones.
-    pub(super) async fn restore_configs(&mut self) {
+    async fn check_one(&self, Open { state, .. }: &Open, found: Found) -> Result<(), NotPromoted> {
+        let (topic, only_check) = (&state.claim.topic, self.options.only_check);
+        // The promotion itself outlasts temporary failures.
+        let (configs, real) = match found {
+            _ if !only_check && state.stage != Stage::Copy => return Ok(()),
+            Err(error) if !only_check && error.is_temporary() => return Ok(()),
+            found => found.map_err(|error| unreadable(topic, &error))?,
+        };
+        let mut changes = configs.to_promote(&real);
+        changes.retain(|change| configs.has_effect(change, &real));
+        match self.claims.validate_steps(topic, &real, &changes).await {
+            Err(denied) if only_check || !matches!(denied, Denied::Passing(_)) => {
+                let (configs, command) =
+                    (words(&changes), configs_command(&address(self.claims), topic, &changes));
+                let why = format!(
+                    "the target does not accept its settings ({configs}): {denied}; change them with `{command}`, {REPEAT}"
+                );
+                Err(NotPromoted::failed(topic, &why))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Changes the configs, and notes those that the target does not store. If `is_patient`, it waits for a broker that lags.
+    pub(super) async fn restore_configs(&mut self, is_patient: bool) {
         let (deadline, mut pause) = (Instant::now() + APPLIED_MAX, PAUSE_MIN);
+        let is_patient = is_patient && !self.options.allows_other_configs;
         loop {
-            let altered = self.alter(deadline).await;
-            let is_done = !altered.contains(&Ok(false));
-            self.keep(altered.into_iter().map(|result| result.map(drop)));
+            let (is_last, found) = (Instant::now() >= deadline, self.read_configs().await);
+            let attempts = self.open.iter().zip(found).map(|(open, found)| {
+                Box::pin(self.restore_one(open, found, is_last))
+                    as BoxFuture<'_, Result<Option<Vec<Unmet>>, NotPromoted>>
+            });
+            let (results, mut is_done) = (concurrently(ASKED_MAX, attempts.collect()).await, true);
+            for (open, result) in self.open.iter_mut().zip(&results) {
+                match result {
+                    Ok(Some(unmet)) => {
+                        is_done &= is_last || !is_patient || !unmet.iter().any(may_be_late);
+                        open.other_configs = describe(self.claims, &open.state.claim.topic, unmet);
+                    }
+                    result => is_done &= result.is_err(),
+                }
+            }
+            self.keep(results.into_iter().map(|result| result.map(drop)));
             if is_done {
                 return;
             }
@@ -41,55 +93,54 @@ impl Run<'_> {
         }
     }
 
-    /// Makes one attempt. Returns for each copy whether it had its configs before.
-    async fn alter(&self, deadline: Instant) -> Vec<Result<bool, NotPromoted>> {
-        let is_last = Instant::now() >= deadline;
-        let names: Vec<&str> = self.open.iter().map(|open| open.state.claim.topic.as_str()).collect();
-        let mut all = self.claims.cluster.settings(None, &names).await;
-        let attempts = self.open.iter().map(|open| {
-            let real = all.as_mut().map_err(|error| error.clone()).and_then(|all| {
-                all.remove(&open.state.claim.topic)
-                    .unwrap_or_else(|| Err(ClusterError::Unknown(open.state.claim.topic.clone())))
-            });
-            Box::pin(self.alter_one(open, real, is_last)) as BoxFuture<'_, _>
-        });
-        concurrently(ASKED_MAX, attempts.collect()).await
-    }
-
-    async fn alter_one(
+    /// Makes one attempt. Returns the configs that the topic lacks, or `None` after a temporary failure.
+    async fn restore_one(
         &self,
         Open { state, .. }: &Open,
-        real: Result<TopicSettings, ClusterError>,
+        found: Found,
         is_last: bool,
-    ) -> Result<bool, NotPromoted> {
-        let (topic, only_check) = (&state.claim.topic, self.options.only_check);
-        let wanted = self.claims.store.held_configs(&state.claim);
-        let (changes, real) = match real.and_then(|real| Ok((wanted?.to_promote(&real), real))) {
-            Ok((changes, _)) if changes.is_empty() => return Ok(true),
-            Ok(found) => found,
-            Err(error) if error.is_temporary() && !is_last => return Ok(false),
-            Err(error) => {
-                return Err(NotPromoted::failed(
-                    topic,
-                    &format!("its settings cannot be read: {}", error.explained()),
-                ));
-            }
+    ) -> Result<Option<Vec<Unmet>>, NotPromoted> {
+        let topic = &state.claim.topic;
+        let (configs, real) = match found {
+            Err(error) if error.is_temporary() && !is_last => return Ok(None),
+            found => found.map_err(|error| unreadable(topic, &error))?,
         };
-        let altered = match only_check {
-            true => self.claims.validate(topic, &changes).await,
-            false => self.claims.alter((state, &real), &changes).await,
-        };
-        let why = match altered {
-            Ok(()) if only_check => return Ok(false),
-            Ok(()) | Err(Denied::Passing(_)) if !is_last => return Ok(false),
-            Ok(()) => "it still reports other values".to_owned(),
-            Err(denied) => denied.to_string(),
-        };
-        let (configs, command) = (words(&changes), configs_command(&address(self.claims), topic, &changes));
-        let why = format!(
-            "the target does not accept its settings ({configs}): {why}; change them with `{command}`, and repeat the promotion"
-        );
-        Err(NotPromoted::failed(topic, &why))
+        let mut copy = Configuring::copy((self.claims, &self.ignored), state, real);
+        Ok(match copy.promote(&configs).await {
+            Ok(unmet) => Some(unmet),
+            // A service may also refuse with an error that usually passes.
+            Err(denied) => is_last.then(|| {
+                let unmet = |change: &Change| Unmet::new(change, Cause::Refused(denied.clone()), &copy.real);
+                configs.to_promote(&copy.real).iter().map(unmet).collect()
+            }),
+        })
+    }
+
+    /// Ends the topics that lack a final config, unless the operator accepts this.
+    pub(super) fn require_configs(&mut self) {
+        let result =
+            |open: &Open| match open.other_configs.as_ref().filter(|_| !self.options.allows_other_configs) {
+                Some(why) => {
+                    let topic = &open.state.claim.topic;
+                    let text =
+                        format!("producers can write to the topic, but {why}, {REPEAT}, topic=`{topic}`");
+                    Err(NotPromoted { text, ..NotPromoted::failed(topic, why) })
+                }
+                None => Ok(()),
+            };
+        let results: Vec<_> = self.open.iter().map(result).collect();
+        self.keep(results);
+    }
+
+    async fn read_configs(&self) -> Vec<Found> {
+        let names: Vec<&str> = self.open.iter().map(|open| open.state.claim.topic.as_str()).collect();
+        let mut all = self.claims.cluster.settings(None, &names).await;
+        let found = self.open.iter().map(|Open { state, .. }| {
+            let real = all.as_mut().map_err(|error| error.clone())?.remove(&state.claim.topic);
+            let real = real.ok_or_else(|| ClusterError::Unknown(state.claim.topic.clone()))??;
+            Ok((self.claims.store.held_configs(&state.claim)?, real))
+        });
+        found.collect()
     }
 
     pub(super) async fn remove_protection(&mut self) {
@@ -110,6 +161,25 @@ impl Run<'_> {
         let results: Vec<_> = names.iter().map(result).collect();
         self.keep(results);
     }
+}
+
+/// Returns true if a broker may have yet to learn of a change.
+fn may_be_late(unmet: &Unmet) -> bool {
+    unmet.cause == Cause::NotStored
+        && unmet.shown.as_ref().is_some_and(|shown| is_temporary(&unmet.change.0, shown))
+}
+
+fn describe(claims: &Claims, topic: &str, unmet: &[Unmet]) -> Option<String> {
+    let reasons = unmet.iter().map(Unmet::to_string).reduce(|all, one| format!("{all}, and {one}"))?;
+    // A target that ignores the first step of such a pair would delete records after the second one.
+    let sent = unmet.iter().filter(|one| !matches!(one.cause, Cause::Needs(_)));
+    let command =
+        configs_command(&address(claims), topic, &Vec::from_iter(sent.map(|one| one.change.clone())));
+    Some(format!("{reasons}; once it allows this, run `{command}`"))
+}
+
+fn unreadable(topic: &str, error: &ClusterError) -> NotPromoted {
+    NotPromoted::failed(topic, &format!("its settings cannot be read: {}", error.explained()))
 }
 
 /// Explains why producers are still denied.

@@ -12,6 +12,8 @@ pub struct PromotionOptions {
     pub allows_missing_records: bool,
     /// Accepts a copy with fillers, with records of other clients, or with records at other offsets than at the source.
     pub allows_wrong_records: bool,
+    /// Accepts a topic that keeps other configs than its final ones, because the target does not store these.
+    pub allows_other_configs: bool,
     /// True if the caller has judged the [report](DirectCopy::report) itself.
     pub ignores_report: bool,
 }
@@ -53,6 +55,8 @@ pub enum Promoted {
     Now {
         /// The offsets at which the source's records end, by partition.
         ends: Vec<i64>,
+        /// A description of the final configs that it lacks, with [`PromotionOptions::allows_other_configs`].
+        other_configs: Option<String>,
     },
     /// An earlier call has completed its promotion.
     #[non_exhaustive]

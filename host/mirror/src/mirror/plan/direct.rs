@@ -1,11 +1,13 @@
 //! The part of a dry run that only direct copies need: what the target allows, and what the gaps of each topic cost.
 
 mod gaps;
+mod rehearsal;
 
 use verbatim_client::cluster::Topics;
 
 use super::types::{PlannedTopic, Step};
 use crate::configs::Change;
+use crate::direct::configuring::{Cause, Unmet};
 use crate::direct::means::Means;
 use crate::direct::permissions::{self, Operation};
 use crate::direct::records::Checkpoint;
@@ -13,6 +15,7 @@ use crate::direct::{STATE_TOPIC, held};
 use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::target::{Direct, of_target};
 use crate::requests::Denied;
+pub use rehearsal::{Rehearsal, rehearse};
 
 /// The abilities of the target that apply to all topics.
 pub(super) struct Allowed {
@@ -44,7 +47,7 @@ impl Allowed {
         match &self.means {
             Ok(Means::Markers) => "the target lets this user fill gaps with markers".to_owned(),
             Ok(Means::Transactions) => {
-                "the target lets this user fill gaps with empty transactions; markers are faster, but need Alter on the cluster".to_owned()
+                "the target lets this user fill gaps with empty transactions; markers are faster, but need Alter on the cluster; a dry run cannot measure whether each transaction takes one offset".to_owned()
             }
             Err(reasons) => format!("the target does not let this user fill gaps: {reasons}"),
         }
@@ -101,19 +104,31 @@ pub(super) async fn refusal(
     change: &Change,
     denied: &[Operation],
 ) -> Option<String> {
-    if planned.step != Step::Create {
-        let checked = direct.claims.validate(&planned.target_topic, std::slice::from_ref(change)).await;
-        return checked
-            .err()
-            .filter(|denied| !matches!(denied, Denied::Passing(_)))
-            .map(|denied| denied.to_string());
-    } else if held::is_about_timestamps(&change.0) {
-        return denied
-            .contains(&Operation::AlterConfigs)
-            .then(|| "this user may not change it after the copy".to_owned());
-    }
-    // A new topic has all other configs that the target accepts.
-    change.1.as_ref().map(|_| "it does not create a topic with this value".to_owned())
+    let (claims, topic) = (&direct.claims, &planned.target_topic);
+    let unmet = if planned.step != Step::Create {
+        let (real, changes) = (claims.real_configs(topic).await.ok()?, std::slice::from_ref(change));
+        let denied = claims.validate_steps(topic, &real, changes).await.err();
+        let cause = Cause::Refused(denied.filter(|denied| !matches!(denied, Denied::Passing(_)))?);
+        if Unmet::new(change, cause.clone(), &real).is_same_value() {
+            return None;
+        }
+        let finals = claims.configs(&[topic]).await.ok().and_then(|mut all| all.remove(topic)?.ok());
+        Unmet::new(change, cause, &finals.unwrap_or(real))
+    } else {
+        match direct.not_created(topic, &change.0) {
+            // A limit of timestamps is created with its held value, which the target may shorten.
+            Some(unmet) if unmet.change == *change || unmet.cause != Cause::NotStored => {
+                Unmet { change: change.clone(), ..unmet }
+            }
+            _ if held::is_about_timestamps(&change.0) => {
+                return denied
+                    .contains(&Operation::AlterConfigs)
+                    .then(|| "this user may not change it after the copy".to_owned());
+            }
+            _ => return None,
+        }
+    };
+    (!unmet.is_same_value()).then(|| unmet.explained())
 }
 
 /// Describes the operations without which a copy is not possible, if there are any.

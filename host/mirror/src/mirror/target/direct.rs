@@ -2,24 +2,24 @@
 
 mod claiming;
 mod creation;
+mod holding;
+mod trials;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::OnceCell;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{
-    Cluster, ClusterError, Partition, Permit as _, Setting, TopicSettings, id_text,
-};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, Permit as _, id_text};
 use verbatim_client::membership::Membership;
 use verbatim_net::client::ClientError;
-use verbatim_protocol::messages::InitProducerIdRequest;
 use verbatim_protocol::topic_properties::{MODULE, PREFIX};
 
-use crate::configs::{Change, is_same};
+use crate::configs::Change;
 use crate::direct::batcher::Batcher;
 use crate::direct::claims::{ByTopic, Claims};
-use crate::direct::held::{self, Held};
+use crate::direct::configuring::{Configuring, Ignored};
+use crate::direct::held;
 use crate::direct::housekeeping::Housekeeping;
 use crate::direct::means::{self, FORBIDDEN, Means};
 use crate::direct::records::{Claim, CopyState, Fillers, HeldConfigs, Stage};
@@ -35,6 +35,8 @@ use crate::requests::Denied;
 /// The remedy for a missing permission at the target.
 const GRANT: &str = "grant this user All on the copies and on the topic __verbatim_direct, Read on the group __verbatim_direct, \
     and Write on the transactional ids with the prefix __verbatim_direct";
+
+type Unclaimed = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The target of direct copies.
 #[derive(Debug)]
@@ -53,8 +55,12 @@ pub(in crate::mirror) struct Direct {
     /// The configs that the user has chosen.
     wanted: BTreeMap<String, String>,
     on_data_lost: OnDataLost,
-    /// The topics that this mirror has created and not seen claimed. An abort at that moment removes their intents.
-    unclaimed: Mutex<BTreeSet<String>>,
+    /// The topics that this mirror has created and not seen claimed, with their configs. An abort at that moment removes their intents.
+    unclaimed: Mutex<Unclaimed>,
+    validated: Mutex<creation::Validated>,
+    ignored: Ignored,
+    watched: Mutex<holding::Watched>,
+    trials: tokio::sync::Mutex<trials::Trials>,
     has_state_topic: OnceCell<()>,
     producers: OnceCell<(i64, i64)>,
     means: OnceCell<Means>,
@@ -84,6 +90,10 @@ impl Direct {
                 .collect(),
             on_data_lost: mirror.on_data_lost,
             unclaimed: Mutex::default(),
+            validated: Mutex::default(),
+            ignored: Ignored::default(),
+            watched: Mutex::default(),
+            trials: tokio::sync::Mutex::default(),
             has_state_topic: OnceCell::new(),
             producers: OnceCell::new(),
             means: OnceCell::new(),
@@ -101,6 +111,7 @@ impl Direct {
             }),
             false => error,
         })?;
+        self.watch(topics).await?;
         self.claims.configs(topics).await
     }
 
@@ -125,16 +136,7 @@ impl Direct {
 
     /// Returns the producer ids of records and of markers for partitions that have none yet.
     pub(in crate::mirror) async fn producers(&self) -> Result<(i64, i64), PartitionError> {
-        let new = async || {
-            let (what, request) =
-                ("InitProducerId", InitProducerIdRequest::default().with_transactional_id(None));
-            let response =
-                self.claims.cluster.call_any(what, 0, &request, |response| response.error_code).await?;
-            match response.error_code {
-                0 => Ok(response.producer_id.0),
-                code => Err(ClusterError::Refused { what: what.to_owned(), code }),
-            }
-        };
+        let new = || self.coordinators.new_producer();
         let both = self.producers.get_or_try_init(async || Ok((new().await?, new().await?))).await;
         both.copied().map_err(of_target)
     }
@@ -184,25 +186,20 @@ impl Direct {
                 .iter()
                 .cloned()
                 .partition(|(name, _)| name.starts_with(PREFIX) || held::is_held(name));
-            let mut later: Vec<Change> =
-                stored.iter().filter(|(name, _)| held::is_held(name)).cloned().collect();
+            let later: Vec<Change> = stored.iter().filter(|(name, _)| held::is_held(name)).cloned().collect();
             let mut configs = store.held_configs(&state.claim)?;
             if !later.is_empty() || !at_once.is_empty() {
                 self.config.mandate().check().await?;
                 let real = claims.real_configs(topic).await?;
-                later.retain(|(name, value)| {
-                    let wanted = value.as_ref().or(configs.defaults.get(name));
-                    !wanted.zip(real.value(name)).is_some_and(|(wanted, present)| is_same(wanted, present))
-                });
-                claims.validate(topic, &later).await?;
-                claims.alter((&state, &real), &at_once).await?;
+                self.check_finals((&state.claim, &configs, &real), later).await?;
+                let mut copy = Configuring::copy((claims, &self.ignored), &state, real);
+                if let Some(unmet) = copy.apply(at_once).await?.first() {
+                    return Err(Denied::Unsupported(unmet.explained()));
+                }
+                // Another mirror may have changed the record during a trial.
+                configs = store.held_configs(&state.claim)?;
             }
-            for (name, value) in &stored {
-                match value {
-                    Some(value) => configs.overrides.insert(name.clone(), value.clone()),
-                    None => configs.overrides.remove(name),
-                };
-            }
+            configs.change(&stored);
             if !stored.is_empty() {
                 store.put(&state.claim, None, Some(&configs)).await?;
             }
@@ -210,85 +207,18 @@ impl Direct {
         })
     }
 
-    /// Gives a topic the configs of a copy, as far as the target allows, and tells its partitions the result.
-    pub(in crate::mirror) fn hold<'a>(
-        &'a self,
-        topic: &'a Topic,
-    ) -> BoxFuture<'a, Result<(), PartitionError>> {
-        Box::pin(async move {
-            let (claims, _turn) = (&self.claims, topic.changing.lock().await);
-            topic.doubt_held();
-            let state = claims.states(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
-            let state = state.ok_or_else(|| {
-                PartitionError::Retriable(format!("target: {} is no copy", topic.copy).into())
-            })?;
-            self.config.mandate().check().await.map_err(of_target)?;
-            if state.stage != Stage::Copy {
-                return Ok(());
-            }
-            let mut real = claims.real_configs(&topic.copy).await.map_err(of_target)?;
-            let (configs, fillers) = self.stored(&state.claim).map_err(of_target)?;
-            for (name, value) in self.try_each((&state, &real), configs.to_hold(&real, &fillers)).await? {
-                let value = value.as_ref().or(configs.defaults.get(&name));
-                real.all.insert(name, Setting::new(value.map(String::as_str), None));
-            }
-            if real.value(held::TIMESTAMP_TYPE).is_some_and(|kind| kind != "CreateTime") {
-                let reason =
-                    format!("the target's topic {} would replace the timestamps of records", topic.copy);
-                let remedy =
-                    "Set message.timestamp.type=CreateTime on it, or grant this user AlterConfigs on it.";
-                return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }));
-            }
-            let held = Held::new(state.claim.clone(), &configs, &real);
-            self.check_properties(&held.properties)?;
-            self.config.admission().inspect(|admission| admission.follow(&topic.copy, &held.properties));
-            topic.hold(Arc::new(held));
-            Ok(())
-        })
+    async fn state_of(&self, topic: &Topic) -> Result<Arc<CopyState>, PartitionError> {
+        let state = self.claims.states(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
+        state.ok_or_else(|| PartitionError::Retriable(format!("target: {} is no copy", topic.copy).into()))
     }
 
-    /// Returns true if the target accepts the configs with which its cleaner removes fillers.
-    pub(in crate::mirror) async fn may_clean(&self, claim: &Claim) -> Result<bool, PartitionError> {
-        let real = self.claims.real_configs(&claim.topic).await.map_err(of_target)?;
-        let (configs, _) = self.stored(claim).map_err(of_target)?;
-        let changes = configs.to_hold(&real, &[Fillers::Rolling, Fillers::Cleaning]);
-        match self.claims.validate(&claim.topic, &changes).await {
-            Err(Denied::Passing(text)) => Err(PartitionError::Retriable(format!("target: {text}").into())),
-            checked => Ok(checked.is_ok() && real.value(held::ROLLING.0).is_some()),
-        }
-    }
-
-    fn unclaimed(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    fn unclaimed(&self) -> MutexGuard<'_, Unclaimed> {
         self.unclaimed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn stored(&self, claim: &Claim) -> Result<(HeldConfigs, Vec<Fillers>), ClusterError> {
         let store = &self.claims.store;
         Ok((store.held_configs(claim)?, store.all(claim)?.into_values().collect()))
-    }
-
-    /// Makes those changes of real configs that the target accepts, and returns them.
-    async fn try_each(
-        &self,
-        copy: (&Arc<CopyState>, &TopicSettings),
-        changes: Vec<Change>,
-    ) -> Result<Vec<Change>, PartitionError> {
-        let (mut groups, mut made) = (vec![changes], Vec::new());
-        while let Some(changes) = groups.pop() {
-            match self.claims.alter(copy, &changes).await {
-                Ok(()) => made.extend(changes),
-                Err(Denied::Passing(text)) => {
-                    return Err(PartitionError::Retriable(format!("target: {text}").into()));
-                }
-                Err(denied) if changes.len() > 1 && !denied.is_unauthorized() => {
-                    groups.extend(changes.into_iter().map(|change| vec![change]));
-                }
-                Err(denied) => {
-                    tracing::debug!(topic = copy.0.claim.topic, ?changes, %denied, "a copy keeps its own settings")
-                }
-            }
-        }
-        Ok(made)
     }
 
     /// Checks the configs that Kafka does not have. A rule without its module could reveal data that it should remove.
@@ -303,6 +233,10 @@ impl Direct {
         let remedy = "Correct --target-config, or add the module to the mirror.";
         checked.map_err(|reason| PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }))
     }
+}
+
+fn retriable(denied: Denied) -> PartitionError {
+    PartitionError::Retriable(format!("target: {denied}").into())
 }
 
 /// Classifies a failed request to the target of direct copies.

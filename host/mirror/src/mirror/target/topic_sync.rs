@@ -17,7 +17,7 @@ use crate::mirror::status::StatusRegistry;
 use crate::mirror::topic::Topic;
 use crate::requests::Denied;
 
-/// The interval at which a direct copy gets back the configs that someone else has changed.
+/// The interval at which a direct copy tries again to get the configs that its target has refused.
 const HOLD_INTERVAL: Duration = Duration::from_secs(120);
 
 /// Maintains topics at the target.
@@ -125,9 +125,9 @@ impl TopicSync<'_> {
                 refused.extend(refusal.map(|denied| configs::refused(change, &denied.to_string())));
             }
         }
-        if let Some(direct) =
-            self.admin.direct().filter(|_| !changes.is_empty() || !topic.was_held_within(HOLD_INTERVAL))
-        {
+        if let Some(direct) = self.admin.direct().filter(|direct| {
+            !changes.is_empty() || !direct.is_unchanged(&topic.copy) || !topic.was_held_within(HOLD_INTERVAL)
+        }) {
             direct.hold(topic).await?;
         }
         Ok(refused)

@@ -7,10 +7,10 @@ use verbatim_protocol::topic_properties::REWRITE;
 
 use super::{Direct, of_target};
 use crate::concurrently;
-use crate::configs::is_copy;
-use crate::direct::held::is_held;
+use crate::configs::{is_copy, is_same, overrides};
+use crate::direct::held::{is_about_timestamps, is_held};
 use crate::direct::mandate::changed;
-use crate::direct::records::{Checkpoint, Claim, CopyState, HeldConfigs, Origin, Stage};
+use crate::direct::records::{Checkpoint, Claim, CopyState, HeldConfigs, Origin, Stage, Unstored};
 use crate::direct::{Copies, Described};
 use crate::mirror::config::OnDataLost;
 use crate::mirror::overlap::{Candidate, Overlap};
@@ -45,7 +45,7 @@ impl Direct {
             }
             let real = self.claims.real_configs(&topic.copy).await.map_err(of_target)?;
             let is_ours = self.claims.store.intent(&topic.copy).map_err(of_target)? == Some(topic.id)
-                || self.unclaimed().contains(&topic.copy);
+                || self.unclaimed().contains_key(&topic.copy);
             let is_new = is_ours && self.is_empty(found).await?;
             let continued = match is_new {
                 true => Ok(None),
@@ -58,7 +58,7 @@ impl Direct {
             let continued = continued?;
             self.check_properties(&self.own_properties(&real))?;
             if !is_dry {
-                self.store_claim(topic, (found, &state), self.configs_of(&real, is_new), continued).await?;
+                self.store_claim(topic, (found, &state), &real, continued).await?;
             }
             Ok(Some(!is_new))
         })
@@ -158,10 +158,9 @@ impl Direct {
         let compared: Result<Vec<Overlap>, _> =
             concurrently(COMPARING_MAX, compared.collect()).await.into_iter().collect();
         let checkpoints = self.checkpoints(topic, &compared?)?;
-        let overrides = real.all.iter().filter(|(_, one)| one.is_override);
         let origin = Origin {
             ends: checkpoints.iter().map(|one| one.end).collect(),
-            overrides: overrides.filter_map(|(name, one)| Some((name.clone(), one.value.clone()?))).collect(),
+            overrides: overrides(real),
             reversals: successor.map_or(0, |source| source.reversals).saturating_add(1),
         };
         Ok((origin, checkpoints))
@@ -203,13 +202,14 @@ impl Direct {
     }
 
     /// Returns the record of a topic with these configs.
-    fn configs_of(&self, real: &TopicSettings, is_new: bool) -> HeldConfigs {
+    pub(in crate::mirror) fn configs_of(&self, real: &TopicSettings, is_new: bool) -> HeldConfigs {
         let mut configs = HeldConfigs { overrides: self.own_properties(real), ..HeldConfigs::default() };
         for (name, setting) in real.all.iter().filter(|(name, _)| is_held(name)) {
+            // A new topic has all other chosen values, as far as the target stores them.
             let own = self
                 .wanted
                 .get(name)
-                .filter(|_| is_new)
+                .filter(|_| is_new && is_about_timestamps(name))
                 .or(setting.value.as_ref().filter(|_| setting.is_override));
             configs.overrides.extend(own.map(|value| (name.clone(), value.clone())));
             configs.defaults.extend(setting.default.clone().map(|value| (name.clone(), value)));
@@ -221,7 +221,7 @@ impl Direct {
         &self,
         topic: &Topic,
         (found, state): (&TopicInfo, &CopyState),
-        configs: HeldConfigs,
+        real: &TopicSettings,
         continued: Option<Continued>,
     ) -> Result<(), PartitionError> {
         self.create_state_topic()
@@ -248,6 +248,15 @@ impl Direct {
             source_topic_id: topic.id,
             producers: Some((producer, marker_producer)),
         };
+        let configs = self.configs_of(real, continued.is_none());
+        let mut unstored =
+            self.unclaimed().get(&topic.copy).filter(|_| continued.is_none()).cloned().unwrap_or_default();
+        unstored.retain(|name, asked| {
+            is_held(name) && real.value(name).is_some_and(|value| !is_same(value, asked))
+        });
+        if !unstored.is_empty() {
+            store.put(&claim, None, Some(&Unstored(unstored))).await.map_err(of_target)?;
+        }
         let (origin, checkpoints) = continued.unzip();
         let checkpoints: Vec<_> = checkpoints
             .into_iter()

@@ -1,6 +1,7 @@
 //! Creates the topics of direct copies. They get their final configs at once, because some targets never change any.
 
 use std::collections::BTreeMap;
+use std::sync::{MutexGuard, PoisonError};
 
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
@@ -10,9 +11,12 @@ use verbatim_protocol::topic_properties::PREFIX;
 
 use super::Direct;
 use crate::concurrently;
-use crate::configs::{self, AtTarget, shapes_records};
+use crate::configs::{self, AtTarget, is_same, shapes_records};
+use crate::direct::configuring::{Cause, Unmet};
 use crate::direct::records::Stage;
+use crate::direct::scratch::{self, Template};
 use crate::direct::{Copies, held};
+use crate::mirror::config::MirrorConfig;
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::target::admin::NewCopy;
 use crate::requests::{self, Created, Denied, incomplete};
@@ -27,6 +31,16 @@ struct Planned<'a> {
     /// The target's defaults.
     defaults: TopicSettings,
     overrides: BTreeMap<String, String>,
+    /// The configs that it would not get.
+    unmet: Vec<Unmet>,
+}
+
+/// The results of a dry run's validations.
+#[derive(Debug, Default)]
+pub(super) struct Validated {
+    /// The most partitions that the target has accepted for a topic.
+    partitions: i32,
+    unmet: BTreeMap<String, Vec<Unmet>>,
 }
 
 impl Direct {
@@ -40,13 +54,46 @@ impl Direct {
         })
     }
 
+    /// Returns the properties with which the copy of such a source would be created.
+    pub(in crate::mirror) async fn template(
+        &self,
+        config: &MirrorConfig,
+        source: &TopicSettings,
+        source_replicas: Option<i16>,
+    ) -> Result<Template, Denied> {
+        let (name, wanted, replicas) =
+            (&scratch::new_name(), &config.target_config, config.replication_factor);
+        let new = NewCopy {
+            name,
+            partitions: 1,
+            source_id: Uuid::nil(),
+            source_replicas,
+            source: Some(source),
+            wanted,
+            replicas,
+        };
+        let plain = self.validate(requests::topic(name, 1, replicas, [])).await?.ok_or_else(incomplete)?;
+        let planned = self.accepted(&new, plain, self.claims.brokers().await?).await?;
+        Ok(Template { replicas: planned.replicas(), overrides: planned.overrides })
+    }
+
+    /// Returns the reason why the copy in a dry run would be created without a config.
+    pub(in crate::mirror) fn not_created(&self, topic: &str, config: &str) -> Option<Unmet> {
+        self.validated().unmet.get(topic)?.iter().find(|one| one.change.0 == config).cloned()
+    }
+
     async fn create(&self, new: &[NewCopy<'_>], only_check: bool) -> Result<Vec<Created>, Denied> {
         let brokers = self.claims.brokers().await?;
         let plain = new.iter().map(|new| requests::topic(new.name, 1, new.replicas, [])).collect();
         let planned = new.iter().zip(self.claims.create(plain, true).await).map(|(new, plain)| {
             Box::pin(async move {
                 let Some(plain) = plain? else { return Ok(None) };
-                self.accepted(self.plan(new, plain, brokers)).await.map(Some)
+                let planned = self.accepted(new, plain, brokers).await?;
+                if only_check {
+                    self.validated().unmet.insert(new.name.to_owned(), planned.unmet.clone());
+                    self.check_partitions(&planned).await?;
+                }
+                Ok(Some(planned))
             }) as BoxFuture<'_, Result<Option<Planned<'_>>, Denied>>
         });
         let (mut results, mut accepted) = (Vec::new(), Vec::new());
@@ -66,10 +113,14 @@ impl Direct {
         self.forget_deleted(&Vec::from_iter(intents.iter().map(|(name, _)| *name))).await?;
         self.claims.store.put_intents(&intents).await?;
         let _change = self.claims.changes.begin().await;
-        let created =
-            self.claims.create(accepted.iter().map(|(_, one)| one.creatable()).collect(), false).await;
-        let made = intents.into_iter().zip(&created).filter(|(_, created)| matches!(created, Ok(Some(_))));
-        self.renew_intents(made.map(|(intent, _)| intent).collect()).await?;
+        let created = self
+            .claims
+            .create(accepted.iter().map(|(_, one)| one.creatable(one.new.partitions)).collect(), false)
+            .await;
+        let made = accepted.iter().zip(&created).filter(|(_, created)| matches!(created, Ok(Some(_))));
+        let made: Vec<&Planned<'_>> = made.map(|((_, one), _)| one).collect();
+        self.unclaimed().extend(made.iter().map(|one| (one.new.name.to_owned(), one.overrides.clone())));
+        self.renew_intents(made.iter().map(|one| (one.new.name, one.new.source_id)).collect()).await?;
         for ((place, _), created) in accepted.iter().zip(created) {
             results.get_mut(*place).into_iter().for_each(|result| result.clone_from(&created));
         }
@@ -78,7 +129,6 @@ impl Direct {
 
     /// Records the intents of new topics again if an abort has come between them and the creation.
     async fn renew_intents(&self, mut intents: Vec<(&str, Uuid)>) -> Result<(), ClusterError> {
-        self.unclaimed().extend(intents.iter().map(|(name, _)| (*name).to_owned()));
         let store = &self.claims.store;
         store.sync().await?;
         intents.retain(|(name, _)| {
@@ -115,10 +165,19 @@ impl Direct {
             .changes
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)));
-        let known = copied.filter(|(name, _)| defaults.all.is_empty() || defaults.all.contains_key(name));
+        let (known, unknown): (Vec<_>, Vec<_>) =
+            copied.partition(|(name, _)| defaults.all.is_empty() || defaults.all.contains_key(name));
+        let unmet = unknown
+            .into_iter()
+            .map(|(name, value)| Unmet::new(&(name, Some(value)), Cause::NotStored, &defaults));
         let chosen = self.wanted.clone().into_iter().filter(|(name, _)| !is_own(name, &defaults));
-        let mut planned =
-            Planned { new, replicas, overrides: known.chain(chosen).collect(), defaults: defaults.clone() };
+        let mut planned = Planned {
+            new,
+            replicas,
+            overrides: known.into_iter().chain(chosen).collect(),
+            defaults: defaults.clone(),
+            unmet: unmet.collect(),
+        };
         let lacking = held::lacking(&planned.settings());
         planned
             .overrides
@@ -126,31 +185,77 @@ impl Direct {
         planned
     }
 
-    /// Removes the source's configs that the target refuses. The first look at the copy reports them.
-    async fn accepted<'a>(&self, mut planned: Planned<'a>) -> Result<Planned<'a>, Denied> {
+    /// Plans a topic without the source's configs that the target refuses, given its response to one without any. The first look at
+    /// the copy reports them.
+    async fn accepted<'a>(
+        &self,
+        new: &'a NewCopy<'a>,
+        plain: (TopicSettings, i16),
+        brokers: i16,
+    ) -> Result<Planned<'a>, Denied> {
+        let (replicas, mut planned) = (plain.1, self.plan(new, plain, brokers));
         if let Err(PartitionError::Fatal(fatal)) =
             self.check_properties(&self.own_properties(&planned.defaults))
         {
             return Err(Denied::Unsupported(fatal.reason));
         }
-        let check = async |planned: &Planned<'_>| {
-            self.claims.create(vec![planned.creatable()], true).await.pop().ok_or_else(incomplete)?
-        };
-        match check(&planned).await {
-            Err(Denied::Refused { .. }) => {}
-            checked => return checked.map(|_| planned),
+        if planned.overrides.is_empty() && planned.replicas == replicas {
+            return Ok(planned);
         }
-        let copied: Vec<_> =
-            planned.overrides.extract_if(.., |name, _| !self.wanted.contains_key(name)).collect();
-        check(&planned).await?;
-        for (name, value) in copied {
-            planned.overrides.insert(name.clone(), value);
-            match check(&planned).await {
-                Err(Denied::Refused { .. }) => _ = planned.overrides.remove(&name),
-                checked => _ = checked?,
-            }
+        let mut shown = self.validate(planned.creatable(1)).await;
+        if matches!(shown, Err(Denied::Refused { .. })) {
+            shown = self.leave_out(&mut planned).await;
+        }
+        // Some targets answer a validation with their defaults, so only another override counts.
+        let (shown, _) = shown?.unwrap_or_default();
+        for (name, value) in configs::overrides(&shown) {
+            let asked = planned.overrides.get(&name).filter(|asked| !is_same(asked, &value));
+            planned.unmet.extend(
+                asked.map(|asked| Unmet::new(&(name, Some(asked.clone())), Cause::NotStored, &shown)),
+            );
         }
         Ok(planned)
+    }
+
+    /// Removes the configs that the target refuses. A chosen one may go only if it accepts what the target has anyway.
+    async fn leave_out(&self, planned: &mut Planned<'_>) -> Created {
+        let (defaults, source) = (&planned.defaults, planned.new.source);
+        let is_optional = |name: &String, value: &mut String| match defaults.value(name) {
+            _ if !self.wanted.contains_key(name) => true,
+            Some(default) => is_same(default, value),
+            None => !defaults.all.is_empty() && source.is_some_and(|source| source.all.contains_key(name)),
+        };
+        let optional: Vec<_> = planned.overrides.extract_if(.., is_optional).collect();
+        let mut shown = self.validate(planned.creatable(1)).await?;
+        for (name, value) in optional {
+            planned.overrides.insert(name.clone(), value);
+            match self.validate(planned.creatable(1)).await {
+                Err(denied @ Denied::Refused { .. }) => {
+                    let value = planned.overrides.remove(&name);
+                    planned.unmet.push(Unmet::new(&(name, value), Cause::Refused(denied), &planned.defaults));
+                }
+                checked => shown = checked?,
+            }
+        }
+        Ok(shown)
+    }
+
+    /// Validates the number of partitions if it is the highest so far. Each one counts against the controller's quota.
+    async fn check_partitions(&self, planned: &Planned<'_>) -> Result<(), Denied> {
+        let partitions = planned.new.partitions;
+        if partitions > self.validated().partitions.max(1) {
+            self.validate(planned.creatable(partitions)).await?;
+            self.validated().partitions = partitions;
+        }
+        Ok(())
+    }
+
+    async fn validate(&self, topic: CreatableTopic) -> Created {
+        self.claims.create(vec![topic], true).await.pop().ok_or_else(incomplete)?
+    }
+
+    fn validated(&self) -> MutexGuard<'_, Validated> {
+        self.validated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the chosen configs that a topic with these configs cannot store.
@@ -171,21 +276,22 @@ impl Direct {
 }
 
 impl Planned<'_> {
-    fn creatable(&self) -> CreatableTopic {
+    fn replicas(&self) -> Option<i16> {
+        (self.replicas > 0).then_some(self.replicas)
+    }
+
+    fn creatable(&self, partitions: i32) -> CreatableTopic {
         let configs = self.overrides.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        requests::topic(
-            self.new.name,
-            self.new.partitions,
-            Some(self.replicas).filter(|replicas| *replicas > 0),
-            configs,
-        )
+        requests::topic(self.new.name, partitions, self.replicas(), configs)
     }
 
     fn settings(&self) -> TopicSettings {
         let mut configs = self.defaults.clone();
         for (name, value) in &self.overrides {
+            let stored =
+                self.unmet.iter().find(|one| one.change.0 == *name).and_then(|one| one.shown.as_ref());
             let setting = configs.all.entry(name.clone()).or_default();
-            *setting = Setting::new(Some(value), setting.default.as_deref());
+            *setting = Setting::new(Some(stored.unwrap_or(value)), setting.default.as_deref());
         }
         configs
     }

@@ -1,0 +1,186 @@
+//! Runs the steps of direct copies on scratch topics of the target, and tells what the results mean for each topic.
+
+mod needs;
+mod play;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use verbatim_client::BoxFuture;
+use verbatim_client::cluster::{At, Cluster, Partition};
+use verbatim_protocol::clock::now_ms;
+use verbatim_protocol::names::first_of;
+
+use super::Allowed;
+use super::gaps::Fillable;
+use crate::concurrently;
+use crate::direct::permissions;
+use crate::mirror::config::MirrorConfig;
+use crate::mirror::partition_error::{FatalError, PartitionError, Side};
+use crate::mirror::peek::question;
+use crate::mirror::plan::partitions;
+use crate::mirror::plan::types::PlannedTopic;
+use crate::mirror::target::{Direct, Target, of_target};
+use crate::requests::Denied;
+use needs::Selected;
+use play::{Findings, Player};
+
+/// The number of scratch topics that exist at the same time.
+const PLAYING_MAX: usize = 16;
+
+/// The results of a rehearsal.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct Rehearsal {
+    /// The steps that have worked.
+    pub steps: Vec<String>,
+    /// The limits of the target that do not prevent the copies, and what could not be rehearsed.
+    pub notes: Vec<String>,
+    /// Everything that prevents them, each with its remedy.
+    pub problems: Vec<String>,
+    /// False if something could not be rehearsed.
+    pub is_complete: bool,
+}
+
+/// Sentences, each with the topics to which it applies.
+#[derive(Default)]
+struct Sentences(BTreeMap<String, BTreeSet<String>>);
+
+/// Rehearses the direct copies of these topics. The target's topics with `existing` names are continued, and others replaced.
+#[inline(never)]
+pub fn rehearse<'a>(
+    config: &'a MirrorConfig,
+    new: &'a [&'a str],
+    existing: &'a [&'a str],
+) -> BoxFuture<'a, Rehearsal> {
+    Box::pin(async move {
+        let (source, target) = config.clusters();
+        let admin = Target::new(config, (&source, &target));
+        let mut rehearsal = Rehearsal { is_complete: true, ..Rehearsal::default() };
+        if let Some(direct) = admin.direct().filter(|_| !new.is_empty() || !existing.is_empty())
+            && let Err(denied) = rehearsal.run(Player { config, direct }, &source, (new, existing)).await
+        {
+            rehearsal.is_complete = false;
+            rehearsal.notes.push(format!(
+                "not rehearsed, so only the copy will show whether the target stores its configs and fills its gaps: {denied}"
+            ));
+        }
+        rehearsal
+    })
+}
+
+impl Rehearsal {
+    async fn run(
+        &mut self,
+        player: Player<'_>,
+        source: &Cluster,
+        topics: (&[&str], &[&str]),
+    ) -> Result<(), Denied> {
+        let Player { config, direct } = player;
+        let scratch = direct.scratch().await?;
+        let groups = needs::group(config, (source, direct), topics).await?;
+        let playing = groups.iter().map(|(need, _)| player.play(&scratch, need)).collect();
+        let (results, mut kept): (Vec<_>, Vec<_>) =
+            concurrently(PLAYING_MAX, playing).await.into_iter().unzip();
+        kept.push(scratch.close().await.err());
+        let (mut notes, mut problems, mut steps) =
+            (Sentences::default(), Sentences::default(), BTreeSet::new());
+        for ((_, topics), result) in groups.iter().zip(results) {
+            for topic in topics {
+                let checked = match &result {
+                    Ok(found) => {
+                        steps.extend(found.steps.iter().copied());
+                        notes.add(topic, &found.notes);
+                        problems.add(topic, &found.problems);
+                        check_records((source, direct), topic, found).await
+                    }
+                    Err(denied) => Err(PartitionError::Retriable(denied.to_string().into())),
+                };
+                match checked {
+                    Ok(()) => {}
+                    Err(PartitionError::Fatal(fatal)) => {
+                        problems.add(topic, &[format!("{}; remedy: {}", fatal.reason, fatal.remedy)])
+                    }
+                    Err(error) => {
+                        self.is_complete = false;
+                        notes.add(topic, &[format!("not rehearsed: {}", Denied::from(error))]);
+                    }
+                }
+            }
+        }
+        (self.notes, self.problems) = (notes.texts(), problems.texts());
+        self.steps = steps.into_iter().map(|step| step.name().to_owned()).collect();
+        match kept.into_iter().flatten().next() {
+            Some(error) => self.notes.push(format!(
+                "a scratch topic remains, and --abort may not be able to delete copies either: {}",
+                error.cause()
+            )),
+            None => self.steps.extend((!self.steps.is_empty()).then(|| "the deletion".to_owned())),
+        }
+        Ok(())
+    }
+}
+
+impl Sentences {
+    fn add(&mut self, topic: &Selected, texts: &[String]) {
+        for text in texts {
+            self.0.entry(text.clone()).or_default().insert(topic.info.name.clone());
+        }
+    }
+
+    fn texts(&self) -> Vec<String> {
+        self.0.iter().map(|(text, topics)| format!("{}: {text}", first_of(topics, topics.len()))).collect()
+    }
+}
+
+/// Repeats the checks of the dry run for the records of a topic, if the target can do less than they have assumed.
+async fn check_records(
+    (source, direct): (&Cluster, &Direct),
+    topic: &Selected,
+    found: &Findings,
+) -> Result<(), PartitionError> {
+    let within = |assumed: Fillable| Fillable {
+        start: assumed.start && found.fillable.start,
+        gaps: assumed.gaps && found.fillable.gaps,
+    };
+    let is_as_assumed = |assumed: Fillable| !found.lacks_means && within(assumed) == assumed;
+    let oldest = now_ms().saturating_sub(found.age_max_ms);
+    if oldest <= 0 && found.no_start.is_none() && is_as_assumed(Fillable::assumed(&topic.configs, &[])) {
+        return Ok(());
+    }
+    let mut planned = topic.planned();
+    planned.partitions = partitions::of((source, &direct.claims.cluster), &topic.info, &planned).await?;
+    let needs_start = planned.partitions.iter().any(|one| one.source_start > one.end.max(0));
+    if let Some(fatal) = found.no_start.clone().filter(|_| needs_start) {
+        return Err(PartitionError::Fatal(fatal));
+    } else if oldest > 0 {
+        check_age(source, &planned, (oldest, found.age_max_ms)).await?;
+    }
+    let denied =
+        permissions::denied(&direct.claims, &planned.target_topic, false).await.map_err(of_target)?;
+    let assumed = Fillable::assumed(&topic.configs, &denied);
+    if !is_as_assumed(assumed) {
+        let allowed = Allowed { means: found.means.clone(), missing: Vec::new(), refusal: None };
+        allowed.check_gaps_with((source, direct), &mut planned, (&topic.configs, within(assumed))).await?;
+    }
+    Ok(())
+}
+
+/// Refuses a topic that begins with a record which is too old for the target.
+async fn check_age(
+    source: &Cluster,
+    planned: &PlannedTopic,
+    (oldest, limit): (i64, i64),
+) -> Result<(), PartitionError> {
+    for one in &planned.partitions {
+        let partition = Partition { topic: planned.topic.clone(), index: one.partition };
+        let first = question(Side::Source, source.list_offset(&partition, At::Time(0), false)).await?;
+        if first.is_some_and(|first| first.offset >= one.end && (0..oldest).contains(&first.timestamp)) {
+            let reason =
+                format!("the target refuses records that are older than {limit} ms, and the source has some");
+            let remedy = "Let the target allow a higher message.timestamp.before.max.ms, or leave the topic out with --exclude.";
+            return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }));
+        }
+    }
+    Ok(())
+}

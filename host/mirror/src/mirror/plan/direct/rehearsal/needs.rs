@@ -1,0 +1,111 @@
+//! Groups the topics for which the target must take the same steps.
+
+use std::collections::BTreeMap;
+
+use verbatim_client::cluster::{Cluster, ClusterError, TopicInfo, TopicSettings, Topics, id_text};
+
+use crate::configs::{self, Change, overrides};
+use crate::direct::claims::ByTopic;
+use crate::direct::held::is_held;
+use crate::direct::scratch::Template;
+use crate::mirror::config::MirrorConfig;
+use crate::mirror::plan::types::{PlannedCopy, PlannedTopic, Step};
+use crate::mirror::target::Direct;
+
+/// All that decides the steps of a copy.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    /// A copy of a source with these configs and replicas.
+    New(TopicSettings, Option<i16>),
+    Existing {
+        present: Template,
+        /// The held configs after the promotion, and the changes with which the topic follows its source.
+        finals: TopicSettings,
+        changes: Vec<Change>,
+    },
+}
+
+/// A topic of the source.
+#[derive(Debug)]
+pub(super) struct Selected {
+    pub(super) info: TopicInfo,
+    pub(super) configs: TopicSettings,
+    copy: Option<PlannedCopy>,
+}
+
+/// Reads both clusters, and returns each need with its topics.
+pub(super) async fn group(
+    config: &MirrorConfig,
+    (source, direct): (&Cluster, &Direct),
+    (new, existing): (&[&str], &[&str]),
+) -> Result<Vec<(Need, Vec<Selected>)>, ClusterError> {
+    let (all, target) = ([new, existing].concat(), &direct.claims.cluster);
+    let (infos, mut sources) = (listed(source, &all).await?, configs::read(source, &all).await?);
+    let (copies, mut real) = (listed(target, existing).await?, target.settings(None, existing).await?);
+    let mut described =
+        if copies.is_empty() { ByTopic::new() } else { direct.claims.configs(existing).await? };
+    let mut groups: Vec<(Need, Vec<Selected>)> = Vec::new();
+    for (name, info) in infos {
+        let take = |all: &mut ByTopic| {
+            all.remove(&name).unwrap_or_else(|| Err(ClusterError::Unknown(format!("topic {name}"))))
+        };
+        let mut configs = TopicSettings::default();
+        configs.all = configs::effective(&take(&mut sources)?);
+        let copy =
+            copies.get(&name).map(|copy| PlannedCopy { exact: false, partitions: copy.partitions.len() });
+        let need = if copy.is_some() {
+            let (described, replicas) = (take(&mut described)?, target.replication_factor(&name));
+            let mut finals = TopicSettings::default();
+            finals.all.extend(described.all.clone().into_iter().filter(|(name, _)| is_held(name)));
+            Need::Existing {
+                present: Template { replicas, overrides: overrides(&take(&mut real)?) },
+                finals,
+                changes: changes(config, &configs, (&described, replicas)),
+            }
+        } else {
+            Need::New(configs.clone(), source.replication_factor(&name))
+        };
+        let topic = Selected { info, configs, copy };
+        match groups.iter_mut().find(|(other, _)| *other == need) {
+            Some((_, topics)) => topics.push(topic),
+            None => groups.push((need, vec![topic])),
+        }
+    }
+    Ok(groups)
+}
+
+/// Returns the changes that a mirror would make to a copy.
+pub(super) fn changes(
+    config: &MirrorConfig,
+    source: &TopicSettings,
+    (copy, replicas): (&TopicSettings, Option<i16>),
+) -> Vec<Change> {
+    let source = configs::Topic { configs: source, replicas: None };
+    configs::compare(source, configs::Topic { configs: copy, replicas }, config.target(Some(copy))).changes
+}
+
+async fn listed(cluster: &Cluster, names: &[&str]) -> Result<BTreeMap<String, TopicInfo>, ClusterError> {
+    let names = Vec::from_iter(names.iter().map(ToString::to_string));
+    let found = if names.is_empty() { Vec::new() } else { cluster.topics(Topics::Named(&names)).await? };
+    Ok(found.into_iter().map(|info| (info.name.clone(), info)).collect())
+}
+
+impl Selected {
+    /// Describes it for the checks of a dry run, without its partitions.
+    pub(super) fn planned(&self) -> PlannedTopic {
+        let (reason, remedy, settings, secret, notes, partitions) = Default::default();
+        PlannedTopic {
+            topic: self.info.name.clone(),
+            target_topic: self.info.name.clone(),
+            source_topic_id: id_text(self.info.id),
+            step: if self.copy.is_some() { Step::GoOn } else { Step::Create },
+            copy: self.copy,
+            reason,
+            remedy,
+            settings,
+            secret,
+            notes,
+            partitions,
+        }
+    }
+}
