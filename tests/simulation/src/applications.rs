@@ -66,7 +66,8 @@ impl World {
     }
 
     fn create(&mut self, name: &str) {
-        let (cluster, is_compacted) = (&mut self.clusters[self.source], self.random.one_in(6));
+        let rarity = if self.scenario.weather == Weather::Restricted { 2 } else { 6 };
+        let (cluster, is_compacted) = (&mut self.clusters[self.source], self.random.one_in(rarity));
         self.journal.note(format_args!("app creates {name}"));
         let (key, value) =
             if is_compacted { ("cleanup.policy", "compact") } else { ("retention.ms", "900000000") };
@@ -166,7 +167,7 @@ impl World {
         self.write(side, &Partition::new(name, 0), false);
     }
 
-    fn any_topic(&mut self) -> &'static str {
+    pub(crate) fn any_topic(&mut self) -> &'static str {
         pick(&mut self.random, &TOPICS[..self.ledgers.len()])
     }
 
@@ -251,7 +252,7 @@ impl World {
         self.journal.note(format_args!("app {} starts {partition} at {}", side.host(), log.start));
     }
 
-    fn record(&mut self, name: &str, property: Property) {
+    pub(crate) fn record(&mut self, name: &str, property: Property) {
         let ledger = self.ledgers.get_mut(name).unwrap();
         let value = property.read(&self.clusters[ledger.used_at], name);
         self.journal
@@ -259,7 +260,7 @@ impl World {
         ledger.edit(property, value);
     }
 
-    fn write(&mut self, side: Side, partition: &Partition, is_transactional: bool) {
+    pub(crate) fn write(&mut self, side: Side, partition: &Partition, is_transactional: bool) {
         let (id, mut batch) = (self.clusters[side].new_id(), BatchBuilder::new(0));
         let values =
             Vec::from_iter((0..=self.random.below(2)).map(|number| format!("{}.{id}.{number}", side.host())));
@@ -277,7 +278,7 @@ impl World {
         self.journal.note(format_args!("app {} writes {partition} {offset}..{}", side.host(), log.end));
     }
 
-    fn end_transactions(&mut self, rarity: u64) {
+    pub(crate) fn end_transactions(&mut self, rarity: u64) {
         for cluster in self.clusters.0.iter_mut().filter(|cluster| !sockets::is_down(cluster.side)) {
             for log in cluster.topics.values_mut().flat_map(|topic| &mut topic.logs) {
                 if log.open.is_empty() || !self.random.one_in(rarity) {

@@ -134,9 +134,7 @@ impl World {
                 && random.one_in(strike.rarity * rarity)
         }) {
             Some(strike) => strike.fault,
-            None if self.failures > 0
-                && random.one_in(rarity * if process.phase < Phase::CuttingOver { 7 } else { 3 }) =>
-            {
+            None if self.failures > 0 && random.one_in(rarity * spacing(process.phase)) => {
                 self.failures -= 1;
                 process.delays.push(now()..now() + BACKOFF);
                 if call.kind() == "EndTxn" && random.one_in(2) {
@@ -216,6 +214,15 @@ impl World {
         self.processes.iter_mut().for_each(|process| {
             process.delays.push(now()..until + BACKOFF * if until > now() { 2 } else { 1 })
         });
+    }
+}
+
+/// Returns the average number of changes between two failures, so that some remain for the later phases.
+const fn spacing(phase: Phase) -> u64 {
+    match phase {
+        Phase::Checking | Phase::Preparing => 30,
+        Phase::Copying | Phase::Waiting => 7,
+        _ => 3,
     }
 }
 

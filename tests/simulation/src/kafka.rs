@@ -9,6 +9,7 @@ mod membership;
 mod metadata;
 mod offsets;
 mod produce;
+pub(crate) mod restrictions;
 mod storage;
 mod topics;
 mod transactions;
@@ -25,6 +26,7 @@ use crate::system::Ms;
 use acls::{Acl, Operation};
 use log::{Log, Record};
 use membership::Group;
+use restrictions::Restriction;
 use transactions::Transactor;
 
 /// The port of broker 0; the others follow.
@@ -59,6 +61,8 @@ pub(crate) struct Setup {
 pub(crate) struct Cluster {
     pub(crate) side: Side,
     pub(crate) setup: Setup,
+    pub(crate) restrictions: Vec<Restriction>,
+    throttled_until: Ms,
     pub(crate) topics: BTreeMap<String, Topic>,
     pub(crate) groups: BTreeMap<String, Group>,
     pub(crate) acls: BTreeSet<Acl>,
@@ -168,8 +172,20 @@ impl Topic {
 
 impl Cluster {
     pub(crate) fn new(side: Side, setup: Setup) -> Self {
-        let (topics, groups, acls, changes, transactors) = Default::default();
-        Self { side, setup, topics, groups, acls, changes, transactors, coordinator: 0, last_id: 0 }
+        let (topics, groups, acls, changes, transactors, restrictions, throttled_until) = Default::default();
+        Self {
+            side,
+            setup,
+            restrictions,
+            throttled_until,
+            topics,
+            groups,
+            acls,
+            changes,
+            transactors,
+            coordinator: 0,
+            last_id: 0,
+        }
     }
 
     /// Ends the sessions and transactions whose time is up, and runs the periodic tasks.

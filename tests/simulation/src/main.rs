@@ -13,6 +13,7 @@ mod oracle;
 mod process;
 mod runner;
 mod scenario;
+mod situations;
 mod sockets;
 mod summary;
 mod system;
@@ -24,18 +25,28 @@ use verbatim_sim::Random;
 
 use kafka::Side;
 use oracle::Violation;
-use scenario::{Scenario, Weather};
+use scenario::{RESTRICTED_FROM, Scenario, Weather};
 
 const SEEDS: u64 = 1_000;
 /// The seeds among which one must find a mutant.
 const SEARCHED: u64 = 5_000;
+const RESTRICTED_SEEDS: u64 = 600;
 const SOAK_SEEDS: u64 = 5_000;
 
 #[test]
 fn migrations_keep_their_invariants() {
     runner::serve();
-    let count = if std::env::var_os("VERBATIM_SOAK").is_some() { SOAK_SEEDS } else { SEEDS };
-    let journals = runner::run_all(runner::given_seeds(count), runner::given_mutant());
+    check_seeds(0, SEEDS);
+}
+
+#[test]
+fn a_passed_check_is_followed_by_a_completed_migration() {
+    check_seeds(RESTRICTED_FROM, RESTRICTED_SEEDS);
+}
+
+fn check_seeds(first: u64, count: u64) {
+    let count = if std::env::var_os("VERBATIM_SOAK").is_some() { SOAK_SEEDS } else { count };
+    let journals = runner::run_all(runner::given_seeds(first, count), runner::given_mutant());
     summary::print(&journals);
     let failed = Vec::from_iter(
         journals.iter().filter(|(_, journal)| journal.finding.is_some()).map(|(seed, _)| *seed),
@@ -50,7 +61,7 @@ fn migrations_keep_their_invariants() {
 
 #[test]
 fn a_seed_always_gives_the_same_trace() {
-    let [first, second] = [(); 2].map(|()| runner::run_all(runner::given_seeds(24), None));
+    let [first, second] = [(); 2].map(|()| runner::run_all(runner::given_seeds(0, 24), None));
     for (seed, journal) in first {
         assert!(journal.requests > 0, "seed {seed}: {journal:?}");
         assert_eq!(journal, second[&seed], "seed {seed}");
@@ -78,8 +89,8 @@ fn is_found(mutant: Mutant) -> bool {
         Mutant::UnstoredStart => &[Violation::Filler],
         Mutant::FullRounds => &[Violation::Overrun],
     };
-    runner::given_seeds(SEARCHED)
-        .filter(|seed| can_show(&Scenario::new(&mut Random::new(*seed)), mutant))
+    runner::given_seeds(0, SEARCHED)
+        .filter(|seed| can_show(&Scenario::new(*seed, &mut Random::new(*seed)), mutant))
         .any(|seed| {
             let finding = runner::run(seed, Some(mutant)).finding;
             let finding = finding.filter(|found| {

@@ -13,6 +13,8 @@ use crate::world::{Event, World};
 
 /// The time in which a command must end without faults.
 const PATIENCE: Ms = 120_000;
+/// The time in which a target stores and applies a log start, if it does not report its intervals.
+const HOUSEKEEPING: Ms = 600_000;
 /// The time in which the cut-over must be offered, and for which the offer is watched.
 const OFFER_WITHIN: Ms = 15_000;
 const OFFER_FOR: Ms = 3_000;
@@ -20,6 +22,9 @@ const OFFER_FOR: Ms = 3_000;
 impl World {
     pub(crate) fn play(&mut self) {
         self.populate();
+        if self.scenario.weather == Weather::Restricted {
+            return self.play_restricted();
+        }
         self.migrate();
         if self.scenario.returns && self.can_return() {
             self.turn_back();
@@ -53,7 +58,7 @@ impl World {
         self.settle();
     }
 
-    fn launch(&mut self, action: Action, timeout: Option<Ms>) -> usize {
+    pub(crate) fn launch(&mut self, action: Action, timeout: Option<Ms>) -> usize {
         let id = self.start(Command { action, source: self.source, timeout });
         self.processes[id].migration.confirm();
         id
@@ -131,8 +136,9 @@ impl World {
         self.befall(self.source, Mishap::Outage);
     }
 
-    fn await_all(&mut self) {
-        if !self.run_until(PATIENCE, |world| !world.processes.iter().any(Process::is_running))
+    pub(crate) fn await_all(&mut self) {
+        let limit = PATIENCE + if self.scenario.weather == Weather::Restricted { HOUSEKEEPING } else { 0 };
+        if !self.run_until(limit, |world| !world.processes.iter().any(Process::is_running))
             && self.journal.finding.is_none()
         {
             let id = self.processes.iter().position(Process::is_running).unwrap();
@@ -214,7 +220,7 @@ impl World {
         self.journal.finding.is_none() && self.has_moved() && !self.has_late_changes()
     }
 
-    fn turn_back(&mut self) {
+    pub(crate) fn turn_back(&mut self) {
         // A command without a plan is like a new one, which would rightly move the topics forward again.
         self.wake_all(|process| process.command.action == Action::Run && process.planned.is_none());
         self.pass(500);

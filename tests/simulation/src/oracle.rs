@@ -49,6 +49,9 @@ pub(crate) enum Violation {
     /// Without faults, a command has failed or has not ended.
     Refusal,
     Hang,
+    /// A command has failed although its checks have passed, or it was refused and has changed something.
+    FalseApproval,
+    LateRefusal,
     /// The run has panicked, or its time has stood still.
     Crash,
 }

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use regex::Regex;
@@ -18,7 +18,7 @@ use verbatim_net::client::Security;
 use crate::applications::{GROUP, TOPICS};
 use crate::faults::Strike;
 use crate::kafka::{FIRST_PORT, Side};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Weather};
 use crate::sockets::{self, Packet};
 use crate::system::{Ms, now, set_now};
 
@@ -54,6 +54,8 @@ pub(crate) struct Process {
     pub(crate) started: Ms,
     /// The time at which it had its plan.
     pub(crate) planned: Option<Ms>,
+    /// The notes of its plan, if that has passed a rehearsal before the run.
+    pub(crate) approval: Arc<OnceLock<Vec<String>>>,
     pub(crate) exit: Option<Exit>,
     /// May be a little ahead of the scheduler.
     pub(crate) clock: Ms,
@@ -79,11 +81,14 @@ impl Process {
             .enable_time()
             .start_paused(true)
             .on_thread_unpark(follow)
+            .on_thread_start(|| panic!("a blocking task would leave the simulation"))
             .build()
             .unwrap();
         let migration = runtime.block_on(async { Arc::new(Migration::new(config(scenario, command))) });
         let ((sender, result), running) = (oneshot::channel(), Arc::clone(&migration));
-        runtime.spawn(async move { sender.send(execute(&running, command.action).await) });
+        let approval = Arc::default();
+        let asked = (scenario.weather == Weather::Restricted).then(|| Arc::clone(&approval));
+        runtime.spawn(async move { sender.send(execute(&running, command.action, asked.as_deref()).await) });
         let (obstacle, planned, exit, strike, is_paused, held, delays) = Default::default();
         let (status, phase, runtime) = (migration.status(), Phase::Checking, Some(runtime));
         Self {
@@ -93,6 +98,7 @@ impl Process {
             phase,
             obstacle,
             planned,
+            approval,
             exit,
             clock,
             strike,
@@ -153,9 +159,18 @@ impl Process {
     }
 }
 
-async fn execute(migration: &Migration, action: Action) -> Exit {
+async fn execute(migration: &Migration, action: Action, approval: Option<&OnceLock<Vec<String>>>) -> Exit {
     let result = match action {
-        Action::Run => migration.run(migration.check().await).await,
+        Action::Run => {
+            let mut plan = migration.check().await;
+            if let Some(approval) = approval {
+                migration.rehearse(&mut plan).await;
+                if plan.problems.is_empty() {
+                    approval.set(plan.notes.clone()).unwrap();
+                }
+            }
+            migration.run(plan).await
+        }
         Action::Abort => migration.abort().await,
     };
     match result {

@@ -5,6 +5,9 @@ use verbatim_sim::Random;
 use crate::kafka::{Both, Setup, Side};
 use crate::system::Ms;
 
+/// The first seed with [`Weather::Restricted`].
+pub(crate) const RESTRICTED_FROM: u64 = 1_000_000;
+
 #[derive(Debug)]
 pub(crate) struct Scenario {
     pub(crate) weather: Weather,
@@ -35,10 +38,12 @@ pub(crate) enum Weather {
     Storm,
     /// Another client writes to a copy or replaces it.
     Intrusion,
+    /// No faults, but a target with restrictions, and unusual topics and groups.
+    Restricted,
 }
 
 impl Scenario {
-    pub(crate) fn new(random: &mut Random) -> Self {
+    pub(crate) fn new(seed: u64, random: &mut Random) -> Self {
         use Weather::{Failures, Fair, Intrusion, Overtaking, Signals, Steady, Storm};
         let weather = pick(
             random,
@@ -47,6 +52,7 @@ impl Scenario {
                 Overtaking, Overtaking,
             ],
         );
+        let weather = if seed < RESTRICTED_FROM { weather } else { Weather::Restricted };
         let has_authorizer = !random.one_in(5);
         let setups = Side::ALL.map(|_| Setup {
             brokers: pick(random, &[1, 2, 3]),

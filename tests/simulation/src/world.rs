@@ -52,7 +52,7 @@ pub(crate) enum Event {
 impl World {
     pub(crate) fn new(seed: u64, mut journal: Journal) -> Self {
         let mut random = Random::new(seed);
-        let scenario = Scenario::new(&mut random);
+        let scenario = Scenario::new(seed, &mut random);
         journal.note(format_args!("{scenario:?}"));
         journal.count(format!("weather: {:?}", scenario.weather));
         let clusters = Both(Side::ALL.map(|side| Cluster::new(side, scenario.setups[side])));

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::AlertDescription;
@@ -13,6 +12,7 @@ use super::address::host;
 use super::checks::Checks;
 use super::diagnosis::{alert, denied, of_alert};
 use super::error::ClientError;
+use super::transport::open_probe;
 use crate::tls::{Protocols, Role, Trust};
 
 /// The timeout for each additional connection.
@@ -73,7 +73,7 @@ async fn speaks_tls(address: &str) -> bool {
     let Ok(builder) = builder else { return false };
     let connector = TlsConnector::from(std::sync::Arc::new(builder.with_no_client_auth()));
     let attempt = async {
-        let stream = TcpStream::connect(address).await.ok()?;
+        let stream = open_probe(address).await?;
         let name = rustls_pki_types::ServerName::try_from(host(address).to_owned()).ok()?;
         match connector.connect(name, stream).await {
             Ok(_) => Some(()),
@@ -87,7 +87,7 @@ async fn speaks_tls(address: &str) -> bool {
 /// Returns the first bytes of a server's response without encryption.
 async fn response(address: &str, question: &[u8]) -> Option<[u8; 8]> {
     let attempt = async {
-        let mut stream = TcpStream::connect(address).await.ok()?;
+        let mut stream = open_probe(address).await?;
         stream.write_all(question).await.ok()?;
         let mut bytes = [0; 8];
         stream.read_exact(&mut bytes).await.ok()?;

@@ -21,6 +21,11 @@ pub fn dial_with(dial: Dial) {
     DIAL.get_or_init(|| dial);
 }
 
+/// Connects to an address to find out what it speaks. Simulated brokers have no address in the network.
+pub(super) async fn open_probe(address: &str) -> Option<TcpStream> {
+    if DIAL.get().is_some() { None } else { TcpStream::connect(address).await.ok() }
+}
+
 /// Connects to an address. Encrypts the connection if `tls` is set.
 pub(super) async fn open(address: &str, tls: Option<&Tls>) -> Result<(Reader, Writer), ClientError> {
     if let Some(dial) = DIAL.get() {

@@ -11,7 +11,7 @@ use verbatim_protocol::messages::{
     IncrementalAlterConfigsResponse,
 };
 
-use super::{Change, Cluster, Configs, code, message, require, text};
+use super::{Change, Cluster, Configs, Restriction, code, message, text};
 
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
@@ -50,6 +50,7 @@ impl Cluster {
             let found = match (one.resource_type, self.topics.get(one.resource_name.as_str())) {
                 (TOPIC, Some(topic)) => Ok(describe(DEFAULTS, &topic.configs, request.include_synonyms)),
                 (TOPIC, None) => Err(ErrorCode::UnknownTopicOrPartition),
+                _ if self.has(Restriction::NoBrokerConfigs) => Err(ErrorCode::ClusterAuthorizationFailed),
                 _ => Ok(describe(BROKER_DEFAULTS, &Configs::new(), false)),
             };
             let mut result = message!(DescribeConfigsResult {
@@ -81,28 +82,20 @@ impl Cluster {
 
     fn alter(&mut self, resource: &AlterConfigsResource, only_validate: bool) -> Result<(), ErrorCode> {
         let name = resource.resource_name.as_str();
-        let topic = self.topics.get_mut(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-        let mut configs = topic.configs.clone();
-        for one in &resource.configs {
-            match one.value.as_ref().filter(|_| one.config_operation == SET) {
-                Some(value) => configs.insert(one.name.to_string(), value.to_string()),
-                None => configs.remove(one.name.as_str()),
-            };
-        }
-        validate(&configs)?;
+        let topic = self.topics.get(name).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let changes = resource.configs.iter().map(|one| {
+            (
+                one.name.to_string(),
+                one.value.as_deref().filter(|_| one.config_operation == SET).map(str::to_owned),
+            )
+        });
+        let configs = self.configured(Some(&topic.configs), changes)?;
         if !only_validate {
             self.changes.push(Change::Other(format!("configures {name} as {configs:?}")));
-            topic.configs = configs;
+            self.topics.get_mut(name).unwrap().configs = configs;
         }
         Ok(())
     }
-}
-
-pub(super) fn validate(configs: &Configs) -> Result<(), ErrorCode> {
-    require(
-        configs.keys().all(|name| DEFAULTS.iter().any(|(known, _)| known == name)),
-        ErrorCode::InvalidConfig,
-    )
 }
 
 pub(super) fn describe(

@@ -20,7 +20,7 @@ use verbatim_protocol::messages::{
 };
 
 use super::log::Log;
-use super::{Cluster, Context, Operation, code, message, require};
+use super::{Cluster, Context, Operation, Restriction, code, message, require};
 
 const READ_COMMITTED: i8 = 1;
 const LATEST: i64 = -1;
@@ -31,13 +31,15 @@ const EARLIEST_LOCAL: i64 = -4;
 impl Cluster {
     /// Returns `None` while the request waits for records. It opens no fetch session.
     pub(super) fn fetch(&mut self, context: Context, request: &FetchRequest) -> Option<FetchResponse> {
+        let needs_leader = self.has(Restriction::NoFollowers)
+            || self.has(Restriction::FollowersNeedRack) && request.rack_id.is_empty();
         let mut is_due = request.min_bytes <= 0 || context.waited.unwrap_or(0) >= request.max_wait_ms.into();
         let topics = request.topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|one| {
                 let result = self.resolve(&topic.topic, topic.topic_id).and_then(|name| {
                     let log = self.permitted_log(Operation::Read, &name, one.partition)?;
-                    // Consumers may fetch from followers.
-                    read(log.led(log.leader, one.current_leader_epoch)?, one, request.isolation_level)
+                    let node = if needs_leader { context.node } else { log.leader };
+                    read(log.led(node, one.current_leader_epoch)?, one, request.isolation_level)
                 });
                 let data = result.unwrap_or_else(|error| {
                     message!(PartitionData { error_code: error.number(), high_watermark: -1 })

@@ -17,7 +17,7 @@ pub(crate) struct Group {
     /// True while an application is a member.
     pub(crate) has_consumer: bool,
     pub(super) offsets: BTreeMap<Partition, Committed>,
-    pub(super) protocol_type: StrBytes,
+    pub(crate) protocol_type: StrBytes,
     pub(super) protocol: StrBytes,
     /// The first one is the leader.
     pub(super) members: Vec<Member>,

@@ -14,7 +14,7 @@ use verbatim_protocol::messages::{
 };
 
 use super::log::{Author, Marker};
-use super::{Change, Cluster, Context, Operation, Partition, code, message, require};
+use super::{Change, Cluster, Context, Operation, Partition, Restriction, code, message, require};
 
 impl Cluster {
     pub(super) fn produce(&mut self, context: Context, request: &ProduceRequest) -> ProduceResponse {
@@ -72,6 +72,9 @@ impl Cluster {
                     let result = require(self.setup.allows_markers, ErrorCode::ClusterAuthorizationFailed)
                         .and_then(|()| {
                             self.log(&topic.name, index)?.led(context.node, -1)?;
+                            if self.has(Restriction::DroppedMarkers) {
+                                return Ok(());
+                            }
                             self.mark(Partition::new(&topic.name, index), marker)
                         });
                     message!(WritableTxnMarkerPartitionResult {
@@ -118,7 +121,8 @@ impl Cluster {
 
     fn raise_start(&mut self, context: Context, partition: Partition, offset: i64) -> Result<i64, ErrorCode> {
         let policy = self.topics.get(&partition.topic).and_then(|topic| topic.configs.get("cleanup.policy"));
-        let may_delete = policy.is_none_or(|policy| policy.contains("delete"));
+        let may_delete =
+            !self.has(Restriction::NoDeleteRecords) && policy.is_none_or(|policy| policy.contains("delete"));
         let log = self
             .permitted_log(Operation::Delete, &partition.topic, partition.index)?
             .led(context.node, -1)?;

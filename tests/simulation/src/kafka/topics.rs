@@ -40,7 +40,7 @@ impl Cluster {
                 .unwrap_or_else(|error| message!(CreatableTopicResult { error_code: error.number() }))
                 .with_name(one.name.clone())
         });
-        message!(CreateTopicsResponse { topics: results.collect() })
+        message!(CreateTopicsResponse { topics: results.collect(), throttle_time_ms: self.throttle_time() })
     }
 
     fn create(
@@ -54,12 +54,10 @@ impl Cluster {
             i32::from(topic.replication_factor) <= self.setup.brokers,
             ErrorCode::InvalidReplicationFactor,
         )?;
-        let overrides = topic
-            .configs
-            .iter()
-            .filter_map(|one| Some((one.name.to_string(), one.value.as_ref()?.to_string())))
-            .collect();
-        configs::validate(&overrides)?;
+        let changes =
+            topic.configs.iter().map(|one| (one.name.to_string(), one.value.as_deref().map(str::to_owned)));
+        let overrides = self.configured(None, changes)?;
+        self.charge(partitions)?;
         let described = configs::describe(configs::DEFAULTS, &overrides, false).into_iter();
         let described = described.map(|one| {
             message!(CreatableTopicConfigs {

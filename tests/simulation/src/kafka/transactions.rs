@@ -12,7 +12,7 @@ use verbatim_protocol::messages::{
 };
 
 use super::log::Marker;
-use super::{Cluster, Context, Operation, Partition, code, message, require};
+use super::{Cluster, Context, Operation, Partition, Restriction, code, message, require};
 use crate::system::{Ms, now};
 
 /// The time in which the coordinator completes a transaction.
@@ -40,7 +40,9 @@ impl Cluster {
         let Some(id) = &request.transactional_id else {
             return message!(InitProducerIdResponse { producer_id: producer.into() });
         };
-        if let Err(error) = self.check_coordinator(context) {
+        let allowed =
+            require(!self.has(Restriction::NoTransactions), ErrorCode::TransactionalIdAuthorizationFailed);
+        if let Err(error) = allowed.and(self.check_coordinator(context)) {
             return message!(InitProducerIdResponse { error_code: error.number() });
         }
         let new = Transactor {
@@ -68,7 +70,15 @@ impl Cluster {
                 request.v3_and_below_producer_epoch,
             )?;
             transactor.begun.get_or_insert(now());
-            Ok(transactor.partitions.insert(Partition::new(topic, index)))
+            let (producer, epoch) = (transactor.producer, transactor.epoch);
+            if transactor.partitions.insert(Partition::new(topic, index)) && self.has(Restriction::TwoOffsets)
+            {
+                self.mark(
+                    Partition::new(topic, index),
+                    Marker { producer, epoch, coordinator_epoch: 0, commits: false },
+                )?;
+            }
+            Ok(())
         };
         let topics = request.v3_and_below_topics.iter().map(|topic| {
             let partitions = topic.partitions.iter().map(|&index| {

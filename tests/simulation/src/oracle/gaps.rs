@@ -24,7 +24,10 @@ impl World {
             let present =
                 source.batches.iter().filter(|batch| batch.written == 0).flat_map(|batch| &batch.records);
             let offset = marker.header.base_offset;
-            if !self.scenario.has_transactions && present.filter(|one| one.offset > offset).count() >= 2 {
+            if !self.scenario.has_transactions
+                && self.clusters[side].restrictions.is_empty()
+                && present.filter(|one| one.offset > offset).count() >= 2
+            {
                 self.journal.report(Violation::Marker, format!("{name}-{index} has a marker at {offset}"));
             }
         }

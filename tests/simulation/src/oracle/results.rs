@@ -13,6 +13,9 @@ use crate::world::World;
 /// The age that the observation behind a status may have.
 const STATUS_AGE: Ms = 5_000;
 
+/// The configs that decide nothing about records, and may differ if a plan says so.
+const MAY_DIFFER: [&str; 4] = ["flush.messages", "min.cleanable.dirty.ratio", "segment.bytes", "segment.ms"];
+
 impl World {
     pub(crate) fn judge_status(&mut self, id: usize) {
         let process = &self.processes[id];
@@ -74,6 +77,13 @@ impl World {
     }
 
     fn unexpected(&self, name: &str, property: &Property, look: Ms) -> Option<String> {
+        let mut notes = self.processes.iter().filter_map(|one| one.approval.get()).flatten();
+        if let Property::Config(key) = property
+            && MAY_DIFFER.contains(&key.as_str())
+            && notes.any(|note| note.contains(key))
+        {
+            return None;
+        }
         let ledger = &self.ledgers[name];
         let (found, expected) =
             (property.read(&self.clusters[ledger.home], name), ledger.expected(property, look));
