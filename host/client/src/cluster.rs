@@ -19,6 +19,7 @@ mod identity;
 pub(crate) mod link;
 mod many_groups;
 mod metadata;
+mod mutation;
 mod permit;
 mod probe;
 mod share_groups;
@@ -51,6 +52,8 @@ pub use identity::check_member;
 use link::Link;
 pub use many_groups::{GroupListing, ListedGroup};
 use metadata::Asked;
+#[doc(hidden)]
+pub use mutation::Mutation;
 #[doc(hidden)]
 pub use permit::Permit;
 use tries::Tries;

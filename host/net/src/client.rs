@@ -22,6 +22,7 @@ mod readings;
 mod sasl;
 mod scram;
 mod security;
+mod throttle;
 mod tls;
 mod transport;
 mod unlisted;
@@ -52,6 +53,7 @@ pub use config::{ClientConfig, ClientProperties, Peer};
 pub use error::ClientError;
 use first_exchange::of_first_exchange;
 pub use security::Security;
+use throttle::Throttle;
 pub(crate) use tls::Tls;
 #[doc(hidden)]
 pub use transport::{Dial, dial_with};
@@ -71,6 +73,7 @@ pub struct Connection {
     versions: BrokerVersions,
     writer: tokio::sync::Mutex<crate::transport::Writer>,
     waiting: Arc<Mutex<Waiting>>,
+    throttle: Throttle,
     next_correlation_id: AtomicI32,
     reading: JoinHandle<()>,
     /// Locked for writing during re-authentication, because no other request may be sent meanwhile.
@@ -124,6 +127,7 @@ impl Connection {
             versions: BrokerVersions::default(),
             writer: tokio::sync::Mutex::new(writer),
             waiting,
+            throttle: Throttle::default(),
             next_correlation_id: AtomicI32::new(0),
             reading,
             session: RwLock::new(None),
@@ -195,6 +199,12 @@ impl Connection {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).closed.is_some()
     }
 
+    /// Waits for the end of the throttle time that a response has announced. An earlier request would wait at the broker.
+    #[doc(hidden)]
+    pub async fn until_unthrottled(&self) {
+        self.throttle.wait().await;
+    }
+
     /// Returns the highest version that both the broker and this crate support.
     ///
     /// # Errors
@@ -231,8 +241,8 @@ impl Connection {
     ) -> Result<impl Future<Output = Result<R::Response, ClientError>> + Send + use<R>, ClientError> {
         let (correlation_id, frame) = self.encode(version, request)?;
         let response = self.submit_frame(correlation_id, frame).await?;
-        let limits = self.config.limits;
-        Ok(async move { Ok(response::decode::<R>(version, response.await?, limits)?) })
+        let (limits, throttle) = (self.config.limits, self.throttle.clone());
+        Ok(async move { Ok(throttle.noted::<R>(response::decode::<R>(version, response.await?, limits)?)) })
     }
 
     /// Performs [`Connection::submit`] for a Produce request, without copying its records.
@@ -247,8 +257,11 @@ impl Connection {
         let correlation_id = self.next_correlation_id.fetch_add(1, Ordering::Relaxed);
         let frame = Outgoing::produce(version, correlation_id, Some(&self.config.client_id), request)?;
         let response = self.submit_frame(correlation_id, frame).await?;
-        let limits = self.config.limits;
-        Ok(async move { Ok(response::decode::<ProduceRequest>(version, response.await?, limits)?) })
+        let (limits, throttle) = (self.config.limits, self.throttle.clone());
+        Ok(async move {
+            let response = response::decode::<ProduceRequest>(version, response.await?, limits)?;
+            Ok(throttle.noted::<ProduceRequest>(response))
+        })
     }
 
     /// Sends two requests with one write. A broker handles them in order, and no pause of this process lies between them.
@@ -265,8 +278,8 @@ impl Connection {
         let (mut both, limits) = (head.chain(tail), self.config.limits);
         let earlier = self.response_to(one)?;
         let later = self.submit_frame(other, both.copy_to_bytes(both.remaining()).into()).await?;
-        let earlier = response::decode::<A>(first.0, earlier.await?, limits)?;
-        Ok((earlier, response::decode::<B>(second.0, later.await?, limits)?))
+        let earlier = self.throttle.noted::<A>(response::decode::<A>(first.0, earlier.await?, limits)?);
+        Ok((earlier, self.throttle.noted::<B>(response::decode::<B>(second.0, later.await?, limits)?)))
     }
 
     /// Sends a request while no other request uses the connection.
@@ -311,8 +324,9 @@ impl Connection {
             waiting.responses.insert(correlation_id, sender);
         }
         let (waiting, wait) = (Arc::clone(&self.waiting), self.config.answer_max);
+        let throttle = self.throttle.clone();
         Ok(Box::pin(async move {
-            let response = within("answer", wait, response).await?;
+            let response = throttle.within(wait, response).await?;
             response.map_err(|_| closed(&waiting))
         }))
     }

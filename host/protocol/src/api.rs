@@ -65,6 +65,24 @@ pub trait RequestBody {
     /// # Errors
     /// The message library's reason.
     fn decode_answer(version: i16, body: &mut Bytes) -> Result<Self::Response, String>;
+
+    /// Returns the milliseconds for which a broker reads no further request after this response (KIP-219).
+    #[doc(hidden)]
+    fn throttle_ms(_response: &Self::Response) -> i32 {
+        0
+    }
+}
+
+/// Implements [`RequestBody::throttle_ms`] for an API whose response has the field.
+macro_rules! throttle_ms {
+    (SaslHandshake) => {};
+    (SaslAuthenticate) => {};
+    (WriteTxnMarkers) => {};
+    ($other:ident) => {
+        fn throttle_ms(response: &Self::Response) -> i32 {
+            response.throttle_time_ms
+        }
+    };
 }
 
 macro_rules! apis {
@@ -184,6 +202,8 @@ macro_rules! apis {
         $(impl RequestBody for messages::$request {
             const KEY: ApiKey = ApiKey::$name;
             type Response = messages::$response;
+
+            throttle_ms!($name);
 
             fn encode_body(&self, version: i16, out: &mut BytesMut) -> Result<(), EncodeError> {
                 encode(self, Self::KEY, version, out)

@@ -6,7 +6,7 @@ use verbatim_protocol::error::{ErrorCode, describe};
 use verbatim_protocol::messages::create_acls_request::AclCreation;
 use verbatim_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use verbatim_protocol::messages::{
-    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest,
+    CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest, DescribeClusterRequest, MetadataRequest,
 };
 use verbatim_protocol::protocol::StrBytes;
 
@@ -152,10 +152,20 @@ impl Cluster {
     pub async fn check_may_change_acls(&self) -> Result<(), ClusterError> {
         let what = "DescribeCluster";
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
-        let response = self.call_any(what, 0, &request, |response| response.error_code).await?;
-        accepted(what, response.error_code)?;
+        let operations = match self.call_any(what, 0, &request, |response| response.error_code).await {
+            Ok(response) => {
+                accepted(what, response.error_code).map(|()| response.cluster_authorized_operations)?
+            }
+            // Kafka 2.3 to 2.7 and Redpanda 24 have the field in Metadata.
+            Err(ClusterError::Unsupported(_)) => {
+                let request = MetadataRequest::default()
+                    .with_topics(Some(Vec::new()))
+                    .with_include_cluster_authorized_operations(true);
+                self.call_any("Metadata", 8, &request, |_| 0).await?.cluster_authorized_operations
+            }
+            Err(error) => return Err(error),
+        };
         // A negative number means that the cluster does not report the operations.
-        let operations = response.cluster_authorized_operations;
         if operations < 0 || operations & (1 << ALTER) != 0 {
             return Ok(());
         }

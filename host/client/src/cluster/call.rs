@@ -143,7 +143,7 @@ impl Cluster {
     }
 
     /// Returns the controller's link, or that of any broker if the cluster reports no controller.
-    async fn controller(&self, refresh: bool) -> Result<Arc<Link>, Fault> {
+    pub(super) async fn controller(&self, refresh: bool) -> Result<Arc<Link>, Fault> {
         if refresh || self.known().nodes().next().is_none() {
             self.ask_topics(Topics::Named(&[])).await?;
         }

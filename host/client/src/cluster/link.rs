@@ -1,7 +1,7 @@
 //! A connection to one address, opened on demand and reopened after it was lost.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -15,6 +15,7 @@ use super::Inner;
 pub(crate) struct Link {
     address: String,
     state: Mutex<State>,
+    mutations: OnceLock<Box<Link>>,
 }
 
 #[derive(Debug, Default)]
@@ -34,7 +35,12 @@ struct Failed {
 
 impl Link {
     pub(super) fn new(address: String) -> Self {
-        Self { address, state: Mutex::default() }
+        Self { address, state: Mutex::default(), mutations: OnceLock::new() }
+    }
+
+    /// Returns a second link to this address. The controller's quota can silence a connection for minutes.
+    pub(super) fn for_mutations(&self) -> &Self {
+        self.mutations.get_or_init(|| Box::new(Self::new(self.address.clone())))
     }
 
     pub(super) fn address(&self) -> &str {
@@ -47,9 +53,16 @@ impl Link {
         state.is_ok_and(|state| state.connection.as_ref().is_some_and(|connection| !connection.is_closed()))
     }
 
+    /// Returns the connection, once its broker is willing to read a request.
+    pub(super) async fn connection(&self, cluster: &Inner) -> Result<Arc<Connection>, ClientError> {
+        let connection = self.open(cluster).await?;
+        connection.until_unthrottled().await;
+        Ok(connection)
+    }
+
     /// Returns the connection. Concurrent callers share one attempt to connect. After a failed attempt, there
     /// is a pause before the next one.
-    pub(super) async fn connection(&self, cluster: &Inner) -> Result<Arc<Connection>, ClientError> {
+    async fn open(&self, cluster: &Inner) -> Result<Arc<Connection>, ClientError> {
         let Inner { config, identity, .. } = cluster;
         let mut state = self.state.lock().await;
         if let Some(connection) = state.connection.as_ref().filter(|connection| !connection.is_closed()) {

@@ -81,6 +81,7 @@ impl Coordinator {
                 Some((to, connection)) if to == node && !connection.is_closed() => connection,
                 _ => self.dial(node).await?,
             };
+            connection.until_unthrottled().await;
             let response = timeout(patience, connection.call(&build(&connection))).await;
             let response =
                 response.map_err(|_| ClientError::Timeout { what: "answer", waited: patience })??;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use uuid::Uuid;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 use verbatim_net::client::{ClientError, Connection};
@@ -220,10 +220,7 @@ impl Worker {
                 for job in jobs {
                     let _ = job.response.send(responses.take(&job.led.partition, &job.request));
                 }
-                // The broker would not read the next request earlier.
-                if !responses.throttle.is_zero() {
-                    sleep(responses.throttle).await;
-                }
+                connection.until_unthrottled().await;
                 true
             }
             Err(error @ (ClientError::NoVersion { .. } | ClientError::Encode(_))) => {

@@ -154,7 +154,7 @@ impl Claims {
     ) -> BoxFuture<'a, Vec<Created>> {
         Box::pin(async move {
             let request = requests::create_topics(topics, only_check);
-            match self.cluster.call_controller("CreateTopics", 2, &request, |_| 0).await {
+            match self.cluster.mutate(&request).await {
                 Ok(response) => requests::created(&request, response),
                 Err(error) => vec![Err(error.into()); request.topics.len()],
             }
@@ -164,8 +164,7 @@ impl Claims {
     /// Increases a topic's number of partitions to `count`.
     pub(crate) async fn create_partitions(&self, topic: &str, count: i32) -> Result<(), Denied> {
         let request = requests::create_partitions(topic, count);
-        let response: CreatePartitionsResponse =
-            self.cluster.call_controller("CreatePartitions", 0, &request, |_| 0).await?;
+        let response: CreatePartitionsResponse = self.cluster.mutate(&request).await?;
         let result = response.results.into_iter().next().ok_or_else(incomplete)?;
         judge((result.error_code, result.error_message))
     }

@@ -83,6 +83,8 @@ impl Connection {
         let header = walk(shape::RESPONSE_HEADER, 1, &frame)?;
         let mut body = frame.slice(header.bytes.min(frame.len())..);
         walk(response, version, &body)?;
+        // All of these responses begin with the throttle time.
+        self.throttle.note(body.first_chunk().copied().map_or(0, i32::from_be_bytes));
         A::decode(&mut body, version).map_err(|error| malformed(error.to_string()))
     }
 }

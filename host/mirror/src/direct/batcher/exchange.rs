@@ -1,7 +1,6 @@
 //! Sends the jobs of one kind to a broker, and reads its responses.
 
 use std::collections::HashMap;
-use std::time::Duration;
 
 use uuid::Uuid;
 use verbatim_client::cluster::Partition;
@@ -24,7 +23,6 @@ const LIST_OFFSETS_FROM: i16 = 2;
 const START: Question = (-2, 0);
 const END: Question = (-1, 0);
 const STABLE: Question = (-1, 1);
-const THROTTLE_MAX: Duration = Duration::from_secs(60);
 
 /// A timestamp and an isolation level of ListOffsets.
 type Question = (i64, i8);
@@ -33,12 +31,18 @@ type Question = (i64, i8);
 #[derive(Default)]
 pub(super) struct Responses {
     results: HashMap<(Question, StrBytes, i32), Result<i64, Failure>>,
-    pub(super) throttle: Duration,
 }
 
 impl Responses {
     pub(super) fn take(&mut self, partition: &Partition, request: &Request) -> Result<i64, Failure> {
-        let result = self.results.remove(&(question(request), text(&partition.topic), partition.index));
+        let key = (question(request), text(&partition.topic), partition.index);
+        // Probes of several tasks ask for the same missing partition.
+        let result = self
+            .results
+            .get(&key)
+            .filter(|result| result.is_err())
+            .cloned()
+            .or_else(|| self.results.remove(&key));
         result.unwrap_or(Err(Failure::Refused {
             code: NOT_ANSWERED,
             message: "the response omits the partition".to_owned(),
@@ -65,10 +69,6 @@ impl Responses {
                 self.add(question, (&topic.name, one.partition_index), unless(one.error_code, one.offset));
             }
         }
-    }
-
-    fn throttled(&mut self, ms: i32) {
-        self.throttle = Duration::from_millis(u64::try_from(ms).unwrap_or(0)).min(THROTTLE_MAX);
     }
 }
 
@@ -111,7 +111,6 @@ async fn append(connection: &Connection, jobs: &[Job], responses: &mut Responses
         names.insert(topic.topic_id, topic.name.clone());
     }
     let response = connection.submit_produce(version, request).await?.await?;
-    responses.throttled(response.throttle_time_ms);
     for topic in response.responses {
         let name = names.get(&topic.topic_id).filter(|_| topic.name.is_empty()).unwrap_or(&topic.name);
         for one in topic.partition_responses {
