@@ -7,6 +7,7 @@ use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::DescribeConfigsRequest;
 use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
 
+use super::means::is_redpanda;
 use crate::requests::text;
 
 pub(crate) const START_INTERVAL: &str = "log.flush.start.offset.checkpoint.interval.ms";
@@ -31,6 +32,8 @@ pub(crate) enum Cleaner {
     Prompt,
     /// It runs seldom, or the brokers do not tell.
     Slow,
+    /// It waits for a segment that the broker begins by its clock, and not for a write. This can take ten minutes.
+    Timed,
     Disabled,
 }
 
@@ -40,6 +43,9 @@ impl Housekeeping {
 
     pub(crate) async fn ask(cluster: &Cluster) -> Result<Self, ClusterError> {
         let node = cluster.brokers().await?.first().map_or(-1, |broker| broker.id);
+        if is_redpanda(cluster, node).await? {
+            return Ok(Self { start_interval: None, cleaner: Cleaner::Timed });
+        }
         let resource = DescribeConfigsResource::default()
             .with_resource_type(BROKER)
             .with_resource_name(text(&node.to_string()))

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use verbatim_client::cluster::{At, Cluster, ClusterError, Partition};
+use verbatim_protocol::ApiKey;
 use verbatim_protocol::error::ErrorCode;
 
 use super::STATE_TOPIC;
@@ -22,6 +23,10 @@ const ATTEMPTS: usize = 3;
 const PAUSE: Duration = Duration::from_millis(500);
 /// The shortest round trip that estimates assume, because writes wait for replicas.
 const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
+const REDPANDA: &str = "Redpanda's transactions take 2 offsets instead of 1";
+
+/// The clients of a target.
+type Clients<'a> = (&'a Cluster, &'a Batcher, &'a Coordinators);
 
 /// A way to use up an offset without a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,29 +139,96 @@ fn times(one: Duration, count: u64) -> Duration {
 
 /// Returns the fastest means, or the reasons why there is none. Writes a marker to the state topic, unless `only_ask`.
 pub(crate) async fn probe(
-    (cluster, batcher, coordinators): (&Cluster, &Batcher, &Coordinators),
+    clients: Clients<'_>,
     only_ask: bool,
 ) -> Result<Result<Means, String>, ClusterError> {
     let scratch = Partition { topic: STATE_TOPIC.to_owned(), index: 1 };
-    let node = match only_ask {
-        true => cluster.brokers().await?.first().map_or(-1, |broker| broker.id),
-        false => cluster.partition(&scratch, true).await?.leader,
+    probe_at(clients, (!only_ask).then_some(&scratch)).await
+}
+
+/// Does the same with another partition. Without one, a means that the target allows is assumed to take one offset.
+pub(crate) async fn probe_at(
+    clients @ (cluster, batcher, coordinators): Clients<'_>,
+    scratch: Option<&Partition>,
+) -> Result<Result<Means, String>, ClusterError> {
+    let node = match scratch {
+        None => cluster.brokers().await?.first().map_or(-1, |broker| broker.id),
+        Some(scratch) => cluster.partition(scratch, true).await?.leader,
     };
-    let Err(no_markers) = probe_markers(batcher, node).await? else { return Ok(Ok(Means::Markers)) };
-    let mut no_transactions = String::new();
-    for _ in 0..ATTEMPTS {
-        match measure((cluster, coordinators), (&scratch, node), only_ask).await {
-            Ok(1) => return Ok(Ok(Means::Transactions)),
-            Ok(offsets) => no_transactions = format!("a transaction takes {offsets} offsets instead of 1"),
-            Err(error @ ClusterError::Refused { code, .. }) if FORBIDDEN.contains(&code) => {
-                no_transactions = error.to_string()
-            }
-            Err(error) => return Err(error),
+    let markers = match (probe_markers(batcher, node).await?, scratch) {
+        (Ok(()), Some(scratch)) => write_marker(clients, scratch).await?,
+        (allowed, _) => allowed,
+    };
+    let Err(no_markers) = markers else { return Ok(Ok(Means::Markers)) };
+    let transactions = match is_redpanda(cluster, node).await? {
+        true => Err(REDPANDA.to_owned()),
+        false => probe_transactions((cluster, coordinators), (scratch, node)).await?,
+    };
+    Ok(transactions.map(|()| Means::Transactions).map_err(|no_transactions| {
+        format!(
+            "it refuses markers (WriteTxnMarkers: {no_markers}) and empty transactions ({no_transactions})"
+        )
+    }))
+}
+
+/// Returns true if a permission would remove one of the reasons that a probe has returned.
+pub(crate) fn is_denial(reasons: &str) -> bool {
+    reasons.contains("_AUTHORIZATION_FAILED")
+}
+
+/// Recognizes Redpanda by its cluster id or, in case a proxy has replaced that, by the APIs of a broker.
+pub(super) async fn is_redpanda(cluster: &Cluster, node: i32) -> Result<bool, ClusterError> {
+    let has = |api| async move {
+        match cluster.version_of(node, api).await {
+            Err(ClusterError::Unsupported(_)) => Ok(false),
+            version => version.map(|_| true),
         }
+    };
+    Ok(cluster.id().await?.is_some_and(|id| id.starts_with("redpanda."))
+        || (has(ApiKey::AlterPartitionReassignments).await?
+            && !has(ApiKey::ElectLeaders).await?
+            && !has(ApiKey::WriteTxnMarkers).await?))
+}
+
+/// Returns the reason if a marker takes no offset. A broker may offer the request only to end hanging transactions.
+async fn write_marker(
+    (cluster, batcher, coordinators): Clients<'_>,
+    scratch: &Partition,
+) -> Result<Result<(), String>, ClusterError> {
+    let marker = Request::Markers { producer: coordinators.new_producer().await?, generation: 0, count: 1 };
+    let before = end(cluster, scratch).await?;
+    match batcher.send(&batcher.lead(scratch, false).await?, marker, None).await {
+        // Other mirrors may write at the same time.
+        Ok(after) if after > before => Ok(Ok(())),
+        Ok(_) => Ok(Err("a marker without a transaction takes no offset".to_owned())),
+        Err(refusal @ Failure::Refused { code, .. })
+            if FORBIDDEN.contains(&code) || code == ErrorCode::InvalidTxnState.number() =>
+        {
+            Ok(Err(refusal.to_string()))
+        }
+        Err(failure) => Err(ClusterError::Unavailable {
+            what: "WriteTxnMarkers".to_owned(),
+            attempts: 1,
+            last: failure.to_string(),
+        }),
     }
-    Ok(Err(format!(
-        "it refuses markers (WriteTxnMarkers: {no_markers}) and empty transactions ({no_transactions})"
-    )))
+}
+
+/// Returns the reason if an empty transaction does not take one offset.
+async fn probe_transactions(
+    clients: (&Cluster, &Coordinators),
+    place: (Option<&Partition>, i32),
+) -> Result<Result<(), String>, ClusterError> {
+    let mut reason = String::new();
+    for _ in 0..ATTEMPTS {
+        reason = match measure(clients, place).await {
+            Ok(1) => return Ok(Ok(())),
+            Ok(offsets) => format!("a transaction takes {offsets} offsets instead of 1"),
+            Err(error @ ClusterError::Refused { code, .. }) if FORBIDDEN.contains(&code) => error.to_string(),
+            Err(error) => return Err(error),
+        };
+    }
+    Ok(Err(reason))
 }
 
 /// Returns the reason if a broker refuses markers. It checks the permission before it finds that there is no such partition.
@@ -194,27 +266,23 @@ async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), String
 /// Returns the number of offsets that an empty transaction takes.
 async fn measure(
     (cluster, coordinators): (&Cluster, &Coordinators),
-    (scratch, node): (&Partition, i32),
-    only_ask: bool,
+    (scratch, node): (Option<&Partition>, i32),
 ) -> Result<i64, ClusterError> {
     let transactor = coordinators.init(node, &format!("probe.{}", uuid::Uuid::new_v4())).await?;
-    let end = async || {
-        Ok::<_, ClusterError>(
-            cluster.list_offset(scratch, At::Latest, false).await?.map_or(0, |end| end.offset),
-        )
-    };
-    if only_ask {
-        return Ok(1);
-    }
-    let before = end().await?;
+    let Some(scratch) = scratch else { return Ok(1) };
+    let before = end(cluster, scratch).await?;
     coordinators.mark(&transactor, scratch).await?;
-    let after = end().await?;
+    let after = end(cluster, scratch).await?;
     // Other mirrors may measure at the same time.
     let (mut scan, mut taken) = (Scan::new(cluster, scratch, before..after), after.saturating_sub(before));
     while let Some(batch) = scan.next().await.map_err(|stop| committed::failure(scratch, stop))? {
         taken = taken.saturating_sub((batch.header.producer_id != transactor.producer_id()).into());
     }
     Ok(taken)
+}
+
+async fn end(cluster: &Cluster, partition: &Partition) -> Result<i64, ClusterError> {
+    Ok(cluster.list_offset(partition, At::Latest, false).await?.map_or(0, |end| end.offset))
 }
 
 fn is_missing(code: i16) -> bool {

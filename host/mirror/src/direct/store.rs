@@ -18,6 +18,7 @@ use uuid::Uuid;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition, PartitionInfo};
+use verbatim_client::fetch::Stop;
 use verbatim_protocol::messages::ProduceResponse;
 
 use super::STATE_TOPIC;
@@ -115,14 +116,34 @@ impl Store {
     }
 
     async fn read(&self, position: &mut (Uuid, i64)) -> Result<(), ClusterError> {
+        let mut start = 0;
+        loop {
+            let Err(stop) = self.read_above(start, position).await else { return Ok(()) };
+            // The cleaner of some brokers raises the log start offset to the first record that it keeps.
+            let present =
+                if matches!(stop, Stop::OutOfRange) { self.offset(At::Earliest).await? } else { start };
+            if present <= start {
+                return Err(committed::failure(&partition(), stop));
+            }
+            start = present;
+        }
+    }
+
+    async fn offset(&self, at: At) -> Result<i64, ClusterError> {
+        Ok(self.0.cluster.list_offset(&partition(), at, false).await?.map_or(0, |listed| listed.offset))
+    }
+
+    /// Reads the new records of a log that begins at `start`, or all of them if some were missed.
+    async fn read_above(&self, start: i64, position: &mut (Uuid, i64)) -> Result<(), Stop> {
         let (cluster, partition) = (&self.0.cluster, partition());
-        let id = cluster.partition(&partition, false).await?.topic_id;
-        let end = cluster.list_offset(&partition, At::Latest, false).await?.map_or(0, |end| end.offset);
-        let is_new = id != position.0 || end < position.1;
-        let mut scan = Scan::new(cluster, &partition, if is_new { 0 } else { position.1 }..end);
+        let damaged = |reason: String| Stop::Failed(damaged(reason));
+        let id = cluster.partition(&partition, false).await.map_err(Stop::Failed)?.topic_id;
+        let end = self.offset(At::Latest).await.map_err(Stop::Failed)?;
+        let is_new = id != position.0 || !(start..=end).contains(&position.1);
+        let mut scan = Scan::new(cluster, &partition, if is_new { start } else { position.1 }..end);
         let mut read = Table::default();
         let mut removed = Vec::new();
-        while let Some(batch) = scan.next().await.map_err(|stop| committed::failure(&partition, stop))? {
+        while let Some(batch) = scan.next().await? {
             for record in batch.records().map_err(damaged)? {
                 let record = record.map_err(damaged)?;
                 let key = String::from_utf8_lossy(record.key().unwrap_or_default()).into_owned();

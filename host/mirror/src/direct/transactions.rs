@@ -33,6 +33,8 @@ const NOT_COORDINATOR: i16 = 16;
 /// The key type of transactional ids, and the versions of FindCoordinator that have it with a single key.
 const TRANSACTION: i8 = 1;
 const FIND_VERSIONS: (i16, i16) = (1, 3);
+/// The API key of AddPartitionsToTxn, which a broker without transactions lacks.
+const ADD_PARTITIONS: i16 = 24;
 
 type Slot = Arc<tokio::sync::Mutex<Option<Arc<Connection>>>>;
 
@@ -64,6 +66,17 @@ impl Coordinators {
         Self { cluster, connections: Mutex::default(), turn: AtomicUsize::new(0) }
     }
 
+    /// Returns the id of a new idempotent producer.
+    pub(crate) async fn new_producer(&self) -> Result<i64, ClusterError> {
+        let (what, request) =
+            ("InitProducerId", InitProducerIdRequest::default().with_transactional_id(None));
+        let response = self.cluster.call_any(what, 0, &request, |response| response.error_code).await?;
+        match response.error_code {
+            0 => Ok(response.producer_id.0),
+            code => Err(ClusterError::Refused { what: what.to_owned(), code }),
+        }
+    }
+
     /// Takes over the transactional id with this suffix, asking `node` for its coordinator. Afterwards, no earlier transaction
     /// of this id can write a marker.
     pub(crate) async fn init(&self, node: i32, suffix: &str) -> Result<Transactor, ClusterError> {
@@ -81,9 +94,12 @@ impl Coordinators {
     async fn try_init(&self, node: i32, suffix: &str) -> Result<Transactor, ClusterError> {
         let id = text(&format!("{STATE_TOPIC}.{suffix}"));
         let find = FindCoordinatorRequest::default().with_key(id.clone()).with_key_type(TRANSACTION);
-        let found = self.until_free("FindCoordinator", node, |connection| {
+        let found = self.until_free("FindCoordinator for a transaction", node, |connection| {
             let find = &find;
             async move {
+                if connection.versions().range_of(ADD_PARTITIONS).is_none() {
+                    return Err(ClientError::Refused { code: ErrorCode::UnsupportedVersion.number() });
+                }
                 let version = connection.versions().highest(
                     ApiKey::FindCoordinator,
                     FIND_VERSIONS.0,
@@ -149,7 +165,9 @@ impl Coordinators {
         let (begun, what) = (Instant::now(), what.to_owned());
         loop {
             let slot = self.slot(node);
-            let code = match ask(self.connection(node, &slot).await?).await {
+            let connection = self.connection(node, &slot).await?;
+            connection.until_unthrottled().await;
+            let code = match ask(connection).await {
                 Ok((0, result)) => return Ok(result),
                 Ok((code, _)) | Err(ClientError::Refused { code }) => code,
                 Err(ClientError::NoVersion { .. }) => ErrorCode::UnsupportedVersion.number(),

@@ -6,6 +6,7 @@
 
 mod aligning;
 mod fillers;
+mod probes;
 mod replicas;
 mod rolling;
 mod session;
@@ -48,6 +49,8 @@ pub(super) struct Memory {
     doubts_configs: bool,
     /// The time since which the fillers before the start are known to be deleted.
     deleted_at: Option<Instant>,
+    /// The time since which the leader refuses DeleteRecords although it reports a `cleanup.policy` that permits it.
+    refused_at: Option<Instant>,
     cleaning: Cleaning,
     /// The last time at which another partition was seen to begin a segment.
     roll_seen: Option<Instant>,

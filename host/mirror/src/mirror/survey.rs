@@ -11,10 +11,13 @@ use super::partition_error::FatalError;
 use super::target::Direct;
 use crate::committed::Batch;
 use crate::direct::housekeeping::Cleaner;
-use crate::direct::means::{Gaps, Means};
+use crate::direct::means::{Gaps, Means, is_denial};
 
 /// The time that it usually takes until a cleaner has run. It sleeps for 15 seconds by default.
 pub(super) const CLEANING: Duration = Duration::from_secs(20);
+
+const GRANT: &str = "Grant this user Write on the transactional ids with the prefix __verbatim_direct, or Alter on the cluster.";
+pub(super) const EXCLUDE: &str = "No permission changes this. Exclude the topic (--exclude), and copy it with a tool that gives records new offsets.";
 
 /// The gaps of the batches that were added.
 #[derive(Debug, Clone, Default)]
@@ -113,9 +116,9 @@ impl Survey {
     }
 
     /// Returns the part whose gaps can get fillers.
-    pub(super) fn fillable(&self) -> Part {
+    pub(super) fn fillable(&self, cleaner: Cleaner) -> Part {
         match self.last_roll {
-            _ if self.has_roll() => self.cleaned,
+            _ if self.has_roll() || cleaner == Cleaner::Timed => self.cleaned,
             Some(roll) if roll >= self.before_last.end => self.before_last,
             _ => Part::default(),
         }
@@ -134,12 +137,24 @@ pub(super) fn prefers_fillers(gaps: Gaps, means: Option<Means>, cleaner: Cleaner
     let is_slow = |means: Means| means.cost(gaps, direct.batcher.round_trip()).time > CLEANING;
     match cleaner {
         Cleaner::Prompt => true,
-        Cleaner::Slow => gaps.largest > direct.config.markers_max || means.is_none_or(is_slow),
+        Cleaner::Slow | Cleaner::Timed => {
+            gaps.largest > direct.config.markers_max || means.is_none_or(is_slow)
+        }
         Cleaner::Disabled => false,
     }
 }
 
 impl FatalError {
+    /// Describes gaps at a target that has no means for these reasons. The remedy applies unless a permission helps.
+    pub(super) fn unfillable(what: &str, reasons: &str, remedy: &'static str) -> Self {
+        let is_denied = is_denial(reasons);
+        Self {
+            remedy: if is_denied { GRANT } else { remedy },
+            is_denied,
+            ..Self::failed(format!("the target cannot fill {what}: {reasons}"))
+        }
+    }
+
     /// Returns the means for gaps, unless the target allows none or one gap is too large. `what` names the gaps.
     pub(super) fn check_gaps(
         what: &str,
@@ -147,11 +162,7 @@ impl FatalError {
         means: Result<Means, String>,
         direct: &Direct,
     ) -> Result<Means, Self> {
-        let means = means.map_err(|reasons| Self {
-            remedy: "Grant this user Write on the transactional ids with the prefix __verbatim_direct, or Alter on the cluster.",
-            is_denied: true,
-            ..Self::failed(format!("the target cannot fill {what}: {reasons}"))
-        })?;
+        let means = means.map_err(|reasons| Self::unfillable(what, &reasons, EXCLUDE))?;
         let (cost, limit) = (means.cost(gaps, direct.batcher.round_trip()), direct.config.markers_max);
         if gaps.largest <= limit {
             return Ok(means);

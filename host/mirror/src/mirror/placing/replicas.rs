@@ -1,6 +1,7 @@
 //! Asks the single replicas of a copy. Each one has its own segments and its own cleaner.
 
-use verbatim_client::cluster::ClusterError;
+use uuid::Uuid;
+use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{FetchRequest, MetadataRequest, TopicName};
@@ -16,6 +17,8 @@ use crate::requests::text;
 const FETCH_FROM: i16 = 11;
 /// The first version of Metadata that can forbid the creation of topics.
 const METADATA_FROM: i16 = 4;
+/// Redpanda's followers answer only a consumer with a rack. No broker has this one, so that no leader refers to another replica.
+const RACK: &str = "__verbatim_direct";
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Replica {
@@ -23,52 +26,69 @@ pub(super) struct Replica {
     pub(super) is_in_sync: bool,
 }
 
+/// Returns the replicas of a partition.
+pub(super) async fn of(target: &Cluster, copy: &Partition) -> Result<Vec<Replica>, PartitionError> {
+    let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(&copy.topic))));
+    let request =
+        MetadataRequest::default().with_allow_auto_topic_creation(false).with_topics(Some(vec![topic]));
+    let response = target.call_any("Metadata", METADATA_FROM, &request, |_| 0).await.map_err(of_target)?;
+    let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
+    let found = partitions.find(|one| one.partition_index == copy.index && !one.replica_nodes.is_empty());
+    let found = found.ok_or_else(|| {
+        PartitionError::Retriable(format!("target: the replicas of {copy} are unknown").into())
+    })?;
+    let all = found.replica_nodes.iter();
+    Ok(all.map(|node| Replica { node: node.0, is_in_sync: found.isr_nodes.contains(node) }).collect())
+}
+
+/// Returns a replica's first batch from this offset on, or else the error code of its response, which may be 0.
+pub(super) async fn fetch(
+    (target, node): (&Cluster, i32),
+    (copy, topic_id): (&Partition, Uuid),
+    offset: i64,
+) -> Result<Result<Batch, i16>, ClusterError> {
+    let partition = FetchPartition::default()
+        .with_partition(copy.index)
+        .with_fetch_offset(offset)
+        .with_partition_max_bytes(1);
+    let topic = FetchTopic::default().with_topic(TopicName(text(&copy.topic))).with_topic_id(topic_id);
+    let request = FetchRequest::default()
+        .with_max_bytes(1)
+        .with_rack_id(text(RACK))
+        .with_topics(vec![topic.with_partitions(vec![partition])]);
+    let response = target.call_broker(node, "Fetch", FETCH_FROM, &request, |_| 0).await?;
+    let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+    let records = found.records.filter(|_| found.error_code == 0).unwrap_or_default();
+    Ok(committed::batches(&records, &[]).pop_front().ok_or(found.error_code))
+}
+
 impl Writer<'_> {
     pub(super) async fn replicas(&self) -> Result<Vec<Replica>, PartitionError> {
-        let copy = &self.task.copy;
-        let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(&copy.topic))));
-        let request =
-            MetadataRequest::default().with_allow_auto_topic_creation(false).with_topics(Some(vec![topic]));
-        let response = self
-            .task
-            .context
-            .target
-            .call_any("Metadata", METADATA_FROM, &request, |_| 0)
-            .await
-            .map_err(of_target)?;
-        let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
-        let found = partitions.find(|one| one.partition_index == copy.index && !one.replica_nodes.is_empty());
-        let found = found.ok_or_else(|| {
-            PartitionError::Retriable(format!("target: the replicas of {copy} are unknown").into())
-        })?;
-        let all = found.replica_nodes.iter();
-        Ok(all.map(|node| Replica { node: node.0, is_in_sync: found.isr_nodes.contains(node) }).collect())
+        of(&self.task.context.target, &self.task.copy).await
     }
 
     /// Returns the first batch from this offset on, if a replica answers and has one.
     pub(super) async fn batch_at(&self, node: i32, offset: i64) -> Result<Option<Batch>, Break> {
-        let copy = &self.task.copy;
-        let partition = FetchPartition::default()
-            .with_partition(copy.index)
-            .with_fetch_offset(offset)
-            .with_partition_max_bytes(1);
-        let topic = FetchTopic::default()
-            .with_topic(TopicName(text(&copy.topic)))
-            .with_topic_id(self.held.claim.topic_id);
-        let request = FetchRequest::default()
-            .with_max_bytes(1)
-            .with_topics(vec![topic.with_partitions(vec![partition])]);
-        let asked = self.task.context.target.call_broker(node, "Fetch", FETCH_FROM, &request, |_| 0);
-        let topics = self.answer(asked).await?.into_iter().flat_map(|response| response.responses);
-        let found = topics.flat_map(|topic| topic.partitions).find(|one| one.error_code == 0);
-        Ok(found.and_then(|one| committed::batches(&one.records?, &[]).pop_front()))
+        let asked =
+            fetch((&self.task.context.target, node), (&self.task.copy, self.held.claim.topic_id), offset);
+        Ok(self.answer(asked).await?.and_then(Result::ok))
     }
 
     /// Returns true if a broker answers, and knows this config of the topic.
     pub(super) async fn has_config(&self, node: i32, (name, value): (&str, &str)) -> Result<bool, Break> {
+        Ok(self.config_at(node, name).await?.as_deref() == Some(value))
+    }
+
+    /// Returns a config of the topic, if a broker answers.
+    pub(super) async fn config_at(&self, node: i32, name: &str) -> Result<Option<String>, Break> {
         let topics = [self.task.copy.topic.as_str()];
         let all = self.answer(self.task.context.target.settings(Some(node), &topics)).await?;
-        Ok(all.unwrap_or_default().values().flatten().any(|configs| configs.value(name) == Some(value)))
+        Ok(all
+            .unwrap_or_default()
+            .values()
+            .flatten()
+            .find_map(|configs| configs.value(name))
+            .map(str::to_owned))
     }
 
     async fn answer<T>(

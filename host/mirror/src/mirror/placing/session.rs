@@ -318,11 +318,12 @@ impl<'a> Session<'a> {
     }
 
     async fn choose_means(&mut self, survey: &Survey) -> Result<(), Break> {
-        let (direct, part, mut marked) = (self.writer.direct, survey.fillable(), survey.cleaned().gaps);
+        let (direct, mut marked) = (self.writer.direct, survey.cleaned().gaps);
         let (means, cleaner) = (direct.means(false).await?, direct.housekeeping().await?.cleaner);
+        let part = survey.fillable(cleaner);
         if part.gaps.offsets > 0
             && (self.writer.fillers.is_some() || prefers_fillers(marked, means.clone().ok(), cleaner, direct))
-            && direct.may_clean(&self.writer.held.claim).await?
+            && direct.may_clean(&self.task.topic).await?
         {
             self.fillers_until = self.fillers_until.max(part.end);
             marked = marked.without(part.gaps);

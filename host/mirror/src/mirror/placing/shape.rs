@@ -312,6 +312,14 @@ impl Append {
         Ok(Self { base_timestamp: timestamp, max_timestamp: timestamp, ..fillers? })
     }
 
+    /// Returns one filler of a gap.
+    pub(super) fn filler(key: &[u8], timestamp: i64) -> Result<Self, String> {
+        let (model, mut merged) =
+            (encoded(NewRecord::new(0, 0).key(key).header(FILLER, None))?, Merged::new(0));
+        Records::new(&model, 1).flatten().try_for_each(|filler| merged.push(&filler, timestamp))?;
+        merged.finish()?.ok_or_else(|| "the filler cannot be read".to_owned())
+    }
+
     /// Returns the bytes of the batch.
     pub(super) fn by(&self, producer_id: i64, base_sequence: i32) -> Result<Bytes, String> {
         let header = Header {

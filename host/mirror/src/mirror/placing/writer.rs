@@ -15,7 +15,7 @@ use super::shape::Append;
 use super::{Break, Memory, spoiled};
 use crate::direct::WRITE_LEASE;
 use crate::direct::batcher::{Failure, Led, Permit, RESTAMPED, Request};
-use crate::direct::held::Held;
+use crate::direct::held::{CLEANUP_POLICY, Held};
 use crate::direct::mandate::closed;
 use crate::direct::means::{FORBIDDEN, Gaps, Means};
 use crate::direct::records::{Checkpoint, Claim, Fillers, Repeated, Stage};
@@ -33,6 +33,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(2);
 const SAVE_IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// The time limit for the last checkpoint of a session. Without it, the next one compares more records.
 const CLOSE_MAX: Duration = Duration::from_secs(3);
+/// The time within which a log applies a `cleanup.policy` that its broker reports.
+pub(super) const POLICY_DELAY: Duration = Duration::from_secs(3);
 const WITHHELD_PAUSE: Duration = Duration::from_millis(20);
 const TOO_LARGE: [ErrorCode; 2] = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
 /// Sequence numbers begin at 0 again after the largest one.
@@ -146,6 +148,7 @@ impl<'a> Writer<'a> {
             append.by(self.at.producer, self.at.sequence).map_err(crate::mirror::audit::unreadable)?;
         let bytes = batch.len();
         let direct = self.direct;
+        direct.keep_timestamps(&self.task.topic, self.led.node).await?;
         let _change = direct.claims.changes.begin().await;
         let base = match self.write(Request::Append(batch)).await? {
             Ok(base) => base,
@@ -273,12 +276,15 @@ impl<'a> Writer<'a> {
             self.save().await?;
         }
         match self.write(Request::Delete(to)).await? {
-            Ok(_) => self.start = self.start.max(to),
-            // The leader has not applied the new cleanup.policy yet.
+            Ok(_) => (self.start, self.memory.refused_at) = (self.start.max(to), None),
             Err(failure @ Failure::Refused { code, .. })
                 if code == ErrorCode::PolicyViolation.number() && self.held.is_held =>
             {
-                return Err(moved(failure));
+                return if self.is_policy_applied().await? {
+                    Ok(Err(failure.to_string()))
+                } else {
+                    Err(moved(failure))
+                };
             }
             Err(failure @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => {
                 return Ok(Err(failure.to_string()));
@@ -287,6 +293,16 @@ impl<'a> Writer<'a> {
             Err(failure) => return Err(moved(failure)),
         }
         Ok(Ok(()))
+    }
+
+    /// Returns true once the leader has had the time to apply a `cleanup.policy` that permits DeleteRecords.
+    async fn is_policy_applied(&mut self) -> Result<bool, Break> {
+        if self.memory.refused_at.is_none() {
+            let policy = self.config_at(self.led.node, CLEANUP_POLICY).await?;
+            self.memory.refused_at =
+                policy.is_some_and(|policy| policy.contains("delete")).then(Instant::now);
+        }
+        Ok(self.memory.refused_at.is_some_and(|since| since.elapsed() >= POLICY_DELAY))
     }
 
     async fn write(&mut self, request: Request) -> Result<Result<i64, Failure>, Break> {

@@ -6,6 +6,7 @@ use verbatim_batch::{ControlType, crc_matches};
 
 use super::*;
 use crate::committed::{self, Visible};
+use crate::direct::housekeeping::Cleaner;
 use crate::mirror::survey::Survey;
 
 /// The offsets before a batch, its kind, its codec, and for each record the offsets before it and its size.
@@ -76,7 +77,7 @@ proptest! {
         let (source, aborted, source_end) = log(&described);
         let mut survey = Survey::new(start, None);
         committed::batches(&source, &aborted).iter().for_each(|batch| survey.add(batch));
-        let fillers_until = if has_fillers { survey.fillable().end } else { 0 };
+        let fillers_until = if has_fillers { survey.fillable(Cleaner::Prompt).end } else { 0 };
         let limits = Limits { pass_min: sizes.0, pass_max: sizes.1, merge_max: sizes.2, fillers_until, ..WIDE };
         let (mut shaper, mut end, mut copy) = (Shaper::new(committed::batches(&source, &aborted), source_end), start, Vec::new());
         while let Some(step) = shaper.next(end, Limits { is_single: end == start, ..limits }).unwrap() {
@@ -166,12 +167,22 @@ fn a_gap_gets_fillers_if_a_later_record_can_begin_a_segment() {
     let filled = |batches: &[&[(i32, i64)]]| {
         let mut survey = Survey::new(0, None);
         timed(batches).iter().for_each(|batch| survey.add(batch));
-        (survey.fillable().end, survey.fillable().gaps.offsets)
+        (survey.fillable(Cleaner::Prompt).end, survey.fillable(Cleaner::Prompt).gaps.offsets)
     };
     assert_eq!(filled(&[&[(0, 50)], &[(4, 99), (5, 10), (6, 52)]]), (5, 3));
     assert_eq!(filled(&[&[(2, 50), (3, 50)]]), (3, 2), "the first filler has the time 0");
     assert_eq!(filled(&[&[(0, 50), (2, 50), (9, 99)], &[(10, 51)]]), (3, 1), "the last gap needs markers");
     assert_eq!(filled(&[&[(0, 1 << 50), (2, 50), (9, 99)]]), (0, 0), "not even a marker is later");
+}
+
+#[test]
+fn a_broker_that_begins_segments_by_its_clock_needs_no_later_record() {
+    let mut survey = Survey::new(0, None);
+    timed(&[&[(0, 50), (9, 50)]]).iter().for_each(|batch| survey.add(batch));
+    assert_eq!(
+        [Cleaner::Prompt, Cleaner::Timed].map(|cleaner| survey.fillable(cleaner).gaps.offsets),
+        [0, 8]
+    );
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Estimates the gaps of a topic from samples of its logs, and tells what they cost and what consumers can notice.
 
+mod whole;
+
 use std::ops::Range;
 use std::time::Duration;
 
@@ -11,6 +13,7 @@ use super::super::types::{PlannedPartition, PlannedTopic, Step};
 use super::Allowed;
 use crate::committed::Scan;
 use crate::direct::held::CLEANUP_POLICY;
+use crate::direct::housekeeping::Cleaner;
 use crate::direct::means::{Cost, Gaps};
 use crate::direct::permissions::Operation;
 use crate::direct::records::Stage;
@@ -32,6 +35,7 @@ const MARKERS: &str = "at the copy, some gaps get transaction markers, which kaf
 const EARLIER: &str = "at the copy, release 329cb8dd may have left fillers and markers that disturb searches by time, retention and some \
     clients: run `verbatim verify` before the promotion";
 const SEGMENTS: &str = "at the copy, segments are larger, so retention can keep the copied records until the latest of them expires";
+const TIMED: &str = "at the copy, fillers remain until the broker begins a segment, so the copy takes at least log_segment_ms_min (10 minutes by default)";
 
 /// The gaps of one or more partitions.
 #[derive(Debug, Default)]
@@ -43,17 +47,47 @@ struct Estimate {
     has_transactions: bool,
 }
 
+/// The places at which a target removes the fillers of a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Fillable {
+    pub(super) start: bool,
+    pub(super) gaps: bool,
+}
+
+impl Fillable {
+    /// Returns what the permissions allow. Only a rehearsal shows the policies of the target.
+    pub(super) fn assumed(topic: &TopicSettings, denied: &[Operation]) -> Self {
+        let (is_compacted, may_change) =
+            (configs::is_compacted(topic), !denied.contains(&Operation::AlterConfigs));
+        let has_delete = topic.value(CLEANUP_POLICY).is_none_or(|policy| policy.contains("delete"));
+        Self {
+            start: !denied.contains(&Operation::Delete) && (may_change || has_delete),
+            gaps: is_compacted && may_change,
+        }
+    }
+}
+
 impl Allowed {
     /// Notes the cost of a topic's gaps and returns their time, or the reason why they cannot be filled.
     pub(in crate::mirror::plan) async fn check_gaps(
         &self,
-        (source, direct): (&Cluster, &Direct),
+        clusters: (&Cluster, &Direct),
         planned: &mut PlannedTopic,
         (topic, denied): (&TopicSettings, &[Operation]),
     ) -> Result<Duration, PartitionError> {
+        self.check_gaps_with(clusters, planned, (topic, Fillable::assumed(topic, denied))).await
+    }
+
+    /// Does the same for known abilities of the target.
+    pub(super) async fn check_gaps_with(
+        &self,
+        (source, direct): (&Cluster, &Direct),
+        planned: &mut PlannedTopic,
+        (topic, fillable): (&TopicSettings, Fillable),
+    ) -> Result<Duration, PartitionError> {
         let is_compacted = configs::is_compacted(topic);
         let Estimate { before_start, filled, marked, has_transactions } =
-            self.estimate((source, direct), planned, (is_compacted, denied)).await?;
+            self.estimate((source, direct), planned, fillable).await?;
         let (round_trip, mut notes, mut time) = (direct.batcher.round_trip(), Vec::new(), Duration::ZERO);
         if before_start > 0 {
             let cost = Cost::of_fillers(before_start, false, round_trip);
@@ -68,6 +102,10 @@ impl Allowed {
         if filled.offsets > 0 {
             let mut cost = Cost::of_fillers(filled.offsets, true, round_trip);
             cost.time = cost.time.saturating_add(CLEANING);
+            if direct.housekeeping().await?.cleaner == Cleaner::Timed {
+                // All topics wait at the same time, so this is no part of the sum.
+                notes.push(TIMED.to_owned());
+            }
             time = time.saturating_add(cost.time);
             notes.push(format!(
                 "about {} offsets in gaps get fillers, which the target's cleaner removes: {cost}",
@@ -113,14 +151,21 @@ impl Allowed {
         &self,
         (source, direct): (&Cluster, &Direct),
         planned: &PlannedTopic,
-        (is_compacted, denied): (bool, &[Operation]),
+        Fillable { start: may_delete, gaps: may_clean }: Fillable,
     ) -> Result<Estimate, PartitionError> {
-        let may_change = !denied.contains(&Operation::AlterConfigs);
-        let may_delete = !denied.contains(&Operation::Delete) && (may_change || !is_compacted);
-        let sampled = planned
-            .partitions
-            .iter()
-            .map(|one| Box::pin(sample(source, &planned.topic, one)) as BoxFuture<'_, _>);
+        let cleaner = match may_clean {
+            true => direct.housekeeping().await?.cleaner,
+            false => Cleaner::Disabled,
+        };
+        let sampled = planned.partitions.iter().map(|one| match &self.means {
+            Ok(_) => Box::pin(sample(source, &planned.topic, one, cleaner)) as BoxFuture<'_, _>,
+            Err(reasons) => Box::pin(whole::read(
+                source,
+                &planned.topic,
+                one,
+                whole::Target { reasons, may_delete, cleaner },
+            )),
+        });
         let sampled = concurrently(READING_MAX, sampled.collect()).await;
         let mut all = Estimate::default();
         for one in sampled {
@@ -130,16 +175,7 @@ impl Allowed {
             } else {
                 all.marked.add(one.before_start)
             }
-            let has_fillers = is_compacted
-                && may_change
-                && one.filled.offsets > 0
-                && prefers_fillers(
-                    one.filled,
-                    self.means.clone().ok(),
-                    direct.housekeeping().await?.cleaner,
-                    direct,
-                );
-            if has_fillers {
+            if prefers_fillers(one.filled, self.means.clone().ok(), cleaner, direct) {
                 all.filled.merge(one.filled, 1)
             } else {
                 all.marked.merge(one.filled, 1)
@@ -156,6 +192,7 @@ async fn sample(
     source: &Cluster,
     topic: &str,
     planned: &PlannedPartition,
+    cleaner: Cleaner,
 ) -> Result<Estimate, PartitionError> {
     let partition = Partition { topic: topic.to_owned(), index: planned.partition };
     let end = planned.open_transactions.first().map_or(planned.source_end, |open| open.first_offset);
@@ -179,7 +216,7 @@ async fn sample(
         let times = (stride.min(end.saturating_sub(from)) / read).max(1);
         let gaps = survey.gaps_until(read_to);
         let filled = match survey.has_transactions {
-            _ if read_to >= end => survey.fillable().gaps,
+            _ if read_to >= end => survey.fillable(cleaner).gaps,
             true => survey.cleaned().gaps,
             false => gaps,
         };

@@ -1,0 +1,129 @@
+//! Decides whether a log can be copied to a target that has only fillers. A single marker prevents it, so samples are not enough.
+
+use std::ops::Range;
+
+use verbatim_client::cluster::{Cluster, Partition};
+use verbatim_client::fetch::Stop;
+
+use super::super::super::types::PlannedPartition;
+use super::Estimate;
+use crate::committed::{Batch, Scan};
+use crate::direct::housekeeping::Cleaner;
+use crate::direct::means::Gaps;
+use crate::mirror::audit::stable;
+use crate::mirror::partition_error::{FatalError, PartitionError, Side};
+use crate::mirror::survey::{EXCLUDE, Survey};
+
+const WITHOUT_TRANSACTIONS: &str = "No permission changes this. Exclude the topic (--exclude), or write it without transactions until the source has deleted its last marker.";
+const MORE_RECORDS: &str =
+    "Produce two records with new keys to this partition, or exclude the topic (--exclude).";
+
+/// The fillers that a target can remove from a topic, and the reasons why it has no other means.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Target<'a> {
+    pub(super) reasons: &'a str,
+    pub(super) may_delete: bool,
+    pub(super) cleaner: Cleaner,
+}
+
+/// The reason why a log needs a marker, with its offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    Start(i64),
+    Transaction(i64),
+    Gap(i64),
+    /// No record after the last gap lets the cleaner remove its fillers.
+    LastGap,
+}
+
+/// Returns the gaps in the part of a partition that remains to be copied. Fails at the first one that cannot get fillers.
+pub(super) async fn read(
+    source: &Cluster,
+    topic: &str,
+    planned: &PlannedPartition,
+    target: Target<'_>,
+) -> Result<Estimate, PartitionError> {
+    let (partition, copied) =
+        (Partition { topic: topic.to_owned(), index: planned.partition }, planned.end.max(0));
+    let mut log = stable(Side::Source, source, &partition).await?;
+    let found = loop {
+        if log.end < planned.source_end {
+            break Err(Obstacle::Transaction(log.end));
+        } else if log.start > copied && !target.may_delete {
+            break Err(Obstacle::Start(log.start));
+        }
+        let stop = match scan(source, &partition, copied.max(log.start)..log.end, target.cleaner).await {
+            Ok(found) => break found,
+            Err(stop) => stop,
+        };
+        // The source may have deleted these offsets meanwhile.
+        let earlier = std::mem::replace(&mut log, stable(Side::Source, source, &partition).await?);
+        if log.start <= earlier.start {
+            return Err(PartitionError::of_stop(Side::Source, &partition, stop));
+        }
+    };
+    Ok(Estimate {
+        before_start: u64::try_from(log.start.saturating_sub(copied)).unwrap_or(0),
+        filled: found.map_err(|obstacle| obstacle.error(planned.partition, target.reasons))?,
+        ..Estimate::default()
+    })
+}
+
+async fn scan(
+    source: &Cluster,
+    partition: &Partition,
+    range: Range<i64>,
+    cleaner: Cleaner,
+) -> Result<Result<Gaps, Obstacle>, Stop> {
+    let mut survey = Survey::new(range.start, (range.start > 0).then_some(0));
+    let mut scan = Scan::new(source, partition, range.clone());
+    while let Some(batch) = scan.next().await? {
+        if let Err(obstacle) = add(&mut survey, &batch, cleaner) {
+            return Ok(Err(obstacle));
+        }
+    }
+    let gaps = survey.gaps_until(range.end);
+    Ok(match cleaner {
+        _ if gaps.offsets == survey.fillable(cleaner).gaps.offsets => Ok(gaps),
+        Cleaner::Disabled => Err(Obstacle::Gap(range.end)),
+        _ => Err(Obstacle::LastGap),
+    })
+}
+
+fn add(survey: &mut Survey, batch: &Batch, cleaner: Cleaner) -> Result<(), Obstacle> {
+    survey.add(batch);
+    if survey.has_transactions {
+        Err(Obstacle::Transaction(batch.header.base_offset))
+    } else if cleaner == Cleaner::Disabled && survey.cleaned().gaps.offsets > 0 {
+        Err(Obstacle::Gap(survey.cleaned().end.saturating_sub(1)))
+    } else {
+        Ok(())
+    }
+}
+
+impl Obstacle {
+    fn error(self, index: i32, reasons: &str) -> PartitionError {
+        let (what, remedy) = match self {
+            Self::Start(start) => (
+                format!(
+                    "the {start} offsets before the start of partition {index}, for it would not delete fillers"
+                ),
+                EXCLUDE,
+            ),
+            Self::Transaction(offset) => (
+                format!("the gap that the transaction at offset {offset} of partition {index} leaves"),
+                WITHOUT_TRANSACTIONS,
+            ),
+            Self::Gap(offset) => (
+                format!(
+                    "the gap before offset {offset} of partition {index}, for no cleaner would remove fillers"
+                ),
+                EXCLUDE,
+            ),
+            Self::LastGap => {
+                (format!("the last gap of partition {index}, which too few records follow"), MORE_RECORDS)
+            }
+        };
+        PartitionError::Fatal(FatalError::unfillable(&what, reasons, remedy))
+    }
+}
