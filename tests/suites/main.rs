@@ -17,6 +17,7 @@ mod direct_applications;
 mod direct_modules;
 mod direct_promote;
 mod direct_readers;
+mod direct_services;
 mod exact_property;
 mod exact_topic;
 mod exact_writers;

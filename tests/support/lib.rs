@@ -24,6 +24,7 @@ pub mod run;
 pub mod script;
 pub mod secured_host;
 pub mod segments;
+pub mod service;
 pub mod tools;
 
 use std::io::Write as _;

@@ -2,6 +2,8 @@
 
 use crate::announce;
 use anyhow::{anyhow, ensure};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::Instant;
 
@@ -17,7 +19,15 @@ pub fn selection() -> Option<String> {
 ///
 /// # Errors
 /// Lists the failures of all parts.
-pub fn together(suite: &str, mut parts: Vec<Part<'_>>) -> anyhow::Result<()> {
+pub fn together(suite: &str, parts: Vec<Part<'_>>) -> anyhow::Result<()> {
+    in_lanes(suite, parts.len(), parts)
+}
+
+/// Does the same with at most this number of parts at a time. They begin in their order.
+///
+/// # Errors
+/// As [`together`].
+pub fn in_lanes(suite: &str, lanes: usize, mut parts: Vec<Part<'_>>) -> anyhow::Result<()> {
     parts.retain(|(name, _)| {
         let is_selected = selection().is_none_or(|selected| selected.split(',').any(|one| one == *name));
         if !is_selected {
@@ -25,21 +35,25 @@ pub fn together(suite: &str, mut parts: Vec<Part<'_>>) -> anyhow::Result<()> {
         }
         is_selected
     });
-    let failed = thread::scope(|scope| {
-        let running: Vec<_> =
-            parts.into_iter().map(|part| (part.0, scope.spawn(|| timed(suite, part)))).collect();
-        let failure = |(name, part): (&str, thread::ScopedJoinHandle<'_, anyhow::Result<()>>)| {
-            let error = part.join().unwrap_or_else(|_| Err(anyhow!("a panic"))).err()?;
-            Some(format!("{name}: {error:#}"))
-        };
-        running.into_iter().filter_map(failure).collect::<Vec<_>>()
-    });
+    let (waiting, (report, failures)) = (Mutex::new(parts.into_iter()), mpsc::channel());
+    let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let lane = || {
+        while let Some(part @ (name, _)) = next() {
+            if let Err(error) = timed(suite, part) {
+                // The receiver outlives the lanes.
+                let _ = report.send(format!("{name}: {error:#}"));
+            }
+        }
+    };
+    thread::scope(|scope| (0..lanes).for_each(|_| _ = scope.spawn(lane)));
+    let failed = Vec::from_iter(failures.try_iter());
     ensure!(failed.is_empty(), "{}", failed.join("\n\n"));
     Ok(())
 }
 
 fn timed(suite: &str, (name, work): Part<'_>) -> anyhow::Result<()> {
-    let (began, result) = (Instant::now(), work());
+    let (began, result) =
+        (Instant::now(), catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|_| Err(anyhow!("a panic"))));
     let outcome = result
         .as_ref()
         .map_or_else(|error| format!("failed: {:.2000}", format!("{error:#}")), |()| "passed".to_owned());

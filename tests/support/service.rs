@@ -1,0 +1,127 @@
+//! A relay before real brokers that imitates the restrictions of a managed service.
+//!
+//! It replaces the addresses in responses by its own, so several relays can stand before one cluster. Like a broker, it handles
+//! the requests of a connection one after the other. It passes SASL on, and supports neither TLS nor Produce with `acks=0`.
+
+mod configs;
+mod profiles;
+mod requests;
+mod wire;
+
+pub use profiles::{Profile, Verdict};
+
+use std::collections::BTreeMap;
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Instant;
+
+/// The configs of a topic. `None` stands for the default.
+pub type Configs = BTreeMap<String, Option<String>>;
+
+/// A running relay with a free loopback port for each broker. Once it is dropped, it answers no further request.
+#[derive(Debug)]
+pub struct Relay(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    profile: Profile,
+    /// The relay's addresses by the ports of the brokers.
+    fronts: BTreeMap<i32, SocketAddr>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    has_ended: bool,
+    refusals: Vec<String>,
+    /// The ports of the leaders, by the name or the id of a topic and the index.
+    leaders: BTreeMap<(String, i32), i32>,
+    /// For each topic, its configs at the creation and after each change by a client.
+    histories: BTreeMap<String, Vec<Configs>>,
+    last_reset: Option<Instant>,
+}
+
+/// The connection to a broker on behalf of one client.
+struct Link {
+    shared: Arc<Shared>,
+    port: i32,
+    broker: wire::Broker,
+}
+
+impl Relay {
+    /// Starts a relay for all brokers of a cluster, which advertise these addresses.
+    ///
+    /// # Errors
+    /// Fails if there is no free port.
+    pub fn start(brokers: &[SocketAddr], profile: Profile) -> anyhow::Result<Self> {
+        let (mut listeners, mut fronts) = (Vec::new(), BTreeMap::new());
+        for broker in brokers {
+            let listener = TcpListener::bind("127.0.0.1:0")?;
+            fronts.insert(broker.port().into(), listener.local_addr()?);
+            listeners.push((listener, *broker));
+        }
+        let shared = Arc::new(Shared { profile, fronts, state: Mutex::default() });
+        for (listener, broker) in listeners {
+            let shared = Arc::clone(&shared);
+            thread::spawn(move || shared.accept(&listener, broker));
+        }
+        Ok(Self(shared))
+    }
+
+    /// Returns the addresses for command lines.
+    pub fn bootstrap(&self) -> String {
+        Vec::from_iter(self.0.fronts.values().map(ToString::to_string)).join(",")
+    }
+
+    /// Returns what was refused, throttled or undone so far.
+    pub fn refusals(&self) -> Vec<String> {
+        self.0.state().refusals.clone()
+    }
+
+    /// Returns the configs that clients have given a topic: at its creation, and after each change.
+    pub fn history(&self, topic: &str) -> Vec<Configs> {
+        self.0.state().histories.get(topic).cloned().unwrap_or_default()
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.0.state().has_ended = true;
+        // A connection wakes the thread that accepts it.
+        self.0.fronts.values().for_each(|front| _ = TcpStream::connect(front));
+    }
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn refuse(&self, what: &str) {
+        self.state().refusals.push(what.to_owned());
+    }
+
+    fn accept(self: &Arc<Self>, listener: &TcpListener, broker: SocketAddr) {
+        for client in listener.incoming().flatten().take_while(|_| !self.state().has_ended) {
+            let shared = Arc::clone(self);
+            thread::spawn(move || match shared.serve(client, broker) {
+                Err(error) if !error.is::<std::io::Error>() => crate::announce(&format!("relay: {error:#}")),
+                _ => {}
+            });
+        }
+    }
+
+    fn serve(self: Arc<Self>, mut client: TcpStream, broker: SocketAddr) -> anyhow::Result<()> {
+        client.set_nodelay(true)?;
+        let mut link =
+            Link { shared: self, port: broker.port().into(), broker: wire::Broker::connect(broker)? };
+        loop {
+            let request = wire::read(&mut client)?;
+            if link.shared.state().has_ended {
+                return Ok(());
+            }
+            wire::write(&mut client, &link.answer(request)?)?;
+        }
+    }
+}

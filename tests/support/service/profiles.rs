@@ -1,0 +1,232 @@
+//! The restrictions of each service. `docs/migrate/services.md` describes their effects.
+
+use verbatim_protocol::{ApiKey, ErrorCode};
+
+const POLICY: &str = "cleanup.policy";
+const INVALID: Verdict = Verdict::Refuse(ErrorCode::InvalidConfig.number());
+const VIOLATION: Verdict = Verdict::Refuse(ErrorCode::PolicyViolation.number());
+
+/// The most milliseconds that a 64-bit number of nanoseconds can hold.
+const LONGEST: &str = "9223372036854";
+const REDPANDA_DEFAULTS: &[(&str, &str)] = &[
+    ("max.compaction.lag.ms", LONGEST),
+    ("message.timestamp.before.max.ms", LONGEST),
+    ("delete.retention.ms", "-1"),
+];
+/// The configs without an effect in Redpanda 24.3. Later versions have the first five.
+const IGNORED_IN_24: &[&str] = &[
+    "min.cleanable.dirty.ratio",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.after.max.ms",
+    "min.insync.replicas",
+    "unclean.leader.election.enable",
+    "segment.index.bytes",
+    "segment.jitter.ms",
+    "index.interval.bytes",
+    "flush.messages",
+    "file.delete.delay.ms",
+    "preallocate",
+];
+const IGNORED: &[&str] = IGNORED_IN_24.split_at(5).1;
+
+/// The treatment of a config's new value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Verdict {
+    /// It is stored.
+    Accept,
+    /// This value is stored instead.
+    Store(String),
+    /// The request succeeds, but nothing is stored.
+    Ignore,
+    /// The request for the topic fails with this error code.
+    Refuse(i16),
+}
+
+/// The differences from Apache Kafka. The default has none.
+#[derive(Debug, Clone)]
+pub struct Profile {
+    /// Judges a name, a new value unless the config is reset, and the old value unless the topic is new.
+    pub rule: fn(&str, Option<&str>, Option<&str>) -> Verdict,
+    /// The configs that are not reported.
+    pub hidden: &'static [&'static str],
+    /// The values that are reported for configs without an override.
+    pub defaults: &'static [(&'static str, &'static str)],
+    /// True if topics get the configs of their creation again every two seconds.
+    pub resets_configs: bool,
+    /// The keys of the APIs that are not offered.
+    pub absent: Vec<i16>,
+    /// The highest versions of APIs.
+    pub versions: &'static [(ApiKey, i16)],
+    /// The APIs that are offered but refused: WriteTxnMarkers, DeleteRecords, or DescribeConfigs for brokers.
+    pub denied: &'static [ApiKey],
+    /// True if WriteTxnMarkers succeeds without writing anything.
+    pub drops_markers: bool,
+    /// True if the beginning of a transaction takes an offset.
+    pub opens_transactions: bool,
+    /// The number of transactional producers that get NOT_COORDINATOR, as they do at a new cluster.
+    pub early_transactions: usize,
+    /// True if followers answer only consumers with a rack.
+    pub needs_rack: bool,
+    /// The text before the cluster id.
+    pub id_prefix: &'static str,
+}
+
+impl Default for Profile {
+    fn default() -> Self {
+        Self {
+            rule: |_, _, _| Verdict::Accept,
+            hidden: &[],
+            defaults: &[],
+            resets_configs: false,
+            absent: Vec::new(),
+            versions: &[],
+            denied: &[],
+            drops_markers: false,
+            opens_transactions: false,
+            early_transactions: 0,
+            needs_rack: false,
+            id_prefix: "",
+        }
+    }
+}
+
+impl Profile {
+    /// Imitates Redpanda as of July 2026.
+    pub fn redpanda() -> Self {
+        Self {
+            rule: |name, value, _| match name {
+                _ if IGNORED.contains(&name) || (name, value) == ("delete.retention.ms", Some("-1")) => {
+                    Verdict::Ignore
+                }
+                _ if REDPANDA_DEFAULTS.contains(&(name, LONGEST))
+                    && number(value) > number(Some(LONGEST)) =>
+                {
+                    Verdict::Store(LONGEST.to_owned())
+                }
+                _ => Verdict::Accept,
+            },
+            hidden: IGNORED,
+            defaults: REDPANDA_DEFAULTS,
+            absent: [ApiKey::WriteTxnMarkers, ApiKey::ElectLeaders]
+                .map(ApiKey::number)
+                .into_iter()
+                .chain(67..128)
+                .collect(),
+            versions: &[
+                (ApiKey::Produce, 7),
+                (ApiKey::Fetch, 13),
+                (ApiKey::ListOffsets, 6),
+                (ApiKey::Metadata, 12),
+            ],
+            opens_transactions: true,
+            needs_rack: true,
+            id_prefix: "redpanda.",
+            ..Self::default()
+        }
+    }
+
+    /// Imitates Redpanda 24.3, which has no topic ids and fewer configs.
+    pub fn redpanda_24() -> Self {
+        let mut later = Self::redpanda();
+        later.absent.extend(50..=ApiKey::DescribeCluster.number());
+        Self {
+            rule: |name, value, old| {
+                if IGNORED_IN_24.contains(&name) {
+                    Verdict::Ignore
+                } else {
+                    (Self::redpanda().rule)(name, value, old)
+                }
+            },
+            hidden: IGNORED_IN_24,
+            versions: &[
+                (ApiKey::Produce, 7),
+                (ApiKey::Fetch, 11),
+                (ApiKey::ListOffsets, 4),
+                (ApiKey::Metadata, 8),
+                (ApiKey::OffsetCommit, 8),
+                (ApiKey::OffsetFetch, 7),
+                (ApiKey::FindCoordinator, 3),
+                (ApiKey::ListGroups, 4),
+                (ApiKey::CreateTopics, 6),
+                (ApiKey::DeleteTopics, 5),
+                (ApiKey::InitProducerId, 3),
+            ],
+            ..later
+        }
+    }
+
+    /// Imitates Confluent Cloud.
+    pub fn confluent() -> Self {
+        Self {
+            rule: |name, value, old| match (name, number(value)) {
+                (POLICY, _) if old == Some("delete") && value.is_some_and(|value| value.contains(',')) => {
+                    INVALID
+                }
+                ("compression.type" | "min.cleanable.dirty.ratio", _)
+                | ("segment.bytes", Some(..52_428_800))
+                | ("max.message.bytes", Some(8_388_609..))
+                | ("delete.retention.ms", Some(60_566_400_001..)) => VIOLATION,
+                _ => Verdict::Accept,
+            },
+            denied: &[ApiKey::WriteTxnMarkers],
+            ..Self::default()
+        }
+    }
+
+    /// Imitates Amazon MSK Serverless, without its login.
+    pub fn msk_serverless() -> Self {
+        Self {
+            rule: |name, value, old| match name {
+                POLICY if old.is_none() => Verdict::Accept,
+                "max.message.bytes" if number(value) <= Some(8 << 20) => Verdict::Accept,
+                "compression.type"
+                | "message.timestamp.difference.max.ms"
+                | "message.timestamp.type"
+                | "retention.bytes"
+                | "retention.ms" => Verdict::Accept,
+                _ => INVALID,
+            },
+            defaults: &[("retention.bytes", "268435456000")],
+            denied: &[ApiKey::WriteTxnMarkers],
+            ..Self::default()
+        }
+    }
+
+    /// Imitates WarpStream.
+    pub fn warpstream() -> Self {
+        Self {
+            rule: |name, value, old| match old.filter(|_| name == POLICY) {
+                Some(old) if old.contains("compact") != value.unwrap_or_default().contains("compact") => {
+                    INVALID
+                }
+                _ => Verdict::Accept,
+            },
+            ..Self::default()
+        }
+    }
+
+    /// Imitates Strimzi's topic operator.
+    pub fn strimzi() -> Self {
+        Self { resets_configs: true, ..Self::default() }
+    }
+
+    /// Imitates the lack of ACL requests in YDB.
+    pub fn ydb() -> Self {
+        Self {
+            absent: [ApiKey::DescribeAcls, ApiKey::CreateAcls, ApiKey::DeleteAcls].map(ApiKey::number).into(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns the highest version of an API that passes the relay.
+    pub(super) fn highest(&self, key: i16) -> Option<i16> {
+        let limit = self.versions.iter().find(|(api, _)| api.number() == key);
+        (!self.absent.contains(&key)).then(|| limit.map_or(i16::MAX, |(_, version)| *version))
+    }
+}
+
+fn number(value: Option<&str>) -> Option<i64> {
+    value?.parse().ok()
+}

@@ -1,0 +1,209 @@
+//! Imitates the differences in the protocol.
+
+use super::Link;
+use anyhow::{Context, ensure};
+use bytes::{Buf as _, Bytes};
+use std::time::Duration;
+use verbatim_protocol::messages::delete_records_response::{
+    DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+};
+use verbatim_protocol::messages::write_txn_markers_response::{
+    WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
+};
+use verbatim_protocol::messages::{
+    AddPartitionsToTxnRequest, ApiVersionsRequest, DeleteRecordsRequest, DeleteRecordsResponse,
+    DescribeClusterRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest, InitProducerIdRequest,
+    InitProducerIdResponse, MetadataRequest, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
+};
+use verbatim_protocol::protocol::{Request, StrBytes};
+use verbatim_protocol::{ApiKey, ErrorCode};
+
+const CONCURRENT_TRANSACTIONS: i16 = 51;
+
+pub(super) type Answer<R> = anyhow::Result<<R as Request>::Response>;
+
+impl Link {
+    /// Returns the frame of the response to a request.
+    pub(super) fn answer(&mut self, frame: Bytes) -> anyhow::Result<Bytes> {
+        let (mut head, profile) = (frame.clone(), &self.shared.profile);
+        let (key, version) = (head.try_get_i16()?, head.try_get_i16()?);
+        ensure!(profile.highest(key) >= Some(version), "API {key} is not offered in version {version}");
+        let (api, request) = (ApiKey::from_number(key), (frame, version));
+        let is_denied = api.is_some_and(|api| profile.denied.contains(&api));
+        match api {
+            Some(ApiKey::ApiVersions) => self.with(request, Self::api_versions),
+            Some(ApiKey::Metadata) => self.with(request, Self::metadata),
+            Some(ApiKey::DescribeCluster) => self.with(request, Self::describe_cluster),
+            Some(ApiKey::FindCoordinator) => self.with(request, Self::find_coordinator),
+            Some(ApiKey::InitProducerId) => self.with(request, Self::init_producer_id),
+            Some(ApiKey::CreateTopics) => self.with(request, Self::create_topics),
+            Some(ApiKey::DescribeConfigs) => self.with(request, Self::describe_configs),
+            Some(ApiKey::IncrementalAlterConfigs) => self.with(request, Self::alter_configs),
+            Some(ApiKey::Fetch) if profile.needs_rack => self.with(request, Self::fetch),
+            Some(ApiKey::DeleteRecords) if is_denied => self.with(request, Self::delete_records),
+            Some(ApiKey::WriteTxnMarkers) if is_denied || profile.drops_markers => {
+                self.with(request, Self::write_markers)
+            }
+            // Mirrors send this request all the time, and their connection has the login that a reset needs.
+            Some(ApiKey::ListOffsets) if profile.resets_configs => {
+                self.reset_configs()?;
+                self.broker.pass(&request.0)
+            }
+            None if key == AddPartitionsToTxnRequest::KEY && profile.opens_transactions => {
+                self.with(request, Self::add_partitions)
+            }
+            _ => self.broker.pass(&request.0),
+        }
+    }
+
+    fn with<R: Request>(
+        &mut self,
+        (frame, version): (Bytes, i16),
+        handle: fn(&mut Self, R) -> Answer<R>,
+    ) -> anyhow::Result<Bytes> {
+        let request = self.broker.decode(frame, version)?;
+        let response = handle(self, request)?;
+        self.broker.encode(&response)
+    }
+
+    fn api_versions(&mut self, request: ApiVersionsRequest) -> Answer<ApiVersionsRequest> {
+        let mut response = self.broker.forward(&request)?;
+        response.api_keys.retain_mut(|api| {
+            api.max_version = api.max_version.min(self.shared.profile.highest(api.api_key).unwrap_or(-1));
+            api.max_version >= api.min_version
+        });
+        Ok(response)
+    }
+
+    fn metadata(&mut self, request: MetadataRequest) -> Answer<MetadataRequest> {
+        let mut response = self.broker.forward(&request)?;
+        for topic in &response.topics {
+            let names = [topic.name.clone().unwrap_or_default().to_string(), topic.topic_id.to_string()];
+            for one in &topic.partitions {
+                let leader = response.brokers.iter().find(|broker| broker.node_id == one.leader_id);
+                let port = leader.map_or(-1, |leader| leader.port);
+                self.shared
+                    .state()
+                    .leaders
+                    .extend(names.clone().map(|name| ((name, one.partition_index), port)));
+            }
+        }
+        response.brokers.iter_mut().for_each(|broker| self.redirect(&mut broker.port));
+        response.cluster_id.iter_mut().for_each(|id| self.rename(id));
+        Ok(response)
+    }
+
+    fn describe_cluster(&mut self, request: DescribeClusterRequest) -> Answer<DescribeClusterRequest> {
+        let mut response = self.broker.forward(&request)?;
+        response.brokers.iter_mut().for_each(|broker| self.redirect(&mut broker.port));
+        self.rename(&mut response.cluster_id);
+        Ok(response)
+    }
+
+    fn find_coordinator(&mut self, request: FindCoordinatorRequest) -> Answer<FindCoordinatorRequest> {
+        let mut response = self.broker.forward(&request)?;
+        self.redirect(&mut response.port);
+        response.coordinators.iter_mut().for_each(|one| self.redirect(&mut one.port));
+        Ok(response)
+    }
+
+    fn redirect(&self, port: &mut i32) {
+        *port = self.shared.fronts.get(port).map_or(*port, |front| front.port().into());
+    }
+
+    fn rename(&self, id: &mut StrBytes) {
+        *id = format!("{}{id}", self.shared.profile.id_prefix).into();
+    }
+
+    fn init_producer_id(&mut self, request: InitProducerIdRequest) -> Answer<InitProducerIdRequest> {
+        let code = ErrorCode::NotCoordinator;
+        let refused = self.shared.state().refusals.iter().filter(|one| *one == code.name()).count();
+        if request.transactional_id.is_none() || refused >= self.shared.profile.early_transactions {
+            return self.broker.forward(&request);
+        }
+        self.shared.refuse(code.name());
+        Ok(InitProducerIdResponse::default().with_error_code(code.number()))
+    }
+
+    fn fetch(&mut self, request: FetchRequest) -> Answer<FetchRequest> {
+        let mut response = self.broker.forward(&request)?;
+        for topic in response.responses.iter_mut().filter(|_| request.rack_id.is_empty()) {
+            let name =
+                if topic.topic.is_empty() { topic.topic_id.to_string() } else { topic.topic.to_string() };
+            for one in &mut topic.partitions {
+                let leader = self.shared.state().leaders.get(&(name.clone(), one.partition_index)).copied();
+                if leader.is_some_and(|port| port != self.port) {
+                    self.shared.refuse("Fetch without a rack");
+                    (one.error_code, one.records) =
+                        (ErrorCode::NotLeaderOrFollower.number(), Some(Bytes::new()));
+                }
+            }
+        }
+        Ok(response)
+    }
+
+    fn delete_records(&mut self, request: DeleteRecordsRequest) -> Answer<DeleteRecordsRequest> {
+        self.shared.refuse("DeleteRecords");
+        let refused =
+            DeleteRecordsPartitionResult::default().with_error_code(ErrorCode::PolicyViolation.number());
+        let topics = request.topics.into_iter().map(|topic| {
+            let partitions =
+                topic.partitions.iter().map(|one| refused.clone().with_partition_index(one.partition_index));
+            DeleteRecordsTopicResult::default().with_partitions(partitions.collect()).with_name(topic.name)
+        });
+        Ok(DeleteRecordsResponse::default().with_topics(topics.collect()))
+    }
+
+    fn write_markers(&mut self, request: WriteTxnMarkersRequest) -> Answer<WriteTxnMarkersRequest> {
+        self.shared.refuse("WriteTxnMarkers");
+        let result = |name: &str, index: i32| {
+            let code = match self.shared.profile.drops_markers {
+                false => ErrorCode::ClusterAuthorizationFailed,
+                true if self.shared.state().leaders.contains_key(&(name.to_owned(), index)) => {
+                    ErrorCode::None
+                }
+                true => ErrorCode::UnknownTopicOrPartition,
+            };
+            WritableTxnMarkerPartitionResult::default()
+                .with_partition_index(index)
+                .with_error_code(code.number())
+        };
+        let markers = request.markers.iter().map(|marker| {
+            let topics = marker.topics.iter().map(|topic| {
+                let partitions = topic.partition_indexes.iter().map(|index| result(&topic.name, *index));
+                WritableTxnMarkerTopicResult::default()
+                    .with_name(topic.name.clone())
+                    .with_partitions(partitions.collect())
+            });
+            WritableTxnMarkerResult::default()
+                .with_producer_id(marker.producer_id)
+                .with_topics(topics.collect())
+        });
+        Ok(WriteTxnMarkersResponse::default().with_markers(markers.collect()))
+    }
+
+    /// Lets the beginning of a transaction take an offset, by a whole transaction before it.
+    fn add_partitions(&mut self, request: AddPartitionsToTxnRequest) -> Answer<AddPartitionsToTxnRequest> {
+        let add = |link: &mut Self| {
+            crate::wait_for("end of the last transaction", Duration::from_secs(30), || {
+                let response = link.broker.forward(&request)?;
+                let topic = response.results_by_topic_v3_and_below.first();
+                let code = topic
+                    .and_then(|topic| topic.results_by_partition.first())
+                    .context("no result")?
+                    .partition_error_code;
+                Ok((code != CONCURRENT_TRANSACTIONS).then_some((code, response)))
+            })
+        };
+        let (code, response) = add(self)?;
+        if code != 0 {
+            return Ok(response);
+        }
+        let end = EndTxnRequest::default()
+            .with_transactional_id(request.v3_and_below_transactional_id.clone())
+            .with_producer_id(request.v3_and_below_producer_id)
+            .with_producer_epoch(request.v3_and_below_producer_epoch);
+        self.broker.call(&end.with_committed(true), 3)?;
+        Ok(add(self)?.1)
+    }
+}
