@@ -11,6 +11,7 @@ mod forgotten;
 mod interrupted;
 mod journeys;
 mod paused;
+mod situations;
 mod views;
 
 use anyhow::{Context, ensure};
@@ -53,6 +54,17 @@ fn a_cut_over_to_a_distant_cluster_destroys_nothing() -> anyhow::Result<()> {
         Layout::DISTANT,
         singly(Mode::Direct, &[busy::SMALL]).chain(in_threes(&[paused::TWICE, FOREIGN, CONFIGS])),
     )
+}
+
+#[test]
+fn the_plan_foresees_obstacles_and_shows_every_change() -> anyhow::Result<()> {
+    run(Layout::SMALL, [(Mode::Direct, &situations::ALL[..])].into_iter())
+}
+
+#[test]
+#[ignore = "long: groups at the target and forgotten copies, with a host"]
+fn the_plan_of_exact_copies_foresees_the_same() -> anyhow::Result<()> {
+    run(Layout::SMALL, singly(Mode::Exact, &[situations::SKIPPED, situations::LEFT_BEHIND]))
 }
 
 #[test]

@@ -36,15 +36,19 @@ mod finish;
 mod groups;
 mod host;
 mod last_look;
+mod leftovers;
 mod machine;
 mod observers;
+mod obstacles;
 mod plan;
 mod positions;
 mod readiness;
+mod rehearsing;
 mod report;
 mod rhythm;
 mod roles;
 mod run;
+mod security;
 mod seen;
 mod source;
 mod status;
@@ -58,7 +62,8 @@ use verbatim_client::BoxFuture;
 use clusters::Clusters;
 pub use config::{HostOptions, MigrationConfig};
 pub use host::PlannedHost;
-pub use plan::{Plan, PlannedTopic, Step};
+pub use leftovers::LeftBehind;
+pub use plan::{Change, ChangeKind, Plan, PlannedTopic, Step};
 pub use report::{MovedTopic, Report, Stopped};
 pub use status::{Phase, Replicas, Status};
 
@@ -86,6 +91,12 @@ impl Migration {
         Box::pin(check::check(&self.config, &self.clusters))
     }
 
+    /// Tries the steps of direct copies on scratch topics, and adds the results to a plan without problems. [`Self::run`] does
+    /// this first, unless it was done.
+    pub fn rehearse<'a>(&'a self, plan: &'a mut Plan) -> BoxFuture<'a, ()> {
+        Box::pin(rehearsing::complete(&self.config, plan))
+    }
+
     /// Copies and verifies the topics, cuts over once this is [confirmed](Self::confirm), and cleans up.
     ///
     /// # Errors
@@ -94,7 +105,8 @@ impl Migration {
         Box::pin(run::run(self, plan))
     }
 
-    /// Undoes an interrupted migration. Topics that existed before keep the records that were copied into them.
+    /// Undoes an interrupted migration. Topics that existed before keep the records that were copied into them. A copy
+    /// whose source was deleted is only deleted if a pattern spells out its name.
     ///
     /// # Errors
     /// A topic was promoted, the migration still runs, or a cluster refuses a change. It can be repeated.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use tokio::sync::mpsc::{Receiver, channel};
-use verbatim_admin::migration::{Migration, MigrationConfig, Phase, Report, Stopped};
+use verbatim_admin::migration::{Migration, MigrationConfig, Phase, Plan, Report, Stopped};
 use verbatim_monitor::Endpoint;
 use verbatim_net::server::Protection;
 use verbatim_protocol::files::lines_within;
@@ -34,9 +34,12 @@ pub(super) struct Migrate {
     /// Confirm the cut-over in advance; it begins when the copies are ready
     #[arg(long)]
     yes: bool,
-    /// Only check everything, and show the plan
+    /// Only check everything, and show the plan; changes nothing
     #[arg(long, conflicts_with = "abort")]
     dry_run: bool,
+    /// Also try every step of direct copies on scratch topics, and end after that
+    #[arg(long, conflicts_with_all = ["abort", "dry_run"])]
+    rehearse: bool,
     /// Undo a migration that was interrupted before the promotion
     #[arg(long, conflicts_with_all = ["save_stranded", "replace"])]
     abort: bool,
@@ -65,7 +68,7 @@ impl Migrate {
             .context("cannot start the runtime")?;
         let ended = runtime.block_on(async {
             let mut terminal = Terminal { output, page: Arc::default(), signals: Signals::new()? };
-            let _endpoint = match metrics.filter(|_| !self.dry_run && !self.abort) {
+            let _endpoint = match metrics.filter(|_| !self.dry_run && !self.rehearse && !self.abort) {
                 Some((address, protection)) => Some(terminal.serve(address, protection).await?),
                 None => None,
             };
@@ -79,31 +82,49 @@ impl Migrate {
     async fn migrate(&self, config: MigrationConfig, terminal: &mut Terminal) -> anyhow::Result<()> {
         let migration = Migration::new(config.clone());
         if self.abort {
-            let report = terminal.unless_stopped(migration.abort()).await??;
+            let mut report = terminal.unless_stopped(migration.abort()).await??;
+            report.notes.extend(self.options.unused_page("--abort"));
             return results::report(&report, terminal.output);
         }
-        let plan = terminal.unless_stopped(migration.check()).await?;
+        let mut plan = terminal.unless_stopped(migration.check()).await?;
+        if !self.dry_run {
+            terminal.unless_stopped(migration.rehearse(&mut plan)).await?;
+        }
+        plan.notes.extend(self.unused(&plan));
         results::plan(&plan, terminal.output)?;
         let role = if self.yes || plan.pending().is_empty() { Role::Confirmed } else { Role::Asking };
-        if self.dry_run {
+        if self.dry_run || self.rehearse {
             return Ok(());
         } else if role == Role::Confirmed {
             migration.confirm();
         }
-        let report = terminal.follow(&migration, migration.run(plan), role).await?;
+        let report = terminal.follow(&migration, plan, role).await?;
         results::report(&report, terminal.output)?;
         if self.keep_standby { standby(config, terminal).await } else { Ok(()) }
+    }
+
+    /// Returns a warning for the options that have no effect with this plan.
+    fn unused(&self, plan: &Plan) -> Vec<String> {
+        if !plan.problems.is_empty() {
+            return Vec::new();
+        }
+        let mut all = self.options.unused(plan, self.keep_standby);
+        if self.dry_run || self.rehearse {
+            all.extend(self.options.unused_page(if self.rehearse { "--rehearse" } else { "--dry-run" }));
+        }
+        if self.rehearse && plan.rehearsed.is_none() {
+            all.push(
+                "warning: --rehearse only shows the plan, because no direct copy remains to be made"
+                    .to_owned(),
+            );
+        }
+        all
     }
 }
 
 /// Runs the migration in the other direction without ever confirming it.
-async fn standby(mut config: MigrationConfig, terminal: &mut Terminal) -> anyhow::Result<()> {
-    let direct = config.mirror.target_config.direct().cloned().unwrap_or_default();
-    config.mirror.target_config.set_direct(direct);
-    (config.is_back, config.fences, config.accepts_standby, config.allows_split_groups) =
-        (!config.is_back, false, false, true);
-    (config.mirror.acls, config.mirror.users, config.mirror.quotas, config.replace) = Default::default();
-    let migration = Migration::new(config);
+async fn standby(config: MigrationConfig, terminal: &mut Terminal) -> anyhow::Result<()> {
+    let migration = Migration::new(config.into_standby());
     let plan = terminal.unless_stopped(migration.check()).await?;
     ensure!(
         plan.problems.is_empty(),
@@ -111,7 +132,7 @@ async fn standby(mut config: MigrationConfig, terminal: &mut Terminal) -> anyhow
         plan.target,
         plan.problems.join("; ")
     );
-    match terminal.follow(&migration, migration.run(plan), Role::Standby).await {
+    match terminal.follow(&migration, plan, Role::Standby).await {
         Err(error) if !error.is::<Stopped>() => {
             Err(error.context("the topics have moved, but the standby has ended"))
         }
@@ -137,15 +158,10 @@ impl Terminal {
     }
 
     /// Shows the progress of a migration, and passes on signals and the operator's confirmation.
-    async fn follow(
-        &mut self,
-        migration: &Migration,
-        run: impl Future<Output = anyhow::Result<Report>>,
-        role: Role,
-    ) -> anyhow::Result<Report> {
-        let (mut run, mut status, mut ticks) = (std::pin::pin!(run), migration.status(), every(INTERVAL));
+    async fn follow(&mut self, migration: &Migration, plan: Plan, role: Role) -> anyhow::Result<Report> {
         let (mut progress, mut responses) =
-            (Progress::new(self.output, role), (role == Role::Asking).then(responses));
+            (Progress::new(self.output, role, &plan), (role == Role::Asking).then(responses));
+        let (mut run, mut status, mut ticks) = (migration.run(plan), migration.status(), every(INTERVAL));
         let (mut is_stopping, mut phase) = (false, Phase::Checking);
         loop {
             let signal = async {

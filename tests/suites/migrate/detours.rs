@@ -74,7 +74,8 @@ fn a_standby_outlasts_the_return_of_one_topic(
     standby.end(0).and(followed)
 }
 
-fn create(cluster: &Target, topic: &str) -> anyhow::Result<()> {
+/// Creates a topic with ten records, and a group that has read five.
+pub(super) fn create(cluster: &Target, topic: &str) -> anyhow::Result<()> {
     cluster
         .run(&format!("create {topic} 1 1\n write {topic} 0 10\n commit {topic}-group {topic} 0 5"))
         .map(drop)

@@ -6,19 +6,20 @@
 mod checks;
 mod traces;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail, ensure};
 use verbatim_client::cluster::{Cluster, ClusterConfig, Permit as _, TopicInfo};
 use verbatim_mirror::fence;
 use verbatim_mirror::mutant::Mutant;
+use verbatim_mirror::selection::Selection;
 
 use super::clusters::{Client, Clusters, named};
 use super::config::MigrationConfig;
 use super::groups::Groups;
 use super::report::{MovedTopic, Report};
 use super::roles::{self, AsFound, Home, Role, Roles};
-use super::{deletion, fencing, finish, host};
+use super::{deletion, fencing, finish, host, leftovers};
 use crate::offsets::{Ends, ends};
 use traces::Recently;
 
@@ -32,7 +33,19 @@ struct Examined {
 }
 
 pub(super) async fn abort(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<Report> {
-    let roles = roles::find(config, clusters).await?;
+    let mut roles = roles::find(config, clusters).await?;
+    let mut left_behind = leftovers::find(clusters, &roles).await?;
+    // A copy without a source may be the last one of its records, so no wildcard selects it.
+    let spelled = BTreeSet::from_iter(Selection::new(&config.mirror.topics, &config.mirror.exclude).names());
+    let deleted = left_behind
+        .extract_if(.., |left| !left.has_source && spelled.contains(&left.topic))
+        .map(|left| left.source)
+        .collect();
+    let config = &MigrationConfig { deleted, ..config.clone() };
+    if !config.deleted.is_empty() {
+        roles = roles::find(config, clusters).await?;
+    }
+    checks::check_patterns(config, &roles, &left_behind)?;
     checks::check_roles(config, &roles).await?;
     let host = match roles.has_records && !roles.is_host {
         true => Some(host::derive(config, clusters).await?.start(&clusters.target).await?),
@@ -47,7 +60,14 @@ pub(super) async fn abort(config: &MigrationConfig, clusters: &Clusters) -> anyh
         (Some(host), false) => host.stop().await,
         (None, _) => {}
     }
-    undone
+    let mut report = Report { left_behind, ..undone? };
+    for client in [&clusters.target].into_iter().chain(config.accepts_standby.then_some(&clusters.source)) {
+        let failure = client.asked(client.copies.remove_scratch_topics().await).err();
+        report
+            .notes
+            .extend(failure.map(|error| format!("scratch topics of a rehearsal may remain: {error:#}")));
+    }
+    Ok(report)
 }
 
 async fn undo(
@@ -57,7 +77,7 @@ async fn undo(
     hosts: &Cluster,
 ) -> anyhow::Result<Report> {
     let Clusters { source, target } = clusters;
-    checks::check_sources(target, hosts, roles).await?;
+    checks::check_sources(config, target, hosts, roles).await?;
     checks::await_mirrors(target, &having(roles, |role| matches!(role, Role::DirectCopy(_)))).await?;
     let created = having(roles, |role| {
         matches!(role, Role::ExactCopy | Role::DirectCopy(false) | Role::Aborted(false))

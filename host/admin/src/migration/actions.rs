@@ -5,21 +5,22 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use tokio::time::timeout;
 use verbatim_client::cluster::{Acl, Permit as _};
-use verbatim_mirror::direct::{Overtaken, Sealed};
+use verbatim_mirror::direct::{Choices, Overtaken, Sealed};
 use verbatim_mirror::fence;
 use verbatim_mirror::mirror::Mirror;
 
 use super::clusters::{Clusters, named};
 use super::host::Host;
 use super::machine::{Cause, Outcome};
+use super::obstacles::{Obstacle, lasting};
 use super::plan::{MOVED, Plan, Step};
-use super::readiness::{LastLook, Obstacle, lasting};
+use super::readiness::LastLook;
 use super::report::Stopped;
 use super::target::Target;
-use super::{Migration, deletion, fencing, finish, last_look};
+use super::{Migration, deletion, fencing, finish, last_look, rehearsing};
 use crate::offsets::by_topic;
 
 /// The time limit for the writes in flight when the mirror stops. A pause of the process uses up only one step.
@@ -48,6 +49,13 @@ pub(super) struct Undo {
 }
 
 impl Actions<'_> {
+    pub(super) async fn rehearse(self) -> anyhow::Result<()> {
+        let found = rehearsing::run(&self.migration.config, self.plan).await;
+        found.notes.iter().for_each(|note| tracing::warn!(note, "rehearsal"));
+        ensure!(found.problems.is_empty(), "the rehearsal has failed: {}", found.problems.join("; "));
+        Ok(())
+    }
+
     pub(super) async fn prepare(self) -> anyhow::Result<Option<Host>> {
         let (Migration { config, clusters, .. }, plan, target) =
             (self.migration, self.plan, &self.target.client);
@@ -135,7 +143,13 @@ impl Actions<'_> {
         target.asked(self.plan.mandate.check().await)?;
         let configs =
             source.configs.iter().map(|(topic, configs)| (topic.clone(), Some(configs.clone()))).collect();
-        target.asked(target.copies.record_source_configs(configs).await)?;
+        let config = &self.migration.config;
+        let choices =
+            Choices { is_back: config.is_back, acls: config.mirror.acls, quotas: config.mirror.quotas };
+        let choices = source.topics().into_iter().map(|topic| (topic, choices)).collect();
+        let (configs, choices) =
+            tokio::join!(target.copies.record_source_configs(configs), target.copies.record_choices(choices));
+        target.asked(configs.and(choices))?;
         Ok(Ok(Some(sealed)))
     }
 

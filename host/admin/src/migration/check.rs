@@ -1,26 +1,35 @@
 //! Checks everything that a migration needs, and collects all problems.
 
+mod applications;
+mod changes;
+mod direction;
 mod existing;
+mod logs;
+mod security;
+mod way_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use regex::Regex;
-use verbatim_client::cluster::ClusterError;
+use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_mirror::fence;
-use verbatim_mirror::inventory::{Kind, Note, State};
-use verbatim_mirror::mirror::{MirrorError, Preview, preview};
-use verbatim_mirror::selection::Selection;
+use verbatim_mirror::inventory::{Item, Kind, Note, State};
+use verbatim_mirror::mirror::{MirrorError, OnDataLost, Preview, preview};
 use verbatim_protocol::error::ErrorCode;
 
 use super::clusters::{Clusters, named};
 use super::config::MigrationConfig;
 use super::plan::{Plan, PlannedTopic, Step};
 use super::roles::{self, AsFound, Role, Roles};
-use super::{estimate, groups, host};
+use super::{estimate, host, leftovers, rehearsing};
 use crate::connect::connect;
 
 /// The beginnings of the notes about differences that consumers can notice, and about permissions that a copy can do without.
 const SHOWN: [&str; 2] = ["at the copy,", "the target denies"];
+/// The remedies of a migration where those of a mirror are missing or do not apply.
+const NO_RENAME: &str = "Exclude the topic, or delete it at the target once its records are saved.";
+const SKIP: &str = "Add --on-data-lost skip to go on from the source's start, which also deletes the older records at the target.";
+/// The age from which an open transaction seems abandoned: the default of `transaction.max.timeout.ms`.
+const HANGING_MS: i64 = 15 * 60_000;
 
 pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters) -> Plan {
     let Clusters { source, target } = clusters;
@@ -40,24 +49,26 @@ pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters) -> Plan
     }
     let mut known = BTreeSet::new();
     plan.problems.retain(|problem| known.insert(problem.clone()));
+    plan.notes.retain(|note| known.insert(note.clone()));
     plan
 }
 
 async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Roles, plan: &mut Plan) {
-    let steps = existing::steps(config, clusters, roles, plan).await;
+    let logs = or_problem(logs::read(clusters, roles).await, plan);
+    match leftovers::find(clusters, roles).await {
+        Ok(found) => plan.left_behind = found,
+        Err(error) => plan.unknown.push(format!("whether earlier runs have left copies behind: {error:#}")),
+    }
+    let steps = existing::steps(config, clusters, (roles, &logs), plan).await;
     let planned = |(topic, step): (&roles::Topic, Step)| PlannedTopic {
         topic: topic.source.name.clone(),
         partitions: topic.source.partitions.len(),
         step,
     };
     plan.topics = roles.topics.iter().zip(steps).map(planned).collect();
-    let unmatched = roles.unmatched.iter();
-    plan.problems.extend(unmatched.map(|pattern| {
-        format!("no topic of {} matches {pattern}; a pattern must match the whole name, and this user needs Describe on the topic", plan.source)
-    }));
-    if roles.topics.is_empty() && roles.unmatched.is_empty() {
-        plan.problems.push("all matching topics are excluded; change --topics or --exclude".to_owned());
-    }
+    direction::check(config, roles, plan);
+    plan.notes.extend(roles.warnings.iter().filter(|text| text.starts_with("warning")).cloned());
+    logs::explain(&logs, roles, plan);
     choose_kind(roles, plan);
     if plan.is_direct {
         plan.mandate = roles.mandate.clone();
@@ -74,12 +85,18 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
         }
     }
     check_mirror(config, roles, plan).await;
-    let of_groups = check_groups(config, clusters, plan).await;
-    let of_fence = check_fence(config, clusters, plan).await;
-    let of_room = estimate::estimate(config, clusters, roles, plan).await;
-    plan.problems.extend(
-        [of_groups, of_fence, of_room].into_iter().filter_map(|one| Some(format!("{:#}", one.err()?))),
-    );
+    security::check(config, clusters, roles, plan).await;
+    or_problem(applications::check(config, clusters, roles, plan).await, plan);
+    or_problem(check_fence(config, clusters, plan).await, plan);
+    or_problem(way_back::check(config, clusters, plan).await, plan);
+    or_problem(estimate::estimate(config, clusters, roles, plan).await, plan);
+    rehearsing::foresee(config, plan);
+    changes::list(config, clusters, roles, plan).await;
+}
+
+/// Lets the other checks go on after one has failed.
+fn or_problem<T: Default>(result: anyhow::Result<T>, plan: &mut Plan) -> T {
+    result.map_err(|error| plan.problems.push(format!("{error:#}"))).unwrap_or_default()
 }
 
 /// Decides between exact and direct copies. An existing topic can only be continued as a direct one.
@@ -130,20 +147,30 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
     if plan.with(&left_out).len() == plan.topics.len() {
         return;
     }
-    let Preview { plan: planned, inventory, filling, additions, .. } =
-        match preview(&plan.mirror(config, &left_out), will_join).await {
-            Ok(preview) => preview,
-            Err(MirrorError::NoTopic { .. }) => return,
-            Err(error) => return plan.problems.push(error.to_string()),
-        };
-    // A copy reaches the offsets of a running group later. Patterns are checked for all topics. The cluster may still list a
+    let mut mirror = plan.mirror(config, &left_out);
+    // These are checked for all topics.
+    (mirror.acls, mirror.quotas, mirror.users) = (false, false, false);
+    let Preview { plan: planned, mut inventory, filling, .. } = match preview(&mirror, will_join).await {
+        Ok(preview) => preview,
+        Err(MirrorError::NoTopic { .. }) => return,
+        Err(error) => return plan.problems.push(error.to_string()),
+    };
+    let lost = note_partitions(&planned.topics, plan);
+    for item in &mut inventory.items {
+        if item.kind == Kind::Partition && lost.contains(&item.name) {
+            item.remedy = (mirror.on_data_lost == OnDataLost::Stop).then(|| SKIP.to_owned());
+        } else if item.remedy.as_ref().is_some_and(|remedy| remedy.contains("--rename")) {
+            item.remedy = Some(NO_RENAME.to_owned());
+        }
+    }
+    // The obstacles decide about pending groups. Patterns are checked for all topics. The cluster may still list a
     // host that was killed, and the mirror asks again once it is back.
     let missing = inventory.missing().filter(|item| {
         item.state != State::Pending
             && (item.kind, item.state) != (Kind::Topic, State::Unmatched)
             && !(item.state == State::Unknown && will_join && roles.has_records)
     });
-    plan.problems.extend(Note::all(missing).iter().map(ToString::to_string));
+    plan.problems.extend(with_remedies(missing));
     let mut shown: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
     for topic in &planned.topics {
         topic
@@ -164,70 +191,34 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
             .into_iter()
             .filter(|note| note.starts_with("warning") && !note.starts_with("warning: --exclude")),
     );
-    let mut open: Vec<&str> = Vec::new();
-    open.extend(
-        planned
-            .topics
-            .iter()
-            .filter(|topic| topic.partitions.iter().any(is_abandoned))
-            .map(|topic| topic.topic.as_str()),
-    );
-    plan.notes.extend((!open.is_empty()).then(|| {
-        format!("{}: a transaction has been open for more than 15 minutes, and the cut-over waits for its end; see kafka-transactions.sh find-hanging", named(&open))
-    }));
-    (plan.seconds, plan.additions) = (filling.as_secs(), additions);
+    changes::add_existing(&planned.topics, plan);
+    plan.seconds = filling.as_secs();
 }
 
-fn is_abandoned(partition: &verbatim_mirror::mirror::PlannedPartition) -> bool {
-    let now = verbatim_protocol::clock::now_ms();
-    let is_old = |ms: i64| ms >= 0 && now.saturating_sub(ms) > 15 * 60_000;
-    partition.open_transactions.iter().any(|open| is_old(open.last_timestamp))
+/// Describes these items. Some have a sentence of their own, which omits the remedy.
+fn with_remedies<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
+    let (mut whole, mut texts) = (Vec::new(), Vec::new());
+    for item in items {
+        match item.remedy.as_ref().filter(|remedy| !item.to_string().contains(*remedy)) {
+            Some(remedy) => texts.push(format!("{item}; remedy: {remedy}")),
+            None => whole.push(item),
+        }
+    }
+    Note::all(whole).iter().map(ToString::to_string).chain(texts).collect()
 }
 
-/// Finds the groups that would be split between the clusters, or left behind.
-async fn check_groups(
-    config: &MigrationConfig,
-    Clusters { source, .. }: &Clusters,
-    plan: &mut Plan,
-) -> anyhow::Result<()> {
-    let patterns = &config.mirror.groups;
-    // Groups that are not selected may be hidden from this user.
-    let all = match groups::read(&source.cluster, &[Regex::new(".*")?], false).await {
-        Ok(all) => all,
-        Err(_) => source.asked(groups::read(&source.cluster, patterns, false).await)?,
-    };
-    let (names, pending) = (plan.names(), BTreeSet::from_iter(plan.pending()));
-    let selected = Selection::new(patterns, &[]).select(all.keys().map(|id| (id.as_str(), false))).topics;
-    let (mut moving, mut others, mut split) =
-        (Vec::new(), Vec::new(), BTreeMap::<Vec<&str>, Vec<&str>>::new());
-    for (id, group) in all.iter().filter(|(_, group)| group.reads(|topic| names.contains(topic))) {
-        if selected.contains(id) { &mut moving } else { &mut others }.push(id.clone());
-        let outside: BTreeSet<&str> = group
-            .offsets
-            .iter()
-            .map(|one| one.partition.topic.as_str())
-            .filter(|topic| !names.contains(topic))
-            .collect();
-        if selected.contains(id) && !outside.is_empty() && group.reads(|topic| pending.contains(topic)) {
-            split.entry(outside.into_iter().collect()).or_default().push(id);
+/// Remembers the transactions that seem abandoned. Returns the partitions whose source begins after the end of their copy.
+fn note_partitions(topics: &[verbatim_mirror::mirror::PlannedTopic], plan: &mut Plan) -> BTreeSet<String> {
+    let (old, mut lost) = (0..verbatim_protocol::clock::now_ms().saturating_sub(HANGING_MS), BTreeSet::new());
+    for topic in topics {
+        for one in &topic.partitions {
+            let partition = Partition { topic: topic.topic.clone(), index: one.partition };
+            lost.extend((1..one.source_start).contains(&one.end).then(|| partition.to_string()));
+            let open = one.open_transactions.iter().find(|open| old.contains(&open.last_timestamp));
+            plan.positions.hanging.extend(open.map(|open| (partition, open.first_offset)));
         }
     }
-    for (topics, groups) in split {
-        let text =
-            format!("the selection lacks {}, which the group {} also reads", named(&topics), named(&groups));
-        match config.allows_split_groups {
-            true => plan.notes.push(text),
-            false => plan
-                .problems
-                .push(format!("{text}; add these topics, or accept this with --allow-split-groups")),
-        }
-    }
-    plan.notes.extend(
-        (!others.is_empty())
-            .then(|| format!("--groups leaves out {}, with offsets for these topics", named(&others))),
-    );
-    (plan.groups, plan.other_groups) = (moving, others);
-    Ok(())
+    lost
 }
 
 async fn check_fence(

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use regex::Regex;
 use verbatim_broker::{Authorizer, Judges};
+use verbatim_client::cluster::TopicInfo;
 use verbatim_mirror::direct::DirectConfig;
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_net::client::Security;
@@ -30,7 +31,7 @@ pub struct MigrationConfig {
     pub timeout: Option<Duration>,
     /// True to accept groups that also read other topics.
     pub allows_split_groups: bool,
-    /// True if the source's topics may have become copies of the promoted ones.
+    /// True if the source's topics are to become copies of the promoted ones, or may have.
     pub accepts_standby: bool,
     /// The file for the records that the target's topics have and the source's lack.
     pub stranded_file: Option<PathBuf>,
@@ -38,6 +39,10 @@ pub struct MigrationConfig {
     pub replace: Vec<Regex>,
     /// The host that joins the target for exact copies, unless the target is a host.
     pub host: Option<HostOptions>,
+    /// True if it is never confirmed, so that obstacles to a cut-over do not matter.
+    pub(super) is_standby: bool,
+    /// The deleted topics of the source whose copies an abort is to delete.
+    pub(super) deleted: Vec<TopicInfo>,
 }
 
 impl MigrationConfig {
@@ -54,6 +59,24 @@ impl MigrationConfig {
             stranded_file: None,
             replace: Vec::new(),
             host: None,
+            is_standby: false,
+            deleted: Vec::new(),
+        }
+    }
+
+    /// Returns the migration in the other direction that keeps a standby after this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_standby(mut self) -> Self {
+        self.mirror.target_config.set_direct(self.direct().cloned().unwrap_or_default());
+        (self.mirror.acls, self.mirror.users, self.mirror.quotas, self.replace) = Default::default();
+        Self {
+            is_back: !self.is_back,
+            is_standby: true,
+            fences: false,
+            accepts_standby: false,
+            allows_split_groups: true,
+            ..self
         }
     }
 

@@ -117,9 +117,7 @@ async fn delete(target: &Client, topics: &[TopicInfo], permit: Untouched) -> any
         request if version < WITH_IDS => request.with_topic_names(topics.iter().map(name).collect()),
         request => request.with_topics(topics.iter().map(state).collect()),
     };
-    let response = target.asked(
-        target.cluster.with_permit(permit).call_controller("DeleteTopics", 1, &request, |_| 0).await,
-    )?;
+    let response = target.asked(target.cluster.with_permit(permit).mutate(&request).await)?;
     let gone = [0, ErrorCode::UnknownTopicOrPartition.number(), ErrorCode::UnknownTopicId.number()];
     if let Some(refused) = response.responses.into_iter().find(|one| !gone.contains(&one.error_code)) {
         let name = refused

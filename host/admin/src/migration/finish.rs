@@ -23,7 +23,7 @@ use super::readiness::LastLook;
 use super::report::Report;
 use super::rhythm::{QUIET_UNKNOWN, later};
 use super::roles::{self, Role, Topic};
-use super::{Migration, deletion, fencing};
+use super::{Migration, deletion, fencing, security};
 pub(super) use records::repeated;
 
 /// A promotion by this run.
@@ -58,6 +58,7 @@ pub(super) async fn finish(
 ) -> Report {
     let (Migration { config, clusters, stop, .. }, at) = (migration, Instant::now());
     let mut report = Report { source: plan.source.clone(), target: plan.target.clone(), ..Report::default() };
+    (report.notes, report.left_behind) = (plan.reminders.clone(), plan.left_behind.clone());
     let mut topics = plan.names();
     topics.extend(promoted.iter().flat_map(|promoted| promoted.source.topics()));
     if let Some(host) = host
@@ -129,6 +130,7 @@ async fn check(
     };
     let ends = moved.check_records(report).await?;
     moved.move_late_commits(&ends, &roles.mandate, report).await?;
+    security::copy(config, clusters, &roles, report).await?;
     moved.check_configs(report).await?;
     let lacking = roles.names(|topic| !has_moved(topic));
     report.problems.extend((!lacking.is_empty()).then(|| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use regex::Regex;
-use verbatim_client::cluster::{Cluster, ClusterError, GroupOffset};
+use verbatim_client::cluster::{Cluster, ClusterError, GroupOffset, Partition};
 use verbatim_mirror::selection::Selection;
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::names::RECEIPT_PREFIX;
@@ -30,6 +30,16 @@ impl Group {
     pub(super) fn reads(&self, is_meant: impl Fn(&str) -> bool) -> bool {
         self.offsets.iter().any(|one| is_meant(&one.partition.topic))
     }
+}
+
+/// Returns the offsets of one of these groups.
+pub(super) fn offsets<'a>(groups: &'a Groups, id: &str) -> BTreeMap<&'a Partition, i64> {
+    groups
+        .get(id)
+        .into_iter()
+        .flat_map(|group| &group.offsets)
+        .map(|one| (&one.partition, one.offset))
+        .collect()
 }
 
 /// Returns the groups that these patterns select. With `has_receipts`, also returns the groups with their receipts.

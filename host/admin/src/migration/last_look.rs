@@ -11,10 +11,12 @@ use verbatim_mirror::mirror::Inspector;
 use verbatim_mirror::mirror::state::Snapshot;
 use verbatim_mirror::mutant::Mutant;
 
+use super::Migration;
 use super::clusters::Client;
-use super::readiness::{Configs, LastLook, Obstacle, lasting};
+use super::obstacles::{Obstacle, joined, lasting};
+use super::positions::Reader;
+use super::readiness::{Configs, LastLook};
 use super::source::Source;
-use super::{Migration, positions};
 
 /// What a mirror has copied.
 pub(super) struct Copied {
@@ -27,18 +29,19 @@ pub(super) struct Copied {
 
 pub(super) async fn look(
     migration: &Migration,
-    source: &Source,
+    (source, positions): (&Source, &Reader),
     copied: &Copied,
 ) -> anyhow::Result<LastLook> {
-    let (client, target) = (&source.client, &migration.clusters.target);
+    let client = &source.client;
     let topics: BTreeSet<String> = copied.snapshot.partitions.iter().map(|one| one.topic.clone()).collect();
     let names = Vec::from_iter(topics.iter().map(String::as_str));
     let (compared, positions, permissions) = tokio::join!(
         compare_configs(migration, &names, copied),
-        positions::check(target, &source.groups, &copied.snapshot),
+        positions.read(&migration.clusters, &source.groups, &names),
         permissions(migration),
     );
     let (configs, outdated) = compared?;
+    let foreseen = joined(&positions?.obstacles());
     let revoked =
         (!copied.permissions.is_subset(&permissions?)).then(|| "ACLs have changed at the source".into());
     let lacks_fence = migration.config.fences && {
@@ -47,7 +50,7 @@ pub(super) async fn look(
     };
     // What applications change is read last.
     let (groups, ends) = client.asked(tokio::try_join!(source.groups(&topics), source.ends(Topics::All)))?;
-    Ok(LastLook { ends, groups, configs, lacks_fence, difference: positions.err().or(outdated).or(revoked) })
+    Ok(LastLook { ends, groups, configs, lacks_fence, difference: foreseen.or(outdated).or(revoked) })
 }
 
 async fn compare_configs(

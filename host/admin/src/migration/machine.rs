@@ -1,6 +1,6 @@
 //! The states of a migration, and the actions between them. It makes no request and reads no clock.
 //!
-//! At most one action runs at a time. All before [`State::Promoting`] can be taken back. Every run begins in the same state,
+//! At most one action runs at a time. All before [`State::Promoting`] can be taken back. Every run begins at the start,
 //! because its [`Route`] tells how far the clusters have come.
 
 #[cfg(test)]
@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::readiness::{Facts, LastLook, Obstacle};
+use super::obstacles::Obstacle;
+use super::readiness::{Facts, LastLook};
 use super::rhythm::later;
 use super::status::Phase;
 use crate::offsets::Ends;
@@ -60,20 +61,12 @@ impl Machine {
     /// Returns a migration and its first action.
     pub(super) fn start(route: Route) -> (Self, Action) {
         let (obstacle, begun, lasting, sealed, fenced, retry, refusals) = Default::default();
-        (
-            Self {
-                route,
-                state: State::Preparing,
-                obstacle,
-                begun,
-                lasting,
-                sealed,
-                fenced,
-                retry,
-                refusals,
-            },
-            Action::Prepare,
-        )
+        let (state, action) = if route.rehearses {
+            (State::Rehearsing, Action::Rehearse)
+        } else {
+            (State::Preparing, Action::Prepare)
+        };
+        (Self { route, state, obstacle, begun, lasting, sealed, fenced, retry, refusals }, action)
     }
 
     /// Moves on, given the facts and the outcome of an action that has just ended.
@@ -100,7 +93,7 @@ impl Machine {
         Some(match self.state {
             State::Undoing { was_cutting_over: false } => return None,
             State::Resuming if self.route.has_begun_promotions => Phase::Promoting,
-            State::Preparing | State::Resuming => Phase::Preparing,
+            State::Rehearsing | State::Preparing | State::Resuming => Phase::Preparing,
             State::Ready { .. } => Phase::Waiting,
             State::Promoting | State::Completing => Phase::Promoting,
             State::Finishing => Phase::Finishing,
@@ -149,6 +142,7 @@ impl Machine {
                 }
             }
             (_, Outcome::Blocked(obstacle)) => self.again(obstacle, facts),
+            (State::Rehearsing, _) => (State::Preparing, Some(Action::Prepare)),
             (State::Preparing, _) => (State::Resuming, Some(Action::Resume)),
             (State::Resuming, _) if self.route.has_pending => {
                 self.open("the copies are being created".into())
@@ -232,17 +226,23 @@ impl Machine {
         }
     }
 
-    /// Fences the source, and begins an attempt when it is about to be quiet.
+    /// Fences the source unless an obstacle is known, and begins an attempt when it is about to be quiet.
     fn drain(&mut self, facts: &Facts<'_>) -> Transition {
         let topics = || facts.topics.rhythms.keys();
         let is_fenced = self.fenced.as_ref().is_some_and(|(fenced, at)| {
             topics().all(|topic| fenced.contains(topic)) && !facts.has_passed(FENCE_INTERVAL, Some(*at))
         });
-        if self.route.fences && !is_fenced && facts.topics.are_current(facts.now).is_ok() {
+        let hindrance = facts.are_unhindered().err();
+        // A fence that is set is kept up.
+        let may_fence = self.route.fences && (hindrance.is_none() || self.is_fenced());
+        if may_fence && !is_fenced && facts.topics.are_current(facts.now).is_ok() {
             return (
                 State::Fencing(topics().cloned().collect()),
                 Some(Action::Fence(topics().cloned().collect())),
             );
+        } else if hindrance.is_some() {
+            self.obstacle = facts.are_healthy().err().or(hindrance);
+            return (State::Draining, None);
         } else if self.retry.is_some_and(|retry| facts.now < retry) {
             return (State::Draining, None);
         }

@@ -1,5 +1,6 @@
 //! Watches both clusters while the topics are copied, and turns the last observations into facts and a status.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use super::Migration;
 use super::backlog::{Backlog, Lag};
 use super::groups::Groups;
 use super::plan::Plan;
-use super::readiness::{Facts, Others};
+use super::readiness::{Facts, Foreseen, Others};
 use super::rhythm::Rule;
 use super::seen::Seen;
 use super::source::Source;
@@ -27,6 +28,10 @@ use crate::offsets::Ends;
 
 /// The interval between two looks at the decisions of other commands.
 const OTHERS_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause between two looks for obstacles is a multiple of the time that one takes, within limits.
+const OBSTACLES_PAUSE_MIN: Duration = Duration::from_secs(1);
+const OBSTACLES_FACTOR: u32 = 3;
+const OBSTACLES_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// A status shows the lag in multiples of this, so that it rarely changes.
 const LAG_SECONDS: u64 = 5;
 
@@ -48,6 +53,7 @@ struct Published {
     target: watch::Sender<Standing>,
     others: watch::Sender<Others>,
     lag: watch::Sender<Lag>,
+    foreseen: watch::Sender<Foreseen>,
     hurry: Notify,
 }
 
@@ -76,6 +82,7 @@ impl Observers {
                 verification.run(status(), &published.hurry, are_near, &published.verified),
                 target.watch(status(), &published.target),
                 watch_others(&plan.mandate, &published.others),
+                watch_obstacles(migration, plan, &published.foreseen),
             );
         }))
     }
@@ -109,7 +116,7 @@ impl Observers {
         is_fenced: bool,
         judge: impl FnOnce(&Facts<'_>) -> T,
     ) -> T {
-        let Published { topics, groups, verified, target, others, lag, .. } = &*self.published;
+        let Published { topics, groups, verified, target, others, lag, foreseen, .. } = &*self.published;
         judge(&Facts {
             now: Instant::now(),
             is_confirmed: migration.confirmed.is_cancelled(),
@@ -121,6 +128,7 @@ impl Observers {
             verified: &verified.borrow(),
             target: &target.borrow(),
             lag: &lag.borrow(),
+            foreseen: &foreseen.borrow(),
             others: *others.borrow(),
             rule: Rule { chosen: migration.config.quiet, is_fenced },
         })
@@ -131,6 +139,7 @@ impl Observers {
         status.verified_percent =
             self.verifier.as_ref().map_or(0, |verifier| facts.verified.percent(&self.snapshot, verifier));
         status.lag_seconds = facts.lag.time.as_secs() / LAG_SECONDS * LAG_SECONDS;
+        status.waits_for = facts.foreseen().into_iter().flatten().map(|one| one.text.clone()).collect();
         status.replicas = facts.target.replicas;
         (status.snapshot, status.inventory) = (Arc::clone(&self.snapshot), Arc::clone(&self.inventory));
     }
@@ -143,5 +152,27 @@ async fn watch_others(mandate: &Mandate, published: &watch::Sender<Others>) {
             published.send_replace(Others { overtaken, has_sealed: mandate.has_sealed() });
         }
         sleep(OTHERS_INTERVAL).await;
+    }
+}
+
+async fn watch_obstacles(migration: &Migration, plan: &Plan, published: &watch::Sender<Foreseen>) {
+    let Migration { config, clusters, status, .. } = migration;
+    if config.is_standby {
+        published.send_replace(Some(Ok(Vec::new())));
+        return;
+    }
+    loop {
+        let (begun, snapshot) = (Instant::now(), Arc::clone(&status.borrow().snapshot));
+        let topics = BTreeSet::from_iter(
+            snapshot.partitions.iter().map(|one| one.topic.as_str()).chain(plan.pending()),
+        );
+        let found = plan.positions.read(clusters, &config.mirror.groups, &Vec::from_iter(topics)).await;
+        // The duration of a failure says nothing about the load.
+        let pause =
+            if found.is_ok() { begun.elapsed().saturating_mul(OBSTACLES_FACTOR) } else { Duration::ZERO };
+        published.send_replace(Some(
+            found.map(|positions| positions.obstacles()).map_err(|error| format!("{error:#}")),
+        ));
+        sleep(pause.clamp(OBSTACLES_PAUSE_MIN, OBSTACLES_PAUSE_MAX)).await;
     }
 }

@@ -10,6 +10,8 @@ use verbatim_mirror::mirror::stranded::Stranded;
 use super::clusters::patterns;
 use super::config::MigrationConfig;
 use super::host::{Derived, PlannedHost};
+use super::leftovers::LeftBehind;
+use super::positions::Reader;
 use super::roles::AsFound;
 use crate::offsets::Ends;
 
@@ -38,6 +40,16 @@ pub struct Plan {
     pub seconds: u64,
     /// The records that the target's topics have and the source's lack.
     pub stranded: Vec<Stranded>,
+    /// Every change to either cluster.
+    pub changes: Vec<Change>,
+    /// The copies at the target that the selection does not reach.
+    pub left_behind: Vec<LeftBehind>,
+    /// The steps that have worked in the [rehearsal](super::Migration::rehearse), once it has run.
+    pub rehearsed: Option<Vec<String>>,
+    /// What the checks could not find out.
+    pub unknown: Vec<String>,
+    /// What must end before the cut-over, apart from the applications at the source. The fence waits for it.
+    pub waits_for: Vec<String>,
     /// Differences and omissions that do not prevent the migration.
     pub notes: Vec<String>,
     /// Everything that prevents it, each with its remedy.
@@ -58,6 +70,57 @@ pub struct Plan {
     /// The groups that read the topics, but are not selected.
     #[serde(skip)]
     pub(super) other_groups: Vec<String>,
+    /// The notes that the report needs too.
+    #[serde(skip)]
+    pub(super) reminders: Vec<String>,
+    #[serde(skip)]
+    pub(super) positions: Reader,
+    #[serde(skip)]
+    pub(super) rehearses_target: bool,
+    #[serde(skip)]
+    pub(super) rehearses_source: bool,
+}
+
+/// A change to a cluster.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct Change {
+    /// The addresses of the cluster.
+    pub cluster: String,
+    /// What is changed.
+    #[serde(rename = "type")]
+    pub kind: ChangeKind,
+    /// Its description.
+    pub text: String,
+}
+
+/// The subject of a [`Change`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum ChangeKind {
+    /// A topic, group or broker that the migration needs for itself.
+    Auxiliary,
+    /// A topic is created, extended or deleted.
+    Topic,
+    /// Records are deleted.
+    Records,
+    /// A config of an existing topic.
+    Config,
+    /// Committed offsets.
+    Group,
+    /// An ACL is copied.
+    Acl,
+    /// A quota is copied.
+    Quota,
+    /// Writes to copies are denied.
+    Protection,
+    /// A fence is set or lifted at the cut-over.
+    Fence,
+    /// Copies become ordinary topics.
+    Promotion,
+    /// The source's topics become copies afterwards.
+    Standby,
 }
 
 /// A topic of the source.
@@ -116,6 +179,21 @@ impl Plan {
             mirror.target_config.set_direct(direct);
         }
         mirror
+    }
+
+    pub(super) const fn needs_rehearsal(&self) -> bool {
+        self.rehearsed.is_none() && (self.rehearses_target || self.rehearses_source)
+    }
+
+    pub(super) fn change_target(&mut self, kind: ChangeKind, text: String) {
+        self.changes.push(Change { cluster: self.target.clone(), kind, text });
+    }
+
+    /// Adds a warning that the report repeats.
+    pub(super) fn warn(&mut self, mut text: String) {
+        text.insert_str(0, "warning: ");
+        self.reminders.push(text.clone());
+        self.notes.push(text);
     }
 
     pub(super) fn names(&self) -> BTreeSet<&str> {

@@ -1,66 +1,96 @@
-//! Checks that no group would skip records in a topic that existed before. Such a topic has offsets and a log start of its own.
+//! Reads the facts for the [obstacles](super::obstacles) from both clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 
 use regex::Regex;
-use verbatim_client::cluster::{Partition, Topics};
-use verbatim_mirror::mirror::state::Snapshot;
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo, Topics};
+use verbatim_protocol::names::RECEIPT_PREFIX;
 
-use super::clusters::Client;
-use super::groups;
-use super::readiness::Obstacle;
-use crate::offsets::starts;
+use super::clusters::Clusters;
+use super::groups::{self, Group};
+use super::obstacles::{Carried, Positions};
+use crate::offsets::{by_topic, ends, starts};
 
-pub(super) async fn check(target: &Client, patterns: &[Regex], statuses: &Snapshot) -> Result<(), Obstacle> {
-    let names = Vec::from_iter(statuses.groups.iter().map(|one| one.topic.as_str()).collect::<BTreeSet<_>>());
-    let asked = async {
-        let mut copies = target.copies.describe(&names).await?;
-        copies.retain(|_, copy| copy.continued_at.is_some());
-        if copies.is_empty() {
-            return Ok(None);
+/// What a migration knows in addition to the clusters.
+#[derive(Debug, Default)]
+pub(super) struct Reader {
+    /// The first offsets of transactions that seem abandoned.
+    pub(super) hanging: BTreeMap<Partition, i64>,
+    /// The topics of the target that are going to be continued.
+    pub(super) continued: BTreeSet<String>,
+    carried: Mutex<Carried>,
+}
+
+impl Reader {
+    pub(super) async fn read(
+        &self,
+        clusters: &Clusters,
+        groups: &[Regex],
+        topics: &[&str],
+    ) -> anyhow::Result<Positions> {
+        let Clusters { source, target } = clusters;
+        let (from, to) = (source.address().to_owned(), target.address().to_owned());
+        let mut positions = Positions { from, to, hanging: self.hanging.clone(), ..Positions::default() };
+        if topics.is_empty() || groups.is_empty() && self.hanging.is_empty() {
+            return Ok(positions);
         }
-        let listed = target.cluster.topics(Topics::Named(&Vec::from_iter(copies.keys().cloned()))).await?;
-        Ok(Some((
-            copies,
-            starts(&target.cluster, &listed).await?,
-            groups::read(&target.cluster, patterns, false).await?,
-        )))
-    };
-    let Some((copies, starts, groups)) = target.asked(asked.await).map_err(|error| format!("{error:#}"))?
-    else {
-        return Ok(());
-    };
-    let source_starts: BTreeMap<_, _> =
-        statuses.partitions.iter().map(|one| ((&one.topic, one.partition), one.source_start)).collect();
-    for one in statuses.groups.iter().filter(|one| one.source_offset >= 0) {
-        let partition = Partition { topic: one.topic.clone(), index: one.partition };
-        let Some((copy, start)) = copies.get(&one.topic).zip(starts.get(&partition)) else { continue };
-        let former_end = copy
-            .continued_at
-            .iter()
-            .flatten()
-            .nth(usize::try_from(one.partition).unwrap_or(0))
-            .copied()
-            .unwrap_or(0);
-        let (group, offset, to) = (&one.group, one.source_offset, target.address());
-        let has_members = groups.get(group).is_some_and(|group| group.has_members);
-        let text = if offset < one.offset && one.offset <= former_end && !has_members {
-            format!(
-                "group {group} is at offset {offset} of {partition}, but at {} in {to}; delete the group there, or leave it out of --groups",
-                one.offset
-            )
-        } else if offset
-            .max(one.offset)
-            .max(source_starts.get(&(&one.topic, one.partition)).copied().unwrap_or(0))
-            < *start
-        {
-            format!(
-                "group {group} is at offset {offset} of {partition}, which begins at {start} in {to}; let the group read on first"
-            )
-        } else {
-            continue;
-        };
-        return Err(Obstacle { text, is_lasting: true });
+        // Offsets grow, so each is read before those that it must not exceed.
+        positions.target = target.asked(groups::read(&target.cluster, groups, true).await)?;
+        let (ours, copies) =
+            tokio::join!(groups::read(&source.cluster, groups, false), target.copies.describe(topics));
+        let copies = target.asked(copies)?;
+        positions.source = source.asked(ours)?;
+        let names = Vec::from_iter(topics.iter().map(|topic| (*topic).to_owned()));
+        let listed = source.asked(source.cluster.topics(Topics::Named(&names)).await)?;
+        positions.ends = source.asked(ends(&source.cluster, &listed).await)?;
+        let copies = copies.into_iter().filter(|(_, copy)| !copy.is_promoted);
+        let former = copies.filter_map(|(topic, copy)| Some((topic, copy.continued_at?))).collect();
+        self.add_continued(clusters, listed, former, &mut positions).await?;
+
+        let carried = || self.carried.lock().unwrap_or_else(PoisonError::into_inner);
+        positions.carried = carried().clone();
+        // A standalone host does not list receipts.
+        for id in positions.unexplained().iter().map(|id| format!("{RECEIPT_PREFIX}{id}")) {
+            let receipts = target.asked(receipts(&target.cluster, &id).await)?;
+            positions.target.insert(id, receipts);
+        }
+        positions.note_carried();
+        carried().clone_from(&positions.carried);
+        Ok(positions)
     }
-    Ok(())
+
+    /// Adds the logs of those `listed` topics that the target had before. `former` has the ends of those that are copies by now.
+    async fn add_continued(
+        &self,
+        Clusters { source, target }: &Clusters,
+        mut listed: Vec<TopicInfo>,
+        mut former: BTreeMap<String, Vec<i64>>,
+        positions: &mut Positions,
+    ) -> anyhow::Result<()> {
+        listed.retain(|topic| former.contains_key(&topic.name) || self.continued.contains(&topic.name));
+        if listed.is_empty() {
+            return Ok(());
+        }
+        let names = Vec::from_iter(listed.iter().map(|topic| topic.name.clone()));
+        let mut there = target.asked(target.cluster.topics(Topics::Named(&names)).await)?;
+        let theirs = target.asked(starts(&target.cluster, &there).await)?;
+        positions.starts = source.asked(starts(&source.cluster, &listed).await)?;
+        there.retain(|topic| !former.contains_key(&topic.name));
+        former.extend(by_topic(&target.asked(ends(&target.cluster, &there).await)?));
+        for (partition, start) in theirs {
+            let end = former
+                .get(&partition.topic)
+                .and_then(|ends| ends.get(usize::try_from(partition.index).ok()?));
+            positions.continued.insert(partition, start..end.copied().unwrap_or(0));
+        }
+        Ok(())
+    }
+}
+
+async fn receipts(cluster: &Cluster, id: &str) -> Result<Group, ClusterError> {
+    match async { cluster.group_offsets(cluster.coordinator(id).await?, id).await }.await {
+        Err(error) if error.is_temporary() => Err(error),
+        offsets => Ok(Group { offsets: offsets.unwrap_or_default(), ..Group::default() }),
+    }
 }

@@ -12,6 +12,7 @@ use verbatim_mirror::mirror::state::{self, Snapshot};
 use super::backlog::Lag;
 use super::clusters::named;
 use super::groups::{Group, Groups};
+use super::obstacles::{Obstacle, joined, lasting};
 use super::rhythm::Rule;
 use super::seen::Seen;
 use super::target::Standing;
@@ -35,9 +36,13 @@ pub(super) struct Facts<'a> {
     pub(super) verified: &'a Verified,
     pub(super) target: &'a Standing,
     pub(super) lag: &'a Lag,
+    pub(super) foreseen: &'a Foreseen,
     pub(super) others: Others,
     pub(super) rule: Rule,
 }
+
+/// The [obstacles](super::obstacles) at the last look, or its failure.
+pub(super) type Foreseen = Option<Result<Vec<Obstacle>, String>>;
 
 /// What other commands have done with the direct copies.
 #[derive(Debug, Clone, Copy, Default)]
@@ -64,24 +69,6 @@ impl LastLook {
     pub(super) fn topics(&self) -> Vec<&str> {
         Vec::from_iter(self.ends.keys().map(|partition| partition.topic.as_str()).collect::<BTreeSet<_>>())
     }
-}
-
-/// The reason why the next step is not possible.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Obstacle {
-    pub(super) text: String,
-    /// True if it lasts until an operator acts.
-    pub(super) is_lasting: bool,
-}
-
-impl<T: Into<String>> From<T> for Obstacle {
-    fn from(text: T) -> Self {
-        Self { text: text.into(), is_lasting: false }
-    }
-}
-
-pub(super) fn lasting(text: String) -> Obstacle {
-    Obstacle { text, is_lasting: true }
 }
 
 fn unless<T: Into<Obstacle>>(obstacle: Option<T>) -> Result<(), Obstacle> {
@@ -125,12 +112,23 @@ impl Facts<'_> {
     /// Checks that only the last records remain.
     pub(super) fn are_ready(&self) -> Result<(), Obstacle> {
         self.are_healthy()?;
+        unless(self.are_unhindered().err().filter(|obstacle| obstacle.is_lasting))?;
         unless(self.snapshot.partitions.is_empty().then_some("the copies are being created"))?;
         unless(self.lag.obstacle.clone())?;
         unless(Note::worst(self.inventory.missing().filter(|item| item.state == State::Unknown)))?;
         self.are_comparable()?;
         unless((!self.verified.is_current).then_some("the copies are being verified"))?;
+        self.foreseen()?;
         self.are_replicated()
+    }
+
+    pub(super) fn foreseen(&self) -> Result<&[Obstacle], Obstacle> {
+        Ok(self.foreseen.as_ref().ok_or("the groups are being checked")?.as_deref()?)
+    }
+
+    /// Checks that nothing is known which would hold up a cut-over after the applications have stopped.
+    pub(super) fn are_unhindered(&self) -> Result<(), Obstacle> {
+        unless(joined(self.foreseen()?))
     }
 
     fn are_comparable(&self) -> Result<(), Obstacle> {

@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use super::leftovers::LeftBehind;
+
 /// The results of a migration, and the work that remains for the operator.
 #[derive(Debug, Clone, Default, Serialize)]
 #[non_exhaustive]
@@ -18,6 +20,8 @@ pub struct Report {
     pub groups: Vec<String>,
     /// The time from the last write at the source to the end of the promotion, if the migration has seen that write.
     pub pause_ms: Option<u64>,
+    /// The copies at the target that the selection did not reach when the command began.
+    pub left_behind: Vec<LeftBehind>,
     /// Differences between the clusters, and changes that remain.
     pub notes: Vec<String>,
     /// The actions that remain for the operator.

@@ -69,6 +69,10 @@ pub(super) struct Roles {
     pub(super) topics: Vec<Topic>,
     /// The patterns that match no topic.
     pub(super) unmatched: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    /// The names of the source's other topics, and of all topics of the target.
+    pub(super) unselected: BTreeSet<String>,
+    pub(super) at_target: BTreeSet<String>,
     /// True if the target's address is that of a host, and if a host has joined its cluster and not left.
     pub(super) is_host: bool,
     pub(super) has_records: bool,
@@ -159,19 +163,22 @@ pub(super) async fn find(
     config: &MigrationConfig,
     Clusters { source, target }: &Clusters,
 ) -> anyhow::Result<Roles> {
-    let all = source.asked(source.cluster.topics(Topics::All).await)?;
-
+    let mut all = source.asked(source.cluster.topics(Topics::All).await)?;
+    let listed = BTreeSet::from_iter(all.iter().map(|topic| topic.name.clone()));
+    all.extend(config.deleted.iter().filter(|topic| !listed.contains(&topic.name)).cloned());
     let selection = Selection::new(&config.mirror.topics, &config.mirror.exclude);
     let selected = selection.select(all.iter().map(|topic| (topic.name.as_str(), topic.internal)));
     let mandate = target
         .asked(target.copies.mandate(&Vec::from_iter(selected.topics.iter().map(String::as_str))).await)?;
     let there = target.asked(target.cluster.topics(Topics::All).await)?;
+    let at_target = there.iter().map(|topic| topic.name.clone()).collect();
     let mut there: BTreeMap<String, TopicInfo> = there
         .into_iter()
         .filter(|topic| selected.topics.contains(&topic.name))
         .map(|topic| (topic.name.clone(), topic))
         .collect();
-    let (ours, theirs) = (copies(source, selected.topics.iter()).await?, copies(target, there.keys()).await?);
+    let (ours, theirs) =
+        (copies(source, selected.topics.intersection(&listed)).await?, copies(target, there.keys()).await?);
     ensure!(
         theirs.hidden.is_empty(),
         "{} does not show the settings of {}; this user needs DescribeConfigs on them",
@@ -214,13 +221,24 @@ pub(super) async fn find(
     }
     topics.sort_by(|one, other| one.source.name.cmp(&other.source.name));
     let is_host = is_host(&first, controller).await? == Some(true);
-    Ok(Roles { topics, unmatched: selected.unmatched, is_host, has_records: begun.is_some(), mandate })
+    let (unselected, has_records) = (&listed - &selected.topics, begun.is_some());
+    let (unmatched, warnings) = (selected.unmatched, selected.warnings);
+    Ok(Roles { topics, unmatched, warnings, unselected, at_target, is_host, has_records, mandate })
 }
 
 async fn copies(client: &Client, names: impl Iterator<Item = &String>) -> anyhow::Result<Copies> {
     let names: Vec<&str> = names.map(String::as_str).collect();
     let direct = client.asked(client.copies.describe(&names).await)?;
-    let settings = client.asked(client.cluster.settings(None, &names).await)?.into_iter();
+    let (exact, hidden) = exact_copies(client, &names).await?;
+    Ok(Copies { direct, exact, hidden })
+}
+
+/// Returns the exact copies among these topics, and the topics whose settings are unknown.
+pub(super) async fn exact_copies(
+    client: &Client,
+    names: &[&str],
+) -> anyhow::Result<(BTreeSet<String>, Vec<String>)> {
+    let settings = client.asked(client.cluster.settings(None, names).await)?.into_iter();
     let settings: Vec<_> = settings.collect();
     let hidden = settings.iter().filter(|(_, found)| found.is_err()).map(|(name, _)| name.clone()).collect();
     let exact = settings.into_iter().filter_map(|(name, found)| {
@@ -228,7 +246,7 @@ async fn copies(client: &Client, names: impl Iterator<Item = &String>) -> anyhow
         (found.value(EXACT) == Some("true") || found.value(PROTECTION.0) == Some(PROTECTION.1))
             .then_some(name)
     });
-    Ok(Copies { direct, exact: exact.collect(), hidden })
+    Ok((exact.collect(), hidden))
 }
 
 fn role(source: &TopicInfo, target: Option<&TopicInfo>, (ours, theirs): (&Copies, &Copies)) -> Role {

@@ -20,8 +20,8 @@ use super::host::Host;
 use super::last_look::{self, Copied};
 use super::machine::{Action, Machine, Outcome, Route};
 use super::observers::Observers;
+use super::obstacles::Obstacle;
 use super::plan::{MOVED, Plan, Step};
-use super::readiness::Obstacle;
 use super::report::{Report, Stopped};
 use super::source::Source;
 use super::status::Phase;
@@ -85,6 +85,7 @@ async fn follow(migration: &Migration, plan: &Plan) -> anyhow::Result<Report> {
     let (mut machine, first) = Machine::start(Route {
         has_pending: !plan.pending().is_empty(),
         has_begun_promotions: !plan.with(&[Step::Promote]).is_empty(),
+        rehearses: plan.needs_rehearsal(),
         is_direct: plan.is_direct,
         fences: migration.config.fences,
         timeout: migration.config.timeout,
@@ -202,6 +203,7 @@ impl<'a> Run<'a> {
         let done = |()| Product::Outcome(Outcome::Done);
         self.work = Some(match action {
             Action::Wait => return,
+            Action::Rehearse => actions.rehearse().map_ok(done).boxed(),
             Action::Prepare => actions.prepare().map_ok(|host| Product::Host(host.map(Box::new))).boxed(),
             Action::Resume => actions.resume().map_ok(done).boxed(),
             Action::Open => actions.unseal(self.topics()).map_ok(|()| Product::Unsealed).boxed(),
@@ -250,7 +252,8 @@ impl<'a> Run<'a> {
             inventory: Arc::clone(&self.observers.inventory),
             permissions: Arc::clone(&self.permissions),
         };
-        let look = async move { last_look::look(migration, &source, &copied).await };
+        let positions = &self.plan.positions;
+        let look = async move { last_look::look(migration, (&source, positions), &copied).await };
         Ok(attempt(look.map_ok(|look| Product::Outcome(Outcome::Looked(Arc::new(look))))))
     }
 

@@ -15,7 +15,7 @@ use super::clusters::Clusters;
 pub enum Phase {
     /// Nothing has been changed yet.
     Checking,
-    /// The host joins the target, or topics are replaced.
+    /// The migration is rehearsed, the host joins the target, or topics are replaced.
     Preparing,
     /// The copies are not ready.
     Copying,
@@ -55,6 +55,8 @@ pub struct Status {
     pub written: Vec<String>,
     /// The groups that still have members there, or still commit.
     pub active_groups: Vec<String>,
+    /// Everything else that must end before the fence and the cut-over.
+    pub waits_for: Vec<String>,
     /// True if writes are denied there.
     pub is_fenced: bool,
     /// The part of the source's offsets that was compared with the copies.
@@ -80,6 +82,7 @@ impl Status {
             obstacle: None,
             written: Vec::new(),
             active_groups: Vec::new(),
+            waits_for: Vec::new(),
             is_fenced: false,
             verified_percent: 0,
             lag_seconds: 0,

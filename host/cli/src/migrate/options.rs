@@ -1,5 +1,7 @@
 //! The options of a migration, and their conversion into the library's configuration.
 
+mod unused;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -58,7 +60,7 @@ pub(super) struct MigrateOptions {
     /// Give up, and lift the fence, if the cut-over has not reached the promotion within this time [default: no limit]
     #[arg(long, value_name = "MS")]
     timeout_ms: Option<Millis>,
-    /// Accept groups that also read topics outside the selection
+    /// Accept groups that also use topics outside the selection, such as changelogs
     #[arg(long)]
     allow_split_groups: bool,
     /// Address to serve a status page and /metrics on; port 0 selects a free port [default: none]
@@ -100,7 +102,7 @@ pub(super) struct MigrateOptions {
     /// File for the records that only the old topics have, as JSON lines [default: none]
     #[arg(long, value_name = "FILE", help_heading = BACK)]
     save_stranded: Option<PathBuf>,
-    /// Topics with such records that may be deleted and copied again [default: none]
+    /// Topics with such records that may be deleted and copied again; by name, also those with expired ones [default: none]
     #[arg(long, value_name = "PATTERN,..", help_heading = BACK)]
     replace: Vec<String>,
     #[command(flatten, next_help_heading = HOST)]

@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
-use verbatim_admin::migration::{Phase, Status};
+use verbatim_admin::migration::{Phase, Plan, Status};
 use verbatim_mirror::metrics::{Meter, Totals};
 use verbatim_protocol::names::first_of;
 
 use super::super::output::Output;
 use super::super::terminal::{self, Drawing};
 use super::super::text::bar;
-use super::results::fitted;
+use super::results::{at_question, fitted};
 use crate::mirror::figures;
 
 /// The shortest time between two messages in the same phase, and the interval of those about the progress.
@@ -59,6 +59,8 @@ impl<'a> Summarized<'a> {
 pub(super) struct Progress {
     output: Output,
     role: Role,
+    /// The lines about the changes to the clusters.
+    changes: Vec<String>,
     meter: Meter,
     drawing: Option<Drawing>,
     /// The last message, with its phase and time.
@@ -68,8 +70,9 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new(output: Output, role: Role) -> Self {
-        Self { output, role, meter: Meter::new(Instant::now()), drawing: None, shown: None, is_deaf: false }
+    pub(super) fn new(output: Output, role: Role, plan: &Plan) -> Self {
+        let (changes, meter) = (at_question(plan), Meter::new(Instant::now()));
+        Self { output, role, changes, meter, drawing: None, shown: None, is_deaf: false }
     }
 
     /// Returns true while a response is expected.
@@ -137,11 +140,12 @@ impl Progress {
             (Phase::Waiting, Role::Asking) => "Stop the applications, then type yes to cut over.",
             _ => return Vec::new(),
         };
-        vec![
+        let active = [
             list("topics that are written to", &status.written),
             list("groups with consumers", &status.active_groups),
-            request.to_owned(),
-        ]
+        ];
+        let awaited = status.waits_for.iter().map(|text| format!("- {text}"));
+        active.into_iter().chain(awaited).chain(self.changes.clone()).chain([request.to_owned()]).collect()
     }
 }
 

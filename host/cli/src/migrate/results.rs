@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use verbatim_admin::migration::{Plan, Report, Step};
+use verbatim_admin::migration::{ChangeKind, LeftBehind, Plan, Report, Step};
 use verbatim_protocol::names::first_of;
 
 use super::super::output::{Output, table};
@@ -11,8 +11,7 @@ use super::super::terminal;
 use super::super::text::{bytes, time, wrapped};
 use crate::text::counted;
 
-/// The maximum numbers of notes and of rows, so that the text fits a screen.
-const NOTES_MAX: usize = 6;
+/// The maximum number of topics in a report, so that it fits a screen.
 const ROWS_MAX: usize = 10;
 /// The width of the labels in a plan.
 const LABEL: usize = 8;
@@ -32,8 +31,17 @@ pub(super) fn plan(plan: &Plan, output: Output) -> anyhow::Result<()> {
             });
             lines.extend(rows_of(["PARTITION", "OFFSETS", "RECORDS"], rows.collect(), usize::MAX));
         }
-        lines.extend(list("Notes", &plan.notes, NOTES_MAX));
-        lines.extend(list("Problems", &plan.problems, usize::MAX));
+        for cluster in [&plan.target, &plan.source] {
+            let changes = plan.changes.iter().filter(|change| change.cluster == *cluster);
+            lines.extend(list(
+                &format!("Changes at {cluster}"),
+                &Vec::from_iter(changes.map(|change| change.text.clone())),
+            ));
+        }
+        lines.extend(list("Not known yet", &plan.unknown));
+        lines.extend(list("Notes", &notes(&plan.notes, &plan.left_behind, &plan.target)));
+        lines.extend(list("The cut-over will wait", &plan.waits_for));
+        lines.extend(list("Problems", &plan.problems));
         lines
     })?;
     ensure!(
@@ -83,6 +91,9 @@ fn facts(plan: &Plan) -> Vec<String> {
             ),
         ));
     }
+    facts.extend(
+        plan.rehearsed.iter().filter(|steps| !steps.is_empty()).map(|steps| ("Tried", steps.join("; "))),
+    );
     let lines = facts.iter().flat_map(|(label, text)| {
         let lines = fitted(text, LABEL).into_iter().enumerate();
         lines.map(move |(number, line)| {
@@ -90,6 +101,48 @@ fn facts(plan: &Plan) -> Vec<String> {
         })
     });
     lines.collect()
+}
+
+/// Returns the lines that recall the plan at the question, which may come days later.
+pub(super) fn at_question(plan: &Plan) -> Vec<String> {
+    let copied =
+        [(ChangeKind::Acl, "ACL"), (ChangeKind::Quota, "quota")].into_iter().filter_map(|(kind, noun)| {
+            let count = plan.changes.iter().filter(|change| change.kind == kind).count();
+            (count > 0).then(|| {
+                format!("- copied to {}: {}, as the plan lists", plan.target, counted(count as u64, noun))
+            })
+        });
+    let coming = plan.changes.iter().filter(|change| {
+        matches!(change.kind, ChangeKind::Fence | ChangeKind::Promotion | ChangeKind::Standby)
+    });
+    copied.chain(coming.map(|change| format!("- next, at {}: {}", change.cluster, change.text))).collect()
+}
+
+/// Adds the copies outside the selection to the notes. Warnings come last, where they stay on the screen.
+fn notes(notes: &[String], left_behind: &[LeftBehind], target: &str) -> Vec<String> {
+    let mut all = notes.to_vec();
+    for (has_source, advice) in [
+        (
+            true,
+            "they are outside the selection; unless another command copies them, migrate them or undo them with --abort",
+        ),
+        (
+            false,
+            "the source lacks these topics, so they may be the last ones; keep them with `verbatim promote --allow-missing-records`, or delete them with --abort and their names in --topics",
+        ),
+    ] {
+        let names = Vec::from_iter(
+            left_behind.iter().filter(|left| left.has_source == has_source).map(|left| left.topic.as_str()),
+        );
+        all.extend((!names.is_empty()).then(|| {
+            format!(
+                "{target} has copies of {} that are not promoted, and never expire: {advice}",
+                names.join(", ")
+            )
+        }));
+    }
+    all.sort_by_key(|note| note.starts_with("warning"));
+    all
 }
 
 /// Shows a report. Returns an error if something is missing.
@@ -118,9 +171,9 @@ pub(super) fn report(report: &Report, output: Output) -> anyhow::Result<()> {
                 ROWS_MAX,
             ));
         }
-        lines.extend(list("Notes", &report.notes, usize::MAX));
-        lines.extend(list("To do", &report.tasks, usize::MAX));
-        lines.extend(list("Problems", &report.problems, usize::MAX));
+        lines.extend(list("Notes", &notes(&report.notes, &report.left_behind, &report.target)));
+        lines.extend(list("To do", &report.tasks));
+        lines.extend(list("Problems", &report.problems));
         lines
     })?;
     ensure!(
@@ -138,10 +191,10 @@ fn rows_of<const N: usize>(heading: [&str; N], mut rows: Vec<Vec<String>>, most:
     table(&rows).into_iter().chain(omitted(more)).collect()
 }
 
-fn list(title: &str, texts: &[String], most: usize) -> Vec<String> {
-    let items = texts.iter().take(most).flat_map(|text| fitted(&format!("- {text}"), 0));
+fn list(title: &str, texts: &[String]) -> Vec<String> {
+    let items = texts.iter().flat_map(|text| fitted(&format!("- {text}"), 0));
     let heading = [String::new(), format!("{title}:")].into_iter().filter(|_| !texts.is_empty());
-    heading.chain(items).chain(omitted(texts.len().saturating_sub(most))).collect()
+    heading.chain(items).collect()
 }
 
 fn omitted(count: usize) -> Option<String> {

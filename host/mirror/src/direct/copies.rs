@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{At, ClusterConfig, ClusterError, Partition, TopicInfo};
@@ -47,7 +48,25 @@ pub struct Described {
     /// The offsets of records that a paused mirror has stored a second time, by partition.
     #[doc(hidden)]
     pub repeated: BTreeMap<i32, Range<i64>>,
+    /// The value of [`Copies::record_choices`].
+    #[doc(hidden)]
+    pub choices: Option<Choices>,
     pub(crate) reversals: u32,
+}
+
+/// The options of the migration that has promoted a copy, as far as a later one depends on them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Choices {
+    /// True if it was the way back.
+    pub is_back: bool,
+    /// True once the ACLs were copied.
+    pub acls: bool,
+    /// True once the quotas were copied.
+    pub quotas: bool,
+}
+
+impl Record for Choices {
+    const KIND: &'static str = "choices";
 }
 
 impl Described {
@@ -128,6 +147,7 @@ impl Copies {
             is_aborted: *stage == Stage::Aborted,
             source_configs: store.get::<SourceConfigs>(claim, None)?.map(|configs| configs.0),
             repeated: store.all::<Repeated>(claim)?.into_iter().map(|(index, one)| (index, one.0)).collect(),
+            choices: store.get(claim, None)?,
             verified: verified.unwrap_or_default().ends,
         })
     }
@@ -192,6 +212,15 @@ impl Copies {
         configs: BTreeMap<String, Option<BTreeMap<String, String>>>,
     ) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.record(configs.into_iter().map(|(topic, configs)| (topic, configs.map(SourceConfigs))).collect())
+    }
+
+    /// Stores the options with which copies are migrated.
+    ///
+    /// # Errors
+    /// The state topic cannot be written.
+    #[doc(hidden)]
+    pub fn record_choices(&self, all: Vec<(&str, Choices)>) -> BoxFuture<'_, Result<(), ClusterError>> {
+        self.record(all.into_iter().map(|(topic, choices)| (topic.to_owned(), Some(choices))).collect())
     }
 
     fn record<R: Record + Send + Sync + 'static>(

@@ -1,4 +1,6 @@
-//! Compares the configs, ACLs and quotas of both clusters once more, after a mirror has stopped.
+//! Compares the configs, ACLs and quotas of both clusters for a migration, while no mirror runs.
+
+mod reversal;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,6 +12,7 @@ use super::config::MirrorConfig;
 use super::context::MirrorContext;
 use super::security;
 use crate::configs;
+use crate::direct::Additions;
 use crate::inventory::{Inventory, Item, Kind, State};
 
 /// A view of both clusters with the options of a mirror.
@@ -64,6 +67,30 @@ impl Inspector {
         })
     }
 
+    /// Adds these ACLs and quotas, or only checks that. Returns the state of each entry, and those that are new.
+    pub fn security<'a>(
+        config: &'a MirrorConfig,
+        clusters: (&'a Cluster, &'a Cluster),
+        topics: &'a [&'a str],
+        only_check: bool,
+    ) -> BoxFuture<'a, (Vec<Item>, Additions)> {
+        Box::pin(async move {
+            let round = security::first_round(config, clusters, &unrenamed(topics), only_check).await;
+            (round.items, round.additions)
+        })
+    }
+
+    /// Returns an item for everything that would hinder direct copies back into these topics of the source. Changes nothing.
+    ///
+    /// # Errors
+    /// The source does not answer.
+    pub fn reversal<'a>(
+        config: &'a MirrorConfig,
+        topics: &'a [&'a str],
+    ) -> BoxFuture<'a, Result<Vec<Item>, ClusterError>> {
+        Box::pin(reversal::check(config, topics))
+    }
+
     /// Returns true if two texts are the same value of a config.
     pub fn is_same(one: &str, other: &str) -> bool {
         configs::is_same(one, other)
@@ -76,8 +103,7 @@ impl Inspector {
 }
 
 async fn lacking(config: &MirrorConfig, clusters: (&Cluster, &Cluster), topics: &[&str]) -> Option<String> {
-    let names = topics.iter().map(|name| ((*name).to_owned(), (*name).to_owned())).collect();
-    let planned = security::plan(config, clusters, &names).await;
+    let planned = security::plan(config, clusters, &unrenamed(topics)).await;
     let acl = planned.additions.acls.first().map(|acl| format!("the target lacks the ACL {acl}"));
     let quota =
         planned.additions.quotas.first().map(|quota| format!("the target lacks a quota {}", quota.key));
@@ -87,4 +113,8 @@ async fn lacking(config: &MirrorConfig, clusters: (&Cluster, &Cluster), topics: 
         .or(acl)
         .or(quota)
         .or_else(|| planned.items.iter().find(|item| item.state.needs_operator()).map(ToString::to_string))
+}
+
+fn unrenamed(topics: &[&str]) -> security::Names {
+    topics.iter().map(|name| ((*name).to_owned(), (*name).to_owned())).collect()
 }

@@ -96,14 +96,20 @@ pub(super) async fn check_acls(
 }
 
 /// Returns the changes that a new mirror would make for these topics.
-pub(super) async fn plan(
+pub(super) async fn plan(config: &MirrorConfig, clusters: (&Cluster, &Cluster), topics: &Names) -> Planned {
+    first_round(config, clusters, topics, true).await
+}
+
+/// Makes these changes, or only checks them.
+pub(super) async fn first_round(
     config: &MirrorConfig,
     (source, target): (&Cluster, &Cluster),
     topics: &Names,
+    only_check: bool,
 ) -> Planned {
     let claims = config.target_config.direct().map(|_| Claims::new(&config.target));
     let (round, mut planned) =
-        (Round { claims, ..Round::new(config, (source, target), true) }, Planned::default());
+        (Round { claims, ..Round::new(config, (source, target), only_check) }, Planned::default());
     let mut own_quotas = BTreeMap::new();
     for kind in requested(config) {
         let mut findings = Findings::default();
@@ -114,7 +120,7 @@ pub(super) async fn plan(
             Kind::Quota => quotas::copy(&round, &mut own_quotas, &mut findings).await,
             _ => users::compare(&round, &mut findings).await,
         };
-        planned.items.extend(findings.items(kind, true));
+        planned.items.extend(findings.items(kind, only_check));
         planned.changes.extend(findings.changes);
         if let Err(failure) = result {
             planned.items.push(failure.item(kind));

@@ -7,24 +7,42 @@ use tokio::time::{Instant, sleep};
 use verbatim_client::cluster::{Cluster, id_text};
 use verbatim_mirror::direct::Role as DirectRole;
 use verbatim_mirror::mirror::stranded::Finder;
+use verbatim_mirror::selection::Selection;
 use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
 use super::having;
 use crate::migration::clusters::{Client, named};
 use crate::migration::config::MigrationConfig;
+use crate::migration::leftovers::LeftBehind;
 use crate::migration::roles::{Role, Roles};
 
 /// The time in which the session of a killed mirror expires and its group rebalances, and the pause between two questions.
 const SESSION_MAX: Duration = Duration::from_secs(30);
 const SESSION_PAUSE: Duration = Duration::from_millis(250);
 
-/// Checks that no topic has moved.
-pub(super) async fn check_roles(config: &MigrationConfig, roles: &Roles) -> anyhow::Result<()> {
+/// Checks that each pattern matches a topic.
+pub(super) fn check_patterns(
+    config: &MigrationConfig,
+    roles: &Roles,
+    left_behind: &[LeftBehind],
+) -> anyhow::Result<()> {
+    let names = left_behind.iter().filter(|left| !left.has_source).map(|left| (left.topic.as_str(), false));
+    let names =
+        Vec::from_iter(Selection::new(&config.mirror.topics, &config.mirror.exclude).select(names).topics);
+    let copies = (!names.is_empty()).then(|| {
+        format!("; the copy of {} may be the last one of its records, and is only deleted if --topics has its name", names.join(", "))
+    });
     ensure!(
         roles.unmatched.is_empty(),
-        "nothing was changed: no topic matches {}",
-        roles.unmatched.join(", ")
+        "nothing was changed: no topic matches {}{}",
+        roles.unmatched.join(", "),
+        copies.unwrap_or_default()
     );
+    Ok(())
+}
+
+/// Checks that no topic has moved.
+pub(super) async fn check_roles(config: &MigrationConfig, roles: &Roles) -> anyhow::Result<()> {
     let mut promoted = having(roles, |role| {
         matches!(role, Role::Promoting { .. } | Role::Promoted(_) | Role::SourceIsCopy(true))
     });
@@ -52,10 +70,19 @@ pub(super) async fn check_roles(config: &MigrationConfig, roles: &Roles) -> anyh
 }
 
 /// Checks that the exact copies belong to these topics of the source.
-pub(super) async fn check_sources(target: &Client, hosts: &Cluster, roles: &Roles) -> anyhow::Result<()> {
+pub(super) async fn check_sources(
+    config: &MigrationConfig,
+    target: &Client,
+    hosts: &Cluster,
+    roles: &Roles,
+) -> anyhow::Result<()> {
     let names = having(roles, |role| *role == Role::ExactCopy);
     let settings = target.asked(hosts.settings(None, &names).await)?;
-    for topic in roles.topics.iter().filter(|topic| topic.role == Role::ExactCopy) {
+    for topic in roles
+        .topics
+        .iter()
+        .filter(|topic| topic.role == Role::ExactCopy && !config.deleted.contains(&topic.source))
+    {
         let found = settings.get(&topic.source.name).and_then(|found| found.as_ref().ok());
         let recorded = found.and_then(|found| Some(id_text(found.recorded?.source_topic_id)));
         ensure!(

@@ -1,6 +1,6 @@
 //! Decides about each topic, above all about those that the target has already.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::anyhow;
 use futures_util::StreamExt as _;
@@ -9,6 +9,8 @@ use verbatim_client::BoxFuture;
 use verbatim_mirror::mirror::stranded::{Finder, Stranded};
 use verbatim_mirror::selection::Selection;
 
+use super::direction::SWAPPED;
+use super::logs::{ByTopic, Logs};
 use crate::migration::clusters::{Clusters, named};
 use crate::migration::config::MigrationConfig;
 use crate::migration::plan::{Plan, Step};
@@ -18,6 +20,8 @@ use crate::stranded::save;
 
 /// Number of topics that are compared at the same time.
 const COMPARING_MAX: usize = 8;
+/// In a cluster, the leader epochs of an exact copy are at least this far above those of its source.
+const EPOCHS_AHEAD: i32 = 100;
 
 /// The decision about a topic.
 enum Decision {
@@ -31,7 +35,7 @@ enum Decision {
 pub(super) async fn steps(
     config: &MigrationConfig,
     clusters: &Clusters,
-    roles: &Roles,
+    (roles, logs): (&Roles, &ByTopic),
     plan: &mut Plan,
 ) -> Vec<Step> {
     let (source, target) = (clusters.source.cluster.config(), clusters.target.cluster.config());
@@ -44,12 +48,30 @@ pub(super) async fn steps(
     for topic in &roles.topics {
         deciding.push(Box::pin(decide(config, clusters, (&back, &forward), topic)));
     }
-    let (mut decided, mut names) =
-        (iter(deciding).buffered(COMPARING_MAX), roles.topics.iter().map(|topic| topic.source.name.as_str()));
-    let replaced =
-        Selection::new(&config.replace, &[]).select(names.clone().map(|name| (name, false))).topics;
+    let (mut decided, mut topics) = (iter(deciding).buffered(COMPARING_MAX), roles.topics.iter());
+    let replace = Selection::new(&config.replace, &[]);
+    let replaced = replace.select(topics.clone().map(|topic| (topic.name(), false))).topics;
+    let spelled = BTreeSet::from_iter(replace.names());
     let (mut steps, mut problems, mut kept) = (Vec::new(), BTreeMap::<String, Vec<&str>>::new(), Vec::new());
-    while let Some((decision, name)) = decided.next().await.zip(names.next()) {
+    while let Some((decision, topic)) = decided.next().await.zip(topics.next()) {
+        let (name, logs) = (topic.name(), logs.get(topic.name()));
+        let decision = match decision {
+            // A wildcard is meant only for topics that cannot be continued.
+            Decision::Step(Step::Continue)
+                if spelled.contains(name) && logs.is_some_and(|logs| logs.is_worth_replacing(topic)) =>
+            {
+                Decision::Step(Step::Replace)
+            }
+            Decision::Stranded(_) if config.is_back || config.stranded_file.is_some() => decision,
+            Decision::Step(Step::Done) if roles.is_host || has_raised_epochs(topic) => decision,
+            _ if topic.role == Role::Unrecorded && logs.is_some_and(Logs::is_only_at_target) => {
+                Decision::Problem(format!(
+                    "it is empty at {}, and has records at {}; {SWAPPED}, or else exclude it",
+                    plan.source, plan.target
+                ))
+            }
+            decision => decision,
+        };
         steps.push(match decision {
             Decision::Step(step) => step,
             Decision::Problem(text) => {
@@ -67,8 +89,32 @@ pub(super) async fn steps(
     if let Err(error) = save(&back, &mut plan.stranded, config.stranded_file.as_deref()).await {
         plan.problems.push(format!("{error:#}"));
     }
+    warn_of_longer((roles, logs), &steps, plan);
     explain(config, &kept, plan);
     steps
+}
+
+/// Warns of topics in the way that may be the ones in use.
+fn warn_of_longer((roles, logs): (&Roles, &ByTopic), steps: &[Step], plan: &mut Plan) {
+    let longer = roles.topics.iter().zip(steps).filter(|(topic, step)| {
+        matches!((&topic.role, step), (Role::Unrecorded, Step::Refuse | Step::Replace))
+            && logs.get(topic.name()).is_some_and(Logs::is_longer_at_target)
+    });
+    let longer = Vec::from_iter(longer.map(|(topic, _)| topic.name()));
+    plan.notes.extend((!longer.is_empty()).then(|| {
+        format!(
+            "warning: {} ends later at {} than at {}; before you delete anything, {SWAPPED}",
+            named(&longer),
+            plan.target,
+            plan.source
+        )
+    }));
+}
+
+/// Returns true if the target's leader epochs are higher than a few restarts make them.
+fn has_raised_epochs(topic: &Topic) -> bool {
+    let mut pairs = topic.source.partitions.iter().zip(topic.target.iter().flat_map(|info| &info.partitions));
+    pairs.all(|(old, new)| new.leader_epoch >= old.leader_epoch.saturating_add(EPOCHS_AHEAD))
 }
 
 /// Describes what the operator must decide about stranded records. `kept` contains the topics that may not be replaced.

@@ -1,14 +1,14 @@
 //! Copies the commits that groups have made at the source after the cut-over. It never moves an offset back.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use verbatim_client::cluster::{GroupOffset, Partition};
+use verbatim_client::cluster::GroupOffset;
 use verbatim_mirror::direct::Mandate;
 use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use super::Moved;
 use crate::migration::clusters::{Clusters, named};
-use crate::migration::groups::{self, Groups};
+use crate::migration::groups::{self, Groups, offsets};
 use crate::migration::report::Report;
 use crate::offsets::Ends;
 
@@ -74,13 +74,4 @@ impl Moved<'_> {
         });
         late.collect()
     }
-}
-
-fn offsets<'a>(groups: &'a Groups, id: &str) -> BTreeMap<&'a Partition, i64> {
-    groups
-        .get(id)
-        .into_iter()
-        .flat_map(|group| &group.offsets)
-        .map(|one| (&one.partition, one.offset))
-        .collect()
 }

@@ -20,7 +20,7 @@ fn after(
     let (mut machine, _) =
         Machine::start(Route { has_pending: true, is_direct, fences: true, ..Route::default() });
     (machine.state, machine.begun) = (state, Some(Instant::now()));
-    let (snapshot, inventory, topics, groups, verified, target, lag) = &Default::default();
+    let (snapshot, inventory, topics, groups, verified, target, lag, foreseen) = &Default::default();
     let (now, others, rule) = (Instant::now(), Default::default(), Rule { chosen: None, is_fenced: true });
     let facts = Facts {
         now,
@@ -33,6 +33,7 @@ fn after(
         verified,
         target,
         lag,
+        foreseen,
         others,
         rule,
     };

@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use verbatim_mirror::direct::Overtaken;
 
-use crate::migration::readiness::{LastLook, Obstacle};
+use crate::migration::obstacles::Obstacle;
+use crate::migration::readiness::LastLook;
 use crate::offsets::Ends;
 
 /// What the clusters and the operator leave for one run.
@@ -16,6 +17,7 @@ pub(in crate::migration) struct Route {
     /// True if topics must be copied, and if the promotions of others must be completed.
     pub(in crate::migration) has_pending: bool,
     pub(in crate::migration) has_begun_promotions: bool,
+    pub(in crate::migration) rehearses: bool,
     pub(in crate::migration) is_direct: bool,
     pub(in crate::migration) fences: bool,
     pub(in crate::migration) timeout: Option<Duration>,
@@ -24,6 +26,7 @@ pub(in crate::migration) struct Route {
 /// The states in their usual order. Most are named after the [`Action`] that runs in them.
 #[derive(Debug, Clone)]
 pub(super) enum State {
+    Rehearsing,
     Preparing,
     Resuming,
     Opening,
@@ -57,6 +60,8 @@ pub(super) enum State {
 /// Work with the clusters. Each one can be repeated, and killed at any time.
 #[derive(Debug)]
 pub(in crate::migration) enum Action {
+    /// Tries every step on scratch topics.
+    Rehearse,
     /// Starts the host, and deletes the topics that are to be replaced.
     Prepare,
     /// Fences the topics that an earlier run has promoted, and completes their promotions.

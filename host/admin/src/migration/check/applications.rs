@@ -1,0 +1,156 @@
+//! Finds what belongs to a selected application and is left out, and what keeps its group from moving.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regex::Regex;
+use verbatim_mirror::selection::Selection;
+use verbatim_protocol::names::RECEIPT_PREFIX;
+
+use crate::migration::clusters::{Clusters, named};
+use crate::migration::config::MigrationConfig;
+use crate::migration::groups::{self, Groups};
+use crate::migration::plan::{Plan, Step};
+use crate::migration::roles::Roles;
+
+/// The ends of the names of Kafka Streams' internal topics, which begin with the id of the group.
+const INTERNAL: [&str; 4] =
+    ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
+const ACCEPT: &str = "add these topics, or accept this with --allow-split-groups";
+
+pub(super) async fn check(
+    config: &MigrationConfig,
+    clusters: &Clusters,
+    roles: &Roles,
+    plan: &mut Plan,
+) -> anyhow::Result<()> {
+    let (source, patterns) = (&clusters.source, &config.mirror.groups);
+    // Groups that are not selected may be hidden from this user.
+    let all = match groups::read(&source.cluster, &[Regex::new(".*")?], false).await {
+        Ok(all) => all,
+        Err(_) => source.asked(groups::read(&source.cluster, patterns, false).await)?,
+    };
+    let selected = Selection::new(patterns, &[]).select(all.keys().map(|id| (id.as_str(), false))).topics;
+    let (names, pending) = (plan.names(), BTreeSet::from_iter(plan.pending()));
+    let readers = all
+        .iter()
+        .filter(|(id, group)| !id.starts_with(RECEIPT_PREFIX) && group.reads(|topic| names.contains(topic)));
+    let (groups, others): (Vec<_>, Vec<_>) =
+        readers.map(|(id, _)| id.clone()).partition(|id| selected.contains(id));
+    let mut moving = all.clone();
+    moving.retain(|id, group| selected.contains(id) && group.reads(|topic| pending.contains(topic)));
+    let lacking = [split(&moving, &names), without_state(config, roles, &all, &moving)].concat();
+    for (text, is_accepted) in lacking {
+        match is_accepted || config.allows_split_groups {
+            true => plan.notes.push(text),
+            false => plan.problems.push(format!("{text}; {ACCEPT}")),
+        }
+    }
+    plan.notes.extend(
+        (!others.is_empty())
+            .then(|| format!("--groups leaves out {}, with offsets for these topics", named(&others))),
+    );
+    (plan.groups, plan.other_groups) = (groups, others);
+    check_positions(config, clusters, roles, plan).await
+}
+
+/// Describes the topics outside the selection for which these groups have offsets.
+fn split(moving: &Groups, selected: &BTreeSet<&str>) -> Vec<(String, bool)> {
+    let mut split = BTreeMap::<Vec<&str>, Vec<&str>>::new();
+    for (id, group) in moving {
+        let topics = group.offsets.iter().map(|one| one.partition.topic.as_str());
+        let outside = BTreeSet::from_iter(topics.filter(|topic| !selected.contains(topic)));
+        split.entry(outside.into_iter().collect()).or_default().push(id);
+    }
+    let texts = split.iter().filter(|(topics, _)| !topics.is_empty()).map(|(topics, groups)| {
+        (
+            format!(
+                "the selection lacks {}, which the group {} also reads",
+                topics.join(", "),
+                named(groups)
+            ),
+            false,
+        )
+    });
+    texts.collect()
+}
+
+/// Describes their internal topics without offsets, each with true if it is excluded by choice or the target has it.
+fn without_state(
+    config: &MigrationConfig,
+    roles: &Roles,
+    all: &Groups,
+    moving: &Groups,
+) -> Vec<(String, bool)> {
+    let names = roles.unselected.iter().map(|name| (name.as_str(), false));
+    let excluded = Selection::new(&config.mirror.exclude, &[]).select(names).topics;
+    let mut lacking = BTreeMap::<(&str, bool), Vec<&str>>::new();
+    for topic in &roles.unselected {
+        let Some(id) = owner(topic, all) else { continue };
+        if moving.get(id).is_some_and(|group| !group.reads(|other| other == topic)) {
+            let is_accepted = excluded.contains(topic) || roles.at_target.contains(topic);
+            lacking.entry((id, is_accepted)).or_default().push(topic);
+        }
+    }
+    let texts = lacking.into_iter().map(|((id, is_accepted), topics)| {
+        let topics = topics.join(", ");
+        (format!("the selection lacks {topics}, which by its name has the state of the Kafka Streams application {id}"), is_accepted)
+    });
+    texts.collect()
+}
+
+/// Returns the group to which an internal topic belongs. The id of one application may begin with that of another.
+fn owner<'a>(topic: &'a str, groups: &Groups) -> Option<&'a str> {
+    let name = INTERNAL.iter().find_map(|end| topic.strip_suffix(end))?;
+    name.rmatch_indices('-').filter_map(|(at, _)| name.get(..at)).find(|id| groups.contains_key(*id))
+}
+
+async fn check_positions(
+    config: &MigrationConfig,
+    clusters: &Clusters,
+    roles: &Roles,
+    plan: &mut Plan,
+) -> anyhow::Result<()> {
+    plan.positions.continued = plan.with(&[Step::Continue]).into_iter().map(str::to_owned).collect();
+    if config.is_standby {
+        return Ok(());
+    }
+    let mut positions = match plan.positions.read(clusters, &config.mirror.groups, &plan.pending()).await {
+        // The cluster may still list a host that was killed.
+        Err(error) if plan.host.is_some() && roles.has_records => {
+            plan.unknown.push(format!("whether the groups can move, until the host is back: {error:#}"));
+            return Ok(());
+        }
+        positions => positions?,
+    };
+    // Kafka deletes these offsets with their topics.
+    let replaced = BTreeSet::from_iter(plan.with(&[Step::Replace]));
+    for group in positions.target.values_mut() {
+        group.offsets.retain(|one| !replaced.contains(one.partition.topic.as_str()));
+    }
+    positions.refuses_early_members = !config.allows_split_groups;
+    for obstacle in positions.obstacles() {
+        if obstacle.is_lasting { &mut plan.problems } else { &mut plan.waits_for }.push(obstacle.text);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_internal_topic_belongs_to_the_longest_id() {
+        let groups = Groups::from(["count", "count-v2"].map(|id| (id.to_owned(), Default::default())));
+        let topics = [
+            "count-by-day-changelog",
+            "count-v2-x-repartition",
+            "count-changelog",
+            "counter-x-changelog",
+            "count-x",
+        ];
+        assert_eq!(
+            topics.map(|topic| owner(topic, &groups)),
+            [Some("count"), Some("count-v2"), None, None, None]
+        );
+    }
+}

@@ -1,0 +1,110 @@
+//! Compares the logs of the topics that both clusters have: retention has worked on each side by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use verbatim_client::cluster::{Partition, TopicInfo};
+
+use crate::migration::clusters::{Client, Clusters};
+use crate::migration::plan::{ChangeKind, Plan, Step};
+use crate::migration::roles::{Role, Roles, Topic};
+use crate::offsets::{ends, starts};
+
+/// The offsets of a topic's partitions at the source and at the target.
+#[derive(Debug, Default)]
+pub(super) struct Logs(BTreeMap<Partition, (Range<i64>, Range<i64>)>);
+
+/// The logs by topic.
+pub(super) type ByTopic = BTreeMap<String, Logs>;
+
+/// Reads the logs of the topics that the target has on its own, or had before they became copies.
+pub(super) async fn read(Clusters { source, target }: &Clusters, roles: &Roles) -> anyhow::Result<ByTopic> {
+    let both = roles
+        .topics
+        .iter()
+        .filter(|topic| matches!(topic.role, Role::Replaced(_) | Role::Unrecorded | Role::DirectCopy(true)));
+    let (ours, theirs): (Vec<_>, Vec<_>) =
+        both.filter_map(|topic| Some((topic.source.clone(), topic.target.clone()?))).unzip();
+    let (theirs, ours, mut all) =
+        (ranges(target, &theirs).await?, ranges(source, &ours).await?, ByTopic::new());
+    for partition in ours.keys().chain(theirs.keys()) {
+        let pair = [&ours, &theirs].map(|side| side.get(partition).cloned().unwrap_or_default());
+        all.entry(partition.topic.clone()).or_default().0.insert(partition.clone(), pair.into());
+    }
+    Ok(all)
+}
+
+async fn ranges(client: &Client, topics: &[TopicInfo]) -> anyhow::Result<BTreeMap<Partition, Range<i64>>> {
+    let starts = client.asked(starts(&client.cluster, topics).await)?;
+    let ends = client.asked(ends(&client.cluster, topics).await)?.into_values();
+    Ok(starts
+        .into_iter()
+        .zip(ends)
+        .map(|((partition, start), end)| (partition, start..end.written))
+        .collect())
+}
+
+impl Logs {
+    /// Returns true if only the target's topic has ever had records.
+    pub(super) fn is_only_at_target(&self) -> bool {
+        self.is_longer_at_target() && self.0.values().all(|(source, _)| source.end == 0)
+    }
+
+    pub(super) fn is_longer_at_target(&self) -> bool {
+        self.0.values().all(|(source, target)| source.end <= target.end)
+            && self.0.values().any(|(source, target)| source.end < target.end)
+    }
+
+    /// Returns true if a new copy would have records that appending cannot bring, and would cost none of unknown origin.
+    pub(super) fn is_worth_replacing(&self, topic: &Topic) -> bool {
+        let has_gap = self.0.values().any(|(source, target)| (1..source.start).contains(&target.end));
+        (has_gap || self.lacking().is_some())
+            && (matches!(topic.role, Role::Replaced(_)) || self.deleted().is_none())
+    }
+
+    /// Describes the offsets of the target that the source has deleted.
+    fn deleted(&self) -> Option<String> {
+        self.describe(|source, target| target.start..source.start.min(target.end))
+    }
+
+    /// Describes the offsets of the source that the target has deleted.
+    fn lacking(&self) -> Option<String> {
+        self.describe(|source, target| source.start..target.start.min(source.end))
+    }
+
+    fn describe(&self, range: fn(&Range<i64>, &Range<i64>) -> Range<i64>) -> Option<String> {
+        let ranges = self.0.iter().map(|(partition, (source, target))| (partition, range(source, target)));
+        let texts = ranges
+            .filter(|(_, range)| !range.is_empty())
+            .map(|(of, range)| format!("{of} [{}, {})", range.start, range.end));
+        Some(Vec::from_iter(texts).join(", ")).filter(|text| !text.is_empty())
+    }
+}
+
+/// Adds the records that continued topics lose or do not get.
+pub(super) fn explain(all: &ByTopic, roles: &Roles, plan: &mut Plan) {
+    let (from, to) = (plan.source.clone(), plan.target.clone());
+    let continued =
+        BTreeSet::from_iter(plan.with(&[Step::Continue, Step::Resume]).into_iter().map(str::to_owned));
+    for (topic, logs) in continued.iter().filter_map(|name| roles.get(name).zip(all.get(name))) {
+        if let Some(deleted) = logs.deleted() {
+            let text = format!(
+                "delete the records {deleted}, as {from} has; to keep them, save them with a consumer first"
+            );
+            plan.change_target(ChangeKind::Records, text);
+            plan.reminders.push(format!("{to} follows {from}, which has deleted the records {deleted}"));
+        }
+        if let Some(lacking) = logs.lacking() {
+            let remedy = match topic.role != Role::DirectCopy(true) && logs.is_worth_replacing(topic) {
+                true => format!(
+                    "to get them, add --replace {}, which deletes the topic there and copies it again",
+                    topic.name()
+                ),
+                false => format!("they remain at {from}"),
+            };
+            plan.notes.push(format!(
+                "warning: {to} has deleted the records {lacking}, and does not get them again; {remedy}"
+            ));
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Plans the ACLs, quotas and users, including those of topics that the mirror's dry run leaves out.
+
+use std::collections::BTreeSet;
+
+use verbatim_mirror::inventory::{Item, Kind, Note, State};
+use verbatim_mirror::mirror::Inspector;
+
+use crate::migration::clusters::{Clusters, named};
+use crate::migration::config::MigrationConfig;
+use crate::migration::plan::{ChangeKind, MOVED, Plan};
+use crate::migration::roles::{Role, Roles};
+use crate::migration::security::catch_up;
+
+pub(super) async fn check(config: &MigrationConfig, clusters: &Clusters, roles: &Roles, plan: &mut Plan) {
+    let both = (&clusters.source.cluster, &clusters.target.cluster);
+    let (mirror, mut items) = (plan.mirror(config, &MOVED), Vec::new());
+    let moved = BTreeSet::from_iter(plan.with(&MOVED));
+    let others = roles.names(|topic| !moved.contains(topic.name()));
+    // The ACLs of a standby include its protection.
+    let standby =
+        roles.names(|topic| moved.contains(topic.name()) && matches!(topic.role, Role::SourceIsCopy(_)));
+    let moved =
+        roles.names(|topic| moved.contains(topic.name()) && !matches!(topic.role, Role::SourceIsCopy(_)));
+    if !others.is_empty() {
+        (items, plan.additions) = Inspector::security(&mirror, both, &others, true).await;
+    }
+    items.extend(catch_up(config, both, roles, true).await);
+    let mut known = BTreeSet::new();
+    items.retain(|item| known.insert((item.kind, item.name.clone())));
+    let is_host_away = plan.host.is_some() && roles.has_records;
+    plan.problems
+        .extend(described(&items, |state| !(state.is_success() || state == State::Unknown && is_host_away)));
+    plan.notes.extend(described(&items, |state| matches!(state, State::Different | State::Excluded)));
+    for item in items.iter().filter(|item| item.state == State::Planned) {
+        let kind = if item.kind == Kind::Acl { ChangeKind::Acl } else { ChangeKind::Quota };
+        plan.change_target(kind, format!("create {}", entry(item)));
+    }
+    if moved.len() + standby.len() > 0 {
+        let (mut rest, _) = Inspector::security(&mirror, both, &moved, true).await;
+        rest.retain(|item| !known.contains(&(item.kind, item.name.clone())));
+        remind(&rest, plan);
+    }
+    if mirror.acls && !standby.is_empty() {
+        plan.notes.push(format!(
+            "warning: --acls has no effect on {}, which has moved and has a standby",
+            named(&standby)
+        ));
+    }
+}
+
+/// Names what the topics that have moved lack, although this run does not copy it.
+fn remind(items: &[Item], plan: &mut Plan) {
+    let lacking = Vec::from_iter(items.iter().filter(|item| item.state == State::Planned).map(entry));
+    if !lacking.is_empty() {
+        plan.warn(format!(
+            "{} lacks {}; they are not copied for topics that have moved, because they may have been removed on purpose; \
+             create those that you need with kafka-acls.sh or kafka-configs.sh",
+            plan.target,
+            lacking.join(", ")
+        ));
+    }
+    described(items, |state| !state.is_success()).into_iter().for_each(|text| plan.warn(text));
+}
+
+fn entry(item: &Item) -> String {
+    format!("the {} `{}`", if item.kind == Kind::Acl { "ACL" } else { item.kind.name() }, item.name)
+}
+
+fn described(items: &[Item], is_meant: impl Fn(State) -> bool) -> Vec<String> {
+    Note::all(items.iter().filter(|item| is_meant(item.state))).iter().map(ToString::to_string).collect()
+}

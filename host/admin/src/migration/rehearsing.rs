@@ -1,0 +1,51 @@
+//! Rehearses the direct copies of a plan at the target, and those of its standby at the source.
+
+use verbatim_mirror::mirror::{MirrorConfig, Rehearsal, rehearse};
+
+use super::config::MigrationConfig;
+use super::plan::{MOVED, Plan, Step};
+
+/// What only a rehearsal shows.
+const UNKNOWN: &str = "whether configs are stored as given and can be changed back, whether records and topics can be deleted, \
+    and how many offsets a marker takes; --rehearse tries this";
+
+/// Decides which clusters need a rehearsal. A standby has had its own before the move.
+pub(super) fn foresee(config: &MigrationConfig, plan: &mut Plan) {
+    let is_due = !plan.pending().is_empty() && !config.is_standby;
+    (plan.rehearses_target, plan.rehearses_source) =
+        (is_due && plan.is_direct, is_due && config.accepts_standby);
+    plan.unknown.extend(plan.needs_rehearsal().then(|| UNKNOWN.to_owned()));
+}
+
+/// Rehearses a plan, and adds the results to it.
+pub(super) async fn complete(config: &MigrationConfig, plan: &mut Plan) {
+    if !plan.problems.is_empty() || !plan.needs_rehearsal() {
+        return;
+    }
+    let Rehearsal { steps, notes, problems, is_complete, .. } = run(config, plan).await;
+    plan.unknown.retain(|text| text != UNKNOWN);
+    plan.unknown.extend((!is_complete).then(|| "the steps that could not be rehearsed".to_owned()));
+    plan.notes.extend(notes);
+    (plan.rehearsed, plan.problems) = (Some(steps), problems);
+}
+
+pub(super) async fn run(config: &MigrationConfig, plan: &Plan) -> Rehearsal {
+    let mut all = Rehearsal::default();
+    all.is_complete = true;
+    if plan.rehearses_target {
+        let (new, existing) =
+            (plan.with(&[Step::Create, Step::Replace]), plan.with(&[Step::Resume, Step::Continue]));
+        all = rehearse(&plan.mirror(config, &MOVED), &new, &existing).await;
+    }
+    if plan.rehearses_source {
+        let mut back = MirrorConfig::new(config.mirror.source.clone(), config.mirror.source.clone());
+        back.target_config.set_direct(config.direct().cloned().unwrap_or_default());
+        let standby = rehearse(&back, &[], &plan.pending()).await;
+        let about = |text: &String| format!("with {} as the target of --keep-standby: {text}", plan.source);
+        all.steps.extend((!standby.steps.is_empty()).then(|| about(&standby.steps.join(", "))));
+        all.notes.extend(standby.notes.iter().map(about));
+        all.problems.extend(standby.problems.iter().map(about));
+        all.is_complete &= standby.is_complete;
+    }
+    all
+}
