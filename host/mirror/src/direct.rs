@@ -27,6 +27,7 @@ mod state_topic;
 pub(crate) mod store;
 pub(crate) mod transactions;
 
+use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +60,9 @@ pub struct DirectConfig {
     pub markers_max: u64,
     /// False lets a dry run only compare both sides, for a user who may not write.
     pub probes: bool,
+    /// The topics of the target that a dry run takes to be deleted first.
+    #[doc(hidden)]
+    pub replaced: BTreeSet<String>,
     admission: Option<Shared<Arc<dyn Admission>>>,
     mandate: Option<Shared<Mandate>>,
 }
@@ -70,6 +74,7 @@ impl Default for DirectConfig {
             continues_existing: false,
             markers_max: 10_000_000,
             probes: true,
+            replaced: BTreeSet::new(),
             admission: None,
             mandate: None,
         }

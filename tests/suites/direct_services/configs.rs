@@ -20,6 +20,8 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
         ("clamped", a_shortened_value_is_refused_until_it_is_accepted),
         ("late", a_late_value_is_tried_before_the_cut_over),
         ("fixed", a_fixed_config_is_accepted_with_the_named_option),
+        ("failing", a_step_that_keeps_failing_is_refused),
+        ("large", a_record_above_the_limit_is_refused),
         ("one-way", a_policy_that_does_not_return_is_refused),
         ("segments", gaps_get_markers_if_segments_cannot_be_begun),
         ("retention", a_compacted_copy_never_has_retention),
@@ -31,7 +33,7 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
 }
 
 fn a_shortened_value_is_refused_until_it_is_accepted(scene: &Scene) -> anyhow::Result<()> {
-    let (relay, topic) = (relay(scene, shortens)?, "limited.clamped");
+    let (relay, topic) = (relay(scene, shortens)?, "fixed.clamped");
     scene.fill(topic, Kind::Plain)?;
     scene.old.run(&format!("set {topic} retention.ms 3000000000"))?;
     let remedy = "--target-config retention.ms=2000000000";
@@ -74,6 +76,29 @@ fn a_fixed_config_is_accepted_with_the_named_option(scene: &Scene) -> anyhow::Re
     scene.check_same(&[topic])
 }
 
+fn a_step_that_keeps_failing_is_refused(scene: &Scene) -> anyhow::Result<()> {
+    let relay = relay(scene, |name, value, _| match (name, value) {
+        ("max.message.bytes", None) => Verdict::Refuse(ErrorCode::UnknownServerError.number()),
+        _ => Verdict::Accept,
+    })?;
+    scene.fill("configs.failing", Kind::Plain)?;
+    migrate(scene, &relay, "configs.failing --fence", 1)?
+        .says(&["a step has failed", "UNKNOWN_SERVER_ERROR"])?;
+    scene.check_untouched("configs.failing")
+}
+
+fn a_record_above_the_limit_is_refused(scene: &Scene) -> anyhow::Result<()> {
+    let topic = "configs.large";
+    let relay = relay(scene, |name, value, _| {
+        if name == "max.message.bytes" && value != Some("5000") { REFUSED } else { Verdict::Accept }
+    })?;
+    scene.fill(topic, Kind::Plain)?;
+    scene.old.run(&format!("write {topic} 0 1 6000"))?;
+    migrate(scene, &relay, &format!("{topic} --target-config max.message.bytes=5000"), 1)?
+        .says(&["offset 10", "limit of 5000 bytes"])?;
+    scene.check_untouched(topic)
+}
+
 fn a_policy_that_does_not_return_is_refused(scene: &Scene) -> anyhow::Result<()> {
     let topic = "configs.one-way";
     let relay =
@@ -99,12 +124,12 @@ fn gaps_get_markers_if_segments_cannot_be_begun(scene: &Scene) -> anyhow::Result
     })?;
     let ignores =
         relay(scene, |name, _, _| if name == "segment.ms" { Verdict::Ignore } else { Verdict::Accept })?;
-    let topics = ["configs.segments", "limited.segments"];
+    let topics = ["configs.segments", "fixed.segments"];
     topics.iter().try_for_each(|topic| scene.fill(topic, Kind::Compacted))?;
     let second = limited(
         scene,
         &ignores,
-        "migrate --yes --quiet-ms 500 --topics limited.segments --groups limited.segments",
+        "migrate --yes --quiet-ms 500 --topics fixed.segments --groups fixed.segments",
     )?;
     migrate(scene, &raises, "configs.segments", 0)?
         .says(&["does not store segment.ms=1 (it reports 600000 instead)"])?;
@@ -196,8 +221,9 @@ fn mirror(scene: &Scene, relay: &Relay, topic: &str) -> anyhow::Result<Ended> {
 
 /// Starts a command of a user who may not have scratch topics.
 fn limited(scene: &Scene, relay: &Relay, line: &str) -> anyhow::Result<Migrating> {
+    scene.new.run("acl ALLOW fixed ALTER_CONFIGS TOPIC fixed.+")?;
     Migrating::start(scene.command_as(
-        User::Limited,
+        User::Fixed,
         (scene.old.bootstrap(), &relay.bootstrap()),
         &format!("{line} --direct"),
     )?)

@@ -59,7 +59,7 @@ fn only_scratch_topics_are_deleted_and_none_remains(scene: &Scene) -> anyhow::Re
             "final configs",
             "the deletion",
         ];
-        ensure!(ended.last("plan")?["rehearsed"] == serde_json::json!(steps), "{ended}");
+        ensure!(ended.last("migration-plan")?["rehearsed"] == serde_json::json!(steps), "{ended}");
         ended.never_says(&["not rehearsed"])?;
     }
     expect(scene, 0)?;

@@ -1,7 +1,8 @@
 //! Creates and deletes scratch topics, on which steps are tried before a copy depends on them.
 //!
 //! A name is random and used once, so a late request cannot reach another topic. Nothing shows whether the process of a scratch
-//! topic still runs. Anyone may therefore delete it, and that process then begins again.
+//! topic still runs. Anyone may therefore delete it, and that process then begins again. So that many processes do not keep each other
+//! from ending, the name begins with the time until which others spare the topic, which is in the future from the second attempt on.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,15 +20,19 @@ use verbatim_protocol::names::{SCRATCH_PREFIX, is_scratch_topic};
 use super::claims::Claims;
 use super::configuring::{Configuring, Ignored};
 use super::{Copies, permissions};
+use crate::inventory::now_ms;
 use crate::requests::{self, Denied, NOT_ANSWERED, incomplete, text};
 
 const ATTEMPTS: usize = 3;
 /// The time limit for the work on one topic, and that for the controller, as sent in requests.
-const WORK_MAX: Duration = Duration::from_secs(30);
+const WORK_MAX: Duration = Duration::from_secs(60);
 const TIMEOUT_MS: i32 = 30_000;
 /// The intervals between two looks whether a topic has appeared, and whether it still exists.
 const APPEARING: Duration = Duration::from_millis(20);
 const WATCHING: Duration = Duration::from_secs(2);
+/// The longest life of a topic whose process runs, and the digits of the time in its name.
+pub(crate) const LIFE_MS: u64 = 120_000;
+const TIME_DIGITS: usize = 12;
 /// The first version of DeleteTopics with topic ids.
 const WITH_IDS: i16 = 6;
 
@@ -51,7 +56,18 @@ pub(crate) struct Scratch<'a> {
 pub(crate) type Tried<T> = (Result<T, Denied>, Option<ClusterError>);
 
 pub(crate) fn new_name() -> String {
-    format!("{SCRATCH_PREFIX}{}", Uuid::new_v4().simple())
+    name_with(now_ms())
+}
+
+fn name_with(spared_until: u64) -> String {
+    format!(
+        "{SCRATCH_PREFIX}{spared_until:0TIME_DIGITS$x}{:020x}",
+        Uuid::new_v4().as_u128() >> (4 * TIME_DIGITS)
+    )
+}
+
+fn spared_until(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_prefix(SCRATCH_PREFIX)?.get(..TIME_DIGITS)?, 16).ok()
 }
 
 impl<'a> Scratch<'a> {
@@ -67,30 +83,33 @@ impl<'a> Scratch<'a> {
         Ok(Self { claims, ignored, found: list(claims).await? })
     }
 
-    /// Does some work on a new topic with one partition, and deletes it.
+    /// Does some work on a new topic with one partition, and deletes it. The result is [`Denied::Passing`] only if the work
+    /// itself has failed in the last attempt.
     pub(crate) async fn with_topic<T>(
         &self,
         template: &Template,
         work: impl Fn(Configuring<'a>) -> BoxFuture<'a, Result<T, Denied>>,
     ) -> Tried<T> {
         let (Self { claims, ignored, .. }, mut last) = (self, incomplete());
-        for _ in 0..ATTEMPTS {
-            let name = new_name();
+        for attempt in 0..ATTEMPTS {
+            let name = name_with(now_ms().saturating_add(if attempt == 0 { 0 } else { LIFE_MS }));
             let worked = async {
                 let real = self.appeared(&name).await?;
                 tokio::select! {
                     biased;
                     result = work(Configuring { claims, ignored, topic: name.clone(), state: None, real }) => result,
-                    () = self.vanished(&name) => Err(taken()),
+                    () = self.vanished(&name) => Err(Denied::Passing("a broker does not know the scratch topic".to_owned())),
                 }
             };
             let late = |_| Err(Denied::Passing("the target does not answer in time".to_owned()));
-            let result = match self.create(&name, template).await {
+            let created = self.create(&name, template).await;
+            let result = match created.clone() {
                 Ok(()) => timeout(WORK_MAX, worked).await.unwrap_or_else(late),
                 Err(denied) => Err(denied),
             };
             last = match (result, delete(claims, &name).await) {
-                (Ok(_), Ok(false)) => taken(),
+                (_, Ok(false)) if created.is_ok() => taken(),
+                (Err(Denied::Passing(text)), Ok(_)) if created.is_err() => Denied::Unsupported(text),
                 (Err(passing @ Denied::Passing(_)), Ok(_)) => passing,
                 (result, deleted) => return (result, deleted.err()),
             };
@@ -98,8 +117,9 @@ impl<'a> Scratch<'a> {
         (Err(last), None)
     }
 
-    /// Deletes the topics that other processes have left.
-    pub(crate) async fn close(self) -> Result<(), ClusterError> {
+    /// Deletes the topics that other processes have left, unless they were to be spared until less than this time ago.
+    pub(crate) async fn close(mut self, age_ms: u64) -> Result<(), ClusterError> {
+        self.found.retain(|name| spared_until(name) <= Some(now_ms().saturating_sub(age_ms)));
         delete_all(self.claims, &self.found).await
     }
 
@@ -144,7 +164,7 @@ impl Copies {
 }
 
 fn taken() -> Denied {
-    Denied::Passing("another command has deleted the scratch topic".to_owned())
+    Denied::Unsupported("another command has deleted the scratch topic".to_owned())
 }
 
 async fn list(claims: &Claims) -> Result<Vec<String>, ClusterError> {
@@ -173,5 +193,19 @@ async fn delete(claims: &Claims, topic: &str) -> Result<bool, ClusterError> {
         0 => Ok(true),
         code if missing.contains(&code) => Ok(false),
         code => Err(ClusterError::Refused { what: format!("the deletion of topic {topic}"), code }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_unique_and_has_its_time() {
+        for time in [0, 1_800_000_000_000] {
+            let name = name_with(time);
+            assert!(is_scratch_topic(&name) && name != name_with(time), "{name}");
+            assert_eq!(spared_until(&name), Some(time));
+        }
     }
 }

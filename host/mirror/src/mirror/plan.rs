@@ -228,10 +228,8 @@ impl Planner<'_> {
         };
         let found = self.target.topics(Topics::Named(std::slice::from_ref(&topic.copy))).await;
         let found = found.map_err(|error| PartitionError::of_cluster(Side::Target, &error))?.pop();
-        let copy = match &found {
-            Some(_) => Some(self.topic_sync().configs(topic).await?),
-            None => None,
-        };
+        let found = found.filter(|found| !self.is_replaced(&found.name));
+        let copy = if found.is_some() { Some(self.topic_sync().configs(topic).await?) } else { None };
         planned.copy = found.as_ref().zip(copy.as_ref()).map(|(found, copy)| PlannedCopy {
             exact: configs::is_copy(copy) && self.admin.direct().is_none(),
             partitions: found.partitions.len(),
@@ -329,6 +327,10 @@ impl Planner<'_> {
         Ok(())
     }
 
+    fn is_replaced(&self, copy: &str) -> bool {
+        self.admin.direct().is_some_and(|direct| direct.config.replaced.contains(copy))
+    }
+
     fn topic_sync(&self) -> TopicSync<'_> {
         let Self { admin, target, registry, copies, config, .. } = self;
         TopicSync {
@@ -370,6 +372,10 @@ impl Planner<'_> {
         copy: configs::Topic<'_>,
         denied: &[Operation],
     ) {
+        if self.is_replaced(&planned.target_topic) {
+            // The target validates no creation of an existing topic, so only a rehearsal shows its configs.
+            return;
+        }
         let cluster = self.admin.defaults_of(copy.configs, self.cluster.as_ref());
         let compared = configs::compare(source, copy, self.config.target(cluster));
         let mut items = compared.differences;

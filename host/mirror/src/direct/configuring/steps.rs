@@ -102,13 +102,19 @@ impl Unmet {
         match self.shown.as_ref().or(wanted.as_ref()) {
             // Another policy would remove records that the source keeps.
             Some(value) if name != CLEANUP_POLICY => {
-                let effect = if RETENTION.contains(&name.as_str()) {
-                    ", and that the target deletes records by its value,"
-                } else {
+                let effect = match name.as_str() {
+                    "max.message.bytes" => "; larger batches are then refused",
+                    name if RETENTION.contains(&name) => "; the target then deletes records by that value",
+                    _ => "",
+                };
+                let closer = if self.cause == Cause::NotStored {
                     ""
+                } else {
+                    ", or for a new copy with a closer value that the target allows"
                 };
                 format!(
-                    "accept this{effect} with --target-config {name}={value} (it applies to all selected topics)"
+                    "change it at the cluster that is copied or, except for --back and standbys, accept this for all selected topics \
+                     with --target-config {name}={value}{closer}{effect}"
                 )
             }
             _ => "let the target allow this, or leave the topic out with --exclude".to_owned(),

@@ -66,7 +66,9 @@ impl Allowed {
             .await
             .unwrap_or_default()
             .is_empty();
-        let denied = permissions::denied(claims, name, is_new).await.map_err(of_target)?;
+        let denied = permissions::denied(claims, name, is_new || direct.config.replaced.contains(name))
+            .await
+            .map_err(of_target)?;
         for (operation, consequence) in denied.iter().filter_map(|one| Some((one, one.consequence()?))) {
             planned.notes.push(format!("the target denies {operation:?} on the copy, so {consequence}"));
         }

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::OnceCell;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, Permit as _, id_text};
+use verbatim_client::fetch::RateLimiter;
 use verbatim_client::membership::Membership;
 use verbatim_net::client::ClientError;
 use verbatim_protocol::topic_properties::{MODULE, PREFIX};
@@ -48,6 +49,8 @@ pub(in crate::mirror) struct Direct {
     pub(in crate::mirror) source_batcher: Batcher,
     pub(in crate::mirror) coordinators: Coordinators,
     pub(in crate::mirror) membership: Membership,
+    /// The rate at which a plan reads logs.
+    pub(in crate::mirror) pace: RateLimiter,
     source: Cluster,
     /// The direct copies of the source.
     at_source: Copies,
@@ -80,6 +83,7 @@ impl Direct {
             source_batcher: Batcher::new(source.clone(), 1),
             coordinators: Coordinators::new(target.clone()),
             membership: Membership::new(target.config().clone(), STATE_TOPIC),
+            pace: RateLimiter::new(mirror.bytes_per_second),
             source: source.clone(),
             at_source: Copies::new(&mirror.source),
             rename: mirror.rename.clone(),

@@ -13,6 +13,7 @@ use verbatim_protocol::names::first_of;
 
 use super::Allowed;
 use super::gaps::Fillable;
+use crate::committed::Scan;
 use crate::concurrently;
 use crate::direct::permissions;
 use crate::mirror::config::MirrorConfig;
@@ -27,6 +28,8 @@ use play::{Findings, Player};
 
 /// The number of scratch topics that exist at the same time.
 const PLAYING_MAX: usize = 16;
+/// The bytes of each partition in which records that are too large are looked for.
+const SAMPLE_BYTES: usize = 16 << 20;
 
 /// The results of a rehearsal.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -82,7 +85,7 @@ impl Rehearsal {
         let playing = groups.iter().map(|(need, _)| player.play(&scratch, need)).collect();
         let (results, mut kept): (Vec<_>, Vec<_>) =
             concurrently(PLAYING_MAX, playing).await.into_iter().unzip();
-        kept.push(scratch.close().await.err());
+        kept.push(scratch.close(0).await.err());
         let (mut notes, mut problems, mut steps) =
             (Sentences::default(), Sentences::default(), BTreeSet::new());
         for ((_, topics), result) in groups.iter().zip(results) {
@@ -91,9 +94,17 @@ impl Rehearsal {
                     Ok(found) => {
                         steps.extend(found.steps.iter().copied());
                         notes.add(topic, &found.notes);
+                        if may_be_too_large(topic, found) {
+                            let limit = found.bytes_max;
+                            notes.add(topic, &[format!("the copy cannot pass a record of more than {limit} bytes, which the source allows; only its first records were checked")]);
+                        }
                         problems.add(topic, &found.problems);
                         check_records((source, direct), topic, found).await
                     }
+                    Err(Denied::Passing(text)) => Err(PartitionError::Fatal(FatalError {
+                        remedy: "Remove the cause at the target, and repeat the command.",
+                        ..FatalError::failed(format!("a step has failed on a scratch topic: {text}"))
+                    })),
                     Err(denied) => Err(PartitionError::Retriable(denied.to_string().into())),
                 };
                 match checked {
@@ -145,7 +156,11 @@ async fn check_records(
     };
     let is_as_assumed = |assumed: Fillable| !found.lacks_means && within(assumed) == assumed;
     let oldest = now_ms().saturating_sub(found.age_max_ms);
-    if oldest <= 0 && found.no_start.is_none() && is_as_assumed(Fillable::assumed(&topic.configs, &[])) {
+    if oldest <= 0
+        && !may_be_too_large(topic, found)
+        && found.no_start.is_none()
+        && is_as_assumed(Fillable::assumed(&topic.configs, &[]))
+    {
         return Ok(());
     }
     let mut planned = topic.planned();
@@ -156,12 +171,49 @@ async fn check_records(
     } else if oldest > 0 {
         check_age(source, &planned, (oldest, found.age_max_ms)).await?;
     }
+    if may_be_too_large(topic, found) {
+        check_sizes(source, &planned, found.bytes_max).await?;
+    }
     let denied =
         permissions::denied(&direct.claims, &planned.target_topic, false).await.map_err(of_target)?;
     let assumed = Fillable::assumed(&topic.configs, &denied);
     if !is_as_assumed(assumed) {
         let allowed = Allowed { means: found.means.clone(), missing: Vec::new(), refusal: None };
         allowed.check_gaps_with((source, direct), &mut planned, (&topic.configs, within(assumed))).await?;
+    }
+    Ok(())
+}
+
+fn may_be_too_large(topic: &Selected, found: &Findings) -> bool {
+    let limits = ["max.message.bytes", "segment.bytes"].map(|name| topic.configs.value(name)?.parse().ok());
+    limits.into_iter().flatten().min().is_some_and(|limit: usize| limit > found.bytes_max)
+}
+
+/// Refuses a topic with a record that is too large for the target among its next ones. Batches can be split.
+async fn check_sizes(source: &Cluster, planned: &PlannedTopic, limit: usize) -> Result<(), PartitionError> {
+    for one in &planned.partitions {
+        let partition = Partition { topic: planned.topic.clone(), index: one.partition };
+        let end = one.open_transactions.first().map_or(one.source_end, |open| open.first_offset);
+        let (mut scan, mut read) =
+            (Scan::new(source, &partition, one.end.max(one.source_start)..end), 0_usize);
+        while read < SAMPLE_BYTES
+            && let Some(batch) =
+                scan.next().await.map_err(|stop| PartitionError::of_stop(Side::Source, &partition, stop))?
+        {
+            let (bytes, count) = (
+                batch.header.total_len().unwrap_or(0),
+                usize::try_from(batch.header.record_count).unwrap_or(0),
+            );
+            if batch.is_visible && bytes.checked_div(count) > Some(limit) {
+                let offset = batch.header.base_offset;
+                let reason = format!(
+                    "the batch at offset {offset} of {partition} has a record above the copy's limit of {limit} bytes"
+                );
+                let remedy = "Choose a higher max.message.bytes if the target allows one, or leave the topic out with --exclude.";
+                return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }));
+            }
+            read = read.saturating_add(bytes);
+        }
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use crate::direct::configuring::{Cause, Configuring, Unmet};
 use crate::direct::held::{CLEANUP_POLICY, is_for_cleaning};
 use crate::direct::mandate::changed;
 use crate::direct::records::{Claim, CopyState, Fillers, HeldConfigs, Stage, Unstored};
-use crate::direct::scratch::{Scratch, Template};
+use crate::direct::scratch::{LIFE_MS, Scratch, Template};
 use crate::mirror::partition_error::{FatalError, PartitionError, RetriableError};
 use crate::mirror::topic::Topic;
 use crate::requests::Denied;
@@ -180,7 +180,7 @@ impl Direct {
         // A mirror that stops waits for the deletion.
         let _change = self.claims.changes.begin().await;
         let (result, kept) = scratch.with_topic(&template, work).await;
-        if let Some(error) = kept.or(scratch.close().await.err()) {
+        if let Some(error) = kept.or(scratch.close(LIFE_MS).await.err()) {
             tracing::warn!(%error, "a scratch topic remains");
         }
         result.inspect_err(log).ok()

@@ -48,6 +48,8 @@ pub(super) struct Findings {
     pub(super) no_start: Option<FatalError>,
     /// The age above which a copy refuses a record.
     pub(super) age_max_ms: i64,
+    /// The same for its size.
+    pub(super) bytes_max: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -78,7 +80,7 @@ impl<'a> Player<'a> {
                 Need::New(source, replicas) => {
                     match self.direct.template(self.config, source, *replicas).await {
                         Ok(template) => template,
-                        Err(denied) => return (Err(denied), None),
+                        Err(denied) => return (Err(Denied::Unsupported(denied.to_string())), None),
                     }
                 }
             };
@@ -141,6 +143,7 @@ impl<'a> Player<'a> {
             fillable: Fillable { start: true, gaps: true },
             no_start: None,
             age_max_ms: held.age_max_ms,
+            bytes_max: held.pass_max,
         };
         if restamps(&topic.real) {
             found.problems.push(RESTAMPS.to_owned());
