@@ -3,6 +3,7 @@
 use super::scene::{Kind, Scene, anonymous};
 use super::topics::{self, Site};
 use crate::direct_readers::side::{PATIENCE, both};
+use anyhow::Context;
 use std::net::SocketAddr;
 use std::process::{Child, Command};
 use std::sync::{Mutex, PoisonError};
@@ -68,9 +69,15 @@ impl Site for Fake {
     }
 
     fn operate(&self, commands: &str) -> anyhow::Result<String> {
-        // Java's client cannot read kfake's response for a new topic without configs.
-        let commands = commands.replace(" 1 1 \n", " 1 1 cleanup.policy=delete\n");
-        self.operator.lock().unwrap_or_else(PoisonError::into_inner).run(&commands)
+        // Java's client cannot read kfake's response to CreateTopics.
+        if let Some((creation, rest)) = commands.strip_prefix("create ").and_then(|all| all.split_once('\n'))
+        {
+            let (topic, configs) = creation.split_once(" 1 1").context("not one partition")?;
+            let configs = Vec::from_iter(configs.split(' ').filter_map(|one| one.split_once('=')));
+            Client::connect(self.address)?.create_topic(topic, 1, &configs)?;
+            return self.operate(rest);
+        }
+        self.operator.lock().unwrap_or_else(PoisonError::into_inner).run(commands)
     }
 }
 

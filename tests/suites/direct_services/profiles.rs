@@ -8,17 +8,20 @@ use verbatim_protocol::ApiKey;
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::parts::Part;
 use verbatim_tests::service::{Configs, Profile, Relay};
+use verbatim_tests::soak;
 
 const CUT_OVER: &str = "--yes --fence --quiet-ms 200";
 const WITHOUT_TRANSACTIONS: &[Kind] = &[Kind::Plain, Kind::Trimmed, Kind::Compacted, Kind::Windowed];
 
 pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
     let (plain, starts) = (Profile::default, &[Kind::Trimmed, Kind::Windowed]);
+    // A short run has only the kinds that a restriction concerns.
+    let some = |kinds: &'static [Kind]| if soak() { Kind::ALL } else { kinds };
     let moving: [(&str, Profile, &[Kind], &str); 8] = [
-        ("confluent", Profile::confluent(), Kind::ALL, "WriteTxnMarkers"),
-        ("msk-serverless", Profile::msk_serverless(), Kind::ALL, "cleanup.policy"),
-        ("warpstream", Profile::warpstream(), Kind::ALL, "cleanup.policy"),
-        ("ydb", Profile::ydb(), Kind::ALL, ""),
+        ("confluent", Profile::confluent(), some(&[Kind::Windowed, Kind::Transactions]), "WriteTxnMarkers"),
+        ("msk-serverless", Profile::msk_serverless(), some(&[Kind::Compacted]), "cleanup.policy"),
+        ("warpstream", Profile::warpstream(), some(&[Kind::Compacted]), "cleanup.policy"),
+        ("ydb", Profile::ydb(), some(&[Kind::Plain]), ""),
         ("strimzi", Profile::strimzi(), &[Kind::Plain, Kind::Trimmed, Kind::Transactions], "changed configs"),
         ("no-deletion", Profile { absent: vec![ApiKey::DeleteRecords.number()], ..plain() }, starts, ""),
         (
@@ -33,7 +36,7 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
         ),
         (
             "dropped-markers",
-            Profile { drops_markers: true, ..plain() },
+            Profile { dropped: &[ApiKey::WriteTxnMarkers], ..plain() },
             &[Kind::Transactions],
             "WriteTxnMarkers",
         ),
@@ -45,6 +48,7 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
         ("one-marker", Box::new(|| one_marker(scene))),
         ("two-offsets", Box::new(|| two_offsets(scene))),
         ("no-acls", Box::new(|| no_acls(scene))),
+        ("dropped-deletion", Box::new(|| dropped_deletion(scene))),
         ("no-means", Box::new(|| no_means(scene))),
         ("secret-brokers", Box::new(|| secret_brokers(scene))),
     ];
@@ -134,6 +138,12 @@ fn no_means(scene: &Scene) -> anyhow::Result<()> {
     is_refused(scene, &relay, "no-means-trimmed", "--dry-run", &["before the start of partition 0"])?;
     is_refused(scene, &relay, "no-means-compacted", CUT_OVER, &["no cleaner would remove fillers"])?;
     moves(scene, &relay, "no-means", &[Kind::Plain])
+}
+
+fn dropped_deletion(scene: &Scene) -> anyhow::Result<()> {
+    let relay = scene.relay(Profile { dropped: &[ApiKey::DeleteRecords], ..Profile::default() })?;
+    scene.fill("dropped-deletion", Kind::Trimmed)?;
+    is_refused(scene, &relay, "dropped-deletion", CUT_OVER, &["accepts DeleteRecords, but keeps the fillers"])
 }
 
 /// Checks the options that need ACLs, at each side.

@@ -1,8 +1,9 @@
 //! Changes topics under Kafka's real quota for the controller (KIP-599), which allows a burst of eleven seconds.
 
 use super::scene::Scene;
-use crate::direct_readers::side::now;
+use crate::direct_readers::side::{PATIENCE, now};
 use anyhow::ensure;
+use std::time::Instant;
 use tokio::runtime::Runtime;
 use verbatim_client::cluster::{Cluster, ClusterConfig, Mutation, Quota};
 use verbatim_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -58,15 +59,18 @@ async fn mutations(scene: &Scene) -> anyhow::Result<()> {
     let cluster = Cluster::new(config);
     let names = |count| (0..count).map(|number| TopicName(format!("mutations-{number}").into()));
 
-    let new = names(7).map(|name| {
-        CreatableTopic::default().with_name(name).with_num_partitions(1).with_replication_factor(1)
-    });
-    succeeds(
-        &cluster,
-        CreateTopicsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(new.collect()),
-        7,
-    )
-    .await?;
+    let create = |count| {
+        let new = names(count).map(|name| {
+            CreatableTopic::default().with_name(name).with_num_partitions(1).with_replication_factor(1)
+        });
+        CreateTopicsRequest::default().with_timeout_ms(TIMEOUT_MS).with_topics(new.collect())
+    };
+    // Validations use up the burst, once the controller applies the quota.
+    let (validation, begun) = (create(7).with_validate_only(true), Instant::now());
+    while cluster.call_controller("CreateTopics", 6, &validation, |_| 0).await?.throttle_time_ms == 0 {
+        ensure!(begun.elapsed() < PATIENCE, "the quota has no effect");
+    }
+    succeeds(&cluster, create(2), 2).await?;
     let grown = names(2)
         .map(|name| CreatePartitionsTopic::default().with_name(name).with_count(2).with_assignments(None));
     succeeds(

@@ -12,8 +12,12 @@ use verbatim_tests::service::{Profile, Relay};
 use verbatim_tests::tools::{self, Tool};
 use verbatim_tests::{programs, responses};
 
-const SETTINGS: &[&str] =
-    &["log.cleaner.backoff.ms=500", "log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=500"];
+const SETTINGS: &[&str] = &[
+    "log.cleaner.backoff.ms=500",
+    "log.cleaner.min.cleanable.ratio=0.01",
+    "log.retention.check.interval.ms=1000",
+    "log.initial.task.delay.ms=500",
+];
 
 pub(super) struct Scene {
     pub(super) old: Target,

@@ -58,7 +58,8 @@ impl Kind {
             || batch("none", TEN_DAYS, "abxxxcyyydxy") + &batch("none", 900, "e") + &batch("none", 0, "f");
         let (configs, writes) = match self {
             Self::Plain | Self::Trimmed => ("", batch("none", 900, "abcde") + &batch("none", 0, "abcde")),
-            Self::Compacted => ("cleanup.policy=compact", table()),
+            // kfake applies retention whatever the policy is.
+            Self::Compacted => ("cleanup.policy=compact retention.ms=-1", table()),
             Self::Windowed => ("cleanup.policy=compact,delete retention.ms=-1", table()),
             Self::Transactions => ("", ["commit", "abort", "commit"].map(transaction).concat()),
         };

@@ -61,8 +61,8 @@ pub struct Profile {
     pub versions: &'static [(ApiKey, i16)],
     /// The APIs that are offered but refused: WriteTxnMarkers, DeleteRecords, or DescribeConfigs for brokers.
     pub denied: &'static [ApiKey],
-    /// True if WriteTxnMarkers succeeds without writing anything.
-    pub drops_markers: bool,
+    /// The APIs that succeed without an effect: WriteTxnMarkers or DeleteRecords.
+    pub dropped: &'static [ApiKey],
     /// True if the beginning of a transaction takes an offset.
     pub opens_transactions: bool,
     /// The number of transactional producers that get NOT_COORDINATOR, as they do at a new cluster.
@@ -83,7 +83,7 @@ impl Default for Profile {
             absent: Vec::new(),
             versions: &[],
             denied: &[],
-            drops_markers: false,
+            dropped: &[],
             opens_transactions: false,
             early_transactions: 0,
             needs_rack: false,

@@ -29,7 +29,8 @@ impl Link {
         let (key, version) = (head.try_get_i16()?, head.try_get_i16()?);
         ensure!(profile.highest(key) >= Some(version), "API {key} is not offered in version {version}");
         let (api, request) = (ApiKey::from_number(key), (frame, version));
-        let is_denied = api.is_some_and(|api| profile.denied.contains(&api));
+        let is_held_back =
+            api.is_some_and(|api| profile.denied.contains(&api) || profile.dropped.contains(&api));
         match api {
             Some(ApiKey::ApiVersions) => self.with(request, Self::api_versions),
             Some(ApiKey::Metadata) => self.with(request, Self::metadata),
@@ -40,10 +41,8 @@ impl Link {
             Some(ApiKey::DescribeConfigs) => self.with(request, Self::describe_configs),
             Some(ApiKey::IncrementalAlterConfigs) => self.with(request, Self::alter_configs),
             Some(ApiKey::Fetch) if profile.needs_rack => self.with(request, Self::fetch),
-            Some(ApiKey::DeleteRecords) if is_denied => self.with(request, Self::delete_records),
-            Some(ApiKey::WriteTxnMarkers) if is_denied || profile.drops_markers => {
-                self.with(request, Self::write_markers)
-            }
+            Some(ApiKey::DeleteRecords) if is_held_back => self.with(request, Self::delete_records),
+            Some(ApiKey::WriteTxnMarkers) if is_held_back => self.with(request, Self::write_markers),
             // Mirrors send this request all the time, and their connection has the login that a reset needs.
             Some(ApiKey::ListOffsets) if profile.resets_configs => {
                 self.reset_configs()?;
@@ -144,8 +143,9 @@ impl Link {
 
     fn delete_records(&mut self, request: DeleteRecordsRequest) -> Answer<DeleteRecordsRequest> {
         self.shared.refuse("DeleteRecords");
-        let refused =
-            DeleteRecordsPartitionResult::default().with_error_code(ErrorCode::PolicyViolation.number());
+        let is_dropped = self.shared.profile.dropped.contains(&ApiKey::DeleteRecords);
+        let code = if is_dropped { ErrorCode::None } else { ErrorCode::PolicyViolation };
+        let refused = DeleteRecordsPartitionResult::default().with_error_code(code.number());
         let topics = request.topics.into_iter().map(|topic| {
             let partitions =
                 topic.partitions.iter().map(|one| refused.clone().with_partition_index(one.partition_index));
@@ -157,7 +157,7 @@ impl Link {
     fn write_markers(&mut self, request: WriteTxnMarkersRequest) -> Answer<WriteTxnMarkersRequest> {
         self.shared.refuse("WriteTxnMarkers");
         let result = |name: &str, index: i32| {
-            let code = match self.shared.profile.drops_markers {
+            let code = match self.shared.profile.dropped.contains(&ApiKey::WriteTxnMarkers) {
                 false => ErrorCode::ClusterAuthorizationFailed,
                 true if self.shared.state().leaders.contains_key(&(name.to_owned(), index)) => {
                     ErrorCode::None

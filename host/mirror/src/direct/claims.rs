@@ -133,7 +133,11 @@ impl Claims {
         let HeldConfigs { overrides, defaults } = configs;
         for (name, setting) in real.all.iter_mut().filter(|(name, _)| is_held(name)) {
             // A default that the target hides may have changed. Without it, the copy gets the source's value as an override.
-            *setting = Setting::new(None, setting.default.as_deref());
+            // A tool that resets configs reveals it for a while, which must not remove that override again.
+            let is_revealed = ["retention.ms", "segment.ms"].contains(&name.as_str())
+                && !setting.is_override
+                && overrides.get(name) == setting.default.as_ref();
+            *setting = Setting::new(None, setting.default.as_deref().filter(|_| !is_revealed));
             setting.value = setting.default.clone().or(defaults.get(name).cloned());
         }
         real.all.insert(REPORT.to_owned(), Setting::new(None, Some("")));

@@ -268,8 +268,9 @@ async fn measure(
     (cluster, coordinators): (&Cluster, &Coordinators),
     (scratch, node): (Option<&Partition>, i32),
 ) -> Result<i64, ClusterError> {
-    let transactor = coordinators.init(node, &format!("probe.{}", uuid::Uuid::new_v4())).await?;
+    coordinators.check(node).await?;
     let Some(scratch) = scratch else { return Ok(1) };
+    let transactor = coordinators.init(node, &format!("probe.{}", uuid::Uuid::new_v4())).await?;
     let before = end(cluster, scratch).await?;
     coordinators.mark(&transactor, scratch).await?;
     let after = end(cluster, scratch).await?;

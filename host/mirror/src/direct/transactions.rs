@@ -77,6 +77,21 @@ impl Coordinators {
         }
     }
 
+    /// Checks that this user may have transactions, without storing anything. A broker checks the permission of a request before
+    /// it finds that there is no such transaction.
+    pub(crate) async fn check(&self, node: i32) -> Result<(), ClusterError> {
+        let id = TransactionalId(text(&format!("{STATE_TOPIC}.probe")));
+        let end = &EndTxnRequest::default().with_transactional_id(id);
+        let ask = |connection: Arc<Connection>| async move {
+            if connection.versions().range_of(ADD_PARTITIONS).is_none() {
+                return Ok((ErrorCode::UnsupportedVersion.number(), ()));
+            }
+            let code = connection.end_txn(end).await?.error_code;
+            Ok((if code == ErrorCode::TransactionalIdAuthorizationFailed.number() { code } else { 0 }, ()))
+        };
+        self.until_free("a transaction", node, ask).await
+    }
+
     /// Takes over the transactional id with this suffix, asking `node` for its coordinator. Afterwards, no earlier transaction
     /// of this id can write a marker.
     pub(crate) async fn init(&self, node: i32, suffix: &str) -> Result<Transactor, ClusterError> {
@@ -94,12 +109,9 @@ impl Coordinators {
     async fn try_init(&self, node: i32, suffix: &str) -> Result<Transactor, ClusterError> {
         let id = text(&format!("{STATE_TOPIC}.{suffix}"));
         let find = FindCoordinatorRequest::default().with_key(id.clone()).with_key_type(TRANSACTION);
-        let found = self.until_free("FindCoordinator for a transaction", node, |connection| {
+        let found = self.until_free("FindCoordinator", node, |connection| {
             let find = &find;
             async move {
-                if connection.versions().range_of(ADD_PARTITIONS).is_none() {
-                    return Err(ClientError::Refused { code: ErrorCode::UnsupportedVersion.number() });
-                }
                 let version = connection.versions().highest(
                     ApiKey::FindCoordinator,
                     FIND_VERSIONS.0,

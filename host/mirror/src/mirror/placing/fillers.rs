@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::writer::Writer;
 use super::{Break, Cleaning};
 use crate::committed::{Batch, Scan};
+use crate::direct::housekeeping::Cleaner;
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
 use crate::mirror::partition_error::{PartitionError, Side};
@@ -20,6 +21,7 @@ const ROLLS_MAX: u32 = 3;
 /// The interval of further segments.
 const ROLL_AGAIN: Duration = Duration::from_secs(300);
 const ADVICE: &str = "; check that its log cleaner runs. If it does, produce one more record to this partition of the source, so that the copy can begin a segment";
+const TIMED: &str = "; it must first begin a segment, which takes log_segment_ms_min (10 minutes by default)";
 
 impl Writer<'_> {
     /// Enters a stage, and gives the topic its configs.
@@ -74,10 +76,14 @@ impl Writer<'_> {
                     _ => {}
                 }
                 let is_late = self.cleaning_time().is_none_or(|time| time >= CLEANING_MAX);
+                let advice = match self.direct.housekeeping().await?.cleaner {
+                    Cleaner::Timed => TIMED,
+                    _ if is_late => ADVICE,
+                    _ => "",
+                };
                 self.show_waiting(format!(
-                    "waiting until broker {} of the target has cleaned the fillers in the gaps{}",
-                    replica.node,
-                    if is_late { ADVICE } else { "" }
+                    "waiting until broker {} of the target has cleaned the fillers in the gaps{advice}",
+                    replica.node
                 ));
                 return Ok(());
             }

@@ -14,6 +14,7 @@ use crate::direct::batcher::{Failure, Led, Request};
 use crate::direct::means::{self, FORBIDDEN, Means};
 use crate::mirror::audit::unreadable;
 use crate::mirror::partition_error::{FatalError, PartitionError};
+use crate::mirror::survey::EXCLUDE;
 use crate::mirror::target::{Direct, of_target};
 
 /// The time within which all brokers know a new topic, and the pause between two attempts.
@@ -44,7 +45,17 @@ impl Direct {
         Box::pin(async move {
             let fillers = Append::before_start(START_FILLERS, usize::MAX, now()).map_err(unreadable)?;
             let end = self.write_fillers(scratch, &fillers).await?;
-            repeat(POLICY_DELAY, || self.delete_below(scratch, end)).await
+            let deleted = repeat(POLICY_DELAY, || async {
+                let led = self.lead(scratch).await?;
+                judge("DeleteRecords", self.batcher.send(&led, Request::Delete(end), None).await)
+            });
+            if let Err(reason) = deleted.await? {
+                return Ok(Err(reason));
+            }
+            // A copy would not fall back to markers, and its fillers would remain.
+            repeat(POLICY_DELAY, || self.check_start(scratch, end)).await?.map(Ok).map_err(|reason| {
+                PartitionError::Fatal(FatalError { remedy: EXCLUDE, ..FatalError::failed(reason) })
+            })
         })
     }
 
@@ -78,19 +89,12 @@ impl Direct {
         })
     }
 
-    async fn delete_below(&self, scratch: &Partition, end: i64) -> Probed<()> {
-        let led = self.lead(scratch).await?;
-        if let Err(reason) =
-            judge("DeleteRecords", self.batcher.send(&led, Request::Delete(end), None).await)?
-        {
-            return Ok(Err(reason));
-        }
-        let start = self.batcher.send(&led, Request::Start, None).await.map_err(failed)?;
-        if start == end {
-            return Ok(Ok(()));
-        }
-        let reason = format!("target: after DeleteRecords up to offset {end}, the log begins at {start}");
-        Err(PartitionError::Retriable(reason.into()))
+    async fn check_start(&self, scratch: &Partition, expected: i64) -> Probed<()> {
+        let start =
+            self.batcher.send(&self.lead(scratch).await?, Request::Start, None).await.map_err(failed)?;
+        Ok((start == expected).then_some(()).ok_or_else(|| {
+            "the target accepts DeleteRecords, but keeps the fillers before the log start".to_owned()
+        }))
     }
 
     async fn read_replicas(&self, scratch: &Partition, offset: i64) -> Probed<()> {

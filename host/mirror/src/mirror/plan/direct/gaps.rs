@@ -14,7 +14,7 @@ use super::Allowed;
 use crate::committed::Scan;
 use crate::direct::held::CLEANUP_POLICY;
 use crate::direct::housekeeping::Cleaner;
-use crate::direct::means::{Cost, Gaps};
+use crate::direct::means::{Cost, Gaps, is_denial};
 use crate::direct::permissions::Operation;
 use crate::direct::records::Stage;
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
@@ -35,7 +35,9 @@ const MARKERS: &str = "at the copy, some gaps get transaction markers, which kaf
 const EARLIER: &str = "at the copy, release 329cb8dd may have left fillers and markers that disturb searches by time, retention and some \
     clients: run `verbatim verify` before the promotion";
 const SEGMENTS: &str = "at the copy, segments are larger, so retention can keep the copied records until the latest of them expires";
-const TIMED: &str = "at the copy, fillers remain until the broker begins a segment, so the copy takes at least log_segment_ms_min (10 minutes by default)";
+const TIMED: &str = "at the copy, fillers remain until the broker begins a segment, so the copy takes at least log_segment_ms_min (10 minutes by default); \
+    meanwhile, it also compacts records that the source has not compacted yet";
+const SAMPLED: &str = "the target denies markers and transactions, so the copy stops at any transaction that the samples of the logs have missed";
 
 /// The gaps of one or more partitions.
 #[derive(Debug, Default)]
@@ -134,6 +136,7 @@ impl Allowed {
                 .is_ok_and(|state| state.stage == Stage::Copy && state.claim.producers.is_none());
         let differences = [
             (is_earlier, EARLIER),
+            (self.means.as_ref().is_err_and(|reasons| is_denial(reasons)), SAMPLED),
             (has_transactions, TRANSACTIONS),
             (!has_transactions && marked.offsets > 0, MARKERS),
             (
@@ -158,13 +161,12 @@ impl Allowed {
             false => Cleaner::Disabled,
         };
         let sampled = planned.partitions.iter().map(|one| match &self.means {
-            Ok(_) => Box::pin(sample(source, &planned.topic, one, cleaner)) as BoxFuture<'_, _>,
-            Err(reasons) => Box::pin(whole::read(
-                source,
-                &planned.topic,
-                one,
-                whole::Target { reasons, may_delete, cleaner },
-            )),
+            Err(reasons) if !is_denial(reasons) => {
+                let target = whole::Target { reasons, may_delete, cleaner };
+                Box::pin(whole::read((source, &direct.pace), &planned.topic, one, target)) as BoxFuture<'_, _>
+            }
+            // A permission can still be granted during the copy.
+            _ => Box::pin(sample(source, &planned.topic, one, cleaner)),
         });
         let sampled = concurrently(READING_MAX, sampled.collect()).await;
         let mut all = Estimate::default();

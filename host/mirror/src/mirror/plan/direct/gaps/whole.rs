@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use verbatim_client::cluster::{Cluster, Partition};
-use verbatim_client::fetch::Stop;
+use verbatim_client::fetch::{RateLimiter, Stop};
 
 use super::super::super::types::PlannedPartition;
 use super::Estimate;
@@ -14,6 +14,8 @@ use crate::mirror::audit::stable;
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::survey::{EXCLUDE, Survey};
 
+/// The number of offsets whose reading takes a noticeable time.
+const ANNOUNCED_FROM: i64 = 1_000_000;
 const WITHOUT_TRANSACTIONS: &str = "No permission changes this. Exclude the topic (--exclude), or write it without transactions until the source has deleted its last marker.";
 const MORE_RECORDS: &str =
     "Produce two records with new keys to this partition, or exclude the topic (--exclude).";
@@ -38,7 +40,7 @@ enum Obstacle {
 
 /// Returns the gaps in the part of a partition that remains to be copied. Fails at the first one that cannot get fillers.
 pub(super) async fn read(
-    source: &Cluster,
+    (source, pace): (&Cluster, &RateLimiter),
     topic: &str,
     planned: &PlannedPartition,
     target: Target<'_>,
@@ -46,16 +48,21 @@ pub(super) async fn read(
     let (partition, copied) =
         (Partition { topic: topic.to_owned(), index: planned.partition }, planned.end.max(0));
     let mut log = stable(Side::Source, source, &partition).await?;
+    let offsets = log.end.saturating_sub(copied.max(log.start));
+    if offsets > ANNOUNCED_FROM {
+        tracing::warn!(%partition, offsets, "reading the whole log, because the target could not fill the gap of a single marker");
+    }
     let found = loop {
         if log.end < planned.source_end {
             break Err(Obstacle::Transaction(log.end));
         } else if log.start > copied && !target.may_delete {
             break Err(Obstacle::Start(log.start));
         }
-        let stop = match scan(source, &partition, copied.max(log.start)..log.end, target.cleaner).await {
-            Ok(found) => break found,
-            Err(stop) => stop,
-        };
+        let stop =
+            match scan((source, pace), &partition, copied.max(log.start)..log.end, target.cleaner).await {
+                Ok(found) => break found,
+                Err(stop) => stop,
+            };
         // The source may have deleted these offsets meanwhile.
         let earlier = std::mem::replace(&mut log, stable(Side::Source, source, &partition).await?);
         if log.start <= earlier.start {
@@ -70,7 +77,7 @@ pub(super) async fn read(
 }
 
 async fn scan(
-    source: &Cluster,
+    (source, pace): (&Cluster, &RateLimiter),
     partition: &Partition,
     range: Range<i64>,
     cleaner: Cleaner,
@@ -78,6 +85,7 @@ async fn scan(
     let mut survey = Survey::new(range.start, (range.start > 0).then_some(0));
     let mut scan = Scan::new(source, partition, range.clone());
     while let Some(batch) = scan.next().await? {
+        pace.pay(batch.header.total_len().unwrap_or(0)).await;
         if let Err(obstacle) = add(&mut survey, &batch, cleaner) {
             return Ok(Err(obstacle));
         }
