@@ -91,6 +91,15 @@ impl Migrate {
             terminal.unless_stopped(migration.rehearse(&mut plan)).await?;
         }
         plan.notes.extend(self.unused(&plan));
+        if self.rehearse && plan.rehearsed.is_some() && !plan.unknown.is_empty() {
+            plan.problems.push("the rehearsal is incomplete; remove the cause that the notes name, or migrate without knowing".to_owned());
+        }
+        if config.is_back && plan.problems.iter().any(|problem| problem.contains("--target-config")) {
+            plan.notes.push(format!(
+                "warning: --back ignores --target-config, so set such values on the topics at {}",
+                plan.source
+            ));
+        }
         results::plan(&plan, terminal.output)?;
         let role = if self.yes || plan.pending().is_empty() { Role::Confirmed } else { Role::Asking };
         if self.dry_run || self.rehearse {

@@ -213,12 +213,17 @@ fn forgotten_copies_are_named_and_can_be_deleted(
 
 fn a_standby_is_checked_before_the_move(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
     let Clusters { old, new, .. } = clusters;
-    let as_reader =
-        |options: &str| between((old, User::Limited), new, &format!("--topics {topic} {options}"));
+    let as_reader = |options: &str| {
+        between((old, User::Limited), new, &format!("--topics {topic} --groups {topic}-group {options}"))
+    };
     create(old, topic)?;
-    old.run(&format!("acl DENY limited WRITE TOPIC {topic}"))?;
+    old.run(&format!("acl DENY limited WRITE TOPIC {topic}\n acl DENY limited READ GROUP {topic}-group"))?;
     as_reader("--dry-run")?.end(0)?;
-    has(&as_reader("--yes --keep-standby")?.end(1)?, "problems", &["cannot keep a standby", "Write"])?;
+    has(
+        &as_reader("--yes --keep-standby")?.end(1)?,
+        "problems",
+        &["cannot keep a standby", "Write", "Read on the group"],
+    )?;
     ensure!(!exists(new, topic)?, "the topic has moved");
     let mut standby = clusters.migrate(mode, topic, &format!("{AT_ONCE} --keep-standby"))?;
     standby.until("standby", |status| status["is_standby"] == true && status["phase"] == "waiting")?;

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_mirror::fence;
-use verbatim_mirror::inventory::{Item, Kind, Note, State};
+use verbatim_mirror::inventory::{Inventory, Item, Kind, Note, State};
 use verbatim_mirror::mirror::{MirrorError, OnDataLost, Preview, preview};
 use verbatim_protocol::error::ErrorCode;
 
@@ -72,6 +72,7 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
     choose_kind(roles, plan);
     if plan.is_direct {
         plan.mandate = roles.mandate.clone();
+        plan.clusters = or_problem(clusters.digest(&[]).await, plan);
     }
     let replaced = plan.with(&[Step::Replace]);
     plan.replaced = (!replaced.is_empty()).then(|| AsFound::new(config, clusters, roles, &replaced));
@@ -142,12 +143,18 @@ fn choose_kind(roles: &Roles, plan: &mut Plan) {
 /// Runs the dry run of the mirror for the topics that it can judge now.
 async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) {
     let will_join = !plan.is_direct && !roles.is_host;
-    let mut left_out = vec![Step::Replace, Step::Promote, Step::Done, Step::Refuse];
+    let mut left_out = vec![Step::Promote, Step::Done, Step::Refuse];
+    left_out.extend((!plan.is_direct).then_some(Step::Replace));
     left_out.extend([Step::Resume, Step::Continue].into_iter().filter(|_| will_join));
     if plan.with(&left_out).len() == plan.topics.len() {
         return;
     }
     let mut mirror = plan.mirror(config, &left_out);
+    let replaced = BTreeSet::from_iter(plan.with(&[Step::Replace]).into_iter().map(str::to_owned));
+    if let Some(mut direct) = mirror.target_config.direct().cloned() {
+        direct.replaced.clone_from(&replaced);
+        mirror.target_config.set_direct(direct);
+    }
     // These are checked for all topics.
     (mirror.acls, mirror.quotas, mirror.users) = (false, false, false);
     let Preview { plan: planned, mut inventory, filling, .. } = match preview(&mirror, will_join).await {
@@ -155,6 +162,8 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
         Err(MirrorError::NoTopic { .. }) => return,
         Err(error) => return plan.problems.push(error.to_string()),
     };
+    // Kafka deletes the offsets of a topic with it.
+    inventory.items.retain(|item| failed_topic(item).is_none_or(|topic| !replaced.contains(topic)));
     let lost = note_partitions(&planned.topics, plan);
     for item in &mut inventory.items {
         if item.kind == Kind::Partition && lost.contains(&item.name) {
@@ -171,6 +180,12 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
             && !(item.state == State::Unknown && will_join && roles.has_records)
     });
     plan.problems.extend(with_remedies(missing));
+    add_notes(&planned, &inventory, plan);
+    changes::add_existing(&planned.topics, plan);
+    plan.seconds = filling.as_secs();
+}
+
+fn add_notes(planned: &verbatim_mirror::mirror::Plan, inventory: &Inventory, plan: &mut Plan) {
     let mut shown: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
     for topic in &planned.topics {
         topic
@@ -188,11 +203,16 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
     plan.notes.extend(
         planned
             .notes
-            .into_iter()
-            .filter(|note| note.starts_with("warning") && !note.starts_with("warning: --exclude")),
+            .iter()
+            .filter(|note| note.starts_with("warning") && !note.starts_with("warning: --exclude"))
+            .cloned(),
     );
-    changes::add_existing(&planned.topics, plan);
-    plan.seconds = filling.as_secs();
+}
+
+/// Returns the topic whose offset has failed a group. The reason begins with its partition.
+fn failed_topic(item: &Item) -> Option<&str> {
+    let reason = item.reason.as_ref().filter(|_| (item.kind, item.state) == (Kind::Group, State::Failed))?;
+    Some(reason.split_once(':')?.0.rsplit_once('-')?.0)
 }
 
 /// Describes these items. Some have a sentence of their own, which omits the remedy.

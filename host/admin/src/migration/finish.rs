@@ -81,6 +81,11 @@ pub(super) async fn finish(
     if let Err(error) = check(migration, &topics, promoted.as_ref(), &mut report).await {
         report.problems.push(format!("the topics are promoted, but it is unknown whether the source has changed since: {error:#}; repeat the command"));
     }
+    let early = plan.positions.early_groups();
+    report.problems.extend((!early.is_empty()).then(|| format!(
+        "{} began to read at {} before it had its offsets, and may have got records twice, or fillers that look like tombstones; check or rebuild what it has stored",
+        early.join(", "), plan.target
+    )));
     report
 }
 

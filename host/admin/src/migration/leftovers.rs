@@ -21,29 +21,33 @@ pub struct LeftBehind {
     pub(super) source: TopicInfo,
 }
 
-pub(super) async fn find(
-    Clusters { source, target }: &Clusters,
-    roles: &Roles,
-) -> anyhow::Result<Vec<LeftBehind>> {
+pub(super) async fn find(clusters: &Clusters, roles: &Roles) -> anyhow::Result<Vec<LeftBehind>> {
+    let Clusters { source, target } = clusters;
     let ours = source.asked(source.cluster.topics(Topics::All).await)?;
     let ids = BTreeSet::from_iter(ours.iter().map(|topic| topic.id).filter(|id| !id.is_nil()));
     let ours = BTreeMap::from_iter(ours.iter().map(|topic| (&topic.name, topic.id)));
     let mut there = target.asked(target.cluster.topics(Topics::All).await)?;
     there.retain(|topic| roles.get(&topic.name).is_none());
     let names = Vec::from_iter(there.iter().map(|topic| topic.name.as_str()));
-    let direct = target.asked(target.copies.describe(&names).await)?;
+    let (mut direct, own) =
+        (target.asked(target.copies.describe(&names).await)?, clusters.digest(&[]).await?);
+    direct.retain(|_, copy| !copy.is_promoted && copy.clusters.is_none_or(|recorded| recorded == own));
     // A host that keeps running is there to have copies.
     let exact = match roles.has_records && !roles.is_host {
         true => roles::exact_copies(target, &names).await?.0,
         false => BTreeSet::new(),
     };
+    let unlisted =
+        Vec::from_iter(direct.keys().chain(&exact).filter(|name| !ours.contains_key(name)).cloned());
+    let hidden = source.asked(source.cluster.unreadable_topics(&unlisted).await)?;
     let left = there.into_iter().filter_map(|topic| {
         let id = match direct.get(&topic.name) {
-            Some(copy) => (!copy.is_promoted).then_some(copy.source_topic_id)?,
+            Some(copy) => copy.source_topic_id,
             None => exact.contains(&topic.name).then(Default::default)?,
         };
         let is_renamed = ids.contains(&id) && ours.get(&topic.name) != Some(&id);
-        let (name, has_source) = (topic.name.clone(), ours.contains_key(&topic.name));
+        let is_listed = ours.get(&topic.name).is_some_and(|ours| id.is_nil() || *ours == id);
+        let (name, has_source) = (topic.name.clone(), is_listed || hidden.contains_key(&topic.name));
         (!is_renamed).then_some(LeftBehind { topic: name, has_source, source: TopicInfo { id, ..topic } })
     });
     Ok(left.collect())

@@ -234,7 +234,8 @@ impl Machine {
         });
         let hindrance = facts.are_unhindered().err();
         // A fence that is set is kept up.
-        let may_fence = self.route.fences && (hindrance.is_none() || self.is_fenced());
+        let may_fence =
+            self.route.fences && (hindrance.is_none() || self.is_fenced() || self.route.inherits_fence);
         if may_fence && !is_fenced && facts.topics.are_current(facts.now).is_ok() {
             return (
                 State::Fencing(topics().cloned().collect()),

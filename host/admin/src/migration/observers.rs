@@ -70,7 +70,7 @@ impl Observers {
             Target::new(&migration.clusters.target, config),
         );
         let copies = plan.is_direct.then(|| target.client.copies.clone());
-        let verification = Verification::new(config, copies, plan.mandate.clone())?;
+        let verification = Verification::new(config, copies, plan.mandate.clone(), plan.clusters)?;
         self.verifier = Some(verification.verifier());
         let published = Arc::clone(&self.published);
         Ok(Box::pin(async move {

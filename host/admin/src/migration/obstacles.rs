@@ -42,8 +42,15 @@ pub(super) fn joined<'a>(all: impl IntoIterator<Item = &'a Obstacle>) -> Option<
     })
 }
 
-/// The partitions for which each group is known to have had the source's offset at the target.
-pub(super) type Carried = BTreeMap<String, BTreeSet<Partition>>;
+/// What earlier looks have shown about the groups at the target.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Memory {
+    /// The partitions for which each group has had a right offset, and those for which its members had none at the last look.
+    carried: BTreeMap<String, BTreeSet<Partition>>,
+    awaited: BTreeMap<String, BTreeSet<Partition>>,
+    /// The groups whose members have begun to read a copy without its offsets.
+    pub(super) early: BTreeSet<String>,
+}
 
 /// The facts about the topics that have yet to move.
 #[derive(Debug, Default)]
@@ -54,7 +61,7 @@ pub(super) struct Positions {
     /// The selected groups. Those of the target include their receipts.
     pub(super) source: Groups,
     pub(super) target: Groups,
-    pub(super) carried: Carried,
+    pub(super) memory: Memory,
     /// The source's ends, and its starts for the `continued` partitions.
     pub(super) ends: Ends,
     pub(super) starts: BTreeMap<Partition, i64>,
@@ -119,18 +126,25 @@ impl Positions {
     }
 
     /// Adds the offsets that have arrived by now. Not every user may write receipts, so only this may show it later.
-    pub(super) fn note_carried(&mut self) {
-        let mut carried = std::mem::take(&mut self.carried);
+    pub(super) fn remember(&mut self) {
+        let mut memory = std::mem::take(&mut self.memory);
         for (id, group) in &self.source {
-            let is_idle = self.target.get(id).is_some_and(|there| !there.has_members);
-            let arrived = self.of(id, group).into_iter().filter(|one| {
-                one.receipt.is_some()
-                    || one.found == one.offset
-                    || is_idle && (0..one.offset).contains(&one.found)
-            });
-            carried.entry(id.clone()).or_default().extend(arrived.map(|one| one.partition.clone()));
+            let has_members = self.target.get(id).is_some_and(|there| there.has_members);
+            let awaited = memory.awaited.remove(id).unwrap_or_default();
+            for Position { partition, offset, found, receipt, .. } in self.of(id, group) {
+                // A continued topic has the group's own offsets.
+                let is_trusted = !has_members || self.continued.contains_key(partition);
+                if receipt.is_some() || found == offset || is_trusted && (0..offset).contains(&found) {
+                    memory.carried.entry(id.clone()).or_default().insert(partition.clone());
+                }
+                if has_members && found < 0 {
+                    memory.awaited.entry(id.clone()).or_default().insert(partition.clone());
+                } else if has_members && receipt.is_none() && awaited.contains(partition) {
+                    memory.early.insert(id.clone());
+                }
+            }
         }
-        self.carried = carried;
+        self.memory = memory;
     }
 
     /// Returns the groups that are ahead at the target, although nothing shows that they have got an offset there.
@@ -141,7 +155,7 @@ impl Positions {
     }
 
     fn is_carried(&self, Position { group, partition, receipt, .. }: Position<'_>) -> bool {
-        receipt.is_some() || self.carried.get(group).is_some_and(|carried| carried.contains(partition))
+        receipt.is_some() || self.memory.carried.get(group).is_some_and(|carried| carried.contains(partition))
     }
 
     fn of<'a>(&self, id: &'a str, group: &'a Group) -> Vec<Position<'a>> {
@@ -172,10 +186,7 @@ impl Positions {
         let is_former = !there.has_members && continued.is_some_and(|log| found <= log.end);
         let rules = [
             (if is_early { Fault::Early } else { Fault::Members }, found < offset && there.has_members),
-            (
-                Fault::Skipped,
-                found > offset && is_foreign && continued.is_none() && !self.is_carried(position),
-            ),
+            (Fault::Skipped, found > offset && is_foreign && !is_former && !self.is_carried(position)),
             (Fault::Outdated, found > offset && is_foreign && is_former),
             (
                 Fault::BeyondEnd,
@@ -205,8 +216,8 @@ impl Positions {
                  and at once if they subscribe to this topic"
             ),
             Fault::Skipped => format!(
-                "{is_at}, but has committed {found} at {to} without a copied offset, and may have skipped the records in between; \
-                 stop its members and {delete}, or leave it out of --groups if it has moved"
+                "{is_at}, but has committed {found} at {to} without a receipt for a copied offset, and may have skipped the records in between; \
+                 if it has moved on purpose, leave it out of --groups; otherwise, stop its members and {delete}"
             ),
             Fault::Outdated => {
                 format!("{is_at}, but at {found} in {to}; {delete}, or leave it out of --groups")

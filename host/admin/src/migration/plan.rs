@@ -70,6 +70,12 @@ pub struct Plan {
     /// The groups that read the topics, but are not selected.
     #[serde(skip)]
     pub(super) other_groups: Vec<String>,
+    /// The digest of both clusters, for direct copies.
+    #[serde(skip)]
+    pub(super) clusters: u64,
+    /// True if an earlier run has fenced all topics that remain.
+    #[serde(skip)]
+    pub(super) inherits_fence: bool,
     /// The notes that the report needs too.
     #[serde(skip)]
     pub(super) reminders: Vec<String>,

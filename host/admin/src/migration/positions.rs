@@ -9,7 +9,7 @@ use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use super::clusters::Clusters;
 use super::groups::{self, Group};
-use super::obstacles::{Carried, Positions};
+use super::obstacles::{Memory, Positions};
 use crate::offsets::{by_topic, ends, starts};
 
 /// What a migration knows in addition to the clusters.
@@ -19,10 +19,15 @@ pub(super) struct Reader {
     pub(super) hanging: BTreeMap<Partition, i64>,
     /// The topics of the target that are going to be continued.
     pub(super) continued: BTreeSet<String>,
-    carried: Mutex<Carried>,
+    memory: Mutex<Memory>,
 }
 
 impl Reader {
+    /// Returns the groups that have read a copy before they had their offsets.
+    pub(super) fn early_groups(&self) -> Vec<String> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner).early.iter().cloned().collect()
+    }
+
     pub(super) async fn read(
         &self,
         clusters: &Clusters,
@@ -48,15 +53,15 @@ impl Reader {
         let former = copies.filter_map(|(topic, copy)| Some((topic, copy.continued_at?))).collect();
         self.add_continued(clusters, listed, former, &mut positions).await?;
 
-        let carried = || self.carried.lock().unwrap_or_else(PoisonError::into_inner);
-        positions.carried = carried().clone();
+        let memory = || self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        positions.memory = memory().clone();
         // A standalone host does not list receipts.
         for id in positions.unexplained().iter().map(|id| format!("{RECEIPT_PREFIX}{id}")) {
             let receipts = target.asked(receipts(&target.cluster, &id).await)?;
             positions.target.insert(id, receipts);
         }
-        positions.note_carried();
-        carried().clone_from(&positions.carried);
+        positions.remember();
+        memory().clone_from(&positions.memory);
         Ok(positions)
     }
 

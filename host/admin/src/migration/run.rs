@@ -88,6 +88,7 @@ async fn follow(migration: &Migration, plan: &Plan) -> anyhow::Result<Report> {
         rehearses: plan.needs_rehearsal(),
         is_direct: plan.is_direct,
         fences: migration.config.fences,
+        inherits_fence: plan.inherits_fence,
         timeout: migration.config.timeout,
     });
     let (mut run, mut outcome) = (Run::new(migration, plan), None);

@@ -41,6 +41,7 @@ pub(super) struct Verification {
     copies: Option<Copies>,
     stored: (Instant, BTreeMap<Partition, i64>),
     mandate: Mandate,
+    clusters: u64,
     /// The topics whose stored progress was read.
     known: BTreeSet<String>,
     verified: Verified,
@@ -67,13 +68,22 @@ impl Verification {
         mirror: &MirrorConfig,
         copies: Option<Copies>,
         mandate: Mandate,
+        clusters: u64,
     ) -> anyhow::Result<Self> {
         let mut options = Options::new(mirror.source.clone(), mirror.target.clone(), Vec::new());
         (options.concurrency, options.bytes_per_second) =
             (CONCURRENCY, mirror.bytes_per_second.map(|rate| rate.saturating_add(rate.get())));
         let (stored, known, verified) =
             ((Instant::now(), BTreeMap::new()), BTreeSet::new(), Verified::default());
-        Ok(Self { incremental: Incremental::new(options)?, copies, stored, mandate, known, verified })
+        Ok(Self {
+            incremental: Incremental::new(options)?,
+            copies,
+            stored,
+            mandate,
+            clusters,
+            known,
+            verified,
+        })
     }
 
     pub(super) fn verifier(&self) -> Verifier {
@@ -142,7 +152,13 @@ impl Verification {
             .map(|one| one.topic.as_str())
             .filter(|topic| !self.known.contains(*topic))
             .collect();
-        for (topic, copy) in copies.describe(&Vec::from_iter(new)).await? {
+        let described = copies.describe(&Vec::from_iter(new)).await?;
+        let unmarked =
+            described.iter().filter(|(_, copy)| copy.clusters.is_none() && copy.promoted_at.is_none());
+        let unmarked = Vec::from_iter(unmarked.map(|(topic, _)| topic.clone()));
+        // This keeps the migrations of other sources from taking them for copies of deleted topics.
+        copies.record_clusters(unmarked, self.clusters).await?;
+        for (topic, copy) in described {
             let continued = (0..).zip(copy.continued_at.unwrap_or_default());
             for (index, end) in continued.chain(copy.verified).filter(|(_, end)| *end > 0) {
                 self.verified.ends.insert(Partition { topic: topic.clone(), index }, end);

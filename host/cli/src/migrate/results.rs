@@ -128,7 +128,7 @@ fn notes(notes: &[String], left_behind: &[LeftBehind], target: &str) -> Vec<Stri
         ),
         (
             false,
-            "the source lacks these topics, so they may be the last ones; keep them with `verbatim promote --allow-missing-records`, or delete them with --abort and their names in --topics",
+            "the source lacks their topics, so they may be the last ones; unless they belong to another source, keep them with `verbatim promote --allow-missing-records`, or delete them with --abort and their names in --topics (with kafka-topics.sh if the source uses a name again)",
         ),
     ] {
         let names = Vec::from_iter(

@@ -51,6 +51,9 @@ pub struct Described {
     /// The value of [`Copies::record_choices`].
     #[doc(hidden)]
     pub choices: Option<Choices>,
+    /// The value of [`Copies::record_clusters`].
+    #[doc(hidden)]
+    pub clusters: Option<u64>,
     pub(crate) reversals: u32,
 }
 
@@ -67,6 +70,14 @@ pub struct Choices {
 
 impl Record for Choices {
     const KIND: &'static str = "choices";
+}
+
+/// The digest of the ids of source and target.
+#[derive(Debug, Serialize, Deserialize)]
+struct Clusters(u64);
+
+impl Record for Clusters {
+    const KIND: &'static str = "clusters";
 }
 
 impl Described {
@@ -147,7 +158,12 @@ impl Copies {
             is_aborted: *stage == Stage::Aborted,
             source_configs: store.get::<SourceConfigs>(claim, None)?.map(|configs| configs.0),
             repeated: store.all::<Repeated>(claim)?.into_iter().map(|(index, one)| (index, one.0)).collect(),
-            choices: store.get(claim, None)?,
+            choices: store.all::<Choices>(claim)?.into_values().reduce(|one, other| Choices {
+                acls: one.acls || other.acls,
+                quotas: one.quotas || other.quotas,
+                ..other
+            }),
+            clusters: store.get::<Clusters>(claim, None)?.map(|clusters| clusters.0),
             verified: verified.unwrap_or_default().ends,
         })
     }
@@ -199,7 +215,9 @@ impl Copies {
         &self,
         ends: BTreeMap<String, BTreeMap<i32, i64>>,
     ) -> BoxFuture<'_, Result<(), ClusterError>> {
-        self.record(ends.into_iter().map(|(topic, ends)| (topic, Some(Verified { ends }))).collect())
+        self.record(ends.into_iter().map(|(topic, ends)| (topic, Some(Verified { ends }))).collect(), |_| {
+            None
+        })
     }
 
     /// Stores or removes the configs that the sources of copies have at their promotion.
@@ -211,7 +229,10 @@ impl Copies {
         &self,
         configs: BTreeMap<String, Option<BTreeMap<String, String>>>,
     ) -> BoxFuture<'_, Result<(), ClusterError>> {
-        self.record(configs.into_iter().map(|(topic, configs)| (topic, configs.map(SourceConfigs))).collect())
+        self.record(
+            configs.into_iter().map(|(topic, configs)| (topic, configs.map(SourceConfigs))).collect(),
+            |_| None,
+        )
     }
 
     /// Stores the options with which copies are migrated.
@@ -220,12 +241,31 @@ impl Copies {
     /// The state topic cannot be written.
     #[doc(hidden)]
     pub fn record_choices(&self, all: Vec<(&str, Choices)>) -> BoxFuture<'_, Result<(), ClusterError>> {
-        self.record(all.into_iter().map(|(topic, choices)| (topic.to_owned(), Some(choices))).collect())
+        // Each combination has its own key, so that a paused command cannot take one back.
+        let number = |choices: &Choices| Some(i32::from(choices.acls) | i32::from(choices.quotas) << 1);
+        self.record(
+            all.into_iter().map(|(topic, choices)| (topic.to_owned(), Some(choices))).collect(),
+            number,
+        )
+    }
+
+    /// Stores a digest of the clusters between which copies are migrated.
+    ///
+    /// # Errors
+    /// The state topic cannot be written.
+    #[doc(hidden)]
+    pub fn record_clusters(
+        &self,
+        topics: Vec<String>,
+        digest: u64,
+    ) -> BoxFuture<'_, Result<(), ClusterError>> {
+        self.record(topics.into_iter().map(|topic| (topic, Some(Clusters(digest)))).collect(), |_| None)
     }
 
     fn record<R: Record + Send + Sync + 'static>(
         &self,
         records: Vec<(String, Option<R>)>,
+        number: fn(&R) -> Option<i32>,
     ) -> BoxFuture<'_, Result<(), ClusterError>> {
         let store = &self.claims.store;
         let writes = records.into_iter().map(|(topic, record)| {
@@ -234,7 +274,7 @@ impl Copies {
                 if state.stage == Stage::Vacant {
                     Ok(())
                 } else {
-                    store.put(&state.claim, None, record.as_ref()).await
+                    store.put(&state.claim, record.as_ref().and_then(number), record.as_ref()).await
                 }
             }) as BoxFuture<'_, _>
         });

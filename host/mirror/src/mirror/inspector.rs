@@ -80,15 +80,16 @@ impl Inspector {
         })
     }
 
-    /// Returns an item for everything that would hinder direct copies back into these topics of the source. Changes nothing.
+    /// Returns an item for everything that would hinder direct copies back into these topics and groups of the source. Changes nothing.
     ///
     /// # Errors
     /// The source does not answer.
     pub fn reversal<'a>(
         config: &'a MirrorConfig,
         topics: &'a [&'a str],
+        groups: &'a [String],
     ) -> BoxFuture<'a, Result<Vec<Item>, ClusterError>> {
-        Box::pin(reversal::check(config, topics))
+        Box::pin(reversal::check(config, topics, groups))
     }
 
     /// Returns true if two texts are the same value of a config.

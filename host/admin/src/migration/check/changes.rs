@@ -21,10 +21,37 @@ pub(super) async fn list(config: &MigrationConfig, clusters: &Clusters, roles: &
     );
     let at_target = of_topics(plan, theirs.ok().as_ref()).into_iter().chain(of_own(roles, plan));
     at_target.for_each(|(kind, text)| plan.change_target(kind, text));
-    for (kind, text) in of_source(config, plan, &ours.unwrap_or_default()) {
+    let ours = ours.unwrap_or_default();
+    note_unwritable(&ours, plan);
+    for (kind, text) in of_source(config, plan, &ours) {
         plan.changes.push(Change { cluster: plan.source.clone(), kind, text });
     }
     plan.changes.sort_by_key(|change| change.kind);
+}
+
+/// Names the topics that an earlier run has left closed in both clusters, each with the way out.
+fn note_unwritable(fenced: &BTreeSet<String>, plan: &mut Plan) {
+    let (closed, open): (Vec<_>, Vec<_>) =
+        plan.pending().into_iter().partition(|topic| fenced.contains(*topic));
+    let begun = plan.with(&[Step::Promote]);
+    let warnings = [
+        (!closed.is_empty()).then(|| format!(
+            "warning: an earlier run has fenced {} at {}, so producers cannot write until the migration is completed or aborted",
+            named(&closed), plan.source
+        )),
+        (!begun.is_empty() && begun.len() < plan.topics.len()).then(|| format!(
+            "warning: producers wait for promotions that have begun; if other topics hold them up, repeat the command with only --topics {}",
+            begun.join(",")
+        )),
+    ];
+    plan.inherits_fence = open.is_empty();
+    plan.notes.extend(warnings.into_iter().flatten());
+}
+
+/// Names all of these topics or groups, unless the plan has the same list.
+fn listed(names: &[&str], plan: &Plan) -> String {
+    let is_known = plan.topics.iter().map(|one| &one.topic).eq(names) || plan.groups == names;
+    if is_known { named(names) } else { names.join(", ") }
 }
 
 /// Adds the configs and partitions that the mirror's dry run would give to existing topics.
@@ -62,7 +89,7 @@ fn of_topics(plan: &Plan, fenced: Option<&BTreeSet<String>>) -> Vec<(ChangeKind,
         (ChangeKind::Topic, format!("delete {topic} with all its records and committed offsets"))
     }));
     let mut add = |kind, before: &str, names: &[&str], after: &str| {
-        all.extend((!names.is_empty()).then(|| (kind, format!("{before} {}{after}", named(names)))));
+        all.extend((!names.is_empty()).then(|| (kind, format!("{before} {}{after}", listed(names, plan)))));
     };
     let held = ", with temporary configs until the promotion";
     add(ChangeKind::Topic, "create", &plan.with(&[Step::Create, Step::Replace]), held);
@@ -94,7 +121,7 @@ fn of_own(roles: &Roles, plan: &Plan) -> Vec<(ChangeKind, String)> {
     let verb = if roles.at_target.contains(STATE_TOPIC) { "write to" } else { "create" };
     let state = match plan.is_direct {
         true => (!plan.pending().is_empty())
-            .then(|| format!("{verb} the topic and the group {STATE_TOPIC}, which remain")),
+            .then(|| format!("{verb} the topic and the group {STATE_TOPIC}, and transactional ids with this prefix if gaps need them")),
         false => (plan.additions != Default::default())
             .then(|| format!("{verb} the topic {STATE_TOPIC}, to record ACLs and quotas")),
     };
@@ -106,7 +133,8 @@ fn of_source(config: &MigrationConfig, plan: &Plan, fenced: &BTreeSet<String>) -
     let all = Vec::from_iter(plan.names());
     let mut open = if config.accepts_standby { plan.pending() } else { all.clone() };
     open.retain(|topic| config.fences && !fenced.contains(*topic));
-    let fence = format!("fence {}: deny Write to User:* and {}, until a return", named(&open), fence::MARKER);
+    let fence =
+        format!("fence {}: deny Write to User:* and {}, until a return", listed(&open, plan), fence::MARKER);
     let standby = format!(
         "keep {} as a standby: deny other users to write, follow the records, deletions, configs and offsets of {}, and write to the topic {STATE_TOPIC}",
         named(&all),

@@ -58,7 +58,7 @@ pub(super) async fn steps(
         let decision = match decision {
             // A wildcard is meant only for topics that cannot be continued.
             Decision::Step(Step::Continue)
-                if spelled.contains(name) && logs.is_some_and(|logs| logs.is_worth_replacing(topic)) =>
+                if spelled.contains(name) && logs.is_some_and(Logs::is_worth_replacing) =>
             {
                 Decision::Step(Step::Replace)
             }

@@ -7,7 +7,7 @@ use verbatim_client::cluster::{Partition, TopicInfo};
 
 use crate::migration::clusters::{Client, Clusters};
 use crate::migration::plan::{ChangeKind, Plan, Step};
-use crate::migration::roles::{Role, Roles, Topic};
+use crate::migration::roles::{Role, Roles};
 use crate::offsets::{ends, starts};
 
 /// The offsets of a topic's partitions at the source and at the target.
@@ -55,11 +55,9 @@ impl Logs {
             && self.0.values().any(|(source, target)| source.end < target.end)
     }
 
-    /// Returns true if a new copy would have records that appending cannot bring, and would cost none of unknown origin.
-    pub(super) fn is_worth_replacing(&self, topic: &Topic) -> bool {
-        let has_gap = self.0.values().any(|(source, target)| (1..source.start).contains(&target.end));
-        (has_gap || self.lacking().is_some())
-            && (matches!(topic.role, Role::Replaced(_)) || self.deleted().is_none())
+    /// Returns true if a new copy would have records that appending cannot bring, and would cost none.
+    pub(super) fn is_worth_replacing(&self) -> bool {
+        self.lacking().is_some() && self.deleted().is_none()
     }
 
     /// Describes the offsets of the target that the source has deleted.
@@ -95,9 +93,9 @@ pub(super) fn explain(all: &ByTopic, roles: &Roles, plan: &mut Plan) {
             plan.reminders.push(format!("{to} follows {from}, which has deleted the records {deleted}"));
         }
         if let Some(lacking) = logs.lacking() {
-            let remedy = match topic.role != Role::DirectCopy(true) && logs.is_worth_replacing(topic) {
+            let remedy = match topic.role != Role::DirectCopy(true) && logs.is_worth_replacing() {
                 true => format!(
-                    "to get them, add --replace {}, which deletes the topic there and copies it again",
+                    "to get them, add --replace {}, which deletes the topic there with the offsets of all its groups, and copies it again",
                     topic.name()
                 ),
                 false => format!("they remain at {from}"),

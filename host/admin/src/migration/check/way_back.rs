@@ -29,7 +29,7 @@ pub(super) async fn check(
     }
     let mut found = BTreeMap::<(bool, String), Vec<String>>::new();
     let topics = Vec::from_iter(plan.names());
-    for item in source.asked(Inspector::reversal(&config.mirror, &topics).await)? {
+    for item in source.asked(Inspector::reversal(&config.mirror, &topics, &plan.groups).await)? {
         found.entry((item.state.is_success(), item.reason.unwrap_or_default())).or_default().push(item.name);
     }
     for ((is_possible, reason), topics) in found {

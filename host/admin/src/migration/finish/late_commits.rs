@@ -48,6 +48,12 @@ impl Moved<'_> {
             report.groups.push(id.clone());
         }
         let (from, to) = (source.address(), target.address());
+        let ahead = Vec::from_iter(
+            ours.keys().filter(|id| self.promoted.is_none() && is_unexplained(id, &ours, &theirs)),
+        );
+        report.notes.extend((!ahead.is_empty()).then(|| format!(
+            "warning: {} is further at {to} than at {from}; if it started there without its offsets, it has skipped records", named(&ahead)
+        )));
         report.problems.extend((!active.is_empty()).then(|| {
             format!(
                 "consumers are still active at {from} in {}; stop them, and repeat the command",
@@ -74,4 +80,10 @@ impl Moved<'_> {
         });
         late.collect()
     }
+}
+
+/// Returns true if a group is ahead at the target, and no receipt shows that it began at a copied offset.
+fn is_unexplained(id: &str, ours: &Groups, theirs: &Groups) -> bool {
+    let (present, receipts) = (offsets(theirs, id), offsets(theirs, &format!("{RECEIPT_PREFIX}{id}")));
+    offsets(ours, id).iter().any(|(of, offset)| present.get(of) > Some(offset) && !receipts.contains_key(of))
 }

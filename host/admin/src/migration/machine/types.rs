@@ -20,6 +20,7 @@ pub(in crate::migration) struct Route {
     pub(in crate::migration) rehearses: bool,
     pub(in crate::migration) is_direct: bool,
     pub(in crate::migration) fences: bool,
+    pub(in crate::migration) inherits_fence: bool,
     pub(in crate::migration) timeout: Option<Duration>,
 }
 

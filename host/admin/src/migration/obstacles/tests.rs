@@ -46,7 +46,7 @@ fn members_at_the_target_matter_only_while_an_offset_is_missing() {
 fn a_group_has_moved_only_after_a_copied_offset() {
     has(&positions(group(40, false), group(100, false)), &[("skipped", true)]);
     let mut copied = positions(group(40, true), group(30, false));
-    copied.note_carried();
+    copied.remember();
     has(&Positions { target: group(100, true), ..copied }, &[]);
     let mut moved = positions(group(40, false), group(100, true));
     moved
@@ -76,4 +76,17 @@ fn a_hanging_transaction_counts_until_it_ends() {
     };
     has(&from(90), &[("t-0 at offset 90", false)]);
     has(&from(80), &[]);
+}
+
+#[test]
+fn members_that_begin_without_an_offset_are_remembered() {
+    let mut first = Positions {
+        continued: [(partition(), 0..20)].into(),
+        ..positions(group(40, false), group(-1, true))
+    };
+    first.remember();
+    let mut second = Positions { target: group(100, true), ..first };
+    second.remember();
+    has(&second, &[("skipped", true)]);
+    assert!(second.memory.early.contains("g"));
 }

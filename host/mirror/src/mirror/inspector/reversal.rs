@@ -2,6 +2,8 @@
 
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::ClusterError;
+use verbatim_protocol::error::ErrorCode;
+use verbatim_protocol::messages::{GroupId, HeartbeatRequest};
 
 use crate::direct::batcher::Batcher;
 use crate::direct::claims::Claims;
@@ -10,7 +12,7 @@ use crate::direct::transactions::Coordinators;
 use crate::direct::{STATE_TOPIC, held, means};
 use crate::inventory::{Item, State};
 use crate::mirror::config::MirrorConfig;
-use crate::requests::Denied;
+use crate::requests::{Denied, text};
 use crate::{concurrently, configs};
 
 /// The number of topics that are checked at the same time.
@@ -19,9 +21,13 @@ const CHECKING_MAX: usize = 16;
 /// The state that a topic would get, and the reason with its remedy.
 type Finding = (State, String);
 
-pub(super) async fn check(config: &MirrorConfig, topics: &[&str]) -> Result<Vec<Item>, ClusterError> {
+pub(super) async fn check(
+    config: &MirrorConfig,
+    topics: &[&str],
+    groups: &[String],
+) -> Result<Vec<Item>, ClusterError> {
     let claims = Claims::new(&config.source);
-    let (shared, mut items) = (of_cluster(&claims).await?, Vec::new());
+    let (shared, mut items) = (of_cluster(&claims, groups).await?, Vec::new());
     let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
     for topic in topics {
         asked.push(Box::pin(of_topic(config, &claims, topic)));
@@ -35,7 +41,7 @@ pub(super) async fn check(config: &MirrorConfig, topics: &[&str]) -> Result<Vec<
     Ok(items)
 }
 
-async fn of_cluster(claims: &Claims) -> Result<Vec<Finding>, ClusterError> {
+async fn of_cluster(claims: &Claims, groups: &[String]) -> Result<Vec<Finding>, ClusterError> {
     let denied = permissions::denied(claims, STATE_TOPIC, !claims.has_state_topic().await?).await?;
     let mut found = Vec::from_iter(required(&denied, &format!("the topic {STATE_TOPIC}")));
     if found.is_empty()
@@ -43,8 +49,12 @@ async fn of_cluster(claims: &Claims) -> Result<Vec<Finding>, ClusterError> {
     {
         found.push((State::Failed, format!("{denied}; allow this")));
     }
-    if permissions::is_group_denied(claims).await? {
-        found.extend(required(&[Operation::Read], &format!("the group {STATE_TOPIC}")));
+    let mut asked: Vec<BoxFuture<'_, _>> = vec![Box::pin(of_group(claims, STATE_TOPIC))];
+    for group in groups {
+        asked.push(Box::pin(of_group(claims, group)));
+    }
+    for finding in concurrently(CHECKING_MAX, asked).await {
+        found.extend(finding?);
     }
     let (batcher, coordinators) =
         (Batcher::new(claims.cluster.clone(), 1), Coordinators::new(claims.cluster.clone()));
@@ -55,6 +65,14 @@ async fn of_cluster(claims: &Claims) -> Result<Vec<Finding>, ClusterError> {
         ));
     }
     Ok(found)
+}
+
+/// Sends the heartbeat of no member, which needs the same permission as a commit.
+async fn of_group(claims: &Claims, group: &str) -> Result<Option<Finding>, ClusterError> {
+    let request = HeartbeatRequest::default().with_group_id(GroupId(text(group)));
+    let code = claims.cluster.call_any("Heartbeat", 0, &request, |_| 0).await?.error_code;
+    let is_denied = code == ErrorCode::GroupAuthorizationFailed.number();
+    Ok(required(&[Operation::Read], &format!("the group {group}")).filter(|_| is_denied))
 }
 
 async fn of_topic(config: &MirrorConfig, claims: &Claims, topic: &str) -> Result<Vec<Finding>, ClusterError> {
