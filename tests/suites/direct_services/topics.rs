@@ -59,7 +59,8 @@ impl Kind {
         let (configs, writes) = match self {
             Self::Plain | Self::Trimmed => ("", batch("none", 900, "abcde") + &batch("none", 0, "abcde")),
             // kfake applies retention whatever the policy is.
-            Self::Compacted => ("cleanup.policy=compact retention.ms=-1", table()),
+            Self::Compacted if topic.contains("kfake") => ("cleanup.policy=compact retention.ms=-1", table()),
+            Self::Compacted => ("cleanup.policy=compact", table()),
             Self::Windowed => ("cleanup.policy=compact,delete retention.ms=-1", table()),
             Self::Transactions => ("", ["commit", "abort", "commit"].map(transaction).concat()),
         };
