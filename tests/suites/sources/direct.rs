@@ -1,4 +1,4 @@
-//! Direct copies of real brokers without topic ids.
+//! Direct copies of real brokers of old versions.
 
 use super::zookeeper::fill;
 use anyhow::{Context, ensure};
@@ -12,6 +12,12 @@ use verbatim_tests::{programs, tools};
 #[ignore = "long: Kafka 2.1 and 2.4"]
 fn topics_without_ids_are_migrated_directly() -> anyhow::Result<()> {
     ["2.1.1", "2.4.1"].into_iter().try_for_each(|version| is_migrated(version).context(version))
+}
+
+/// It has topic ids, but only one config for the limits of timestamps.
+#[test]
+fn topics_return_to_kafka_2_8() -> anyhow::Result<()> {
+    is_migrated("2.8.2")
 }
 
 /// Kills a first command while it waits, so that the second one must recognize the topic.
@@ -39,8 +45,7 @@ fn is_migrated(version: &str) -> anyhow::Result<()> {
     let read = |broker| kcat.succeed(&["-C", "-e", "-b", broker, "-t", &topic, "-f", "%o %T %s\n"]);
     let (written, copied) = (read(&source)?, read(&target)?);
     ensure!(written.lines().count() == 20 && copied == written, "{written}has become\n{copied}");
-    // Earlier versions cannot change single configs.
-    if version == "2.4.1" {
+    if version == "2.8.2" {
         kcat.output(&["-P", "-b", &target, "-t", &topic], b"new\n")?.success()?;
         migrate(&["--back", "--yes", "--quiet-ms", "1000"])?.end(0)?;
         let returned = read(&source)?;
