@@ -134,7 +134,7 @@ impl World {
                 && random.one_in(strike.rarity * rarity)
         }) {
             Some(strike) => strike.fault,
-            None if self.failures > 0 && random.one_in(rarity * spacing(process.phase)) => {
+            None if self.failures > 0 && random.one_in(rarity * spacing(process.phase, call.kind())) => {
                 self.failures -= 1;
                 process.delays.push(now()..now() + BACKOFF);
                 if call.kind() == "EndTxn" && random.one_in(2) {
@@ -218,10 +218,10 @@ impl World {
 }
 
 /// Returns the average number of changes between two failures, so that some remain for the later phases.
-const fn spacing(phase: Phase) -> u64 {
+fn spacing(phase: Phase, kind: &str) -> u64 {
     match phase {
         Phase::Checking | Phase::Preparing => 30,
-        Phase::Copying | Phase::Waiting => 7,
+        Phase::Copying | Phase::Waiting if kind != "EndTxn" => 7,
         _ => 3,
     }
 }

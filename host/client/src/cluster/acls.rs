@@ -190,16 +190,28 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::create_acls`].
     pub async fn delete_acls(&self, acls: &[Acl]) -> Result<Vec<Outcome>, ClusterError> {
+        Ok(self.take_acls(acls).await?.0)
+    }
+
+    /// Does the same, and also returns those that have existed.
+    ///
+    /// # Errors
+    /// As [`Self::delete_acls`].
+    #[doc(hidden)]
+    pub async fn take_acls(&self, acls: &[Acl]) -> Result<(Vec<Outcome>, Vec<Acl>), ClusterError> {
         let what = "DeleteAcls";
         let request = DeleteAclsRequest::default().with_filters(acls.iter().map(Acl::filter).collect());
         let call = self.call_any(what, 1, &request, |all| {
             retriable(all.filter_results.iter().map(|one| one.error_code))
         });
-        let results = call.await?.filter_results.into_iter().map(|one| {
+        let results = call.await?.filter_results;
+        let found = acls.iter().zip(&results).filter(|(_, one)| !one.matching_acls.is_empty());
+        let found = found.map(|(acl, _)| acl.clone()).collect();
+        let results = results.into_iter().map(|one| {
             let failed = one.matching_acls.into_iter().find(|acl| acl.error_code != 0);
             failed.map_or((one.error_code, one.error_message), |acl| (acl.error_code, acl.error_message))
         });
-        outcomes(what, acls.len(), results.collect())
+        Ok((outcomes(what, acls.len(), results.collect())?, found))
     }
 }
 

@@ -1,6 +1,6 @@
 //! Creates the state topic.
 
-use verbatim_client::cluster::{ClusterError, Topics};
+use verbatim_client::cluster::{ClusterError, TopicSettings, Topics};
 
 use super::STATE_TOPIC;
 use super::claims::Claims;
@@ -40,11 +40,8 @@ impl Claims {
     pub(crate) async fn prepare_state_topic(&self, only_check: bool) -> Result<(), Denied> {
         let found = self.cluster.topics(Topics::Named(&[STATE_TOPIC.to_owned()])).await?.pop();
         if let Some(found) = found {
-            let is_usable = found.partitions.len() >= 2 && {
-                let real = self.real_configs(STATE_TOPIC).await?;
-                is_compacted(&real)
-                    && !real.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("delete"))
-            };
+            let is_usable =
+                found.partitions.len() >= 2 && keeps_state(&self.real_configs(STATE_TOPIC).await?);
             let text = format!("the topic {STATE_TOPIC} needs two partitions and cleanup.policy=compact");
             return if is_usable { Ok(()) } else { Err(Denied::Unsupported(text)) };
         }
@@ -58,6 +55,11 @@ impl Claims {
                 Err(Denied::Refused { code, text }) => {
                     last = Denied::Refused { code, text: format!("topic {STATE_TOPIC}: {text}") }
                 }
+                Ok(Some((real, _))) if real.value(CLEANUP_POLICY).is_some() && !keeps_state(&real) => {
+                    return Err(Denied::Unsupported(format!(
+                        "the topic {STATE_TOPIC} needs cleanup.policy=compact, which the target does not store; let it allow compacted topics"
+                    )));
+                }
                 created => return created.map(drop),
             }
         }
@@ -67,4 +69,8 @@ impl Claims {
     pub(crate) async fn brokers(&self) -> Result<i16, Denied> {
         Ok(i16::try_from(self.cluster.brokers().await?.len()).unwrap_or(i16::MAX).max(1))
     }
+}
+
+fn keeps_state(real: &TopicSettings) -> bool {
+    is_compacted(real) && !real.value(CLEANUP_POLICY).is_some_and(|policy| policy.contains("delete"))
 }

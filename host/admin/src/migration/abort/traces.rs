@@ -117,11 +117,12 @@ pub(super) async fn delete_additions(found: &AsFound, additions: Additions) -> a
     }
     let permitted: Cluster = target.cluster.with_permit(found.clone());
     for acls in acls.chunks(CHANGES_MAX) {
-        let deleted = permitted.delete_acls(acls).await;
-        if let (Ok(_), Err(error)) = (&deleted, found.check().await) {
-            check(target, target.cluster.create_acls(acls).await.and(Err(error)))?;
+        let (outcomes, deleted) = target.asked(permitted.take_acls(acls).await)?;
+        let is_current = found.check().await;
+        if is_current.is_err() && !deleted.is_empty() {
+            check(target, target.cluster.create_acls(&deleted).await)?;
         }
-        check(target, deleted)?;
+        check(target, is_current.map(|()| outcomes))?;
     }
     let found = Recently::new(found);
     let permitted = target.cluster.with_permit(found.clone());

@@ -95,6 +95,12 @@ impl Comparison {
 
     fn judge(&mut self, heads: Both<Option<&Head>>, pair: &Pair<'_>) -> Result<(), Stop> {
         match (pair, heads.source, heads.target) {
+            // Aborted records are not copied, so their offsets are gaps too.
+            (Pair::Both(_, t), Some(source), Some(target))
+                if source.aborted && self.rules.may_compact && is_filler(t) =>
+            {
+                self.only_at_target(None, target, t)
+            }
             (Pair::Both(s, t), Some(source), Some(target)) => self.both((source, s), (target, t)),
             (Pair::Left(s), Some(source), _) if !source.aborted => self.only_at_source(source, s),
             (Pair::Right(t), source, Some(target)) => self.only_at_target(source, target, t),

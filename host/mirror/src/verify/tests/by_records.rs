@@ -157,6 +157,11 @@ fn a_filler_is_noted_and_hides_no_key_whose_tombstone_was_missed() {
     let filler = BatchBuilder::new(1).record(NewRecord::new(0, 1).key(b"text-2").header(FILLER, None));
     let bytes = Bytes::from(filler.build().unwrap());
     target[1].batch = Batch { header: Header::read(&bytes).unwrap(), bytes };
+    let mut aborted = heads(&source);
+    aborted[1].aborted = true;
+    let (walked, comparison) =
+        compared(aborted, target.clone(), Range { from: 0, to: 3 }, Rules { records_to: Some(3), ..RULES });
+    assert_eq!((differs_at(&walked), comparison.position.filler), (None, Some(1)), "for an aborted record");
     source.entries.drain(..2);
     let judged = |target: &[Head], rules| {
         let (walked, comparison) = compared(
