@@ -27,7 +27,13 @@ fn is_migrated(version: &str) -> anyhow::Result<()> {
     else {
         return Ok(());
     };
-    let (client, topic) = (old.start(&[])?, format!("without-id-{}", version.replace('.', "-")));
+    // On the way back, the mirror joins a group there.
+    let groups = [
+        "offsets.topic.replication.factor=1",
+        "offsets.topic.num.partitions=1",
+        "group.initial.rebalance.delay.ms=0",
+    ];
+    let (client, topic) = (old.start(&groups)?, format!("without-id-{}", version.replace('.', "-")));
     let (source, target) = (old.bootstrap(), new.bootstrap());
     let migrate = |options: &[&str]| {
         let mut command = Command::new(programs::verbatim()?);
