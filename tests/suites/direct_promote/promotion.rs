@@ -76,12 +76,9 @@ pub(super) fn a_running_mirror_stops_and_a_failed_promotion_continues(
     let (line, end) = (format!("promote {COPY} --quiet-ms 0 --open-transactions wait"), script.range().1);
     scene.until_end(COPY, end)?;
     let command = format!("--alter --topic {COPY} --add-config");
-    scene.expect(
-        Fixed,
-        &line,
-        1,
-        &["in progress", "kafka-configs.sh", &command, "max.message.bytes=500000"],
-    )?;
+    scene.expect(Fixed, &line, 1, &["refused", "kafka-configs.sh", &command, "max.message.bytes=500000"])?;
+    // Without the validation, the promotion begins, but this user cannot remove the protection either.
+    scene.expect(Fixed, &format!("promote {COPY} --force"), 1, &["in progress", "kafka-acls.sh"])?;
     ensure!(scene.write(Fixed, COPY)? == DENIED, "the copy stays protected");
 
     script.add(1, 1, None)?;
