@@ -236,7 +236,7 @@ impl Comparison {
         }
         if name.starts_with("retention.") || name == CLEANUP_POLICY {
             reasons.push(
-                "it has no effect until the promotion: a copy deletes the records that its source deletes"
+                "it has no effect until the promotion: a copy deletes the records that its source deletes. From then on, it can delete copied records at once"
                     .to_owned(),
             );
         } else if is_kafkas(name)

@@ -5,6 +5,7 @@ use super::topics;
 use crate::direct_readers::side::now;
 use anyhow::ensure;
 use verbatim_protocol::ApiKey;
+use verbatim_tests::kafka::target::at_leader;
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::parts::Part;
 use verbatim_tests::service::{Configs, Profile, Relay};
@@ -17,13 +18,11 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
     let (plain, starts) = (Profile::default, &[Kind::Trimmed, Kind::Windowed]);
     // A short run has only the kinds that a restriction concerns.
     let some = |kinds: &'static [Kind]| if soak() { Kind::ALL } else { kinds };
-    let moving: [(&str, Profile, &[Kind], &str); 8] = [
+    let moving: [(&str, Profile, &[Kind], &str); 6] = [
         ("confluent", Profile::confluent(), some(&[Kind::Windowed, Kind::Transactions]), "WriteTxnMarkers"),
         ("msk-serverless", Profile::msk_serverless(), some(&[Kind::Compacted]), "cleanup.policy"),
         ("warpstream", Profile::warpstream(), some(&[Kind::Compacted]), "cleanup.policy"),
-        ("ydb", Profile::ydb(), some(&[Kind::Plain]), ""),
         ("strimzi", Profile::strimzi(), &[Kind::Plain, Kind::Trimmed, Kind::Transactions], "changed configs"),
-        ("no-deletion", Profile { absent: vec![ApiKey::DeleteRecords.number()], ..plain() }, starts, ""),
         (
             "refused-deletion",
             Profile {
@@ -47,6 +46,8 @@ pub(super) fn parts(scene: &Scene) -> Vec<Part<'_>> {
         ("from-redpanda", Box::new(|| from_redpanda(scene))),
         ("one-marker", Box::new(|| one_marker(scene))),
         ("two-offsets", Box::new(|| two_offsets(scene))),
+        ("ydb", Box::new(move || moves(scene, &scene.relay(Profile::ydb())?, "ydb", some(&[Kind::Plain])))),
+        ("no-deletion", Box::new(move || no_deletion(scene, starts))),
         ("no-acls", Box::new(|| no_acls(scene))),
         ("dropped-deletion", Box::new(|| dropped_deletion(scene))),
         ("no-means", Box::new(|| no_means(scene))),
@@ -138,6 +139,16 @@ fn no_means(scene: &Scene) -> anyhow::Result<()> {
     is_refused(scene, &relay, "no-means-trimmed", "--dry-run", &["before the start of partition 0"])?;
     is_refused(scene, &relay, "no-means-compacted", CUT_OVER, &["no cleaner would remove fillers"])?;
     moves(scene, &relay, "no-means", &[Kind::Plain])
+}
+
+fn no_deletion(scene: &Scene, kinds: &[Kind]) -> anyhow::Result<()> {
+    let relay =
+        scene.relay(Profile { absent: vec![ApiKey::DeleteRecords.number()], ..Profile::default() })?;
+    moves(scene, &relay, "no-deletion", kinds)?;
+    let copy = ("no-deletion-trimmed", 0);
+    let (start, _) = at_leader(&scene.new.kafka.addresses(), copy, |leader| leader.earliest(copy))?;
+    ensure!(start == 0, "the restriction was never met: the copy begins at {start}");
+    Ok(())
 }
 
 fn dropped_deletion(scene: &Scene) -> anyhow::Result<()> {

@@ -57,7 +57,7 @@ fn moved_groups(scene: &mut Scene) -> anyhow::Result<()> {
     scene.expect(
         "mirror --once --topics orders --groups foreign",
         1,
-        &["group foreign is failed", "delete the group at the target"],
+        &["group foreign is failed", "delete its offsets for this topic at the target"],
     )?;
     Ok(())
 }

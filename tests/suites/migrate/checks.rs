@@ -35,7 +35,7 @@ pub(super) fn all_problems_are_reported_at_once(
     let options = format!("--topics {good} --groups {prefix}-group --allow-split-groups --dry-run");
     let output = run::run_within(&mut clusters.command(mode, &options)?, b"", PATIENCE)?;
     let output = check(output, 0, &[&format!("copy {good}"), "about ", "also reads"])?;
-    ensure!(output.stdout.lines().count() <= 30, "the plan does not fit a screen: {output}");
+    ensure!(output.stdout.lines().count() <= 24, "the plan does not fit a screen: {output}");
     ensure!(traces(new, prefix)? == before && !traces(new, &good)?.contains(&good), "the target was changed");
     Ok(())
 }

@@ -56,7 +56,7 @@ impl Run<'_> {
                 let (configs, command) =
                     (words(&changes), configs_command(&address(self.claims), topic, &changes));
                 let why = format!(
-                    "the target does not accept its settings ({configs}): {denied}; change them with `{command}`, {REPEAT}"
+                    "the target does not accept its settings ({configs}): {denied}; stop its mirrors, change them with `{command}`, {REPEAT}"
                 );
                 Err(NotPromoted::failed(topic, &why))
             }

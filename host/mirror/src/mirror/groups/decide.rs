@@ -24,8 +24,7 @@ use crate::mirror::state::GroupStatus;
 pub(super) const HAS_MEMBERS: &str = "the group has members at the target";
 const WAIT: &str = "Let the mirror run until the copy has reached the offset. If the offset is beyond the end of the source, reset it there.";
 const STOP_MEMBERS: &str = "Stop the members at the target. If the group has moved, remove it from --groups.";
-const DECIDE: &str =
-    "If the group has moved, remove it from --groups. Otherwise, delete the group at the target.";
+const DECIDE: &str = "If the group has moved, remove it from --groups. Otherwise, delete its offsets for this topic at the target with kafka-consumer-groups.sh --delete-offsets.";
 
 /// The memory of a running mirror for one group.
 #[derive(Debug, Default)]
