@@ -14,11 +14,12 @@ use verbatim_tests::{programs, run};
 
 pub(super) const SKIPPED: Scenario = ("skipped", a_group_that_starts_too_early_is_no_success);
 pub(super) const LEFT_BEHIND: Scenario = ("left", forgotten_copies_are_named_and_can_be_deleted);
-pub(super) const ALL: [Scenario; 8] = [
+pub(super) const ALL: [Scenario; 9] = [
     ("members", obstacles_come_at_once_and_before_the_fence),
     SKIPPED,
     ("shown", changes_and_idle_options_are_shown),
     ("acls", acls_can_follow_later_but_only_once),
+    ("rewound", a_group_that_moves_later_can_be_reset),
     ("swapped", swapped_addresses_are_noticed),
     ("expired", the_way_back_knows_of_retention),
     LEFT_BEHIND,
@@ -134,6 +135,26 @@ fn acls_can_follow_later_but_only_once(clusters: &Clusters, mode: Mode, topic: &
     Ok(())
 }
 
+fn a_group_that_moves_later_can_be_reset(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
+    let (Clusters { old, new, .. }, group) = (clusters, format!("{topic}-late {topic} 0"));
+    let migrate = |options: &str| clusters.migrate(mode, topic, &format!("{AT_ONCE} {options}"));
+    create(old, topic)?;
+    migrate("")?.end(0)?;
+    old.run(&format!("commit {group} 8"))?;
+    let ended = migrate("")?.end(0)?;
+    ensure!(new.run(&format!("offset {group}"))? == "8", "{ended}");
+    new.run(&format!("commit {group} 2"))?;
+    let ended = migrate("")?.end(0)?;
+    ensure!(new.run(&format!("offset {group}"))? == "2", "{ended}");
+
+    let remedy = format!("at {} with kafka-consumer-groups.sh --delete-offsets", old.bootstrap());
+    has(&migrate("--back")?.end(1)?, "problems", &[&remedy])?;
+    old.run(&format!("forget {group}"))?;
+    let ended = migrate("--back")?.end(0)?;
+    ensure!(old.run(&format!("offset {group}"))? == "2", "{ended}");
+    Ok(())
+}
+
 fn swapped_addresses_are_noticed(clusters: &Clusters, mode: Mode, topic: &str) -> anyhow::Result<()> {
     let Clusters { old, new, .. } = clusters;
     let is_refused = |options: &str| {
@@ -141,7 +162,12 @@ fn swapped_addresses_are_noticed(clusters: &Clusters, mode: Mode, topic: &str) -
             between((new, User::Admin), old, &format!("--topics {topic} {AT_ONCE} {options}"))?.end(1)?;
         has(ended.never_says(&["--replace", "--continue-existing"])?, "problems", &["swapped"])
     };
+    let is_warned = || {
+        let options = format!("--topics {topic} --back --dry-run");
+        has(&between((new, User::Admin), old, &options)?.end(0)?, "notes", &["swapped"])
+    };
     create(old, topic)?;
+    is_warned()?;
     is_refused("")?;
     new.run(&format!("create {topic} 1 1"))?;
     is_refused("")?;
@@ -152,6 +178,7 @@ fn swapped_addresses_are_noticed(clusters: &Clusters, mode: Mode, topic: &str) -
     for _ in 0..2 {
         clusters.migrate(mode, topic, &format!("{AT_ONCE} --back"))?.end(0)?.never_says(&["are swapped"])?;
     }
+    is_warned()?;
     are_equal(clusters, topic)
 }
 
@@ -192,6 +219,9 @@ fn forgotten_copies_are_named_and_can_be_deleted(
     first.reaches("waiting")?;
     first.signal(Signal::INT)?;
     first.end(1)?;
+    if matches!(mode, Mode::Direct) {
+        between((new, User::Admin), old, &format!("--topics {kept} --abort"))?.end(1)?.says(&["swapped"])?;
+    }
     old.run(&format!("delete {deleted}"))?;
 
     let narrower = clusters.migrate(mode, kept, "--dry-run")?.end(0)?;

@@ -3,6 +3,7 @@
 use super::zookeeper::fill;
 use anyhow::{Context, ensure};
 use std::process::Command;
+use verbatim_tests::host::Home;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::kafka::zookeeper::OldKafka;
 use verbatim_tests::migration::Migrating;
@@ -18,6 +19,20 @@ fn topics_without_ids_are_migrated_directly() -> anyhow::Result<()> {
 #[test]
 fn topics_return_to_kafka_2_8() -> anyhow::Result<()> {
     is_migrated("2.8.2")
+}
+
+#[test]
+#[ignore = "long: waits for a group coordinator that never comes"]
+fn a_target_without_a_group_coordinator_is_refused() -> anyhow::Result<()> {
+    let Some(mut target) = OldKafka::new("2.8.2")? else { return Ok(()) };
+    target.start(&["offsets.topic.replication.factor=3"])?;
+    let home = Home::new()?;
+    let source = home.start()?;
+    source.create_topic("orders", 1, &[])?;
+    let mut command = Command::new(programs::verbatim()?);
+    command.args(["migrate", "--direct", "--topics", "orders", "--yes"]);
+    command.args(["--source", &source.bootstrap(), "--target", &target.bootstrap()]);
+    Migrating::start(command)?.end(1)?.says(&["offsets.topic.replication.factor"]).map(drop)
 }
 
 /// Kills a first command while it waits, so that the second one must recognize the topic.

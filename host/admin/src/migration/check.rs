@@ -171,6 +171,12 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
         } else if item.remedy.as_ref().is_some_and(|remedy| remedy.contains("--rename")) {
             item.remedy = Some(NO_RENAME.to_owned());
         }
+        // With --back, the option --target names the other cluster.
+        item.remedy = item.remedy.take().map(|remedy| {
+            remedy
+                .replace("at the target", &format!("at {}", plan.target))
+                .replace("start the mirror again", "repeat the command")
+        });
     }
     // The obstacles decide about pending groups. Patterns are checked for all topics. The cluster may still list a
     // host that was killed, and the mirror asks again once it is back.

@@ -53,6 +53,8 @@ pub(super) struct Topic {
     pub(super) home: Home,
     /// The target's topic, if it is or was a direct copy.
     pub(super) copy: Option<Described>,
+    /// True if the source has got its topic by `--back`.
+    pub(super) has_returned: bool,
 }
 
 /// The cluster in which applications are to write to a topic.
@@ -217,7 +219,9 @@ pub(super) async fn find(
             config.direct().is_some() && target.copies.was_unpromoted(&info.name, info.id),
         );
         let copy = theirs.direct.get(&info.name).cloned();
-        topics.push(Topic { source: info, target: found, role, home, copy });
+        let has_returned =
+            ours.direct.get(&info.name).and_then(|own| own.choices).is_some_and(|had| had.is_back);
+        topics.push(Topic { source: info, target: found, role, home, copy, has_returned });
     }
     topics.sort_by(|one, other| one.source.name.cmp(&other.source.name));
     let is_host = is_host(&first, controller).await? == Some(true);

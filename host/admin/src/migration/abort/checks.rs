@@ -43,6 +43,12 @@ pub(super) fn check_patterns(
 
 /// Checks that no topic has moved.
 pub(super) async fn check_roles(config: &MigrationConfig, roles: &Roles) -> anyhow::Result<()> {
+    let copies = roles.names(|topic| topic.role == Role::SourceIsCopy(true) && topic.copy.is_none());
+    ensure!(
+        copies.is_empty(),
+        "nothing was changed: {} is being copied in the other direction; check whether --source and --target are swapped. If that copy is a standby, the promotion cannot be undone; return with --back",
+        named(&copies)
+    );
     let mut promoted = having(roles, |role| {
         matches!(role, Role::Promoting { .. } | Role::Promoted(_) | Role::SourceIsCopy(true))
     });

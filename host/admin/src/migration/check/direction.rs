@@ -25,6 +25,15 @@ pub(super) fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) {
             plan.warn(text);
         }
     }
+    let leaving = roles.names(|topic| {
+        topic.role == Role::Absent || topic.has_returned && matches!(topic.role, Role::Replaced(_))
+    });
+    if config.is_back && !leaving.is_empty() && leaving.len() == roles.topics.len() {
+        plan.warn(format!(
+            "this moves {} to {to}, which does not seem to be its old cluster; {SWAPPED}",
+            named(&leaving)
+        ));
+    }
     let returning = roles.names(|topic| matches!(topic.role, Role::Replaced(_)) && topic.copy.is_none());
     if !config.is_back && !returning.is_empty() {
         let text =

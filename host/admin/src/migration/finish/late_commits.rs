@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use verbatim_client::cluster::GroupOffset;
+use verbatim_client::cluster::{Cluster, ClusterError, GroupOffset};
 use verbatim_mirror::direct::Mandate;
 use verbatim_protocol::names::RECEIPT_PREFIX;
 
@@ -41,9 +41,7 @@ impl Moved<'_> {
             {
                 behind.push(id);
             } else if !late.is_empty() {
-                let node = target.asked(cluster.coordinator(id).await)?;
-                let codes = target.asked(cluster.swap_group_offsets((node, id), &late).await)?;
-                behind.extend(codes.iter().any(|code| *code != Some(0)).then_some(id));
+                behind.extend((!target.asked(commit(&cluster, id, &late).await)?).then_some(id));
             }
             report.groups.push(id.clone());
         }
@@ -80,6 +78,23 @@ impl Moved<'_> {
         });
         late.collect()
     }
+}
+
+/// Commits offsets with their receipts, without which a repetition would undo a reset at the target. Returns true if all have arrived.
+async fn commit(target: &Cluster, id: &str, late: &[(i64, GroupOffset)]) -> Result<bool, ClusterError> {
+    let codes = target.swap_group_offsets((target.coordinator(id).await?, id), late).await?;
+    let arrived = late.iter().zip(codes).filter(|(_, code)| *code == Some(0));
+    let receipts =
+        Vec::from_iter(arrived.map(|((_, one), _)| GroupOffset { metadata: String::new(), ..one.clone() }));
+    if !receipts.is_empty() {
+        let id = format!("{RECEIPT_PREFIX}{id}");
+        match target.coordinator(&id).await {
+            // Receipts are optional.
+            Err(error) if error.is_unauthorized() => {}
+            node => _ = target.commit_group_offsets(node?, &id, &receipts).await?,
+        }
+    }
+    Ok(receipts.len() == late.len())
 }
 
 /// Returns true if a group is ahead at the target, and no receipt shows that it began at a copied offset.

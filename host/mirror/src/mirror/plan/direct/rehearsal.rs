@@ -4,12 +4,14 @@ mod needs;
 mod play;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{At, Cluster, Partition};
 use verbatim_protocol::clock::now_ms;
-use verbatim_protocol::names::first_of;
+use verbatim_protocol::names::{STATE_TOPIC, first_of};
 
 use super::Allowed;
 use super::gaps::Fillable;
@@ -28,6 +30,9 @@ use play::{Findings, Player};
 
 /// The number of scratch topics that exist at the same time.
 const PLAYING_MAX: usize = 16;
+/// The time in which a new cluster creates the topic of its group coordinators, and the pause between two questions.
+const COORDINATOR_MAX: Duration = Duration::from_secs(45);
+const COORDINATOR_PAUSE: Duration = Duration::from_millis(500);
 /// The bytes of each partition in which records that are too large are looked for.
 const SAMPLE_BYTES: usize = 16 << 20;
 
@@ -80,6 +85,7 @@ impl Rehearsal {
         topics: (&[&str], &[&str]),
     ) -> Result<(), Denied> {
         let Player { config, direct } = player;
+        self.problems.extend(check_coordinator(&direct.claims.cluster).await.err());
         let scratch = direct.scratch().await?;
         let groups = needs::group(config, (source, direct), topics).await?;
         let playing = groups.iter().map(|(need, _)| player.play(&scratch, need)).collect();
@@ -119,7 +125,8 @@ impl Rehearsal {
                 }
             }
         }
-        (self.notes, self.problems) = (notes.texts(), problems.texts());
+        self.notes = notes.texts();
+        self.problems.extend(problems.texts());
         self.steps = steps.into_iter().map(|step| step.name().to_owned()).collect();
         match kept.into_iter().flatten().next() {
             Some(error) => self.notes.push(format!(
@@ -142,6 +149,21 @@ impl Sentences {
     fn texts(&self) -> Vec<String> {
         self.0.iter().map(|(text, topics)| format!("{}: {text}", first_of(topics, topics.len()))).collect()
     }
+}
+
+/// Checks that the group of the mirrors has a coordinator. No partition is copied without it.
+async fn check_coordinator(target: &Cluster) -> Result<(), String> {
+    let begun = Instant::now();
+    while let Some(error) = target.coordinator(STATE_TOPIC).await.err().filter(|error| error.is_temporary()) {
+        if begun.elapsed() > COORDINATOR_MAX {
+            return Err(format!(
+                "the target has no group coordinator: {}; remedy: Check that it has as many running brokers as offsets.topic.replication.factor.",
+                error.cause()
+            ));
+        }
+        sleep(COORDINATOR_PAUSE).await;
+    }
+    Ok(())
 }
 
 /// Repeats the checks of the dry run for the records of a topic, if the target can do less than they have assumed.
