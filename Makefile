@@ -64,7 +64,7 @@ fuzz: ## fuzz each parser for FUZZ_SECONDS, or some of them, as in `make fuzz FU
 	@sh tests/tools/fuzz.sh $(FUZZ_SECONDS) $(FUZZ)
 
 bench: build ## run the benchmarks, or one of them, as in `make bench BENCH=mirrormaker`
-	@for tool in kafka mirrormaker; do sh tests/tools/$$tool.sh || exit; done
+	@for tool in kafka mirrormaker python; do sh tests/tools/$$tool.sh || exit; done
 	$(CARGO) bench --locked --workspace --bench '$(BENCH)'
 
 plot: ## draw the comparison with MirrorMaker 2 in docs/images

@@ -27,7 +27,8 @@ def third_party():
     for package in sorted(used.values(), key=lambda one: (one["name"], one["version"])):
         name = f"{package['name']} {package['version']} ({package['license'] or 'see the text'})"
         folder = pathlib.Path(package["manifest_path"]).parent
-        texts = [path.read_text(encoding="utf-8", errors="replace") for path in sorted(folder.iterdir()) if is_license(path)]
+        paths = [*sorted(folder.iterdir()), *folder.glob("liblz4/lib/LICENSE")]
+        texts = [path.read_text(encoding="utf-8", errors="replace") for path in paths if is_license(path)]
         for text in texts or ["The package does not contain a license text; its license is named above.\n"]:
             users.setdefault(text.strip(), []).append(name)
     rule = "\n" + "=" * 80 + "\n"

@@ -1,32 +1,45 @@
 //! Compares direct copies with MirrorMaker 2, as `support/comparison.rs` describes. The clocks of both programs start when the first
-//! record has arrived. Verbatim's processor time is that of its whole process, and the time from its start to its end is also shown.
+//! record has arrived. Verbatim's processor time is that of its whole process.
 //!
-//! Also measures the cost of gaps, for which a host serves as the source, and the memory that many partitions need. The results are
+//! A migration of each topic then shows how good its plan's estimate is. The parts `gaps` and `memory` measure the means for gaps,
+//! for which a host serves as the source, and many partitions. `VERBATIM_PARTS` selects among them and the topics. The results are
 //! also written to `target/bench/direct.json`.
 
 #![expect(clippy::print_stdout, reason = "a benchmark prints what it measured")]
 
-use anyhow::{anyhow, ensure};
+use anyhow::{Context as _, anyhow, ensure};
+use rustix::process::Signal;
 use serde_json::{Value, json};
+use std::process::Command;
 use std::thread;
 use std::time::Instant;
-use verbatim_tests::bench::{self, Topic, median, megabytes};
+use verbatim_tests::bench::{self, Topic, megabytes};
 use verbatim_tests::client::Client;
-use verbatim_tests::comparison::{BROKER, Comparison, Filled, PATIENCE, Run};
+use verbatim_tests::comparison::{BROKER, Comparison, Distant, Filled, PATIENCE, Run};
 use verbatim_tests::host::{Home, Host};
 use verbatim_tests::kafka::STEADY;
 use verbatim_tests::kafka::target::{Target, User};
+use verbatim_tests::migration::Migrating;
+use verbatim_tests::parts::is_selected;
 use verbatim_tests::run::{Cost, measure};
 use verbatim_tests::script::Script;
-use verbatim_tests::wait_for;
+use verbatim_tests::{programs, wait_for};
 
-/// The producer's default batches of 16 KiB, the largest batches that a broker accepts by default, and batches of one record.
-const TOPICS: [Topic; 3] = [
-    Topic::UNCOMPRESSED,
-    Topic { name: "large", codec: "lz4", batch_bytes: 1_000_000, ..Topic::UNCOMPRESSED },
-    Topic::SINGLE,
+const NEAR: &[Distant] = &[Distant::Neither];
+const TOPICS: [(Topic, &[Distant]); 8] = [
+    (Topic::LZ4, &[Distant::Neither, Distant::Source, Distant::Target]),
+    (Topic { name: "old", days: 3, ..Topic::LZ4 }, &[Distant::Target]),
+    (Topic { name: "wide", partitions: 400, ..Topic::LZ4 }, NEAR),
+    (Topic { name: "start", start: 10_000_000, ..Topic::LZ4 }, NEAR),
+    (
+        Topic { name: "transactions", records: 100_000, transaction: 50, ..Topic::LZ4 },
+        &[Distant::Neither, Distant::Target],
+    ),
+    (Topic { name: "large", batch_bytes: 1_000_000, ..Topic::LZ4 }, NEAR),
+    (Topic::UNCOMPRESSED, NEAR),
+    (Topic::SINGLE, NEAR),
 ];
-const WIDE: Topic = Topic { name: "wide", partitions: 2_000, ..Topic::UNCOMPRESSED };
+const MANY: Topic = Topic { name: "memory", partitions: 10_000, start: 10_000, ..Topic::LZ4 };
 /// The log start offset that fillers must reach.
 const START: u32 = 150_000_000;
 /// The number of partitions with transactions.
@@ -35,43 +48,76 @@ const PARTITIONS: i32 = 8;
 const MEANS: [(&str, User, u32); 2] = [("markers", User::Admin, 3_000), ("transactions", User::Limited, 500)];
 
 fn main() -> anyhow::Result<()> {
-    let Some(bench) = Comparison::start()? else { return Ok(()) };
-    let mut cases = Vec::new();
-    let is_compared = !std::env::var("VERBATIM_PARTS").is_ok_and(|parts| parts == "gaps");
-    for topic in TOPICS.into_iter().filter(|_| is_compared) {
-        let mut seconds = Vec::new();
-        let case = bench.compare(topic, |filled, name| {
-            let (run, cost) = copy(&bench, filled, name)?;
-            seconds.push(cost.seconds);
-            Ok((run, bench.check_and_delete(filled, &bench::client(&bench.target)?, name)?))
-        })?;
-        println!("{case}{:<32} {:>10.1}\n", "seconds of the whole process", median(seconds));
-        cases.push(case);
+    let Some(bench) = Comparison::start(true)? else { return Ok(()) };
+    let (mut cases, mut migrations) = (Vec::new(), Vec::new());
+    for (topic, distances) in TOPICS.into_iter().filter(|(topic, _)| is_selected(topic.name)) {
+        let filled = &bench.fill(topic)?;
+        for &distant in distances {
+            let case = bench.compare(filled, distant, |name| {
+                let (run, _) = copy(&bench, filled, distant, name)?;
+                Ok((run, bench.check_and_delete(filled, &bench::client(&bench.target)?, name)?))
+            })?;
+            print!("{case}");
+            cases.push(case);
+            migrations.push(migrate(&bench, filled, distant)?);
+        }
+        bench::delete_topic(&bench::client(&bench.source)?, topic.name)?;
     }
-    let Some(target) = Target::start(1, &[STEADY, BROKER].concat(), None)? else { return Ok(()) };
-    let home = Home::new()?;
-    let gaps = Gaps { source: home.start()?, target };
-    let mut more = vec![("start", gaps.start_above_zero(bench.scaled(START))?)];
-    for (means, user, transactions) in MEANS {
-        more.push((means, gaps.transactions(means, user, bench.scaled(transactions))?));
+    let mut more = vec![("migrations", migrations.into())];
+    if is_selected("gaps")
+        && let Some(target) = Target::start(1, &[STEADY, BROKER].concat(), None)?
+    {
+        let home = Home::new()?;
+        let gaps = Gaps { source: home.start()?, target };
+        more.push(("start", gaps.start_above_zero(bench.scaled(START))?));
+        for (means, user, transactions) in MEANS {
+            more.push((means, gaps.transactions(means, user, bench.scaled(transactions))?));
+        }
     }
-    drop(gaps);
-    more.push(("wide", many_partitions(&bench)?));
+    if is_selected(MANY.name) {
+        more.push(("wide", many_partitions(&bench)?));
+    }
     println!("\nThe results are in {}", bench.save("direct", &cases, &more)?.display());
     Ok(())
 }
 
-fn copy(bench: &Comparison, filled: &Filled, name: &str) -> anyhow::Result<(Run, Cost)> {
-    let target = bench::client(&bench.target)?;
-    bench.verbatim((filled.topic.name, name), &["--direct", "--target", &bench.target.bootstrap()], || {
+fn copy(bench: &Comparison, filled: &Filled, distant: Distant, name: &str) -> anyhow::Result<(Run, Cost)> {
+    let (client, [source, target]) = (bench::client(&bench.target)?, bench.addresses(distant));
+    bench.verbatim((filled.topic.name, name), &["--direct", "--source", &source, "--target", &target], || {
         bench.wait_for_first_record(filled, name)?;
-        bench.clock(None, || filled.wait_for_ends(&target, name))
+        bench.clock(None, || filled.wait_for_ends(&client, name))
     })
 }
 
+/// Compares the estimate of a plan with the time until the cut-over is offered.
+fn migrate(bench: &Comparison, filled: &Filled, distant: Distant) -> anyhow::Result<Value> {
+    let (topic, [source, target]) = (filled.topic.name, bench.addresses(distant));
+    let mut command = Command::new(programs::verbatim()?);
+    command.args(["migrate", "--direct", "--source", &source, "--target", &target, "--topics", topic]);
+    let mut migration = Migrating::start(command)?;
+    let plan = migration.until("plan", |value| value["seconds"].is_number())?;
+    let (estimated, began) =
+        (plan.get("seconds").and_then(Value::as_f64).context("no estimate")?, Instant::now());
+    while migration
+        .next_before(began + PATIENCE)?
+        .context("no offer")?
+        .get("phase")
+        .is_none_or(|phase| phase != "waiting")
+    {}
+    let seconds = began.elapsed().as_secs_f64();
+    migration.signal(Signal::INT)?;
+    migration.end_with_any(&[0, 1, 130])?;
+    bench.check_and_delete(filled, &bench::client(&bench.target)?, topic)?;
+    filled.producer_seconds.iter().for_each(|seconds| println!("the source's producer: {seconds:.1} s"));
+    println!("a migration: {seconds:.1} s, estimated {estimated:.0} s, ratio {:.2}\n", estimated / seconds);
+    Ok(
+        json!({ "topic": topic, "distant": distant, "seconds": seconds, "estimated": estimated, "producer_seconds": filled.producer_seconds }),
+    )
+}
+
 fn many_partitions(bench: &Comparison) -> anyhow::Result<Value> {
-    let filled = bench.fill(Topic { partitions: bench.scaled(WIDE.partitions), ..WIDE })?;
-    let (_, Cost { seconds, peak_kib, .. }) = copy(bench, &filled, WIDE.name)?;
+    let filled = bench.fill(Topic { partitions: bench.scaled(MANY.partitions), ..MANY })?;
+    let (_, Cost { seconds, peak_kib, .. }) = copy(bench, &filled, Distant::Neither, MANY.name)?;
     let (partitions, source_mb, peak_mib) =
         (filled.topic.partitions, megabytes(filled.bytes), peak_kib / 1_024);
     println!(

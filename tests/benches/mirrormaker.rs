@@ -8,11 +8,12 @@
 use anyhow::{Context as _, ensure};
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{MetadataRequest, TopicName};
-use verbatim_tests::bench::{Topic, median, megabytes};
+use verbatim_tests::bench::{self, Topic, median, megabytes};
 use verbatim_tests::client::Client;
-use verbatim_tests::comparison::{Comparison, Filled, PATIENCE, Run};
+use verbatim_tests::comparison::{Comparison, Distant, Filled, PATIENCE, Run};
 use verbatim_tests::exact::EXACT;
 use verbatim_tests::host::{Home, Host};
+use verbatim_tests::parts::is_selected;
 use verbatim_tests::relay::FetchLoop;
 use verbatim_tests::{BesideLog as _, wait_for};
 
@@ -25,14 +26,14 @@ const TOPICS: [Topic; 4] = [
 ];
 
 fn main() -> anyhow::Result<()> {
-    let Some(bench) = Comparison::start()? else { return Ok(()) };
+    let Some(bench) = Comparison::start(false)? else { return Ok(()) };
     let home = Home::new()?.arguments(&["--join", &bench.target.bootstrap(), "--node-id", "100"]);
     let host = home.start()?;
     let source = *bench.source.addresses().first().context("no broker")?;
     let mut cases = Vec::new();
-    for topic in TOPICS {
-        let mut rates = Vec::new();
-        let case = bench.compare(topic, |filled, name| {
+    for topic in TOPICS.into_iter().filter(|topic| is_selected(topic.name)) {
+        let (filled, mut rates) = (&bench.fill(topic)?, Vec::new());
+        let case = bench.compare(filled, Distant::Neither, |name| {
             let discarded =
                 FetchLoop::connect(source, topic.name, topic.partitions)?.discard(filled.topic.records)?;
             rates.push(megabytes(filled.bytes) / discarded.seconds);
@@ -41,6 +42,7 @@ fn main() -> anyhow::Result<()> {
         let case = case.beside("the host", || home.log())?;
         println!("{case}a loop that fetches and discards: {:.0} MB/s\n", median(rates));
         cases.push(case);
+        bench::delete_topic(&bench::client(&bench.source)?, topic.name)?;
     }
     println!("The results are in {}", bench.save("mirrormaker", &cases, &[])?.display());
     Ok(())
@@ -51,15 +53,19 @@ fn copy(bench: &Comparison, host: &Host, filled: &Filled, name: &str) -> anyhow:
     let (topic, leader) = (filled.topic, Client::connect(host.address())?);
     host.create_topic(name, topic.partitions, &[EXACT])?;
     wait_until_in_sync(&leader, name, 2)?;
-    let (run, _) = bench.verbatim((topic.name, name), &["--target", &host.bootstrap()], || {
-        bench.clock(Some(host.process()), || {
-            // The high watermark counts only records that the broker has, as long as it is in sync.
-            filled.wait_for_ends(&leader, name)?;
-            let bytes = topic.log_bytes(&bench.target.data(), name)?;
-            ensure!(bytes == filled.bytes, "the broker has {bytes} of {} bytes", filled.bytes);
-            Ok(())
-        })
-    })?;
+    let (run, _) = bench.verbatim(
+        (topic.name, name),
+        &["--source", &bench.source.bootstrap(), "--target", &host.bootstrap()],
+        || {
+            bench.clock(Some(host.process()), || {
+                // The high watermark counts only records that the broker has, as long as it is in sync.
+                filled.wait_for_ends(&leader, name)?;
+                let bytes = topic.log_bytes(&bench.target.data(), name)?;
+                ensure!(bytes == filled.bytes, "the broker has {bytes} of {} bytes", filled.bytes);
+                Ok(())
+            })
+        },
+    )?;
     Ok((run, bench.check_and_delete(filled, &leader, name)?))
 }
 

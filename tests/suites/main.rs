@@ -14,6 +14,7 @@ mod compaction;
 mod crash;
 mod direct;
 mod direct_applications;
+mod direct_distant;
 mod direct_modules;
 mod direct_promote;
 mod direct_readers;

@@ -10,8 +10,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
+use verbatim_batch::{BatchBuilder, Codec, Header, NewRecord, assemble};
+use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use verbatim_protocol::messages::delete_topics_request::DeleteTopicState;
-use verbatim_protocol::messages::{DeleteTopicsRequest, TopicName};
+use verbatim_protocol::messages::{DeleteRecordsRequest, DeleteTopicsRequest, TopicName};
 use verbatim_sim::Random;
 
 /// The variable with options for Java that override its command line.
@@ -45,6 +47,12 @@ pub struct Topic {
     pub codec: &'static str,
     /// The producer's `batch.size`. With 0, each batch has one record.
     pub batch_bytes: u32,
+    /// The log start offset of each partition.
+    pub start: u32,
+    /// The number of records in each transaction; 0 for none.
+    pub transaction: u32,
+    /// The age of the records.
+    pub days: u32,
 }
 
 impl Topic {
@@ -56,6 +64,9 @@ impl Topic {
         record_bytes: 1_024,
         codec: "none",
         batch_bytes: 16_384,
+        start: 0,
+        transaction: 0,
+        days: 0,
     };
     /// The same records, compressed.
     pub const LZ4: Self = Self { name: "lz4", codec: "lz4", ..Self::UNCOMPRESSED };
@@ -68,9 +79,77 @@ impl Topic {
     /// # Errors
     /// Fails if the topic exists or the producer fails.
     pub fn fill(&self, kafka: &Kafka) -> anyhow::Result<u64> {
-        create_topic(&client(kafka)?, self.name, self.partitions)?;
-        self.produce(&kafka.bootstrap(), None)?;
-        self.log_bytes(&kafka.data(), self.name)
+        Ok(self.fill_timed(kafka)?.0)
+    }
+
+    /// Does the same, and also returns the seconds of the producer if it has transactions.
+    ///
+    /// # Errors
+    /// As [`Topic::fill`].
+    pub fn fill_timed(&self, kafka: &Kafka) -> anyhow::Result<(u64, Option<f64>)> {
+        let client = client(kafka)?;
+        create_topic(&client, self.name, self.partitions)?;
+        if self.start > 0 {
+            self.raise_start(&client)?;
+        }
+        let before = self.log_bytes(&kafka.data(), self.name)?;
+        let seconds = match (self.transaction, self.days) {
+            (0, 0) => self.produce(&kafka.bootstrap(), None).map(|()| None)?,
+            _ => Some(self.write_history(&kafka.bootstrap())?).filter(|_| self.transaction > 0),
+        };
+        let bytes = self.log_bytes(&kafka.data(), self.name)?.saturating_sub(before);
+        if self.start > 0 {
+            self.delete_start(&client)?;
+        }
+        Ok((bytes, seconds))
+    }
+
+    /// Writes empty records up to the start.
+    fn raise_start(&self, client: &Client) -> anyhow::Result<()> {
+        let batch = |count: u32| {
+            let now = verbatim_protocol::clock::now_ms();
+            let all = (0..i32::try_from(count)?)
+                .fold(BatchBuilder::new(0), |all, delta| all.record(NewRecord::new(delta, now)));
+            let header = Header::read(&all.build()?).context("no header")?;
+            let header = Header { attributes: header.attributes.with_codec(Codec::Zstd), ..header };
+            anyhow::Ok(assemble(&header, &zstd::bulk::compress(&all.plain_records()?, 1)?)?)
+        };
+        for (count, times) in [(100_000, self.start / 100_000), (self.start % 100_000, 1)] {
+            let Some(batch) = (count > 0).then(|| batch(count)).transpose()? else { continue };
+            let partitions = 0..i32::try_from(self.partitions)?;
+            for index in (0..times).flat_map(|_| partitions.clone()) {
+                let response = client.produce((self.name, index), None, &batch)?;
+                ensure!(response.error_code == 0, "{response:?}");
+            }
+        }
+        Ok(())
+    }
+
+    fn delete_start(&self, client: &Client) -> anyhow::Result<()> {
+        let partitions = (0..i32::try_from(self.partitions)?).map(|index| {
+            DeleteRecordsPartition::default().with_partition_index(index).with_offset(self.start.into())
+        });
+        let topic = DeleteRecordsTopic::default()
+            .with_name(TopicName(self.name.into()))
+            .with_partitions(partitions.collect());
+        let response =
+            client.call(&DeleteRecordsRequest::default().with_timeout_ms(30_000).with_topics(vec![topic]))?;
+        ensure!(
+            response.topics.iter().flat_map(|topic| &topic.partitions).all(|one| one.error_code == 0),
+            "{response:?}"
+        );
+        Ok(())
+    }
+
+    /// Writes the records with librdkafka, which can choose their transactions and timestamps. Returns its seconds.
+    fn write_history(&self, bootstrap: &str) -> anyhow::Result<f64> {
+        let values = tempfile::NamedTempFile::new()?;
+        fs::write(&values, self.values())?;
+        let [partitions, records, transaction, days] =
+            [self.partitions, self.records, self.transaction, self.days].map(|number| number.to_string());
+        let file = values.path().display().to_string();
+        let arguments = [bootstrap, self.name, &partitions, &records, &file, self.codec, &transaction, &days];
+        Ok(tools::python("history.py")?.context("no Python")?.succeed(&arguments)?.trim().parse()?)
     }
 
     /// Writes the records with Kafka's producer, at this number per second or as fast as possible.

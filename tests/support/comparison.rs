@@ -7,6 +7,7 @@
 use crate::bench::{self, Topic, median, megabytes};
 use crate::client::Client;
 use crate::connect::Worker;
+use crate::distance::Line;
 use crate::kafka::{Kafka, STEADY};
 use crate::load::setting;
 use crate::run::{Cost, cpu_seconds, measure};
@@ -26,6 +27,7 @@ pub const BROKER: &[&str] = &[
     "replica.socket.receive.buffer.bytes=-1",
     "log.initial.task.delay.ms=100",
     "log.segment.delete.delay.ms=100",
+    "log.flush.start.offset.checkpoint.interval.ms=1000",
 ];
 
 /// The settings of MirrorMaker's connector, which copies records and does nothing else.
@@ -37,6 +39,7 @@ const CONNECTOR: &[(&str, &str)] = &[
     ("sync.topic.acls.enabled", "false"),
     ("sync.topic.configs.enabled", "false"),
     ("source.consumer.max.partition.fetch.bytes", "4194304"),
+    ("source.consumer.isolation.level", "read_committed"),
     ("source.consumer.max.poll.records", "10000"),
     ("source.consumer.receive.buffer.bytes", "-1"),
     ("producer.override.batch.size", "1000000"),
@@ -60,6 +63,23 @@ const WORKER: &str = "\
     value.converter=org.apache.kafka.connect.converters.ByteArrayConverter\n\
     header.converter=org.apache.kafka.connect.converters.ByteArrayConverter\n\
     offset.storage.file.filename=offsets";
+
+/// The round-trip time to a distant broker.
+const ROUND_TRIP: Duration = Duration::from_millis(30);
+/// The time from which on a copy of Verbatim is measured only once.
+const LONG_SECONDS: f64 = 20.0;
+
+/// The broker that both programs reach through a long line.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Distant {
+    /// Both are on loopback.
+    Neither,
+    /// The source.
+    Source,
+    /// The target.
+    Target,
+}
 
 /// The cost of one copy.
 #[derive(Debug, Serialize)]
@@ -87,6 +107,7 @@ struct Figures {
 #[derive(Debug, Serialize)]
 pub struct Case {
     topic: Topic,
+    distant: Distant,
     source_mb: f64,
     verbatim: Figures,
     mirrormaker: Figures,
@@ -100,6 +121,8 @@ pub struct Comparison {
     /// The target's broker.
     pub target: Kafka,
     worker: Worker,
+    /// The lines to source and target.
+    lines: [Line; 2],
     rounds: u64,
     percent: u64,
 }
@@ -111,16 +134,20 @@ pub struct Filled {
     pub topic: Topic,
     /// The size of its logs.
     pub bytes: u64,
-    /// The end offset of each partition.
+    /// The seconds that its producer has taken, if it has transactions.
+    pub producer_seconds: Option<f64>,
+    /// The end offset of each partition, and its number of records.
     ends: Vec<i64>,
+    records: Vec<i64>,
 }
 
 impl Comparison {
-    /// Starts both brokers and the worker. Returns `None` if one of them is missing.
+    /// Starts both brokers and the worker. Returns `None` if one of them is missing. A host can only join a target
+    /// that has no line.
     ///
     /// # Errors
     /// Fails if a process does not start.
-    pub fn start() -> anyhow::Result<Option<Self>> {
+    pub fn start(has_lines: bool) -> anyhow::Result<Option<Self>> {
         bench::optimize_java("1g")?;
         let (rounds, percent) =
             (setting("VERBATIM_BENCH_ROUNDS", 3)?, setting("VERBATIM_BENCH_PERCENT", 100)?);
@@ -129,10 +156,24 @@ impl Comparison {
             "VERBATIM_BENCH_ROUNDS and VERBATIM_BENCH_PERCENT must be at least 1"
         );
         let Some(mirrormaker) = tools::find("mirrormaker")? else { return Ok(None) };
-        let start = || Kafka::start_with(1, &[STEADY, BROKER].concat());
-        let (Some(source), Some(target)) = (start()?, start()?) else { return Ok(None) };
+        let (lines, settings) =
+            ([Line::bind(ROUND_TRIP)?, Line::bind(ROUND_TRIP)?], [STEADY, BROKER].concat());
+        let start = |line: &Line| {
+            if has_lines { line.start_broker(&settings) } else { Kafka::start_with(1, &settings) }
+        };
+        let (Some(source), Some(target)) = (start(&lines[0])?, start(&lines[1])?) else { return Ok(None) };
         let worker = Worker::start(&mirrormaker, &target, tempfile::tempdir()?, WORKER)?;
-        Ok(Some(Self { worker, source, target, rounds, percent }))
+        Ok(Some(Self { worker, source, target, lines, rounds, percent }))
+    }
+
+    /// Returns the addresses of source and target.
+    pub fn addresses(&self, distant: Distant) -> [String; 2] {
+        let [source, target] = self.lines.each_ref().map(|line| line.address().to_string());
+        match distant {
+            Distant::Neither => [self.source.bootstrap(), self.target.bootstrap()],
+            Distant::Source => [source, self.target.bootstrap()],
+            Distant::Target => [self.source.bootstrap(), target],
+        }
     }
 
     /// Scales a size by `VERBATIM_BENCH_PERCENT`.
@@ -145,12 +186,24 @@ impl Comparison {
     /// # Errors
     /// Fails if the producer fails.
     pub fn fill(&self, topic: Topic) -> anyhow::Result<Filled> {
-        let topic = Topic { records: self.scaled(topic.records), ..topic };
-        let (bytes, source) = (topic.fill(&self.source)?, bench::client(&self.source)?);
-        let ends =
-            (0..i32::try_from(topic.partitions)?).map(|index| Ok(source.latest((topic.name, index))?.0));
-        let filled = Filled { topic, bytes, ends: ends.collect::<anyhow::Result<_>>()? };
-        ensure!(filled.ends.iter().sum::<i64>() == i64::from(topic.records), "the source lacks records");
+        let topic = Topic { records: self.scaled(topic.records), start: self.scaled(topic.start), ..topic };
+        let ((bytes, producer_seconds), source) =
+            (topic.fill_timed(&self.source)?, bench::client(&self.source)?);
+        let ends = (0..i32::try_from(topic.partitions)?).map(|index| {
+            wait_for("the last marker", PATIENCE, || {
+                let stable = source.stable((topic.name, index))?;
+                Ok((source.latest((topic.name, index))?.0 == stable).then_some(stable))
+            })
+        });
+        let ends = ends.collect::<anyhow::Result<_>>()?;
+        let filled = Filled {
+            topic,
+            bytes,
+            producer_seconds,
+            ends,
+            records: records(&self.source, topic, topic.name)?,
+        };
+        ensure!(filled.records.iter().sum::<i64>() == i64::from(topic.records), "the source lacks records");
         Ok(filled)
     }
 
@@ -160,20 +213,21 @@ impl Comparison {
     /// Fails if a copy fails.
     pub fn compare(
         &self,
-        topic: Topic,
-        mut verbatim: impl FnMut(&Filled, &str) -> anyhow::Result<(Run, u64)>,
+        filled: &Filled,
+        distant: Distant,
+        mut verbatim: impl FnMut(&str) -> anyhow::Result<(Run, u64)>,
     ) -> anyhow::Result<Case> {
-        let filled = self.fill(topic)?;
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let (mut ours, mut theirs) = (Vec::<(Run, u64)>::new(), Vec::new());
         for round in 0..usize::try_from(self.rounds)?.saturating_add(WARM_UP) {
-            ours.push(verbatim(&filled, &format!("verbatim-{round}.{}", topic.name))?);
-            let copied = self.mirrormaker(&filled, &format!("mirrormaker-{round}"));
+            if ours.first().is_none_or(|(run, _)| run.seconds < LONG_SECONDS) {
+                ours.push(verbatim(&format!("verbatim-{distant:?}-{round}.{}", filled.topic.name))?);
+            }
+            let copied = self.mirrormaker(filled, distant, &format!("mirrormaker-{distant:?}-{round}"));
             theirs.push(copied.beside("MirrorMaker", || self.worker.log())?);
         }
-        let (verbatim, mirrormaker) =
-            (filled.figures(ours.split_off(WARM_UP)), filled.figures(theirs.split_off(WARM_UP)));
-        bench::delete_topic(&bench::client(&self.source)?, topic.name)?;
-        Ok(Case { topic: filled.topic, source_mb: megabytes(filled.bytes), verbatim, mirrormaker })
+        let [verbatim, mirrormaker] = [ours, theirs]
+            .map(|mut runs| filled.figures(runs.split_off(WARM_UP.min(runs.len().saturating_sub(1)))));
+        Ok(Case { topic: filled.topic, distant, source_mb: megabytes(filled.bytes), verbatim, mirrormaker })
     }
 
     /// Runs `verbatim mirror --once` with these further arguments, while `timed` waits for the copy. Returns the result of
@@ -188,7 +242,7 @@ impl Comparison {
         timed: impl FnOnce() -> anyhow::Result<Run>,
     ) -> anyhow::Result<(Run, Cost)> {
         let mut mirror = Command::new(programs::verbatim()?);
-        mirror.args(["mirror", "--once", "--source", &self.source.bootstrap(), "--topics", topic]);
+        mirror.args(["mirror", "--once", "--topics", topic]);
         mirror.args(["--rename", &format!("{topic}={copy}")]).args(arguments);
         // Flushes would otherwise compete with those of earlier runs.
         rustix::fs::sync();
@@ -201,16 +255,24 @@ impl Comparison {
     }
 
     /// Copies a topic with MirrorMaker. Returns the cost and the size of the copy.
-    fn mirrormaker(&self, filled: &Filled, prefix: &str) -> anyhow::Result<(Run, u64)> {
+    fn mirrormaker(&self, filled: &Filled, distant: Distant, prefix: &str) -> anyhow::Result<(Run, u64)> {
         let (topic, target) = (filled.topic, bench::client(&self.target)?);
         let copy = format!("{prefix}.{}", topic.name);
         bench::create_topic(&target, &copy, topic.partitions)?;
-        let (source_address, target_address) = (self.source.bootstrap(), self.target.bootstrap());
+        let [source_address, target_address] = self.addresses(distant);
+        // Its copy has no gaps.
+        let filled = &Filled {
+            topic: Topic { start: 0, ..topic },
+            ends: filled.records.clone(),
+            records: filled.records.clone(),
+            ..*filled
+        };
         let tasks = thread::available_parallelism()?.to_string();
         let own = [
             ("source.cluster.alias", prefix),
             ("source.cluster.bootstrap.servers", &source_address),
             ("target.cluster.bootstrap.servers", &target_address),
+            ("producer.override.bootstrap.servers", &target_address),
             ("topics", topic.name),
             ("tasks.max", &tasks),
             ("producer.override.compression.type", topic.codec),
@@ -283,11 +345,8 @@ impl Comparison {
     /// Fails if the copy has too few or too many records.
     pub fn check_and_delete(&self, filled: &Filled, leader: &Client, copy: &str) -> anyhow::Result<u64> {
         let data = self.target.data();
-        for (index, end) in (0..).zip(&filled.ends) {
-            let headers = segments::headers(&segments::log_bytes(&data, copy, index)?)?;
-            let records: i64 = headers.iter().map(|header| i64::from(header.record_count)).sum();
-            ensure!(records == *end, "{copy}-{index} has {records} records instead of {end}");
-        }
+        let found = records(&self.target, filled.topic, copy)?;
+        ensure!(found == filled.records, "{copy} has {found:?} records instead of {:?}", filled.records);
         let bytes = filled.topic.log_bytes(&data, copy)?;
         bench::delete_topic(leader, copy)?;
         wait_for("removal of the copy", PATIENCE, || {
@@ -296,6 +355,18 @@ impl Comparison {
         })?;
         Ok(bytes)
     }
+}
+
+/// Counts the records in the files of each partition from its start on, and checks their checksums.
+fn records(kafka: &Kafka, topic: Topic, name: &str) -> anyhow::Result<Vec<i64>> {
+    let counts = (0..topic.partitions).map(|index| {
+        let headers = segments::headers(&segments::log_bytes(&kafka.data(), name, index)?)?;
+        let counted = headers
+            .iter()
+            .filter(|one| !one.attributes.is_control() && one.base_offset >= topic.start.into());
+        Ok(counted.map(|one| i64::from(one.record_count)).sum())
+    });
+    counts.collect()
 }
 
 impl Filled {
@@ -331,14 +402,15 @@ impl fmt::Display for Case {
         let Self { topic: Topic { name, records, record_bytes, partitions, .. }, source_mb, .. } = self;
         writeln!(
             out,
-            "{name}: {records} records of {record_bytes} bytes in {partitions} partitions, {source_mb:.0} MB"
+            "{name}: {records} records of {record_bytes} bytes in {partitions} partitions, {source_mb:.0} MB, distant: {:?}",
+            self.distant
         )?;
         writeln!(out, "{:<32} {:>10} {:>12} {:>6}", "medians", "Verbatim", "MirrorMaker", "ratio")?;
         let mut row = |name: &str, digits: usize, value: fn(&Figures) -> f64| {
             let (ours, theirs) = (value(&self.verbatim), value(&self.mirrormaker));
-            writeln!(out, "{name:<32} {ours:>10.digits$} {theirs:>12.digits$} {:>6.2}", ours / theirs)
+            writeln!(out, "{name:<32} {ours:>10.digits$} {theirs:>12.digits$} {:>6.3}", ours / theirs)
         };
-        row("MB/s", 0, |figures| figures.mb_per_second)?;
+        row("MB/s", 1, |figures| figures.mb_per_second)?;
         row("records/s", 0, |figures| figures.records_per_second)?;
         row("processor seconds per GB", 1, |figures| figures.cpu_seconds_per_gb)?;
         row("the same of the stock brokers", 1, |figures| figures.brokers_cpu_seconds_per_gb)?;

@@ -1,5 +1,6 @@
 //! A long line to a broker, which adds a round-trip time to every connection without limiting its throughput.
 
+use crate::kafka::Kafka;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,21 @@ impl Line {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = Arc::new(runtime.block_on(TcpListener::bind("127.0.0.1:0"))?);
         Ok(Self { address: listener.local_addr()?, listener, round_trip, runtime })
+    }
+
+    /// Starts a broker with these settings, which has this line to a second listener. Returns `None` if Kafka is missing.
+    ///
+    /// # Errors
+    /// Fails if the broker does not start.
+    pub fn start_broker(&self, settings: &[&str]) -> anyhow::Result<Option<Kafka>> {
+        let own = [
+            "listeners=FAR://127.0.0.1:0",
+            "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,FAR:PLAINTEXT",
+            &format!("advertised.listeners=PLAINTEXT://{{address}},FAR://{}", self.address),
+        ];
+        let Some(kafka) = Kafka::start_with(1, &[settings, &own].concat())? else { return Ok(None) };
+        self.forward_to(kafka.listener(1, "FAR")?);
+        Ok(Some(kafka))
     }
 
     /// Returns the address that the broker must advertise.

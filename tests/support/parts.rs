@@ -15,6 +15,11 @@ pub fn selection() -> Option<String> {
     std::env::var("VERBATIM_PARTS").ok()
 }
 
+/// Returns true unless `VERBATIM_PARTS` leaves this part out.
+pub fn is_selected(name: &str) -> bool {
+    selection().is_none_or(|selected| selected.split(',').any(|one| one == name))
+}
+
 /// Runs the selected parts of a suite at the same time, and prints the result of each.
 ///
 /// # Errors
@@ -29,7 +34,7 @@ pub fn together(suite: &str, parts: Vec<Part<'_>>) -> anyhow::Result<()> {
 /// As [`together`].
 pub fn in_lanes(suite: &str, lanes: usize, mut parts: Vec<Part<'_>>) -> anyhow::Result<()> {
     parts.retain(|(name, _)| {
-        let is_selected = selection().is_none_or(|selected| selected.split(',').any(|one| one == *name));
+        let is_selected = is_selected(name);
         if !is_selected {
             announce(&format!("NOT RUN {suite}: the part {name}, which is not in VERBATIM_PARTS"));
         }

@@ -288,6 +288,12 @@ impl PartitionStream {
         }
     }
 
+    /// Limits later pieces to this size, or to an equal share of the memory if that is more. Returns the limit.
+    #[doc(hidden)]
+    pub fn limit(&mut self, bytes: usize) -> usize {
+        self.inner.shared.limit(self.line, bytes)
+    }
+
     /// Continues at another position or under another leader epoch. Drops the data that was fetched ahead.
     pub fn resume(&mut self, place: FetchPosition, leader_epoch: i32) {
         self.inner.shared.resume(self.line, place, leader_epoch, None);

@@ -2,7 +2,8 @@ use std::io::{self, Write};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use lz4_flex::frame::{BlockMode, BlockSize, FrameEncoder, FrameInfo};
+use lz4::liblz4::BlockChecksum;
+use lz4::{BlockMode, BlockSize, ContentChecksum, EncoderBuilder};
 use snap::raw::Encoder;
 use verbatim_batch::Codec;
 
@@ -56,8 +57,15 @@ fn snappy(plain: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 fn lz4(plain: &[u8]) -> io::Result<Vec<u8>> {
-    let info = FrameInfo::new().block_size(BlockSize::Max64KB).block_mode(BlockMode::Independent);
-    let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
+    let mut encoder = EncoderBuilder::new()
+        .block_size(BlockSize::Max64KB)
+        .block_mode(BlockMode::Independent)
+        .block_checksum(BlockChecksum::NoBlockChecksum)
+        .checksum(ContentChecksum::NoChecksum)
+        .auto_flush(true)
+        .build(Vec::with_capacity(plain.len()))?;
     encoder.write_all(plain)?;
-    Ok(encoder.finish()?)
+    let (mut packed, finished) = encoder.finish();
+    packed.shrink_to_fit();
+    finished.map(|()| packed)
 }

@@ -13,6 +13,8 @@ mod changes;
 pub(crate) mod claims;
 pub(crate) mod configuring;
 mod copies;
+mod effort;
+pub(crate) mod expirations;
 mod foreign;
 pub(crate) mod held;
 pub(crate) mod housekeeping;
@@ -46,6 +48,11 @@ pub use mandate::{Mandate, Overtaken};
 #[doc(hidden)]
 pub use promotion::Sealed;
 pub use promotion::{DirectCopy, NotPromoted, Promoted, Promoter, PromotionOptions, Promotions, Role};
+#[doc(hidden)]
+pub use {
+    batcher::bulk_connections,
+    effort::{Effort, PartitionEffort},
+};
 
 /// A mirror writes only while its view of the state topic is younger than this, so that it cannot miss a promotion.
 pub(crate) const WRITE_LEASE: Duration = Duration::from_secs(2);

@@ -27,11 +27,13 @@ pub enum Mutant {
     UnstoredStart,
     /// Transactions fill a gap up to its end at the same time.
     FullRounds,
+    /// Several appends are in flight although their records are so old that the leader can forget the producer.
+    ForgottenProducer,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::OverwrittenPromotion,
         Self::StaleConfigs,
         Self::LiftedFence,
@@ -41,6 +43,7 @@ impl Mutant {
         Self::OutageAsSilence,
         Self::UnstoredStart,
         Self::FullRounds,
+        Self::ForgottenProducer,
     ];
 
     /// Gives the current thread this fault.

@@ -79,12 +79,20 @@ impl World {
         if is_compacted {
             // The cleaner has left a gap.
             cluster.log(name, 0).unwrap().end = 2;
+        } else if self.scenario.has_runs {
+            cluster
+                .topics
+                .get_mut(name)
+                .unwrap()
+                .configs
+                .insert("max.message.bytes".to_owned(), "100".to_owned());
         }
         cluster
             .acls
             .extend(self.scenario.copies_acls.then(|| Acl::allow(APPLICATION, Operation::Write, name)));
         self.ledgers.insert(name.to_owned(), Ledger::new(self.source));
         self.record(name, Property::Partitions);
+        self.record(name, Property::Config("max.message.bytes".to_owned()));
         self.record(name, Property::Config(key.to_owned()));
         self.write(self.source, &Partition::new(name, 0), false);
     }
@@ -199,7 +207,8 @@ impl World {
                     topic.logs[0].end += within(&mut self.random, 0..3);
                 }
                 let is_transactional = self.scenario.has_transactions && self.random.one_in(2);
-                self.write(side, &partition, is_transactional);
+                let batches = if self.scenario.has_runs { within(&mut self.random, 1..7) } else { 1 };
+                (0..batches).for_each(|_| self.write(side, &partition, is_transactional));
             }
             Activity::Commit => {
                 cluster.consume(GROUP, &partition, stable);

@@ -28,6 +28,8 @@ pub(crate) enum Fault {
     LateRequest,
     LostResponse,
     LateResponse,
+    /// The leader lacks replicas for this one write, and has just forgotten the producers of old records.
+    RefusedWrite,
     Cluster(Mishap),
 }
 
@@ -139,6 +141,8 @@ impl World {
                 process.delays.push(now()..now() + BACKOFF);
                 if call.kind() == "EndTxn" && random.one_in(2) {
                     Fault::Cluster(Mishap::NewCoordinator)
+                } else if ["Produce", "WriteTxnMarkers"].contains(&call.kind()) && random.one_in(3) {
+                    Fault::RefusedWrite
                 } else {
                     failure(random)
                 }

@@ -68,6 +68,8 @@ pub(crate) struct Cluster {
     pub(crate) acls: BTreeSet<Acl>,
     /// The broker that coordinates all groups and transactions.
     pub(crate) coordinator: i32,
+    /// True if the present request meets too few replicas.
+    pub(crate) refuses_writes: bool,
     /// The changes by Verbatim that are not judged yet.
     pub(crate) changes: Vec<Change>,
     transactors: BTreeMap<String, Transactor>,
@@ -184,6 +186,7 @@ impl Cluster {
             changes,
             transactors,
             coordinator: 0,
+            refuses_writes: false,
             last_id: 0,
         }
     }

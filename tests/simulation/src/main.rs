@@ -88,6 +88,7 @@ fn is_found(mutant: Mutant) -> bool {
         Mutant::OutageAsSilence => &[Violation::NotQuiet],
         Mutant::UnstoredStart => &[Violation::Filler],
         Mutant::FullRounds => &[Violation::Overrun],
+        Mutant::ForgottenProducer => &[Violation::Reordered],
     };
     runner::given_seeds(0, SEARCHED)
         .filter(|seed| can_show(&Scenario::new(*seed, &mut Random::new(*seed)), mutant))
@@ -116,6 +117,7 @@ fn can_show(scenario: &Scenario, mutant: Mutant) -> bool {
                 && scenario.has_transactions
                 && !scenario.setups[Side::New].allows_markers
         }
+        Mutant::ForgottenProducer => scenario.weather == Weather::Failures && scenario.has_runs,
         Mutant::OutageAsSilence => scenario.weather == Weather::Failures && scenario.quiet > 1_000,
     }
 }

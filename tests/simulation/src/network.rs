@@ -77,7 +77,9 @@ impl World {
     fn serve(&mut self, connection: Connection) {
         let mut queue = self.waiting.remove(&connection).unwrap_or_default();
         while let Some(Sent { process, call, fault }) = queue.front_mut() {
-            let Some(frame) = self.clusters[connection.side].handle(connection.node, call) else {
+            let cluster = &mut self.clusters[connection.side];
+            cluster.refuses_writes = matches!(fault, Some(Fault::RefusedWrite));
+            let Some(frame) = cluster.handle(connection.node, call) else {
                 self.waiting.insert(connection, queue);
                 return;
             };

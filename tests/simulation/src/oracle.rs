@@ -36,6 +36,8 @@ pub(crate) enum Violation {
     Marker,
     /// Repeated markers have spoiled a copy although their gap had room for a repetition.
     Overrun,
+    /// A batch was stored before an earlier one.
+    Reordered,
     BothWritable,
     NotWritable,
     /// A command has succeeded although something is missing, or left over.

@@ -19,6 +19,8 @@ pub(crate) struct Scenario {
     /// True if the source gets new topics and partitions.
     pub(crate) grows: bool,
     pub(crate) returns: bool,
+    /// True if batches come in runs, and are too large to be merged.
+    pub(crate) has_runs: bool,
 }
 
 /// The faults of a seed. A few kinds at a time reach later phases than all at once.
@@ -74,6 +76,7 @@ impl Scenario {
             has_transactions: random.one_in(2),
             grows: weather != Steady && random.one_in(4),
             returns: random.one_in(4),
+            has_runs: weather != Steady && random.one_in(3),
         }
     }
 }

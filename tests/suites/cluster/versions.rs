@@ -9,7 +9,7 @@ use verbatim_protocol::messages::DescribeClusterRequest;
 use verbatim_tests::client::Client;
 use verbatim_tests::host::Home;
 use verbatim_tests::kafka::{Kafka, LIVELY};
-use verbatim_tests::{BesideLog as _, tools, wait_for};
+use verbatim_tests::{BesideLog as _, parts, tools, wait_for};
 
 /// The newest version, which all other tests use. `make soak` installs those between it and the oldest one.
 const CURRENT: &str = "4.4.0";
@@ -24,10 +24,12 @@ fn hosts_join_the_documented_versions() -> anyhow::Result<()> {
     let rows: Vec<[&str; 2]> = row.captures_iter(&page).map(|row| row.extract().1).collect();
     ensure!(rows.last() == Some(&[CURRENT, "optional"]), "{rows:?}");
     let [earlier @ .., _] = &rows[..] else { anyhow::bail!("no versions") };
-    earlier.iter().try_for_each(|&[version, controllers]| {
-        let check = || joins(version, controllers == "required").with_context(|| version.to_owned());
-        tools::for_part(&format!("Kafka {version}"), check)
-    })
+    earlier.iter().filter(|[version, _]| parts::is_selected(version)).try_for_each(
+        |&[version, controllers]| {
+            let check = || joins(version, controllers == "required").with_context(|| version.to_owned());
+            tools::for_part(&format!("Kafka {version}"), check)
+        },
+    )
 }
 
 fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
@@ -44,7 +46,7 @@ fn joins(version: &str, needs_controllers: bool) -> anyhow::Result<()> {
     };
     let done = trial
         .ordinary_topics_are_moved(version)
-        .and_then(|()| trial.copies_survive_a_kill())
+        .and_then(|()| trial.copies_survive_a_kill(version))
         .and_then(|()| trial.features_are_those_of_stock_brokers())
         .and_then(|()| trial.all_copies_are_promoted());
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())
@@ -91,9 +93,12 @@ impl Trial {
         if version >= "3.9" { self.ordinary_topics_keep_their_data() } else { Ok(()) }
     }
 
-    fn copies_survive_a_kill(&mut self) -> anyhow::Result<()> {
+    fn copies_survive_a_kill(&mut self, version: &str) -> anyhow::Result<()> {
         self.copies_of_every_kind_are_replicated()?;
-        self.the_host_changes_its_rack()?;
+        // A cordoned host keeps its rack while a broker is registered there.
+        if version < "4.3" {
+            self.the_host_changes_its_rack()?;
+        }
         self.host.signal(Signal::KILL)?;
         wait_for("another leader", PATIENCE, || {
             let partitions = self.partitions("orders")?;

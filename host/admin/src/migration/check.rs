@@ -85,12 +85,13 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
             Err(error) => plan.problems.push(format!("{error:#}")),
         }
     }
+    let baseline = estimate::Baseline::read(&clusters.source.cluster, roles, plan).await;
     check_mirror(config, roles, plan).await;
     security::check(config, clusters, roles, plan).await;
     or_problem(applications::check(config, clusters, roles, plan).await, plan);
     or_problem(check_fence(config, clusters, plan).await, plan);
     or_problem(way_back::check(config, clusters, plan).await, plan);
-    or_problem(estimate::estimate(config, clusters, roles, plan).await, plan);
+    or_problem(estimate::estimate(config, clusters, (roles, &baseline), plan).await, plan);
     rehearsing::foresee(config, plan);
     changes::list(config, clusters, roles, plan).await;
 }
@@ -157,7 +158,7 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
     }
     // These are checked for all topics.
     (mirror.acls, mirror.quotas, mirror.users) = (false, false, false);
-    let Preview { plan: planned, mut inventory, filling, .. } = match preview(&mirror, will_join).await {
+    let Preview { plan: planned, mut inventory, effort, .. } = match preview(&mirror, will_join).await {
         Ok(preview) => preview,
         Err(MirrorError::NoTopic { .. }) => return,
         Err(error) => return plan.problems.push(error.to_string()),
@@ -188,7 +189,7 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
     plan.problems.extend(with_remedies(missing));
     add_notes(&planned, &inventory, plan);
     changes::add_existing(&planned.topics, plan);
-    plan.seconds = filling.as_secs();
+    plan.effort = effort;
 }
 
 fn add_notes(planned: &verbatim_mirror::mirror::Plan, inventory: &Inventory, plan: &mut Plan) {

@@ -1,30 +1,26 @@
 //! Estimates the size and the duration of a migration, and checks that the disks have room for it.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod forecast;
+mod room;
+mod speeds;
+
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use verbatim_client::cluster::{Cluster, Partition, TopicInfo};
-use verbatim_client::fetch::{FetchOnce, FetchPosition};
-use verbatim_protocol::messages::DescribeLogDirsRequest;
 
-use super::clusters::{Client, Clusters};
+use super::clusters::Clusters;
 use super::config::MigrationConfig;
 use super::plan::{Plan, Step};
 use super::roles::Roles;
-use crate::offsets::{ends, starts};
+use crate::offsets::{Ends, ends, starts};
+use forecast::{Forecast, Workload};
+use speeds::{Sample, Speeds};
 
-/// The number of partitions that are read, and the bytes of each.
-const SAMPLES: usize = 8;
-const SAMPLE_BYTES: usize = 2 << 20;
-/// The records are read from the source twice and from the target once, and are written once.
-const TRANSFERS: u64 = 4;
-/// The time for joining a cluster or a group, and the partitions that are set up in a second.
-const START_SECONDS: u64 = 5;
-const PARTITIONS_PER_SECOND: u64 = 40;
-/// The first version of DescribeLogDirs with the free space.
-const WITH_SPACE: i16 = 4;
+/// The times after which a source that has not grown counts as idle, and over which its growth is measured otherwise.
+const IDLE: Duration = Duration::from_millis(300);
+const GROWING: Duration = Duration::from_secs(2);
 
 /// The offsets of a partition that remain to be copied, and all that it has.
 struct Rest {
@@ -34,19 +30,50 @@ struct Rest {
     all: u64,
 }
 
-/// The result of reading some partitions.
-#[derive(Default)]
-struct Sample {
-    bytes: u64,
-    offsets: u64,
-    time: Duration,
+/// The ends of the source at one moment.
+pub(super) struct Baseline {
+    at: Instant,
+    ends: Ends,
+}
+
+impl Baseline {
+    /// Reads them. Other checks report a cluster that does not answer.
+    pub(super) async fn read(source: &Cluster, roles: &Roles, plan: &Plan) -> Self {
+        Self { at: Instant::now(), ends: ends(source, &pending(roles, plan)).await.unwrap_or_default() }
+    }
+
+    /// Reads them again, late enough to show how the source grows.
+    async fn later(&self, source: &Cluster, roles: &Roles, plan: &Plan) -> Self {
+        sleep_until(self.at + IDLE).await;
+        let later = Self::read(source, roles, plan).await;
+        if later.ends == self.ends || later.at >= self.at + GROWING {
+            return later;
+        }
+        sleep_until(self.at + GROWING).await;
+        Self::read(source, roles, plan).await
+    }
+
+    /// Reads the new records of the partitions that have grown most. Old ones may be compacted, or slow to read.
+    async fn sample_growth(&self, later: &Self, source: &Cluster) -> Sample {
+        let rates =
+            self.ends.iter().map(|(of, end)| (self.offsets_per_second(later, of), (of.clone(), end.written)));
+        let mut grown = Vec::from_iter(rates.filter(|(rate, _)| *rate > 0.0));
+        grown.sort_by(|one, other| other.0.total_cmp(&one.0));
+        Sample::read(source, grown.into_iter().map(|(_, place)| place).collect()).await
+    }
+
+    fn offsets_per_second(&self, later: &Self, partition: &Partition) -> f64 {
+        let both = self.ends.get(partition).zip(later.ends.get(partition));
+        let added = both.map_or(0, |(before, after)| after.written.saturating_sub(before.written).max(0));
+        added as f64 / later.at.duration_since(self.at).max(IDLE).as_secs_f64()
+    }
 }
 
 /// Adds the estimates to the plan. Returns an error if a disk is too small.
 pub(super) async fn estimate(
     config: &MigrationConfig,
     clusters: &Clusters,
-    roles: &Roles,
+    (roles, baseline): (&Roles, &Baseline),
     plan: &mut Plan,
 ) -> anyhow::Result<()> {
     // Other checks report clusters that do not answer.
@@ -55,46 +82,49 @@ pub(super) async fn estimate(
     };
     let source = &clusters.source.cluster;
     rests.sort_by_key(|rest| std::cmp::Reverse(rest.offsets));
-    let sample = sample(source, &rests).await;
+    let places = rests.iter().filter(|rest| rest.offsets > 0).map(|rest| (rest.partition.clone(), rest.from));
+    let sample = Sample::read(source, places.collect()).await;
     let partitions: Vec<Partition> = rests.iter().map(|rest| rest.partition.clone()).collect();
     let sizes = source.log_sizes(&partitions).await.unwrap_or_default();
-    let (mut all, mut replicated) = (0_u64, 0_u64);
     let brokers = clusters.target.cluster.brokers().await.map_or(1, |brokers| brokers.len());
-    for rest in &rests {
-        let (bytes, offsets) =
-            sizes.get(&rest.partition).map_or((sample.bytes, sample.offsets), |size| (*size, rest.all));
-        let bytes = scaled(bytes, rest.offsets, offsets);
-        let factor = config
-            .mirror
-            .replication_factor
-            .or(source.replication_factor(&rest.partition.topic))
-            .unwrap_or(1);
-        all = all.saturating_add(bytes);
+    let later = baseline.later(source, roles, plan).await;
+    let growth = baseline.sample_growth(&later, source).await;
+    let (mut workloads, mut replicated) = (Vec::new(), 0_u64);
+    for Rest { partition, offsets, all, .. } in rests {
+        let (size, per) = sizes.get(&partition).map_or((sample.bytes, sample.offsets), |size| (*size, all));
+        let bytes = scaled(size, offsets, per);
+        let factor =
+            config.mirror.replication_factor.or(source.replication_factor(&partition.topic)).unwrap_or(1);
+        plan.bytes = plan.bytes.saturating_add(bytes);
         replicated = replicated
             .saturating_add(bytes.saturating_mul(u64::from(factor.unsigned_abs()).min(brokers as u64)));
+        let offsets_per_second = baseline.offsets_per_second(&later, &partition);
+        let bytes_per_second = offsets_per_second
+            * growth.offset_bytes.get(&partition.topic).copied().unwrap_or(size as f64 / per.max(1) as f64);
+        workloads.push(Workload { partition, bytes: bytes as f64, offsets_per_second, bytes_per_second });
     }
-    let ms = u64::try_from(sample.time.as_millis()).unwrap_or(u64::MAX).saturating_mul(TRANSFERS);
-    let limited = config.mirror.bytes_per_second.map_or(0, |rate| scaled(all, 2, rate.get()));
-    let setting_up = START_SECONDS.saturating_add(rests.len() as u64 / PARTITIONS_PER_SECOND);
-    plan.bytes = all;
-    plan.seconds = (scaled(all, ms, sample.bytes) / 1_000)
-        .max(limited)
-        .saturating_add(setting_up)
-        .saturating_add(plan.seconds);
-    check_room(&clusters.target, (all, replicated), plan).await
+    let mut speeds = Speeds::measure(clusters, &config.mirror, &sample, plan).await;
+    speeds.following = growth.reading(speeds.source_round_trip);
+    let Forecast { time, warning } = Forecast::of(&workloads, &plan.effort, &speeds);
+    (plan.seconds, plan.falls_behind) = (time.as_secs().saturating_add(1), warning.is_some());
+    plan.notes.splice(..0, warning);
+    room::check(&clusters.target, (plan.bytes, replicated), plan).await
+}
+
+fn pending(roles: &Roles, plan: &Plan) -> Vec<TopicInfo> {
+    let names = BTreeSet::from_iter(plan.pending());
+    roles
+        .topics
+        .iter()
+        .map(|topic| &topic.source)
+        .filter(|info| names.contains(&*info.name))
+        .cloned()
+        .collect()
 }
 
 async fn rests(Clusters { source, target }: &Clusters, roles: &Roles, plan: &Plan) -> Option<Vec<Rest>> {
-    let (pending, begun) = (
-        BTreeSet::from_iter(plan.pending()),
-        BTreeSet::from_iter(plan.with(&[Step::Resume, Step::Continue])),
-    );
-    let topics: Vec<TopicInfo> = roles
-        .topics
-        .iter()
-        .map(|topic| topic.source.clone())
-        .filter(|info| pending.contains(&*info.name))
-        .collect();
+    let (topics, begun) =
+        (pending(roles, plan), BTreeSet::from_iter(plan.with(&[Step::Resume, Step::Continue])));
     let copies: Vec<TopicInfo> = roles
         .topics
         .iter()
@@ -112,78 +142,6 @@ async fn rests(Clusters { source, target }: &Clusters, roles: &Roles, plan: &Pla
         Rest { offsets: after(from), all: after(start), partition, from }
     };
     Some(starts.into_iter().zip(ends.into_values().map(|end| end.stable)).map(rest).collect())
-}
-
-async fn sample(source: &Cluster, rests: &[Rest]) -> Sample {
-    let how = FetchOnce { wait: Duration::ZERO, bytes_max: SAMPLE_BYTES, read_committed: false };
-    let mut reads = Vec::new();
-    for Rest { partition, from, .. } in rests.iter().filter(|rest| rest.offsets > 0).take(SAMPLES) {
-        reads.push(async move {
-            let epoch = source.partition(partition, false).await.ok()?.leader_epoch;
-            let fetched = source
-                .fetch_once(partition, FetchPosition { offset: *from, last_epoch: -1 }, epoch, how)
-                .await
-                .ok()?;
-            Some((fetched.batches.len() as u64, fetched.next.offset.abs_diff(*from)))
-        });
-    }
-    let (begun, mut sample) = (Instant::now(), Sample::default());
-    for (bytes, offsets) in join_all(reads).await.into_iter().flatten() {
-        (sample.bytes, sample.offsets) =
-            (sample.bytes.saturating_add(bytes), sample.offsets.saturating_add(offsets));
-    }
-    Sample { time: begun.elapsed(), ..sample }
-}
-
-/// Checks the room for one replica at the host, and for all others at the brokers.
-async fn check_room(target: &Client, (one, all): (u64, u64), plan: &mut Plan) -> anyhow::Result<()> {
-    let megabytes = |bytes: u64| bytes / 1_000_000;
-    if let Some((folder, free)) =
-        plan.derived.as_ref().and_then(|host| host.free_bytes()).filter(|(_, free)| *free < one)
-    {
-        plan.problems.push(format!(
-            "the host needs about {} MB in {}, which has {} MB free; choose another folder with --data, or add --direct",
-            megabytes(one),
-            folder.display(),
-            megabytes(free)
-        ));
-    }
-    match free_bytes(&target.cluster, plan.host.as_ref().map(|host| host.node_id)).await {
-        Some(free) => anyhow::ensure!(
-            free >= all,
-            "the replicas need about {} MB, and the brokers of {} have {} MB free; add disks, or move fewer topics",
-            megabytes(all),
-            target.address(),
-            megabytes(free)
-        ),
-        None => plan.notes.push(format!(
-            "{} does not report its free disk space; the replicas need about {} MB",
-            target.address(),
-            megabytes(all).max(1)
-        )),
-    }
-    Ok(())
-}
-
-/// Returns the free space of all brokers except this one, if all report it.
-async fn free_bytes(cluster: &Cluster, except: Option<i32>) -> Option<u64> {
-    let (request, mut free) = (DescribeLogDirsRequest::default().with_topics(Some(Vec::new())), 0_u64);
-    for broker in cluster.brokers().await.ok()?.into_iter().filter(|broker| Some(broker.id) != except) {
-        let response =
-            cluster.call_broker(broker.id, "DescribeLogDirs", WITH_SPACE, &request, |_| 0).await.ok()?;
-        // Folders on the same disk report the same sizes.
-        let disks: BTreeMap<_, _> = response
-            .results
-            .iter()
-            .map(|one| ((one.total_bytes, one.usable_bytes), one.usable_bytes))
-            .collect();
-        let own = disks
-            .into_values()
-            .map(|bytes| u64::try_from(bytes).ok())
-            .reduce(|sum, more| sum?.checked_add(more?));
-        free = free.saturating_add(own??);
-    }
-    Some(free)
 }
 
 /// Returns `value * times / per`, or 0 if `per` is 0.

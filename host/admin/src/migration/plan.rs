@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::Serialize;
-use verbatim_mirror::direct::{Additions, Mandate};
+use verbatim_mirror::direct::{Additions, Effort, Mandate};
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::mirror::stranded::Stranded;
 
@@ -38,6 +38,8 @@ pub struct Plan {
     pub bytes: u64,
     /// The estimated time until the cut-over can begin.
     pub seconds: u64,
+    /// True if the source grows too fast for the copies. `seconds` then assumes that its producers stop, and a note has the remedy.
+    pub falls_behind: bool,
     /// The records that the target's topics have and the source's lack.
     pub stranded: Vec<Stranded>,
     /// Every change to either cluster.
@@ -58,6 +60,8 @@ pub struct Plan {
     pub(super) derived: Option<Derived>,
     #[serde(skip)]
     pub(super) additions: Additions,
+    #[serde(skip)]
+    pub(super) effort: Effort,
     /// The right to act on the direct copies as they were found.
     #[serde(skip)]
     pub(super) mandate: Mandate,

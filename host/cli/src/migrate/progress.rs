@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use verbatim_admin::migration::{Phase, Plan, Status};
-use verbatim_mirror::metrics::{Meter, Totals};
+use verbatim_mirror::metrics::{Meter, Totals, is_healthy};
 use verbatim_protocol::names::first_of;
 
 use super::super::output::Output;
@@ -35,6 +35,8 @@ pub(super) struct Summarized<'a> {
     status: &'a Status,
     summary: String,
     is_standby: bool,
+    /// The time until the copies have caught up, if it is known.
+    remaining_seconds: Option<u64>,
 }
 
 impl<'a> Summarized<'a> {
@@ -52,7 +54,7 @@ impl<'a> Summarized<'a> {
                 obstacle.as_deref().unwrap_or("it starts")
             ),
         };
-        Self { status, summary, is_standby }
+        Self { status, summary, is_standby, remaining_seconds: None }
     }
 }
 
@@ -62,6 +64,8 @@ pub(super) struct Progress {
     /// The lines about the changes to the clusters.
     changes: Vec<String>,
     meter: Meter,
+    /// The time at which the plan expects the copies to have caught up.
+    expected: Option<Instant>,
     drawing: Option<Drawing>,
     /// The last message, with its phase and time.
     shown: Option<(Vec<String>, Phase, Instant)>,
@@ -72,7 +76,9 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new(output: Output, role: Role, plan: &Plan) -> Self {
         let (changes, meter) = (at_question(plan), Meter::new(Instant::now()));
-        Self { output, role, changes, meter, drawing: None, shown: None, is_deaf: false }
+        let expected =
+            Instant::now().checked_add(Duration::from_secs(plan.seconds)).filter(|_| !plan.falls_behind);
+        Self { output, role, changes, meter, expected, drawing: None, shown: None, is_deaf: false }
     }
 
     /// Returns true while a response is expected.
@@ -94,7 +100,13 @@ impl Progress {
     pub(super) fn show(&mut self, status: &Status) -> anyhow::Result<()> {
         let (now, mut totals) = (Instant::now(), Totals::of(&status.snapshot.partitions));
         self.meter.measure(&mut totals, now);
-        let summarized = Summarized::new(status, self.role);
+        if totals.records == 0 && totals.count(|state| !is_healthy(state)) == 0 {
+            // There is no rate while only fillers are written.
+            totals.remaining_seconds =
+                self.expected.and_then(|at| at.checked_duration_since(now)).map(|left| left.as_secs());
+        }
+        let remaining_seconds = totals.remaining_seconds.filter(|_| status.phase == Phase::Copying);
+        let summarized = Summarized { remaining_seconds, ..Summarized::new(status, self.role) };
         let (mut lines, progress) =
             (vec![format!("{}.", summarized.summary.trim_end_matches('.'))], describe(status, &totals));
         if status.phase == Phase::Checking {

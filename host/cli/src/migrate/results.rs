@@ -85,9 +85,10 @@ fn facts(plan: &Plan) -> Vec<String> {
         facts.push((
             "Time",
             format!(
-                "about {} to copy and verify {}",
+                "about {} to copy and verify {}{}",
                 time(Duration::from_secs(plan.seconds)),
-                bytes(plan.bytes)
+                bytes(plan.bytes),
+                if plan.falls_behind { ", but only if the producers stop" } else { "" }
             ),
         ));
     }

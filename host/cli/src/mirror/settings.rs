@@ -147,7 +147,7 @@ pub(crate) struct MirrorOptions {
     /// Maximum number of bytes to read from the source per second, such as 50MB [default: no limit]
     #[arg(long, env = "VERBATIM_MIRROR_BYTES_PER_SECOND", value_name = "BYTES")]
     bytes_per_second: Option<Rate>,
-    /// Number of connections for writing, among which the partitions are distributed [default: 2]
+    /// Number of connections for writing, among which the partitions are distributed; direct copies use a multiple [default: 2]
     #[arg(long, env = "VERBATIM_MIRROR_CONNECTIONS", value_name = "N")]
     connections: Option<usize>,
     /// Interval between summaries if no progress bars are shown [default: 10000]

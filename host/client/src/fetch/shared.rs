@@ -96,6 +96,7 @@ impl Shared {
             data_at: None,
             failures: 0,
             bytes_wanted: 0,
+            bytes_max: usize::MAX,
             damaged: None,
             explained: None,
             patience: None,
@@ -106,6 +107,14 @@ impl Shared {
         });
         self.find(id, 0, Duration::ZERO, false);
         (id, news)
+    }
+
+    pub(super) fn limit(&self, id: u64, bytes: usize) -> usize {
+        let lines = &mut self.states().lines;
+        // Each reader has one piece in use and one fetched ahead, and requests reserve up to half of the memory.
+        let bytes = bytes.max(self.config.buffered_bytes_max / 4 / lines.len().max(1)).max(1);
+        lines.entry(id).and_modify(|line| line.bytes_max = bytes);
+        bytes
     }
 
     pub(super) fn leave(&self, id: u64) {

@@ -70,6 +70,8 @@ pub(super) struct Line {
     pub(super) failures: u32,
     /// Number of bytes to request, if a batch was incomplete in a smaller response.
     pub(super) bytes_wanted: usize,
+    /// The size of pieces that suffices for the reader.
+    pub(super) bytes_max: usize,
     /// The offset of a batch that was damaged in the last response.
     pub(super) damaged: Option<i64>,
     /// The end below which missing data was explained, and the time at which this must be repeated.
@@ -356,7 +358,9 @@ fn take(
             topic_id: line.topic_id,
             place: line.place,
             leader_epoch: line.leader_epoch,
-            bytes_max: bytes_max.max(line.bytes_wanted),
+            // Each read of remote storage is slow, whatever its size.
+            bytes_max: if phase == Phase::Patient { bytes_max } else { bytes_max.min(line.bytes_max) }
+                .max(line.bytes_wanted),
             witness: line.witness,
         });
     }

@@ -3,7 +3,7 @@
 
 mod exchange;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -20,6 +20,11 @@ use verbatim_protocol::error::describe;
 /// The size from which on further partitions go into the next request, and the part of it that one marker takes.
 const REQUEST_BYTES: usize = 4 << 20;
 const MARKER_BYTES: usize = 400;
+/// The size from which on records do not share requests with those of partitions that only wait for round trips.
+const BULK_BYTES: usize = 64 << 10;
+/// The round-trip time from which on a connection mostly waits, and the factor by which there are more for bulk then.
+const DISTANT: Duration = Duration::from_millis(5);
+const DISTANT_FACTOR: usize = 4;
 
 /// The result of an append whose timestamps the leader has replaced.
 pub(crate) const RESTAMPED: i64 = -1;
@@ -39,6 +44,8 @@ pub(crate) struct Led {
 pub(crate) enum Request {
     /// Appends a batch, and returns its base offset.
     Append(Bytes),
+    /// Does the same for fillers before the start, which keep a broker busy for long.
+    Fill(Bytes),
     /// Appends markers, and returns the high watermark after them.
     Markers { producer: i64, generation: i32, count: usize },
     /// Deletes the records below an offset, and returns the lowest log start offset of the replicas.
@@ -50,6 +57,19 @@ pub(crate) enum Request {
     /// Returns the last stable offset.
     Stable,
 }
+
+impl Request {
+    fn bytes(&self) -> usize {
+        match self {
+            Self::Append(batch) | Self::Fill(batch) => batch.len(),
+            Self::Markers { count, .. } => count.saturating_mul(MARKER_BYTES),
+            _ => MARKER_BYTES,
+        }
+    }
+}
+
+/// The result of a request.
+pub(crate) type Outcome = Result<i64, Failure>;
 
 /// The reason why a request has no result.
 #[derive(Debug, Clone)]
@@ -81,18 +101,38 @@ pub(crate) trait Permit: std::fmt::Debug + Send + Sync {
     fn is_valid(&self) -> bool;
 }
 
+/// Requests of one kind that are sent in order, without waiting for their responses.
 #[derive(Debug)]
 struct Job {
     led: Led,
-    request: Request,
+    requests: Vec<Request>,
     permit: Option<Arc<dyn Permit>>,
-    response: oneshot::Sender<Result<i64, Failure>>,
+    response: oneshot::Sender<Vec<Outcome>>,
+}
+
+impl Job {
+    fn bytes(&self) -> usize {
+        self.requests.iter().map(Request::bytes).fold(0, usize::saturating_add)
+    }
+
+    fn kind(&self) -> Kind {
+        match self.requests.first() {
+            Some(Request::Append(_)) if self.bytes() >= BULK_BYTES => Kind::Bulk,
+            Some(Request::Append(_)) => Kind::Append,
+            Some(Request::Fill(_)) => Kind::Fill,
+            Some(Request::Markers { .. }) => Kind::Markers,
+            Some(Request::Delete(_)) => Kind::Delete,
+            Some(Request::Start | Request::End | Request::Stable) | None => Kind::Offsets,
+        }
+    }
 }
 
 /// The kinds of requests that have their own connections. A broker answers those of one connection in order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Kind {
     Append,
+    Bulk,
+    Fill,
     Markers,
     Delete,
     Offsets,
@@ -104,8 +144,8 @@ struct Queue {
     added: Notify,
 }
 
-/// The queues by broker.
-type Queues = HashMap<(i32, Kind), Arc<Queue>>;
+/// The queues by broker, with their workers.
+type Queues = BTreeMap<(i32, Kind), (Arc<Queue>, JoinSet<()>)>;
 
 /// The requests to the leaders of one cluster. Dropping it abandons them.
 #[derive(Debug)]
@@ -113,7 +153,7 @@ pub(crate) struct Batcher {
     cluster: Cluster,
     /// Number of connections to each broker for records.
     connections: usize,
-    queues: Mutex<(Queues, JoinSet<()>)>,
+    queues: Mutex<Queues>,
     /// The shortest time that a request has taken, in microseconds.
     round_trip: Arc<AtomicU64>,
 }
@@ -147,35 +187,50 @@ impl Batcher {
         led: &Led,
         request: Request,
         permit: Option<Arc<dyn Permit>>,
-    ) -> impl Future<Output = Result<i64, Failure>> + use<> {
-        let kind = match request {
-            Request::Append(_) => Kind::Append,
-            Request::Markers { .. } => Kind::Markers,
-            Request::Delete(_) => Kind::Delete,
-            Request::Start | Request::End | Request::Stable => Kind::Offsets,
-        };
-        let (queue, (response, result)) = (self.queue(led.node, kind), oneshot::channel());
-        let job = Job { led: led.clone(), request, permit, response };
+    ) -> impl Future<Output = Outcome> + use<> {
+        let outcomes = self.send_all(led, vec![request], permit);
+        async { outcomes.await.pop().unwrap_or_else(abandoned) }
+    }
+
+    /// Does the same for a pipeline of appends, and returns the result of each. The leader handles an append even if it has
+    /// refused an earlier one.
+    pub(crate) fn send_all(
+        &self,
+        led: &Led,
+        requests: Vec<Request>,
+        permit: Option<Arc<dyn Permit>>,
+    ) -> impl Future<Output = Vec<Outcome>> + use<> {
+        let (count, (response, outcomes)) = (requests.len(), oneshot::channel());
+        let job = Job { led: led.clone(), requests, permit, response };
+        let queue = self.queue(led.node, job.kind());
         queue.jobs.lock().unwrap_or_else(PoisonError::into_inner).push_back(job);
         queue.added.notify_one();
-        async { result.await.unwrap_or_else(|_| Err(Failure::Lost("the mirror has ended".to_owned()))) }
+        async move { outcomes.await.unwrap_or_else(|_| vec![abandoned(); count]) }
     }
 
     fn queue(&self, node: i32, kind: Kind) -> Arc<Queue> {
-        let (queues, workers) = &mut *self.queues.lock().unwrap_or_else(PoisonError::into_inner);
-        let queue = queues.entry((node, kind)).or_insert_with(|| {
-            let queue = Arc::<Queue>::default();
-            for _ in 0..if kind == Kind::Append { self.connections } else { 1 } {
-                let (cluster, round_trip) = (self.cluster.clone(), Arc::clone(&self.round_trip));
-                workers.spawn(Worker { cluster, node, kind, queue: Arc::clone(&queue), round_trip }.run());
-            }
-            queue
-        });
+        let connections = match kind {
+            Kind::Bulk | Kind::Fill => bulk_connections(self.connections, self.round_trip()),
+            Kind::Append => self.connections,
+            Kind::Markers | Kind::Delete | Kind::Offsets => 1,
+        };
+        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let (queue, workers) = queues.entry((node, kind)).or_default();
+        while workers.len() < connections {
+            let (cluster, round_trip) = (self.cluster.clone(), Arc::clone(&self.round_trip));
+            workers.spawn(Worker { cluster, node, kind, queue: Arc::clone(queue), round_trip }.run());
+        }
         Arc::clone(queue)
     }
 }
 
-/// One connection, with at most one write in flight. A second one could wait at the broker for longer than its permit lasts.
+/// Returns the number of connections for large writes to a broker at this distance.
+pub fn bulk_connections(configured: usize, round_trip: Duration) -> usize {
+    configured.max(1).saturating_mul(if round_trip < DISTANT { 1 } else { DISTANT_FACTOR })
+}
+
+/// One connection, which takes new jobs only when it has no request in flight. They could otherwise wait at the broker for
+/// longer than their permits last.
 struct Worker {
     cluster: Cluster,
     node: i32,
@@ -214,12 +269,10 @@ impl Worker {
     async fn exchange(&self, connection: &Connection, jobs: Vec<Job>) -> bool {
         let begun = Instant::now();
         match exchange::exchange(connection, self.kind, &jobs).await {
-            Ok(mut responses) => {
+            Ok(outcomes) => {
                 let micros = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
                 self.round_trip.fetch_min(micros, Ordering::Relaxed);
-                for job in jobs {
-                    let _ = job.response.send(responses.take(&job.led.partition, &job.request));
-                }
+                jobs.into_iter().zip(outcomes).for_each(|(job, outcomes)| _ = job.response.send(outcomes));
                 connection.until_unthrottled().await;
                 true
             }
@@ -246,11 +299,7 @@ impl Queue {
                     (self.jobs.lock().unwrap_or_else(PoisonError::into_inner), 0_usize);
                 let fitting = jobs.iter().take_while(|job| {
                     let before = bytes;
-                    bytes = bytes.saturating_add(match &job.request {
-                        Request::Append(batch) => batch.len(),
-                        Request::Markers { count, .. } => count.saturating_mul(MARKER_BYTES),
-                        _ => MARKER_BYTES,
-                    });
+                    bytes = bytes.saturating_add(job.bytes());
                     before < REQUEST_BYTES
                 });
                 let count = fitting.count();
@@ -268,5 +317,9 @@ impl Queue {
 }
 
 fn fail(jobs: Vec<Job>, failure: &Failure) {
-    jobs.into_iter().for_each(|job| _ = job.response.send(Err(failure.clone())));
+    jobs.into_iter().for_each(|job| _ = job.response.send(vec![Err(failure.clone()); job.requests.len()]));
+}
+
+fn abandoned() -> Outcome {
+    Err(Failure::Lost("the mirror has ended".to_owned()))
 }

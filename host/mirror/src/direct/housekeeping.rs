@@ -6,6 +6,7 @@ use verbatim_client::cluster::{Cluster, ClusterError};
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::DescribeConfigsRequest;
 use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use verbatim_protocol::messages::describe_configs_response::DescribeConfigsResult;
 
 use super::means::is_redpanda;
 use crate::requests::text;
@@ -46,13 +47,7 @@ impl Housekeeping {
         if is_redpanda(cluster, node).await? {
             return Ok(Self { start_interval: None, cleaner: Cleaner::Timed });
         }
-        let resource = DescribeConfigsResource::default()
-            .with_resource_type(BROKER)
-            .with_resource_name(text(&node.to_string()))
-            .with_configuration_keys(Some([START_INTERVAL, BACKOFF, ENABLE, THREADS].map(text).into()));
-        let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
-        let response = cluster.call_broker(node, "DescribeConfigs of a broker", 1, &request, |_| 0).await?;
-        let result = response.results.into_iter().next().unwrap_or_default();
+        let result = describe(cluster, node, &[START_INTERVAL, BACKOFF, ENABLE, THREADS]).await?;
         if result.error_code == ErrorCode::ClusterAuthorizationFailed.number() {
             return Ok(Self::DEFAULTS);
         } else if result.error_code != 0 {
@@ -70,6 +65,21 @@ impl Housekeeping {
         };
         Self { start_interval: time(START_INTERVAL).map(|time| time.min(WAIT_MAX)), cleaner }
     }
+}
+
+/// Returns these configs of a broker.
+pub(super) async fn describe(
+    cluster: &Cluster,
+    node: i32,
+    names: &[&str],
+) -> Result<DescribeConfigsResult, ClusterError> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_resource_name(text(&node.to_string()))
+        .with_configuration_keys(Some(names.iter().copied().map(text).collect()));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let response = cluster.call_broker(node, "DescribeConfigs of a broker", 1, &request, |_| 0).await?;
+    Ok(response.results.into_iter().next().unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -51,6 +51,8 @@ pub(crate) struct Gaps {
 pub(crate) struct Cost {
     pub(crate) bytes: u64,
     pub(crate) time: Duration,
+    /// The part of the time in which a broker is busy. Partitions share the rest, which are round trips.
+    pub(crate) work: Duration,
 }
 
 impl Gaps {
@@ -104,8 +106,8 @@ impl Means {
         };
         let rounds = gaps.count.saturating_add(gaps.offsets / self.at_once() as u64);
         let waiting = times(round_trip.max(ROUND_TRIP_MIN), rounds.saturating_mul(requests));
-        let time = waiting.saturating_add(times(Duration::from_micros(offset_micros), gaps.offsets));
-        Cost { bytes: gaps.offsets.saturating_mul(MARKER_BYTES), time }
+        let work = times(Duration::from_micros(offset_micros), gaps.offsets);
+        Cost { bytes: gaps.offsets.saturating_mul(MARKER_BYTES), time: waiting.saturating_add(work), work }
     }
 }
 
@@ -113,10 +115,20 @@ impl Cost {
     /// Estimates fillers before the start of a log or, `with_keys`, in the gaps of a compacted one.
     pub(crate) fn of_fillers(offsets: u64, with_keys: bool, round_trip: Duration) -> Self {
         let (per_batch, offset_nanos, offset_bytes) =
-            if with_keys { (25_000, 700, 30) } else { (100_000, 120, 2) };
+            if with_keys { (25_000, 700, 30) } else { (100_000, 120, 1) };
         let waiting = times(round_trip.max(ROUND_TRIP_MIN), offsets.div_ceil(per_batch));
-        let time = waiting.saturating_add(times(Duration::from_nanos(offset_nanos), offsets));
-        Self { bytes: offsets.saturating_mul(offset_bytes), time }
+        let work = times(Duration::from_nanos(offset_nanos), offsets);
+        Self { bytes: offsets.saturating_mul(offset_bytes), time: waiting.saturating_add(work), work }
+    }
+
+    /// Adds the cost of another partition, which is copied at the same time.
+    pub(crate) fn beside(self, other: Self) -> Self {
+        let work = self.work.saturating_add(other.work);
+        Self {
+            bytes: self.bytes.saturating_add(other.bytes),
+            time: self.time.max(other.time).max(work),
+            work,
+        }
     }
 }
 
@@ -125,15 +137,24 @@ impl std::fmt::Display for Cost {
         let units = [(1_000_000_000, "GB"), (1_000_000, "MB"), (1_000, "kB")];
         let (size, unit) =
             units.into_iter().find(|(size, _)| self.bytes / 10 >= *size).unwrap_or((1, "bytes"));
-        let seconds = self.time.as_secs().saturating_add(1);
-        let rounded = [3_600, 60, 1].into_iter().find(|unit| seconds / 10 >= *unit).unwrap_or(1);
-        let time = humantime::format_duration(Duration::from_secs(seconds - seconds % rounded));
-        write!(out, "about {} {unit} and {time}", self.bytes / size)
+        write!(out, "about {} {unit} and {}", self.bytes / size, rounded(self.time))
     }
 }
 
+/// Formats an estimate without false precision.
+pub(crate) fn rounded(time: Duration) -> impl std::fmt::Display {
+    let seconds = time.as_secs().saturating_add(1);
+    let unit = [3_600, 60, 1].into_iter().find(|unit| seconds / 10 >= *unit).unwrap_or(1);
+    humantime::format_duration(Duration::from_secs(seconds - seconds % unit))
+}
+
 fn times(one: Duration, count: u64) -> Duration {
-    let nanos = one.as_nanos().saturating_mul(count.into());
+    scaled(one, count, 1)
+}
+
+/// Returns the time for `count` things, given that for `per` of them.
+pub(crate) fn scaled(time: Duration, count: u64, per: u64) -> Duration {
+    let nanos = time.as_nanos().saturating_mul(count.into()) / u128::from(per.max(1));
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 

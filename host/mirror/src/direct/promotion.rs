@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterConfig, ClusterError, Permit as _, Topics};
 use verbatim_client::membership::wanted_topics;
@@ -31,6 +32,10 @@ pub use types::{DirectCopy, NotPromoted, Promoted, PromotionOptions, Role};
 
 /// The time that the last write of a mirror may need to reach its broker.
 const TRANSIT: Duration = Duration::from_millis(500);
+/// The same for writes that wait behind others: for their replication, a quota or the network.
+const QUEUE_MAX: Duration = Duration::from_secs(30);
+/// The same while a mirror runs, whose open connection lets a quota delay each of them.
+const THROTTLED_MAX: Duration = Duration::from_secs(300);
 /// The number of topics or partitions that are asked about at the same time, and of records that share a request.
 const ASKED_MAX: usize = 64;
 const WRITTEN_MAX: usize = 1_000;
@@ -287,7 +292,33 @@ impl<'a> Run<'a> {
         let stopping: Vec<&Open> =
             self.open.iter().filter(|open| open.state.stage == Stage::Sealed).collect();
         if !stopping.is_empty() && (stopping.into_iter().any(is_written) || self.claims.has_mirror().await) {
-            tokio::time::sleep(WRITE_LEASE + TRANSIT).await;
+            sleep(WRITE_LEASE + TRANSIT).await;
+            self.wait_for_queues().await;
+        }
+    }
+
+    /// Waits until the mirrors that were copying a backlog have their responses. One that was killed never says so.
+    async fn wait_for_queues(&self) {
+        let (store, begun) = (&self.claims.store, Instant::now());
+        let may_queue = |open: &Open| {
+            open.state.stage == Stage::Sealed
+                && store
+                    .all::<Checkpoint>(&open.state.claim)
+                    .is_ok_and(|all| all.values().any(|one| one.is_open && one.may_queue))
+        };
+        let mut is_announced = false;
+        while self.open.iter().any(may_queue) {
+            let waited = begun.elapsed();
+            if waited >= THROTTLED_MAX || (waited >= QUEUE_MAX && !self.claims.has_mirror().await) {
+                return tracing::warn!(
+                    "a mirror has not confirmed its last writes; if it still runs, end it before applications write"
+                );
+            } else if waited >= TRANSIT && !std::mem::replace(&mut is_announced, true) {
+                tracing::warn!("waiting for the last writes of a mirror that was copying a backlog");
+            }
+            sleep(TRANSIT).await;
+            // The next step reports a target that does not answer.
+            let _ = store.sync().await;
         }
     }
 

@@ -68,6 +68,8 @@ pub(crate) struct Checkpoint {
     pub(crate) generation: i32,
     /// True unless the owner has ended without a write in flight.
     pub(crate) is_open: bool,
+    /// True while its writes are so many or so large that they may wait in the network or at the leader.
+    pub(crate) may_queue: bool,
     /// The number of transactional ids that may have a transaction.
     pub(crate) transactional_ids: u32,
     /// The offset up to which the copy is known to be right, and the producer's next sequence number there.

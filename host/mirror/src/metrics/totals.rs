@@ -39,12 +39,38 @@ pub struct Totals {
     pub copied_bytes: u64,
     /// An estimate of the bytes that remain to be copied; `None` if unknown.
     pub remaining_bytes: Option<u64>,
-    /// The time until all partitions that are not stopped have caught up, at the current rate; `None` if unknown or
-    /// if a partition is waiting.
+    /// The time until all partitions that are not stopped have caught up, at the current rates of copy and source; `None` if
+    /// unknown, if a partition is waiting, or if the copy does not gain on its source.
     pub remaining_seconds: Option<u64>,
     /// The part of the remaining bytes that belongs to partitions that are not stopped.
     #[serde(skip)]
     going_bytes: Option<u64>,
+    #[serde(skip)]
+    going: Going,
+}
+
+/// The sums over the partitions that are being copied, and whose lag is known.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Going {
+    partitions: u64,
+    source_ends: i64,
+    lag: i64,
+}
+
+impl Going {
+    fn add(&mut self, one: &PartitionStatus) {
+        self.partitions = self.partitions.saturating_add(1);
+        self.source_ends = self.source_ends.saturating_add(one.source_end);
+        self.lag = self.lag.saturating_add(one.lag_records);
+    }
+
+    /// Returns the offsets that were copied since then, and those by which the copies have gained on a source that has grown.
+    fn gain_since(self, before: Self) -> Option<(u64, u64)> {
+        let (added, gained) =
+            (self.source_ends.saturating_sub(before.source_ends), before.lag.saturating_sub(self.lag));
+        (self.partitions == before.partitions && added > 0)
+            .then(|| (gained.saturating_add(added).unsigned_abs(), gained.try_into().unwrap_or(0)))
+    }
 }
 
 /// The state of a partition as it is shown.
@@ -102,6 +128,9 @@ impl Totals {
             *count = count.saturating_add(1);
             all.lag_records = all.lag_records.saturating_add(one.lag_records.max(0));
             all.lag_unknown = all.lag_unknown.saturating_add(u64::from(one.lag_records < 0));
+            if is_healthy(one.state) && one.state != State::Paused && one.lag_records >= 0 {
+                all.going.add(one);
+            }
             all.lag_ms = all.lag_ms.max(one.lag_ms);
             all.batches = all.batches.saturating_add(one.batches);
             all.records = all.records.saturating_add(one.records);
@@ -163,31 +192,41 @@ impl Offsets {
 /// Measures rates over the last seconds.
 #[derive(Debug)]
 pub struct Meter {
-    /// The earlier measurements with their time, records and bytes, oldest first.
-    samples: VecDeque<(Instant, u64, u64)>,
+    /// The earlier measurements, oldest first.
+    samples: VecDeque<Sample>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    at: Instant,
+    records: u64,
+    bytes: u64,
+    going: Going,
 }
 
 impl Meter {
     /// Begins to measure at this moment.
     pub fn new(at: Instant) -> Self {
-        Self { samples: VecDeque::from([(at, 0, 0)]) }
+        Self { samples: VecDeque::from([Sample { at, records: 0, bytes: 0, going: Going::default() }]) }
     }
 
     /// Adds the rates and the remaining time to the totals.
     pub fn measure(&mut self, totals: &mut Totals, now: Instant) {
-        let is_old = |sample: &(Instant, u64, u64)| now.saturating_duration_since(sample.0) >= WINDOW;
-        while self.samples.get(1).is_some_and(is_old) {
+        while self.samples.get(1).is_some_and(|sample| now.saturating_duration_since(sample.at) >= WINDOW) {
             self.samples.pop_front();
         }
-        if let Some((at, records, bytes)) = self.samples.front() {
-            let passed = now.saturating_duration_since(*at);
-            totals.records_per_second = per_second(totals.records.saturating_sub(*records), passed);
-            totals.bytes_per_second = per_second(totals.bytes.saturating_sub(*bytes), passed);
-        }
-        self.samples.push_back((now, totals.records, totals.bytes));
+        let sample = Sample { at: now, records: totals.records, bytes: totals.bytes, going: totals.going };
+        let before = self.samples.front().copied().unwrap_or(sample);
+        self.samples.push_back(sample);
+        let passed = now.saturating_duration_since(before.at);
+        totals.records_per_second = per_second(totals.records.saturating_sub(before.records), passed);
+        totals.bytes_per_second = per_second(totals.bytes.saturating_sub(before.bytes), passed);
         let is_going = totals.count(|state| !state.is_stopped() && !is_healthy(state)) == 0;
         let left = totals.going_bytes.filter(|left| is_going && *left > 0 && totals.bytes_per_second > 0);
-        totals.remaining_seconds = left.map(|left| left.div_ceil(totals.bytes_per_second));
+        let (copied, gained) = sample.going.gain_since(before.going).unwrap_or((1, 1));
+        totals.remaining_seconds = left.and_then(|left| {
+            left.div_ceil(totals.bytes_per_second).saturating_mul(copied).checked_div(gained)
+        });
     }
 }
 
@@ -199,4 +238,29 @@ fn per_second(count: u64, passed: Duration) -> u64 {
 fn percent(done: u64, whole: u64) -> u64 {
     let percent = u128::from(done).saturating_mul(100).checked_div(u128::from(whole));
     percent.and_then(|percent| u64::try_from(percent).ok()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_growing_source_prolongs_the_remaining_time() {
+        let remaining = |added: i64| {
+            let (zero, mut totals) = (
+                Instant::now(),
+                Totals {
+                    going_bytes: Some(1_000),
+                    going: Going { lag: 1_000, ..Going::default() },
+                    ..Totals::default()
+                },
+            );
+            let mut meter = Meter::new(zero);
+            meter.measure(&mut totals, zero);
+            (totals.bytes, totals.going.source_ends, totals.going.lag) = (100, added, 900 + added);
+            meter.measure(&mut totals, zero + WINDOW);
+            totals.remaining_seconds
+        };
+        assert_eq!([0, 50, 100, 150].map(remaining), [Some(100), Some(200), None, None]);
+    }
 }

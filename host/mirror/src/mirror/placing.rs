@@ -1,12 +1,15 @@
 //! Copies a partition into any Kafka cluster, as its only writer.
 //!
 //! The mirror that [owns](standby) the partition [aligns](aligning) both sides. Its [session](session) then [shapes](shape) the
-//! source's batches into appends and gaps, and the [writer](writer) sends them one at a time and checks each offset. Any doubt
+//! source's batches into appends and gaps, and the [writer](writer) sends them in order and checks each offset. Any doubt
 //! ends the session, and the next alignment finds out what the copy has.
 
 mod aligning;
+mod appending;
 mod fillers;
+mod pipeline;
 mod probes;
+mod ration;
 mod replicas;
 mod rolling;
 mod session;

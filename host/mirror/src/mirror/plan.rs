@@ -6,7 +6,6 @@ mod types;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::time::Duration;
 
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicInfo, TopicSettings, Topics, id_text};
 use verbatim_protocol::topic_properties::REPORT;
@@ -23,6 +22,7 @@ use super::topic::Topic;
 use super::{left_out, lineage, security};
 use crate::configs;
 use crate::direct::DirectConfig;
+use crate::direct::Effort;
 use crate::direct::permissions::Operation;
 use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
 use direct::Allowed;
@@ -112,7 +112,7 @@ async fn compare(
     let mut planner = Planner {
         allowed,
         is_exact,
-        filling: Duration::ZERO,
+        effort: Effort::default(),
         source: &source,
         target: &target,
         config,
@@ -141,7 +141,16 @@ async fn compare(
     items.extend([planner.items, of_groups, security.items].concat());
     let (plan, inventory) =
         (Plan { topics, groups, security: security.changes, notes }, Inventory::new(items));
-    Ok((Preview { plan, inventory, filling: planner.filling, additions: security.additions }, security.error))
+    Ok((
+        Preview {
+            plan,
+            inventory,
+            filling: planner.effort.sum(),
+            effort: planner.effort,
+            additions: security.additions,
+        },
+        security.error,
+    ))
 }
 
 /// Returns true for a notable item of the security settings that no change describes. Those of changes have their own text.
@@ -163,7 +172,7 @@ struct Planner<'a> {
     allowed: Option<Result<Allowed, PartitionError>>,
     is_exact: bool,
     /// The estimated time for all gaps.
-    filling: Duration,
+    effort: Effort,
     registry: StatusRegistry,
     copies: Copies,
     /// The defaults of the target, if it has joined a cluster.
@@ -302,8 +311,7 @@ impl Planner<'_> {
             direct::check_spoiled(direct, planned)
                 .filter(|_| found.is_some() && is_claimed)
                 .map_or(Ok(()), Err)?;
-            let time = allowed.check_gaps((self.source, direct), planned, (source, denied)).await?;
-            self.filling = self.filling.saturating_add(time);
+            self.effort.merge(allowed.check_gaps((self.source, direct), planned, (source, denied)).await?);
         }
         Ok(is_claimed)
     }

@@ -22,6 +22,7 @@ const BROKER_DEFAULTS: &[(&str, &str)] = &[
     ("offsets.retention.minutes", "10080"),
     ("log.flush.start.offset.checkpoint.interval.ms", "3000"),
     ("log.cleaner.backoff.ms", "500"),
+    ("producer.id.expiration.ms", "86400000"),
 ];
 pub(crate) const DEFAULTS: &[(&str, &str)] = &[
     ("cleanup.policy", "delete"),

@@ -15,6 +15,7 @@ use verbatim_protocol::messages::{
 
 use super::log::{Author, Marker};
 use super::{Change, Cluster, Context, Operation, Partition, Restriction, code, message, require};
+use crate::system::START;
 
 impl Cluster {
     pub(super) fn produce(&mut self, context: Context, request: &ProduceRequest) -> ProduceResponse {
@@ -43,8 +44,13 @@ impl Cluster {
     }
 
     fn append(&mut self, context: Context, partition: Partition, batch: &[u8]) -> Result<i64, ErrorCode> {
+        let is_refused = self.refuses_writes;
         let log =
             self.permitted_log(Operation::Write, &partition.topic, partition.index)?.led(context.node, -1)?;
+        if is_refused {
+            log.expire_producers(START);
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
         let before = log.batches.len();
         let offset = log.append(batch.to_vec(), Author::Verbatim)?;
         let records = log.batches.get(before).map(|batch| batch.records.clone());
@@ -72,6 +78,7 @@ impl Cluster {
                     let result = require(self.setup.allows_markers, ErrorCode::ClusterAuthorizationFailed)
                         .and_then(|()| {
                             self.log(&topic.name, index)?.led(context.node, -1)?;
+                            require(!self.refuses_writes, ErrorCode::NotEnoughReplicas)?;
                             if self.has(Restriction::DroppedMarkers) {
                                 return Ok(());
                             }

@@ -7,6 +7,7 @@ use super::{Violation, difference};
 use crate::kafka::log::Record;
 use crate::kafka::{Change, Partition, Side, Topic};
 use crate::ledger::{Promotion, Stage, State};
+use crate::scenario::Weather;
 use crate::system::{Ms, now};
 use crate::world::World;
 
@@ -37,6 +38,7 @@ impl World {
                         records[0].offset
                     );
                     self.judge(self.is_home(side, &partition.topic), Violation::StaleRecord, text);
+                    self.judge_order(side, &partition, &records[0], process.unwrap());
                 }
                 Change::Marker { partition, offset } => {
                     let text = format!("{who} appends a marker to {partition} at {offset}");
@@ -62,6 +64,21 @@ impl World {
             self.journal.report(violation, text)
         } else {
             self.journal.note(format_args!("{text}"))
+        }
+    }
+
+    /// Checks that a record is not stored below its offset. Without topic ids, a paused command can write to a later copy.
+    fn judge_order(&mut self, side: Side, partition: &Partition, record: &Record, process: usize) {
+        let is_late = self.processes[process].sent_late.iter().any(|kind| kind == "Produce");
+        let is_early =
+            self.clusters[side.other()].log(&partition.topic, partition.index).is_ok_and(|source| {
+                source.records().any(|one| one.value == record.value && one.offset > record.offset)
+            });
+        let is_same_copy = self.scenario.setups[side].has_topic_ids
+            || !(is_late || self.scenario.weather == Weather::Intrusion);
+        if is_early && !record.is_filler() && is_same_copy {
+            self.journal
+                .report(Violation::Reordered, format!("{partition} has a later record at {}", record.offset));
         }
     }
 

@@ -106,7 +106,7 @@ pub(in crate::migration) fn repeated(
     }
     (!all.is_empty()).then(|| {
         format!(
-            "a paused command has stored records a second time at {}: {}; consumers must skip these offsets",
+            "a paused command has stored records a second time at {}: {}; consumers must skip these offsets, except for any records that applications have written in between",
             target.address(),
             named(&all)
         )

@@ -1,6 +1,6 @@
 //! Sends the jobs of one kind to a broker, and reads its responses.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use uuid::Uuid;
 use verbatim_client::cluster::Partition;
@@ -10,12 +10,12 @@ use verbatim_protocol::messages::delete_records_request::{DeleteRecordsPartition
 use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use verbatim_protocol::messages::{
-    DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, ProducerId, TopicName,
+    DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, ProduceResponse, ProducerId, TopicName,
     WriteTxnMarkersRequest,
 };
 use verbatim_protocol::protocol::StrBytes;
 
-use super::{Failure, Job, Kind, Request};
+use super::{Failure, Job, Kind, Led, Outcome, Request};
 use crate::requests::{self, NOT_ANSWERED, REPLICATION_MS, by_topic, text};
 
 /// The first version of ListOffsets with an isolation level.
@@ -29,12 +29,12 @@ type Question = (i64, i8);
 
 /// The results by question, topic and index.
 #[derive(Default)]
-pub(super) struct Responses {
+struct Responses {
     results: HashMap<(Question, StrBytes, i32), Result<i64, Failure>>,
 }
 
 impl Responses {
-    pub(super) fn take(&mut self, partition: &Partition, request: &Request) -> Result<i64, Failure> {
+    fn take(&mut self, partition: &Partition, request: &Request) -> Result<i64, Failure> {
         let key = (question(request), text(&partition.topic), partition.index);
         // Probes of several tasks ask for the same missing partition.
         let result = self
@@ -72,30 +72,62 @@ impl Responses {
     }
 }
 
+/// Returns the results of each job.
 pub(super) async fn exchange(
     connection: &Connection,
     kind: Kind,
     jobs: &[Job],
-) -> Result<Responses, ClientError> {
-    let mut responses = Responses::default();
-    match kind {
-        Kind::Append => append(connection, jobs, &mut responses).await?,
-        Kind::Markers => markers(connection, jobs, &mut responses).await?,
-        Kind::Delete => delete(connection, jobs, &mut responses).await?,
-        Kind::Offsets => {
-            for asked in [START, END, STABLE] {
-                if jobs.iter().any(|job| question(&job.request) == asked) {
-                    responses.listed(asked, &list(connection, jobs, asked).await?.await?);
-                }
-            }
-        }
-    }
-    Ok(responses)
+) -> Result<Vec<Vec<Outcome>>, ClientError> {
+    let mut rounds = match kind {
+        Kind::Append | Kind::Bulk | Kind::Fill => append_all(connection, jobs).await?,
+        Kind::Markers => vec![markers(connection, jobs).await?],
+        Kind::Delete => vec![delete(connection, jobs).await?],
+        Kind::Offsets => vec![offsets(connection, jobs).await?],
+    };
+    let outcomes = jobs.iter().map(|job| {
+        job.requests
+            .iter()
+            .zip(&mut rounds)
+            .map(|(request, round)| round.take(&job.led.partition, request))
+            .collect()
+    });
+    Ok(outcomes.collect())
 }
 
-async fn append(connection: &Connection, jobs: &[Job], responses: &mut Responses) -> Result<(), ClientError> {
-    let batches = jobs.iter().filter_map(|job| match &job.request {
-        Request::Append(batch) => Some((&*job.led.partition, batch.clone())),
+/// Returns the requests that have this position in their jobs.
+fn round(jobs: &[Job], position: usize) -> impl Iterator<Item = (&Led, &Request)> {
+    jobs.iter().filter_map(move |job| Some((&job.led, job.requests.get(position)?)))
+}
+
+async fn append_all(connection: &Connection, jobs: &[Job]) -> Result<Vec<Responses>, ClientError> {
+    let (mut sent, mut rounds) = (Vec::new(), Vec::new());
+    let last = jobs.iter().map(|job| job.requests.len()).max().unwrap_or(0).saturating_sub(1);
+    for position in 0..=last {
+        // Together, the requests before the last one hold it up for no longer than a single one may take.
+        let timeout_ms =
+            REPLICATION_MS / if position < last { i32::try_from(last).unwrap_or(i32::MAX) } else { 1 };
+        let submitted = append(connection, jobs, position, timeout_ms).await;
+        sent.push(submitted.map_err(|error| if position == 0 { error } else { after_write(&error) })?);
+    }
+    for responses in sent {
+        rounds.push(responses.await?);
+    }
+    Ok(rounds)
+}
+
+/// Keeps an error from meaning that nothing was sent.
+fn after_write(error: &ClientError) -> ClientError {
+    ClientError::Closed { reason: error.to_string() }
+}
+
+async fn append(
+    connection: &Connection,
+    jobs: &[Job],
+    position: usize,
+    timeout_ms: i32,
+) -> Result<impl Future<Output = Result<Responses, ClientError>> + use<>, ClientError> {
+    let batches = round(jobs, position).filter_map(|(led, request)| match request {
+        Request::Append(batch) | Request::Fill(batch) => Some((&*led.partition, batch.clone())),
         _ => None,
     });
     // With its id, a write that comes late cannot reach a later topic of the same name.
@@ -105,12 +137,17 @@ async fn append(connection: &Connection, jobs: &[Job], responses: &mut Responses
         true => requests::produce_version(connection)?,
         false => connection.version_of(ApiKey::Produce)?,
     };
-    let (mut request, mut names) = (requests::produce(batches), HashMap::new());
+    let (mut request, mut names) = (requests::produce(batches).with_timeout_ms(timeout_ms), HashMap::new());
     for topic in &mut request.topic_data {
         topic.topic_id = ids.get(topic.name.as_str()).copied().unwrap_or_default();
         names.insert(topic.topic_id, topic.name.clone());
     }
-    let response = connection.submit_produce(version, request).await?.await?;
+    let response = connection.submit_produce(version, request).await?;
+    Ok(async move { Ok(appended(response.await?, &names)) })
+}
+
+fn appended(response: ProduceResponse, names: &HashMap<Uuid, TopicName>) -> Responses {
+    let mut responses = Responses::default();
     for topic in response.responses {
         let name = names.get(&topic.topic_id).filter(|_| topic.name.is_empty()).unwrap_or(&topic.name);
         for one in topic.partition_responses {
@@ -123,43 +160,63 @@ async fn append(connection: &Connection, jobs: &[Job], responses: &mut Responses
             responses.add(END, (name, one.index), result);
         }
     }
-    Ok(())
+    responses
 }
 
 /// Writes markers, and asks for the ends without waiting in between. Kafka reports only one result for many markers.
-async fn markers(
-    connection: &Connection,
-    jobs: &[Job],
-    responses: &mut Responses,
-) -> Result<(), ClientError> {
-    let markers = jobs.iter().flat_map(|job| {
-        let Request::Markers { producer, generation, count } = job.request else { return Vec::new() };
-        let Partition { topic, index } = &*job.led.partition;
-        let topic = WritableTxnMarkerTopic::default()
-            .with_name(TopicName(text(topic)))
-            .with_partition_indexes(vec![*index]);
+async fn markers(connection: &Connection, jobs: &[Job]) -> Result<Responses, ClientError> {
+    // A broker appends to all partitions of an entry at once.
+    let mut entries: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (led, request) in round(jobs, 0) {
+        if let Request::Markers { producer, generation, count } = *request {
+            entries
+                .entry((producer, generation, count))
+                .or_default()
+                .push((&*led.partition, led.partition.index));
+        }
+    }
+    let markers = entries.into_iter().flat_map(|((producer, generation, count), partitions)| {
+        let topics = by_topic(partitions).map(|(name, mut indexes)| {
+            // Probes of several tasks name the same partition, and Kafka would wait for a result of each.
+            indexes.sort_unstable();
+            indexes.dedup();
+            WritableTxnMarkerTopic::default().with_name(name).with_partition_indexes(indexes)
+        });
         let marker =
             WritableTxnMarker::default().with_producer_id(ProducerId(producer)).with_transaction_result(true);
-        vec![marker.with_coordinator_epoch(generation).with_topics(vec![topic]); count]
+        vec![marker.with_coordinator_epoch(generation).with_topics(topics.collect()); count]
     });
     let request = WriteTxnMarkersRequest::default().with_markers(markers.collect());
     let written = connection.submit(connection.version_of(ApiKey::WriteTxnMarkers)?, &request).await?;
-    let listed = list(connection, jobs, END)
-        .await
-        .map_err(|error| ClientError::Closed { reason: error.to_string() })?;
+    let listed = list(connection, jobs, END).await.map_err(|error| after_write(&error))?;
+    let mut responses = Responses::default();
     for topic in written.await?.markers.into_iter().flat_map(|marker| marker.topics) {
         for one in topic.partitions.iter().filter(|one| one.error_code != 0) {
             responses.add(END, (&topic.name, one.partition_index), Err((one.error_code, None)));
         }
     }
     responses.listed(END, &listed.await?);
-    Ok(())
+    Ok(responses)
 }
 
-async fn delete(connection: &Connection, jobs: &[Job], responses: &mut Responses) -> Result<(), ClientError> {
-    let parts = jobs.iter().filter_map(|job| {
-        let Request::Delete(offset) = job.request else { return None };
-        let partition = &*job.led.partition;
+async fn offsets(connection: &Connection, jobs: &[Job]) -> Result<Responses, ClientError> {
+    let (mut responses, mut sent) = (Responses::default(), Vec::new());
+    for asked in [START, END, STABLE] {
+        if round(jobs, 0).any(|(_, request)| question(request) == asked) {
+            sent.push((asked, list(connection, jobs, asked).await?));
+        }
+    }
+    for (asked, response) in sent {
+        responses.listed(asked, &response.await?);
+    }
+    Ok(responses)
+}
+
+async fn delete(connection: &Connection, jobs: &[Job]) -> Result<Responses, ClientError> {
+    let mut responses = Responses::default();
+    let parts = round(jobs, 0).filter_map(|(led, request)| {
+        let Request::Delete(offset) = *request else { return None };
+        let partition = &*led.partition;
         Some((
             partition,
             DeleteRecordsPartition::default().with_partition_index(partition.index).with_offset(offset),
@@ -174,7 +231,7 @@ async fn delete(connection: &Connection, jobs: &[Job], responses: &mut Responses
             responses.add(END, (&topic.name, one.partition_index), unless(one.error_code, one.low_watermark));
         }
     }
-    Ok(())
+    Ok(responses)
 }
 
 async fn list(
@@ -187,7 +244,7 @@ async fn list(
         LIST_OFFSETS_FROM,
         ApiKey::ListOffsets.api().max,
     )?;
-    let parts = jobs.iter().filter(|job| question(&job.request) == asked).map(|Job { led, .. }| {
+    let parts = round(jobs, 0).filter(|(_, request)| question(request) == asked).map(|(led, _)| {
         let part =
             ListOffsetsPartition::default().with_partition_index(led.partition.index).with_timestamp(asked.0);
         (&*led.partition, part.with_current_leader_epoch(led.epoch))

@@ -1,5 +1,7 @@
 //! Copies an aligned partition: reads the source below its last stable offset, and writes its records and gaps.
 
+mod writing;
+
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::ops::Range;
@@ -10,29 +12,23 @@ use verbatim_client::exact_producer::SourcePosition;
 use verbatim_client::fetch::{FetchOnce, FetchPosition, FetchedBatches, Leader, PartitionStream, Stop};
 use verbatim_client::membership::Lease;
 
-use super::shape::{Limits, Shaper, Step};
+use super::ration::Ration;
+use super::shape::Shaper;
 use super::writer::{Aligned, Writer};
 use super::{Break, Memory, open_transaction, show_difference};
 use crate::committed::{self, Batch};
 use crate::direct::records::Fillers;
-use crate::mirror::audit::unreadable;
 use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::state::State;
-use crate::mirror::survey::{Survey, is_later, prefers_fillers};
+use crate::mirror::survey::{Survey, prefers_fillers};
 use crate::mirror::target::Direct;
 use crate::mirror::task::Task;
 use crate::mirror::tries::Tries;
 
 /// The interval at which the copy's start and end are checked.
 const BEAT: Duration = Duration::from_secs(1);
-/// The smallest batch that is not merged with others, and the bytes that can be merged in a microsecond. Over a long distance,
-/// merging costs less than a request.
-const PASS_MIN: usize = 48 * 1024;
-const MERGED_PER_MICRO: usize = 50;
 /// The bytes without a gap after which the compacted part of a log is assumed to have ended.
 const SURVEY_BYTES: usize = 32 << 20;
-/// A merged batch spans at most this part of `segment.ms`.
-const SEGMENT_PARTS: i64 = 8;
 
 pub(super) struct Session<'a> {
     task: &'a Task,
@@ -50,6 +46,9 @@ pub(super) struct Session<'a> {
     fillers_until: i64,
     /// True if the session ends only to compare the source again.
     is_interrupted: bool,
+    ration: Ration,
+    /// The time of the next beat.
+    due: Instant,
 }
 
 impl<'a> Session<'a> {
@@ -76,6 +75,8 @@ impl<'a> Session<'a> {
             has_surveyed_all: false,
             fillers_until: 0,
             is_interrupted: false,
+            ration: Ration::default(),
+            due: Instant::now(),
         };
         let mut stream = session.writer.memory.stream.take();
         let Err(ended) = session.copy(compared, &mut stream).await;
@@ -124,8 +125,8 @@ impl<'a> Session<'a> {
                 compared,
             )
         });
+        followed.limit(usize::MAX);
         self.beat().await?;
-        let mut due = self.next_beat();
         loop {
             if self.writer.at.end >= self.goal && self.writer.is_readable() {
                 self.tries.tombstones.caught_up();
@@ -140,10 +141,7 @@ impl<'a> Session<'a> {
             tokio::select! {
                 biased;
                 () = task.stop.cancelled() => return Err(Break::Done),
-                () = sleep_until(due) => {
-                    self.beat().await?;
-                    due = self.next_beat();
-                }
+                () = sleep_until(self.due) => self.beat().await?,
                 piece = followed.next(), if !waits => {
                     let piece = self.check(piece).await?;
                     Box::pin(self.take(piece, followed)).await?;
@@ -179,7 +177,9 @@ impl<'a> Session<'a> {
             task.handle.enter(State::Mirroring, None);
             task.handle.acknowledged(writer.at.end, Default::default());
         }
-        writer.save_if_due().await
+        writer.save_if_due().await?;
+        self.due = self.next_beat();
+        Ok(())
     }
 
     async fn complete(&mut self) -> Result<Infallible, Break> {
@@ -245,6 +245,12 @@ impl<'a> Session<'a> {
             drop((piece, batches));
             return self.survey(followed).await;
         }
+        if let Some(bytes) = self.ration.wanted(&batches)
+            && self.ration.shrinks(followed.limit(bytes), piece.batches.len())
+        {
+            followed.resume(self.place, self.source.epoch);
+            return Ok(());
+        }
         if let Some(admission) = self.writer.direct.config.admission() {
             let remote = self.writer.held.remote(&self.task.copy, self.writer.at.end, self.source);
             let judged = admission
@@ -301,6 +307,8 @@ impl<'a> Session<'a> {
             (Survey::new(self.writer.at.end, self.writer.assume_segment()), self.source.end);
         // The record that removes a kept filler may be anywhere.
         let needs_all = self.writer.memory.cleaning.is_kept_new;
+        self.ration = Ration::default();
+        followed.limit(usize::MAX);
         followed.resume(self.place, self.source.epoch);
         while survey.end < end && (needs_all || survey.bytes_since < SURVEY_BYTES || !survey.has_roll()) {
             let piece = self.task.stop.run_until_cancelled(followed.next()).await.ok_or(Break::Done)?;
@@ -335,61 +343,6 @@ impl<'a> Session<'a> {
             FatalError::check_gaps(&what, marked, means, direct).map_err(PartitionError::Fatal)?;
         }
         Ok(())
-    }
-
-    async fn write(&mut self, mut shaper: Shaper) -> Result<(), Break> {
-        let is_compacted = self.task.topic.tombstone_retention().is_some();
-        loop {
-            let (limits, writer) = (self.limits(is_compacted), &mut self.writer);
-            let Some(step) = shaper.next(writer.at.end, limits).map_err(unreadable)? else { return Ok(()) };
-            let rolls = match &step {
-                Step::Gap(to) => *to >= limits.fillers_until && writer.needs_roll(),
-                // The last record is worth a try, because the segment of a follower may have begun earlier.
-                Step::Append(append) => limits.rolls_after.is_some_and(|segment_ms| {
-                    is_later(append.max_timestamp, segment_ms)
-                        || writer.at.end.saturating_add(append.count.into()) >= self.source.end
-                }),
-            };
-            if rolls {
-                Box::pin(writer.roll(&step)).await?;
-                // Other partitions need the memory of this response while the cleaner runs.
-                return Err(Break::Again);
-            } else if matches!(&step, Step::Append(append) if append.last_filler.is_some()) {
-                writer.enter(Some(Fillers::Writing)).await?;
-            }
-            if is_compacted {
-                writer.wait_for_rolls().await?;
-            }
-            match step {
-                Step::Gap(to) => writer.fill(to).await?,
-                Step::Append(append) => {
-                    let _appending = self.task.topic.appending.read().await;
-                    writer.append(&append).await?;
-                }
-            }
-        }
-    }
-
-    fn limits(&mut self, is_compacted: bool) -> Limits {
-        let must_roll = self.writer.at.end >= self.fillers_until && self.writer.needs_roll();
-        let Writer { held, memory, direct, at, .. } = &self.writer;
-        let refused = memory.bytes_max.unwrap_or(usize::MAX);
-        let (merge_max, micros) = (held.merge_max.min(refused), direct.batcher.round_trip().as_micros());
-        let pass_min =
-            usize::try_from(micros).unwrap_or(usize::MAX).saturating_mul(MERGED_PER_MICRO).max(PASS_MIN);
-        Limits {
-            pass_min: pass_min.min(merge_max / 2),
-            pass_max: held.pass_max.min(refused),
-            merge_max,
-            fillers_until: self.fillers_until,
-            merge_ms: if is_compacted { i64::MAX } else { held.segment_ms / SEGMENT_PARTS },
-            is_single: if is_compacted {
-                at.segment_ms.is_none()
-            } else {
-                at.end > 0 && at.end == at.filled_start
-            },
-            rolls_after: must_roll.then_some(at.segment_ms.unwrap_or(0)),
-        }
     }
 }
 

@@ -18,8 +18,12 @@ use crate::mirror::survey::is_later;
 /// Number of fillers in a batch before the start of a log, and the most bytes that each has before it is compressed.
 const START_FILLERS: usize = 100_000;
 const START_FILLER_BYTES: usize = 10;
+/// Their level of zstd. It needs half the bytes of the default level, and higher ones need no fewer.
+const START_LEVEL: i32 = 5;
 /// The most bytes by which a record grows in another batch, where its offset and timestamp have other deltas.
 const GROWTH: usize = 16;
+/// The size from which on a merged batch is likely to become full.
+const MUCH_BYTES: usize = 64 << 10;
 
 /// The limits of batches. Sizes are in bytes.
 #[derive(Debug, Clone, Copy)]
@@ -64,7 +68,7 @@ pub(super) struct Append {
 }
 
 /// The batches of one fetch response that remain to be written.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Shaper {
     batches: VecDeque<Batch>,
     /// The batch whose records are being merged.
@@ -92,6 +96,26 @@ struct Merged {
 impl Shaper {
     pub(super) fn new(batches: VecDeque<Batch>, end: i64) -> Self {
         Self { batches, open: None, end, newest: -1 }
+    }
+
+    /// Returns true if the record at this offset may be among the remaining ones.
+    pub(super) fn continues_at(&self, offset: i64) -> bool {
+        self.open.is_some()
+            || self.batches.front().is_some_and(|next| has_records(next) && next.header.base_offset == offset)
+    }
+
+    /// Returns true if the next write merges many compressed records.
+    pub(super) fn compresses_much(&self, limits: Limits) -> bool {
+        let is_merged = |batch: &&Batch| {
+            has_records(batch)
+                && batch.payload.len() < limits.pass_min
+                && batch.header.attributes.codec() != Ok(Codec::None)
+        };
+        let mut bytes = 0_usize;
+        self.batches.iter().take_while(is_merged).any(|batch| {
+            bytes = bytes.saturating_add(batch.payload.len());
+            bytes >= MUCH_BYTES
+        })
     }
 
     /// Returns the write for a copy that ends at `end`, or the reason why the records cannot be read.
@@ -183,6 +207,9 @@ impl Merged {
 
     /// Adds records until there is a gap, or the batch is full.
     fn take(&mut self, records: &mut Cursor, codec: Codec, limits: Limits) -> Result<Taken, String> {
+        if self.plain.len() >= MUCH_BYTES {
+            self.plain.reserve_exact(limits.merge_max.saturating_sub(self.plain.len()));
+        }
         while let Some((placed, length)) = records.peek().transpose()? {
             let offset = placed.offset;
             if let Some(key) =
@@ -250,11 +277,12 @@ impl Merged {
     }
 
     fn finish(self) -> Result<Option<Append>, String> {
-        let Self { count, plain, max_timestamp, records, real, last_filler, .. } = self;
+        let Self { count, mut plain, max_timestamp, records, real, last_filler, .. } = self;
         let Some(base_timestamp) = self.base_timestamp else { return Ok(None) };
         // Not every client has zstd, but a batch of fillers disappears as a whole.
         let codec = self.codec.unwrap_or(Codec::Zstd);
         let payload = if codec == Codec::None {
+            plain.shrink_to_fit();
             plain
         } else {
             deflate(codec, &plain).map_err(|error| error.to_string())?
@@ -300,7 +328,16 @@ impl Append {
             {
                 merged.push(&filler, 0)?;
             }
-            merged.finish()?.ok_or_else(|| "there are no offsets to fill".to_owned())
+            let plain = Merged { codec: Some(Codec::None), ..merged }
+                .finish()?
+                .ok_or("there are no offsets to fill")?;
+            let payload =
+                zstd::bulk::compress(&plain.payload, START_LEVEL).map_err(|error| error.to_string())?;
+            Ok(Self {
+                attributes: plain.attributes.with_codec(Codec::Zstd),
+                payload: Bytes::copy_from_slice(&payload),
+                ..plain
+            })
         };
         let count =
             usize::try_from(offsets).unwrap_or(usize::MAX).min((bytes_max / START_FILLER_BYTES).max(1));
@@ -318,6 +355,11 @@ impl Append {
             (encoded(NewRecord::new(0, 0).key(key).header(FILLER, None))?, Merged::new(0));
         Records::new(&model, 1).flatten().try_for_each(|filler| merged.push(&filler, timestamp))?;
         merged.finish()?.ok_or_else(|| "the filler cannot be read".to_owned())
+    }
+
+    /// Returns the size of the batch.
+    pub(super) fn bytes(&self) -> usize {
+        self.payload.len().saturating_add(HEADER_LEN)
     }
 
     /// Returns the bytes of the batch.

@@ -10,7 +10,7 @@ use super::shape::Append;
 use super::writer::{Writer, now};
 use crate::committed::Scan;
 use crate::direct::housekeeping::{START_INTERVAL, WAIT_MAX};
-use crate::direct::means::Cost;
+use crate::direct::means::{Cost, rounded, scaled};
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
 use crate::mirror::config::OnDataLost;
@@ -23,6 +23,9 @@ use crate::mutant::Mutant;
 const DELETE_EVERY: i64 = 50_000_000;
 /// The time in which a broker writes its log start offsets to its disk.
 const STORING: Duration = Duration::from_millis(500);
+
+/// The remaining time that is worth showing, and the interval at which it is measured.
+const SHOWN_FROM: Duration = Duration::from_secs(5);
 
 impl Writer<'_> {
     /// Moves the end of the copy to the source's log start offset, if it is below.
@@ -52,25 +55,36 @@ impl Writer<'_> {
         self.set_fillers(Some(Fillers::Start)).await?;
         let offsets = start.abs_diff(self.at.end);
         let cost = Cost::of_fillers(offsets, false, self.direct.batcher.round_trip());
-        if offsets > DELETE_EVERY.unsigned_abs() {
-            self.task.handle.enter(
-                State::Aligning,
-                Some(format!("moving the start of the copy to offset {start}, which takes {cost}")),
-            );
-        }
-        let timestamp = Box::pin(self.filler_time(start, cost)).await;
+        let (turns, timestamp) =
+            (self.direct.filling(self.led.node), Box::pin(self.filler_time(start, cost)).await);
+        let (begun, mut shown) = (Instant::now(), Instant::now());
+        self.show_filling(start, cost.time);
         while self.at.end < start {
+            // The semaphore is never closed.
+            let turn = turns.acquire().await;
             let bytes_max = self.memory.bytes_max.unwrap_or(self.held.merge_max);
             self.append(
                 &Append::before_start(start.abs_diff(self.at.end), bytes_max, timestamp)
                     .map_err(unreadable)?,
             )
             .await?;
+            drop(turn);
+            if shown.elapsed() >= SHOWN_FROM {
+                let left = start.abs_diff(self.at.end);
+                self.show_filling(start, scaled(begun.elapsed(), left, offsets.saturating_sub(left)));
+                shown = Instant::now();
+            }
             if self.at.end.saturating_sub(self.start) >= DELETE_EVERY {
                 self.delete_fillers(self.at.end).await?;
             }
         }
         Ok(())
+    }
+
+    fn show_filling(&self, start: i64, left: Duration) {
+        let reason =
+            || format!("moving the start of the copy to offset {start}, which takes about {}", rounded(left));
+        self.task.handle.enter(State::Aligning, (left >= SHOWN_FROM).then(reason));
     }
 
     /// Chooses the timestamp of fillers. Searches by time and retention go by the largest one in a segment, even if it is deleted.
@@ -79,7 +93,7 @@ impl Writer<'_> {
         let (task, age_max) = (self.task, self.held.age_max_ms);
         let oldest = now().saturating_sub(age_max.saturating_sub(age_max / 10)).max(0);
         // A compacted copy does not begin segments by time, and after old fillers any record can begin one when it must.
-        if task.topic.tombstone_retention().is_some() || cost.bytes > self.held.segment_bytes as u64 / 2 {
+        if task.topic.tombstone_retention().is_some() || cost.bytes > self.held.segment_bytes as u64 / 4 {
             return oldest;
         }
         let mut scan = Scan::new(&task.context.source, &task.partition, start..self.at.source_end);

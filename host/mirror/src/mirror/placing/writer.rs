@@ -1,6 +1,5 @@
-//! Writes to one partition of a direct copy, one request at a time, and keeps its checkpoint.
+//! Writes to one partition of a direct copy, and keeps its checkpoint.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,14 +10,13 @@ use verbatim_client::exact_producer::SourcePosition;
 use verbatim_client::membership::Lease;
 use verbatim_protocol::error::ErrorCode;
 
-use super::shape::Append;
-use super::{Break, Memory, spoiled};
+use super::{Break, Memory};
 use crate::direct::WRITE_LEASE;
-use crate::direct::batcher::{Failure, Led, Permit, RESTAMPED, Request};
+use crate::direct::batcher::{Failure, Led, Outcome, Permit, Request};
 use crate::direct::held::{CLEANUP_POLICY, Held};
 use crate::direct::mandate::closed;
 use crate::direct::means::{FORBIDDEN, Gaps, Means};
-use crate::direct::records::{Checkpoint, Claim, Fillers, Repeated, Stage};
+use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 use crate::direct::store::Store;
 use crate::direct::transactions::Transactor;
 use crate::inventory::now_ms;
@@ -36,9 +34,6 @@ const CLOSE_MAX: Duration = Duration::from_secs(3);
 /// The time within which a log applies a `cleanup.policy` that its broker reports.
 pub(super) const POLICY_DELAY: Duration = Duration::from_secs(3);
 const WITHHELD_PAUSE: Duration = Duration::from_millis(20);
-const TOO_LARGE: [ErrorCode; 2] = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
-/// Sequence numbers begin at 0 again after the largest one.
-const SEQUENCES: i32 = i32::MAX;
 
 /// The only writer of a partition, under one of its leaders.
 pub(super) struct Writer<'a> {
@@ -50,7 +45,11 @@ pub(super) struct Writer<'a> {
     pub(super) at: Checkpoint,
     pub(super) start: i64,
     pub(super) fillers: Option<Fillers>,
-    led: Led,
+    pub(super) led: Led,
+    /// The largest timestamp in the last batch that this leader has acknowledged.
+    pub(super) acknowledged_ms: Option<i64>,
+    /// The end of the last write that may have been slow to reach the log.
+    pub(super) queued_at: Option<Instant>,
     right: Arc<Right>,
     saved: (Checkpoint, Instant),
     transactors: Vec<Transactor>,
@@ -98,6 +97,8 @@ impl<'a> Writer<'a> {
             start,
             fillers,
             led,
+            acknowledged_ms: None,
+            queued_at: None,
             right,
             saved,
             transactors: Vec::new(),
@@ -142,84 +143,6 @@ impl<'a> Writer<'a> {
         start.map_err(moved)
     }
 
-    pub(super) async fn append(&mut self, append: &Append) -> Result<(), Break> {
-        let (from, count) = (self.at.end, i64::from(append.count));
-        let batch =
-            append.by(self.at.producer, self.at.sequence).map_err(crate::mirror::audit::unreadable)?;
-        let bytes = batch.len();
-        let direct = self.direct;
-        direct.keep_timestamps(&self.task.topic, self.led.node).await?;
-        let _change = direct.claims.changes.begin().await;
-        let base = match self.write(Request::Append(batch)).await? {
-            Ok(base) => base,
-            Err(failure) => return Err(self.not_appended(failure, bytes, append.count)),
-        };
-        if base != from {
-            let range =
-                format!("the records of offsets {from} to {}", from.saturating_add(count).saturating_sub(1));
-            let reason = match base {
-                RESTAMPED => format!(
-                    "{range} got new timestamps, because the topic has message.timestamp.type=LogAppendTime"
-                ),
-                _ => format!(
-                    "{range} were stored from offset {base} on, because something else was written to the copy"
-                ),
-            };
-            self.at.spoiled = Some(reason.clone());
-            self.report_if_late(base..base.saturating_add(count)).await;
-            return Err(spoiled(&reason, from).into());
-        }
-        self.at.sequence = self.at.sequence.wrapping_add(append.count) & SEQUENCES;
-        self.at.first_record = self.at.first_record.or(append.real.map(|(first, _)| first));
-        self.at.last_record = append.real.map(|(_, last)| last).or(self.at.last_record);
-        self.at.segment_ms.get_or_insert(append.max_timestamp);
-        self.at.last_filler = append.last_filler.or(self.at.last_filler);
-        let amount = Amount {
-            batches: 1,
-            records: append.records,
-            bytes: bytes as u64,
-            last_ms: append.max_timestamp,
-        };
-        self.advance(count, if append.records > 0 { amount } else { Amount::default() }).await
-    }
-
-    /// Reports misplaced records that no alignment will find. A broker that has forgotten the producer cannot refuse them.
-    async fn report_if_late(&self, offsets: Range<i64>) {
-        let (store, copy) = (&self.right.store, &self.task.copy);
-        let state = store.sync().await.and_then(|()| store.state(&copy.topic));
-        if offsets.start >= 0 && !state.as_ref().is_ok_and(|state| state.stage == Stage::Copy) {
-            tracing::error!(partition = %copy, ?offsets, "a late write has stored records a second time");
-            // Without a topic id, it may have reached a later copy.
-            let claim = state.as_ref().map_or(&self.held.claim, |state| &state.claim);
-            let _ = store.put(claim, Some(copy.index), Some(&Repeated(offsets))).await;
-        }
-    }
-
-    fn not_appended(&mut self, failure: Failure, bytes: usize, records: i32) -> Break {
-        let Failure::Refused { code, .. } = failure else { return failed(failure).into() };
-        match ErrorCode::from_number(code) {
-            Some(code) if TOO_LARGE.contains(&code) && records > 1 => {
-                self.memory.bytes_max =
-                    Some(bytes.min(self.memory.bytes_max.unwrap_or(self.held.merge_max)) / 2);
-                Break::Again
-            }
-            Some(code) if TOO_LARGE.contains(&code) => {
-                let reason =
-                    format!("target: the record at offset {} needs {bytes} bytes: {failure}", self.at.end);
-                let remedy = "Raise max.message.bytes and segment.bytes of the source's topic, or grant this user AlterConfigs on the copy.";
-                PartitionError::Retriable(crate::mirror::partition_error::RetriableError {
-                    remedy: Some(remedy.to_owned()),
-                    ..reason.into()
-                })
-                .into()
-            }
-            code => {
-                self.memory.doubts_sequence = code == Some(ErrorCode::OutOfOrderSequenceNumber);
-                moved(failure)
-            }
-        }
-    }
-
     /// Uses up the offsets below `to` with markers.
     pub(super) async fn fill(&mut self, to: i64) -> Result<(), Break> {
         let means = self.means(to).await?;
@@ -237,7 +160,8 @@ impl<'a> Writer<'a> {
             };
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             self.expect(end.map_err(moved)?, self.at.end.saturating_add(count))?;
-            self.advance(count, Amount::default()).await?;
+            self.advance(count, Amount::default());
+            self.save_if_due().await?;
         }
         Ok(())
     }
@@ -310,15 +234,20 @@ impl<'a> Writer<'a> {
         Ok(self.memory.refused_at.is_some_and(|since| since.elapsed() >= POLICY_DELAY))
     }
 
-    async fn write(&mut self, request: Request) -> Result<Result<i64, Failure>, Break> {
+    async fn write(&mut self, request: Request) -> Result<Outcome, Break> {
+        self.write_all(vec![request]).await?.pop().ok_or(Break::Again)
+    }
+
+    pub(super) async fn write_all(&mut self, requests: Vec<Request>) -> Result<Vec<Outcome>, Break> {
         loop {
             self.ready().await?;
             self.is_uncertain = true;
-            let result = self.direct.batcher.send(&self.led, request.clone(), Some(self.right.clone())).await;
-            self.is_uncertain = matches!(result, Err(Failure::Lost(_)));
-            match result {
-                Err(Failure::Withheld) => sleep(WITHHELD_PAUSE).await,
-                result => return Ok(result),
+            let outcomes =
+                self.direct.batcher.send_all(&self.led, requests.clone(), Some(self.right.clone())).await;
+            self.is_uncertain = outcomes.iter().any(|one| matches!(one, Err(Failure::Lost(_))));
+            match outcomes.first() {
+                Some(Err(Failure::Withheld)) => sleep(WITHHELD_PAUSE).await,
+                _ => return Ok(outcomes),
             }
         }
     }
@@ -330,13 +259,12 @@ impl<'a> Writer<'a> {
         Err(PartitionError::Realign(format!("target: the copy ends at {end} instead of {expected}")).into())
     }
 
-    async fn advance(&mut self, count: i64, amount: Amount) -> Result<(), Break> {
+    pub(super) fn advance(&mut self, count: i64, amount: Amount) {
         self.at.end = self.at.end.saturating_add(count);
         if !self.is_readable() {
             self.task.handle.resume_aligning();
         }
         self.task.handle.acknowledged(self.at.end, amount);
-        self.save_if_due().await
     }
 
     /// Records that the source has this high watermark now.
@@ -348,9 +276,11 @@ impl<'a> Writer<'a> {
 
     pub(super) async fn save_if_due(&mut self) -> Result<(), Break> {
         let (saved, age) = (&self.saved.0, self.saved.1.elapsed());
-        let has_changed = (saved.end, saved.source_end, &saved.difference)
-            != (self.at.end, self.at.source_end, &self.at.difference);
+        let may_queue = self.queued_at.is_some_and(|at| at.elapsed() < SAVE_INTERVAL);
+        let has_changed = (saved.end, saved.source_end, &saved.difference, saved.may_queue)
+            != (self.at.end, self.at.source_end, &self.at.difference, may_queue);
         if age >= if has_changed { SAVE_INTERVAL } else { SAVE_IDLE_INTERVAL } {
+            self.at.may_queue = may_queue;
             self.save().await
         } else {
             Ok(())
@@ -425,7 +355,7 @@ pub(super) fn failed(failure: Failure) -> PartitionError {
 }
 
 /// Does the same, but a new leader is no failure unless it happens again without progress.
-fn moved(failure: Failure) -> Break {
+pub(super) fn moved(failure: Failure) -> Break {
     let is_moved = |code| {
         matches!(
             ErrorCode::from_number(code),

@@ -34,6 +34,9 @@ pub struct Preview {
     pub inventory: Inventory,
     /// The estimated time for the gaps of direct copies, if they are filled one after the other.
     pub filling: Duration,
+    /// The parts of that time.
+    #[doc(hidden)]
+    pub effort: crate::direct::Effort,
     /// The ACLs and quotas that would be created.
     pub additions: Additions,
 }

@@ -8,7 +8,7 @@ mod trials;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, Semaphore};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Cluster, ClusterError, Partition, Permit as _, id_text};
 use verbatim_client::fetch::RateLimiter;
@@ -20,6 +20,7 @@ use crate::configs::Change;
 use crate::direct::batcher::Batcher;
 use crate::direct::claims::{ByTopic, Claims};
 use crate::direct::configuring::{Configuring, Ignored};
+use crate::direct::expirations::Expirations;
 use crate::direct::held;
 use crate::direct::housekeeping::Housekeeping;
 use crate::direct::means::{self, FORBIDDEN, Means};
@@ -37,6 +38,9 @@ use crate::requests::Denied;
 const GRANT: &str = "grant this user All on the copies and on the topic __verbatim_direct, Read on the group __verbatim_direct, \
     and Write on the transactional ids with the prefix __verbatim_direct";
 
+/// The number of batches of fillers in flight to a broker. The limit of fetched data does not cover their memory.
+const FILLING_MAX: usize = 64;
+
 type Unclaimed = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The target of direct copies.
@@ -49,6 +53,11 @@ pub(in crate::mirror) struct Direct {
     pub(in crate::mirror) source_batcher: Batcher,
     pub(in crate::mirror) coordinators: Coordinators,
     pub(in crate::mirror) membership: Membership,
+    pub(in crate::mirror) expirations: Expirations,
+    /// One permit for each batch of fillers before a start, by leader.
+    filling: Mutex<BTreeMap<i32, Arc<Semaphore>>>,
+    /// One permit for each core.
+    pub(in crate::mirror) compressing: Semaphore,
     /// The rate at which a plan reads logs.
     pub(in crate::mirror) pace: RateLimiter,
     source: Cluster,
@@ -83,6 +92,9 @@ impl Direct {
             source_batcher: Batcher::new(source.clone(), 1),
             coordinators: Coordinators::new(target.clone()),
             membership: Membership::new(target.config().clone(), STATE_TOPIC),
+            expirations: Expirations::default(),
+            filling: Mutex::default(),
+            compressing: Semaphore::new(std::thread::available_parallelism().map_or(1, usize::from)),
             pace: RateLimiter::new(mirror.bytes_per_second),
             source: source.clone(),
             at_source: Copies::new(&mirror.source),
@@ -161,6 +173,11 @@ impl Direct {
                 Err(reasons) => reasons.map(Err).map_err(of_target),
             }
         })
+    }
+
+    pub(in crate::mirror) fn filling(&self, leader: i32) -> Arc<Semaphore> {
+        let mut all = self.filling.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(all.entry(leader).or_insert_with(|| Arc::new(Semaphore::new(FILLING_MAX))))
     }
 
     pub(in crate::mirror) fn housekeeping(&self) -> BoxFuture<'_, Result<Housekeeping, PartitionError>> {

@@ -2,6 +2,7 @@
 
 mod whole;
 
+use std::mem::take;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -13,10 +14,11 @@ use super::super::types::{PlannedPartition, PlannedTopic, Step};
 use super::Allowed;
 use crate::committed::Scan;
 use crate::direct::held::CLEANUP_POLICY;
-use crate::direct::housekeeping::Cleaner;
-use crate::direct::means::{Cost, Gaps, is_denial};
+use crate::direct::housekeeping::{Cleaner, WAIT_MAX};
+use crate::direct::means::{Cost, Gaps, Means, is_denial, scaled};
 use crate::direct::permissions::Operation;
 use crate::direct::records::Stage;
+use crate::direct::{Effort, PartitionEffort};
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::survey::{CLEANING, Survey, prefers_fillers};
 use crate::mirror::target::Direct;
@@ -47,6 +49,41 @@ struct Estimate {
     filled: Gaps,
     marked: Gaps,
     has_transactions: bool,
+    /// The gaps of transactions in the latest sample, and its number of offsets.
+    latest: (Gaps, u64),
+}
+
+/// The gaps of a topic, with the cost of each kind.
+#[derive(Debug, Default)]
+struct Total {
+    gaps: Estimate,
+    start: Cost,
+    filled: Cost,
+    marked: Cost,
+    effort: Effort,
+}
+
+impl Total {
+    fn add(&mut self, partition: Partition, one: &Estimate, means: Option<Means>, round_trip: Duration) {
+        let mark = |gaps| means.map(|means| means.cost(gaps, round_trip)).unwrap_or_default();
+        let start = Cost::of_fillers(one.before_start, false, round_trip);
+        let (filled, marked) = (Cost::of_fillers(one.filled.offsets, true, round_trip), mark(one.marked));
+        let effort = PartitionEffort {
+            start: start.time,
+            gaps: filled.time.saturating_add(marked.time),
+            start_work: start.work,
+            gaps_work: filled.work.saturating_add(marked.work),
+            per_offset: scaled(mark(one.latest.0).time, 1, one.latest.1),
+        };
+        self.effort.partitions.insert(partition, effort);
+        self.effort.lacks_markers |= one.marked.offsets > 0 && means == Some(Means::Transactions);
+        (self.start, self.filled, self.marked) =
+            (self.start.beside(start), self.filled.beside(filled), self.marked.beside(marked));
+        self.gaps.before_start = self.gaps.before_start.saturating_add(one.before_start);
+        self.gaps.filled.merge(one.filled, 1);
+        self.gaps.marked.merge(one.marked, 1);
+        self.gaps.has_transactions |= one.has_transactions;
+    }
 }
 
 /// The places at which a target removes the fillers of a topic.
@@ -76,7 +113,7 @@ impl Allowed {
         clusters: (&Cluster, &Direct),
         planned: &mut PlannedTopic,
         (topic, denied): (&TopicSettings, &[Operation]),
-    ) -> Result<Duration, PartitionError> {
+    ) -> Result<Effort, PartitionError> {
         self.check_gaps_with(clusters, planned, (topic, Fillable::assumed(topic, denied))).await
     }
 
@@ -86,29 +123,26 @@ impl Allowed {
         (source, direct): (&Cluster, &Direct),
         planned: &mut PlannedTopic,
         (topic, fillable): (&TopicSettings, Fillable),
-    ) -> Result<Duration, PartitionError> {
+    ) -> Result<Effort, PartitionError> {
         let is_compacted = configs::is_compacted(topic);
-        let Estimate { before_start, filled, marked, has_transactions } =
-            self.estimate((source, direct), planned, fillable).await?;
-        let (round_trip, mut notes, mut time) = (direct.batcher.round_trip(), Vec::new(), Duration::ZERO);
+        let total = self.estimate((source, direct), planned, fillable).await?;
+        let Estimate { before_start, filled, marked, has_transactions, .. } = total.gaps;
+        let (mut notes, mut effort) = (Vec::new(), total.effort);
         if before_start > 0 {
-            let cost = Cost::of_fillers(before_start, false, round_trip);
-            time = cost.time;
+            let (cost, interval) = (total.start, direct.housekeeping().await?.start_interval);
+            effort.storing = interval.unwrap_or_default();
             notes.push(format!(
                 "{before_start} offsets before the start get fillers, which are deleted at once: {cost}"
             ));
-            notes.extend(direct.housekeeping().await?.start_interval.map(|interval| {
+            notes.extend(interval.map(|interval| {
                 format!("at the copy, the log start offset is safe from a crash only after {}, so the copy takes at least that long", humantime::format_duration(interval))
             }));
         }
         if filled.offsets > 0 {
-            let mut cost = Cost::of_fillers(filled.offsets, true, round_trip);
-            cost.time = cost.time.saturating_add(CLEANING);
-            if direct.housekeeping().await?.cleaner == Cleaner::Timed {
-                // All topics wait at the same time, so this is no part of the sum.
-                notes.push(TIMED.to_owned());
-            }
-            time = time.saturating_add(cost.time);
+            let is_timed = direct.housekeeping().await?.cleaner == Cleaner::Timed;
+            notes.extend(is_timed.then(|| TIMED.to_owned()));
+            effort.cleaning = if is_timed { WAIT_MAX } else { CLEANING };
+            let cost = Cost { time: total.filled.time.saturating_add(effort.cleaning), ..total.filled };
             notes.push(format!(
                 "about {} offsets in gaps get fillers, which the target's cleaner removes: {cost}",
                 filled.offsets
@@ -122,9 +156,7 @@ impl Allowed {
             let what = format!("about {} offsets in gaps", marked.offsets);
             let means = FatalError::check_gaps(&what, marked, self.means.clone(), direct)
                 .map_err(PartitionError::Fatal)?;
-            let cost = means.cost(marked, round_trip);
-            time = time.saturating_add(cost.time);
-            planned.notes.push(format!("{what} are filled with {}: {cost}", means.name()));
+            planned.notes.push(format!("{what} are filled with {}: {}", means.name(), total.marked));
         } else if before_start == 0 && filled.offsets == 0 {
             planned.notes.push("no gaps were found".to_owned());
         }
@@ -147,7 +179,7 @@ impl Allowed {
         planned
             .notes
             .extend(differences.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()));
-        Ok(time)
+        Ok(effort)
     }
 
     async fn estimate(
@@ -155,7 +187,7 @@ impl Allowed {
         (source, direct): (&Cluster, &Direct),
         planned: &PlannedTopic,
         Fillable { start: may_delete, gaps: may_clean }: Fillable,
-    ) -> Result<Estimate, PartitionError> {
+    ) -> Result<Total, PartitionError> {
         let cleaner = match may_clean {
             true => direct.housekeeping().await?.cleaner,
             false => Cleaner::Disabled,
@@ -169,21 +201,17 @@ impl Allowed {
             _ => Box::pin(sample(source, &planned.topic, one, cleaner)),
         });
         let sampled = concurrently(READING_MAX, sampled.collect()).await;
-        let mut all = Estimate::default();
-        for one in sampled {
-            let one: Estimate = one?;
-            if may_delete {
-                all.before_start = all.before_start.saturating_add(one.before_start)
-            } else {
-                all.marked.add(one.before_start)
+        let (mut all, means) = (Total::default(), self.means.clone().ok());
+        for (of, one) in planned.partitions.iter().zip(sampled) {
+            let mut one: Estimate = one?;
+            if !may_delete {
+                one.marked.add(take(&mut one.before_start));
             }
-            if prefers_fillers(one.filled, self.means.clone().ok(), cleaner, direct) {
-                all.filled.merge(one.filled, 1)
-            } else {
-                all.marked.merge(one.filled, 1)
+            if !prefers_fillers(one.filled, means, cleaner, direct) {
+                one.marked.merge(take(&mut one.filled), 1);
             }
-            all.marked.merge(one.marked, 1);
-            all.has_transactions |= one.has_transactions;
+            let partition = Partition { topic: planned.topic.clone(), index: of.partition };
+            all.add(partition, &one, means, direct.batcher.round_trip());
         }
         Ok(all)
     }
@@ -225,6 +253,13 @@ async fn sample(
         found.filled.merge(filled, times.unsigned_abs());
         found.marked.merge(gaps.without(filled), times.unsigned_abs());
         found.has_transactions |= survey.has_transactions;
+        // The rest after the last whole sample is too short to tell.
+        if read_to < end || found.latest.1 == 0 {
+            found.latest = (
+                if survey.has_transactions { gaps.without(survey.cleaned().gaps) } else { Gaps::default() },
+                read.unsigned_abs(),
+            );
+        }
         from = from.saturating_add(read.saturating_mul(times));
     }
     Ok(found)

@@ -1,0 +1,147 @@
+//! Writes the records and gaps of one fetch response.
+
+use tokio::time::Instant;
+
+use super::Session;
+use crate::direct::records::Fillers;
+use crate::mirror::audit::unreadable;
+use crate::mirror::partition_error::PartitionError;
+use crate::mirror::placing::Break;
+use crate::mirror::placing::shape::{Append, Limits, Shaper, Step};
+use crate::mirror::placing::writer::Writer;
+use crate::mirror::survey::is_later;
+use crate::mirror::target::Direct;
+
+/// The smallest batch that is not merged with others, and the bytes that can be merged in a microsecond. Over a long distance,
+/// merging costs less than a request.
+const PASS_MIN: usize = 48 * 1024;
+const MERGED_PER_MICRO: usize = 50;
+/// A merged batch spans at most this part of `segment.ms`.
+const SEGMENT_PARTS: i64 = 8;
+
+impl Session<'_> {
+    pub(super) async fn write(&mut self, mut shaper: Shaper) -> Result<(), Break> {
+        let is_compacted = self.task.topic.tombstone_retention().is_some();
+        let (direct, mut prepared) = (self.writer.direct, None);
+        loop {
+            // The gaps of one response can take minutes.
+            if self.due <= Instant::now() && self.writer.fillers.is_none() {
+                Box::pin(self.beat()).await?;
+            }
+            let limits = self.limits(is_compacted);
+            let step = match prepared.take() {
+                Some(step) => step,
+                None => shape(direct, &mut shaper, self.writer.at.end, limits).await,
+            };
+            let Some(step) = step? else {
+                return Ok(());
+            };
+            let writer = &mut self.writer;
+            let rolls = match &step {
+                Step::Gap(to) => *to >= limits.fillers_until && writer.needs_roll(),
+                // The last record is worth a try, because the segment of a follower may have begun earlier.
+                Step::Append(append) => limits.rolls_after.is_some_and(|segment_ms| {
+                    is_later(append.max_timestamp, segment_ms)
+                        || writer.at.end.saturating_add(append.count.into()) >= self.source.end
+                }),
+            };
+            if rolls {
+                Box::pin(writer.roll(&step)).await?;
+                // Other partitions need the memory of this response while the cleaner runs.
+                return Err(Break::Again);
+            } else if matches!(&step, Step::Append(append) if append.last_filler.is_some()) {
+                writer.enter(Some(Fillers::Writing)).await?;
+            }
+            if is_compacted {
+                writer.wait_for_rolls().await?;
+            }
+            match step {
+                Step::Gap(to) => writer.fill(to).await?,
+                // The next write depends on the result of this one.
+                Step::Append(append)
+                    if is_compacted
+                        || limits.is_single
+                        || writer.at.end < limits.fillers_until
+                        || writer.fillers.is_some() =>
+                {
+                    let _appending = self.task.topic.appending.read().await;
+                    writer.append(&append).await?;
+                }
+                Step::Append(append) => {
+                    let mut appends = vec![append];
+                    self.extend(&mut appends, &mut shaper, limits).await?;
+                    let next = shape(direct, &mut shaper, end_after(self.writer.at.end, &appends), limits);
+                    let _appending = self.task.topic.appending.read().await;
+                    let (appended, next) = tokio::join!(biased; self.writer.append_all(&appends), next);
+                    appended?;
+                    prepared = Some(next);
+                }
+            }
+        }
+    }
+
+    /// Adds the next appends, as far as they may be in flight together. A gap ends them, because markers have no sequence numbers.
+    async fn extend(
+        &self,
+        appends: &mut Vec<Append>,
+        shaper: &mut Shaper,
+        limits: Limits,
+    ) -> Result<(), Break> {
+        let end = |appends: &[Append]| end_after(self.writer.at.end, appends);
+        if shaper.continues_at(end(appends))
+            && let Some(pipeline) = Box::pin(self.writer.pipeline()).await
+        {
+            while pipeline.admits(appends.iter().map(|one| one.max_timestamp))
+                && let Some(Step::Append(next)) =
+                    shape(self.writer.direct, shaper, end(appends), limits).await?
+            {
+                appends.push(next);
+            }
+        }
+        Ok(())
+    }
+
+    fn limits(&mut self, is_compacted: bool) -> Limits {
+        let must_roll = self.writer.at.end >= self.fillers_until && self.writer.needs_roll();
+        let Writer { held, memory, direct, at, .. } = &self.writer;
+        let refused = memory.bytes_max.unwrap_or(usize::MAX);
+        let (merge_max, micros) = (held.merge_max.min(refused), direct.batcher.round_trip().as_micros());
+        let pass_min =
+            usize::try_from(micros).unwrap_or(usize::MAX).saturating_mul(MERGED_PER_MICRO).max(PASS_MIN);
+        Limits {
+            pass_min: pass_min.min(merge_max / 2),
+            pass_max: held.pass_max.min(refused),
+            merge_max,
+            fillers_until: self.fillers_until,
+            merge_ms: if is_compacted { i64::MAX } else { held.segment_ms / SEGMENT_PARTS },
+            is_single: if is_compacted {
+                at.segment_ms.is_none()
+            } else {
+                at.end > 0 && at.end == at.filled_start
+            },
+            rolls_after: must_roll.then_some(at.segment_ms.unwrap_or(0)),
+        }
+    }
+}
+
+/// Returns the next write. Compressing much on the runtime's threads would hold up the requests of all partitions.
+async fn shape(
+    direct: &Direct,
+    shaper: &mut Shaper,
+    end: i64,
+    limits: Limits,
+) -> Result<Option<Step>, PartitionError> {
+    if !shaper.compresses_much(limits) {
+        return shaper.next(end, limits).map_err(unreadable);
+    }
+    // The semaphore is never closed.
+    let (_core, mut moved) = (direct.compressing.acquire().await, std::mem::take(shaper));
+    let shaped = tokio::task::spawn_blocking(move || (moved.next(end, limits), moved)).await;
+    let (step, rest) = shaped.map_err(|error| PartitionError::Retriable(error.to_string().into()))?;
+    *shaper = rest;
+    step.map_err(unreadable)
+}
+
+fn end_after(end: i64, appends: &[Append]) -> i64 {
+    appends.iter().fold(end, |end, one| end.saturating_add(one.count.into()))
+}
