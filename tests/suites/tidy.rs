@@ -45,10 +45,11 @@ const KNOWS: &[(&str, &str)] = &[
     ),
     ("host/admin", "batch broker client mirror net protocol"),
     ("host/broker", "batch compression contract engine log metadata monitor net protocol"),
-    ("host/cli", "admin batch broker client engine harness log mirror modules monitor net protocol"),
+    ("host/cli", "admin batch broker client engine gateway harness log mirror modules monitor net protocol"),
     ("host/client", "batch compression contract net protocol"),
     ("host/compression", "batch"),
     ("host/engine", "batch compression contract"),
+    ("host/gateway", "batch broker client engine modules monitor net protocol"),
     ("host/harness", "batch compression engine policy protocol"),
     ("host/log", "batch contract"),
     ("host/metadata", "batch net protocol"),
@@ -72,7 +73,7 @@ const AT_HOME: &[(&str, &str)] = &[
     ("hyper", "host/monitor host/net"),
     (
         "tokio",
-        "host/admin host/broker host/cli host/client host/metadata host/mirror host/modules host/monitor host/net host/protocol tests tests/sim",
+        "host/admin host/broker host/cli host/client host/gateway host/metadata host/mirror host/modules host/monitor host/net host/protocol tests tests/sim",
     ),
     ("zstd", "host/compression tests"),
 ];

@@ -38,6 +38,8 @@ mod users;
 pub use broker::{Broker, StartError, Starting};
 pub use catalogue::module_keys::read as module_keys;
 pub use catalogue::{CatalogueError, properties};
+#[doc(hidden)]
+pub use cluster::ModuleRecords;
 pub use cluster::{Departure, Distribution, LeaveError, MembershipError, Previous};
 pub use config::{Authorizer, Config, FlushPolicy, Join, Limits};
 pub use dry_run::DryRun;
@@ -45,6 +47,8 @@ pub use listeners::Listener;
 pub use partition::LocalPartition;
 pub use partition::judges::{Judges, NativeJudges};
 pub use topic_id::{format as format_topic_id, parse as parse_topic_id};
+#[doc(hidden)]
+pub use topics::check_module_limits;
 pub use topics::{MirrorClient, ModuleUsage, TopicKeys};
 
 // The names of earlier releases.

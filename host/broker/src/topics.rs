@@ -27,6 +27,7 @@ pub use self::mirrors::MirrorClient;
 use self::mirrors::Mirrors;
 pub use self::module_usage::{ModuleUsage, TopicKeys};
 pub(crate) use self::modules::check_module;
+pub use self::modules::check_module_limits;
 use self::promotion::Progress;
 use crate::catalogue::properties::{self, PROPERTIES};
 use crate::catalogue::topic_config::{self, TopicConfig};

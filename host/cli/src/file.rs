@@ -7,6 +7,7 @@ use verbatim_protocol::files::read_text;
 
 use super::budgets::Budgets;
 use super::client::ClientProperties;
+use super::gateway::GatewayOptions;
 use super::mirror::MirrorOptions;
 use super::output::Output;
 use super::serve::ServeOptions;
@@ -25,6 +26,8 @@ pub(super) struct Settings {
     pub(super) command_config: Option<ClientProperties>,
     #[serde(default)]
     pub(super) serve: ServeOptions,
+    #[serde(default)]
+    pub(super) gateway: GatewayOptions,
     #[serde(default)]
     pub(super) mirror: MirrorOptions,
     #[serde(default)]

@@ -11,6 +11,7 @@ mod control;
 mod demo;
 mod exposure;
 mod file;
+mod gateway;
 mod generate;
 mod health;
 mod log_dump;
@@ -61,7 +62,7 @@ struct Cli {
     /// Format of the results on stdout [default: text]
     #[arg(long, global = true, env = "VERBATIM_OUTPUT", value_enum, help_heading = GENERAL)]
     output: Option<Output>,
-    /// Broker that `topic`, `cluster`, `promote`, `produce`, `replay` and `module --topic` connect to, and the default target of other commands
+    /// Broker that `topic`, `cluster`, `promote`, `produce`, `replay`, `gateway` and `module --topic` connect to, and the default target of other commands
     /// [default: bootstrap.servers in --command-config, or 127.0.0.1:9092]
     #[arg(long, alias = "bootstrap-servers", global = true, env = "VERBATIM_BOOTSTRAP_SERVER", value_name = "HOST:PORT,..", help_heading = GENERAL)]
     bootstrap_server: Option<String>,
@@ -88,6 +89,11 @@ enum Command {
     Replay(replay::Replay),
     /// Run a host
     Serve(Box<serve::Serve>),
+    /// Forward the clients of a Kafka cluster, and let rules judge what they write
+    ///
+    /// The cluster is that of --bootstrap-server, and --command-config has the gateway's own login. Clients connect to --listen instead
+    /// of the cluster. `verbatim module deploy --gateway PORT` adds a rule.
+    Gateway(Box<gateway::Gateway>),
     /// Check that a host on this machine works
     ///
     /// The exit code is 0 if it does, and 1 otherwise. With the configuration file and environment variables of the
@@ -112,7 +118,7 @@ enum Command {
     /// Inspect or repair the folder of a partition
     #[command(subcommand)]
     Log(log_dump::Log),
-    /// Create, inspect, test and measure modules, and deploy them to a running host
+    /// Create, inspect, test and measure modules, and deploy them to a running host or gateway
     #[command(subcommand)]
     Module(module::Module),
     /// Print a script that completes commands in a shell
@@ -167,6 +173,7 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Completions(completions) => completions.run(Cli::command()),
         Command::Man(man) => man.run(Cli::command()),
         Command::Serve(serve) => serve.run((settings.serve, settings.budgets), &client.security, output),
+        Command::Gateway(gateway) => gateway.run((settings.gateway, settings.budgets), target, output),
         Command::Mirror(mirror) => mirror.run((settings.mirror, settings.budgets), target, output),
         Command::Migrate(migrate) => migrate.run(target, output),
         Command::Replay(replay) => block_on(replay.run(&bootstrap("replay")?, output)),
@@ -266,7 +273,7 @@ mod tests {
         let command = values::path::expand_arguments(Cli::command());
         let home = std::env::home_dir().unwrap().join("x");
         let mut checked = 0;
-        for table in ["serve", "mirror", "verify"] {
+        for table in ["serve", "gateway", "mirror", "verify"] {
             for argument in command.find_subcommand(table).unwrap().get_arguments() {
                 let (key, kind) =
                     (argument.get_long().unwrap(), argument.get_value_names().unwrap_or_default());

@@ -1,4 +1,4 @@
-//! `verbatim module`: creates, builds, inspects, exports, tests and measures modules, and deploys them to a running host.
+//! `verbatim module`: creates, builds, inspects, exports, tests and measures modules, and deploys them to a running host or gateway.
 
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
@@ -53,19 +53,19 @@ pub(super) enum Module {
     Test(test::Test),
     /// Measure the cost of judging with a module, compared with the built-in rules
     Bench(bench::Bench),
-    /// Add a module to a running host or replace it, and apply it to topics
+    /// Add a module to a running host or gateway or replace it, and apply it to topics
     ///
-    /// In a cluster, all hosts follow. Repeating the command does no harm.
+    /// In a cluster, all hosts or gateways follow. Repeating the command does no harm.
     Deploy(deploy::Deploy),
-    /// Take a module off topics, or remove it from a running host
+    /// Take a module off topics, or remove it from a running host or gateway
     Remove(deploy::Remove),
-    /// Replace a module of a running host without interruption
+    /// Replace a module of a running host or gateway without interruption
     Swap(running::Swap),
-    /// Show the modules that a running host has in service
+    /// Show the modules that a running host or gateway has in service
     Status(running::Status),
-    /// Restore the previous module of a running host
+    /// Restore the previous module of a running host or gateway
     Rollback(running::Rollback),
-    /// List the swaps of a running host with their outcomes
+    /// List the swaps of a running host or gateway with their outcomes
     History(running::History),
     /// Compile the module on stdin for the parent process
     #[command(hide = true)]

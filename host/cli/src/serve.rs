@@ -37,10 +37,11 @@ mod options;
 mod ready;
 
 pub(super) use access::authorizer;
-pub(super) use listeners::parse_listeners;
+pub(super) use listeners::{parse_listeners, protect, warn_of_plaintext};
 use mirrors::Mirrors;
-pub(super) use open_files::raise as raise_open_files;
+pub(super) use open_files::{log_limit as log_open_files, raise as raise_open_files};
 pub(super) use options::ServeOptions;
+pub(super) use ready::report as report_ready;
 
 /// The time limit for stopping threads that are reading from the disk.
 const END_MAX: Duration = Duration::from_secs(5);
@@ -90,7 +91,7 @@ impl Serve {
         if allows_plaintext {
             warn_of_allow_plaintext();
         } else {
-            listeners::warn_of_plaintext(&config.listen);
+            warn_of_plaintext(&config.listen);
         }
         let mut stored = self.budgets.or(budgets).config(Some(&config.data))?;
         stored.without_cache = self.dry_run;
@@ -190,8 +191,8 @@ async fn serve(
         modules: started,
     };
     output.write("started", &started, || started.line())?;
-    ready::report();
-    open_files::log_limit(connections_max, broker.partitions());
+    report_ready();
+    log_open_files((connections_max, 1), broker.partitions());
     let mirrors = Mirrors::start(mirrors, &broker, advertise);
     let failure = tokio::select! {
         signal = signals.next() => {

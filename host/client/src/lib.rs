@@ -34,10 +34,14 @@
 //! [`ClientConfig`](verbatim_net::client::ClientConfig), including TLS and SASL.
 
 pub mod cluster;
+#[doc(hidden)]
+pub mod committed;
 pub mod exact_producer;
 pub mod fetch;
 pub mod membership;
 pub mod reader;
+#[doc(hidden)]
+pub mod table;
 
 use std::pin::Pin;
 

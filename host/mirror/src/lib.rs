@@ -10,7 +10,6 @@
 //! - [`verify`]: compares the topics of two clusters.
 
 mod backoff;
-mod committed;
 mod configs;
 mod denials;
 pub mod direct;
@@ -29,6 +28,8 @@ pub mod rename;
 mod requests;
 pub mod selection;
 pub mod verify;
+
+use verbatim_client::committed;
 
 // Earlier releases have these modules here.
 #[doc(hidden)]

@@ -16,6 +16,7 @@ use super::service::{Origin, distribute, is_distributed};
 use super::status::Served;
 use super::swap::{suits_its_topics, test, try_lock};
 use super::{Judged, Modules, Requester, Swap, SwapError, Topics};
+use crate::site::Site;
 use crate::store::described;
 use selection::Selection;
 
@@ -134,6 +135,7 @@ impl Modules {
         let _deploying = try_lock(&self.deploying, name)?;
         let selection = Selection::adding(name, &module, self, deployment, topics)?;
         let cluster = topics.host().filter(|host| host.is_in_cluster()).map(ModuleUsage::of_cluster);
+        let on_all_hosts = topics.site().is_some_and(Site::is_in_cluster);
         let context = (cluster.as_ref().map_or(topics, |cluster| cluster), requester);
         let Deployment { module: bytes, shadow, dry_run, force, .. } = *deployment;
         let swap = Swap { name, module: bytes, kafka: false, shadow, dry_run, force };
@@ -143,7 +145,7 @@ impl Modules {
             if shadow.is_some() && selection.changes_configs() {
                 requester.report(UNTRIED.to_owned());
             }
-            self.replace(&swap, OnceCell::from(module.clone()), cluster.is_some(), context)?.shadow
+            self.replace(&swap, OnceCell::from(module.clone()), on_all_hosts, context)?.shadow
         } else if shadow.is_some() {
             return Err(DeployError::Invalid(format!(
                 "a shadow period needs another version in service to compare with: use `verbatim module test --topic`, name=`{name}`"
@@ -151,7 +153,7 @@ impl Modules {
         } else {
             self.get(name).map_or_else(|| check_name(name), |_| Ok(()))?;
             let subject = Subject::module(&module).with_keys(selection.keys());
-            self.introduce(&swap, (&module, &subject), cluster.is_some(), context).map(|()| None)?
+            self.introduce(&swap, (&module, &subject), on_all_hosts, context).map(|()| None)?
         };
         let text = if dry_run {
             let mut all = selection::users(name, context.0);

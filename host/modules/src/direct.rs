@@ -4,19 +4,15 @@
 //! itself finds out what the target has, so the module meets no stored batches, producers or earlier leader epochs.
 
 mod calls;
-mod log;
-mod rules;
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use tokio::sync::Semaphore;
 use verbatim_broker::TopicKeys;
 use verbatim_broker::properties::DEFAULT_MODULE;
 use verbatim_client::BoxFuture;
@@ -24,9 +20,8 @@ use verbatim_engine::{Call, Denied, Failure, Judge as _, Judged, Plan, Poison, P
 use verbatim_mirror::direct::{Admission, Refusal, Remote};
 
 use super::{Modules, Topics};
+use crate::remote::{Pool, RemoteLog, Rules, lock, printable};
 use calls::Piece;
-use log::RemoteLog;
-use rules::Rules;
 
 /// The size up to which the default module judges headers on the caller's thread. Changing threads would cost more.
 const INLINE_BYTES_MAX: usize = 128 << 10;
@@ -45,10 +40,7 @@ struct Inner {
     modules: Arc<Modules>,
     /// The mirror's copies by name.
     topics: Mutex<BTreeMap<String, Arc<Rules>>>,
-    /// The judges that are not in use, by the name of their module. There are no more than threads that have used them.
-    idle: Mutex<BTreeMap<String, Vec<SlotJudge<RemoteLog>>>>,
-    /// One permit for each core.
-    threads: Arc<Semaphore>,
+    pool: Pool,
     poison: Mutex<Poison>,
 }
 
@@ -56,9 +48,8 @@ impl DirectAdmission {
     /// Creates it for [`DirectConfig::set_admission`](verbatim_mirror::direct::DirectConfig::set_admission).
     #[must_use]
     pub fn new(modules: Arc<Modules>) -> Self {
-        let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-        let (topics, idle, poison) = Default::default();
-        Self(Arc::new(Inner { modules, topics, idle, threads: Arc::new(Semaphore::new(cores)), poison }))
+        let (topics, pool, poison) = Default::default();
+        Self(Arc::new(Inner { modules, topics, pool, poison }))
     }
 }
 
@@ -82,15 +73,12 @@ impl Admission for DirectAdmission {
             if judges_headers && batches.len() <= INLINE_BYTES_MAX {
                 return self.0.judge(&rules, remote, batches);
             }
-            let permit = Arc::clone(&self.0.threads).acquire_owned().await;
             let (inner, remote) = (Arc::clone(&self.0), remote.clone());
-            let judged = tokio::task::spawn_blocking(move || {
-                let _permit = permit;
-                inner.judge(&rules, &remote, batches)
-            });
-            judged
+            self.0
+                .pool
+                .run(move || inner.judge(&rules, &remote, batches))
                 .await
-                .map_err(|error| Refusal::Temporary(format!("the batches were not judged: {error}")))?
+                .map_err(Refusal::Temporary)?
         })
     }
 }
@@ -107,19 +95,13 @@ impl Inner {
     }
 
     fn take_judge(&self, name: &str) -> Result<SlotJudge<RemoteLog>, String> {
-        let Some(named) = self.modules.get(name) else {
+        self.pool.take(&self.modules, name).ok_or_else(|| {
             let known = self.modules.listed();
-            return Err(format!(
+            format!(
                 "there is no module with this name, name=`{name}`: start `verbatim mirror` with --module {name}=FILE; \
                  it has {known}"
-            ));
-        };
-        // An idle judge may belong to a module of this name that was removed.
-        let idle = lock(&self.idle).get_mut(name).and_then(Vec::pop);
-        let idle = idle.filter(|judge| Arc::ptr_eq(&judge.slot().current(), &named.slot.current()));
-        let mut judge = idle.unwrap_or_else(|| named.slot.follower());
-        judge.follow();
-        Ok(judge)
+            )
+})
     }
 
     fn judge(&self, rules: &Arc<Rules>, remote: &Remote, batches: Bytes) -> Result<Bytes, Refusal> {
@@ -140,13 +122,7 @@ impl Inner {
             }
             Ok((accepted.0, accepted.2))
         });
-        let mut idle = lock(&self.idle);
-        for (name, judge) in rules.names().zip([judge].into_iter().chain(reviewers)) {
-            match idle.get_mut(name) {
-                Some(judges) => judges.push(judge),
-                None => drop(idle.insert(name.clone(), vec![judge])),
-            }
-        }
+        self.pool.give([judge].into_iter().chain(reviewers));
         judged
     }
 
@@ -200,15 +176,10 @@ impl Topics for DirectAdmission {
 
     fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
         let topics = lock(&self.0.topics).clone();
-        let is_rule = |rules: &Rules| rules.rules.iter().any(|rule| rule == module);
-        let choosing = topics
-            .into_iter()
-            .filter(|(_, rules)| is_rule(rules) || rules.module == module && rules.has_keys());
-        let keys = |(topic, rules): (String, Arc<Rules>)| {
-            let (read, unread) = rules.keys(&self.0.modules, described);
-            TopicKeys { topic, read, unread: if is_rule(&rules) { Vec::new() } else { unread } }
-        };
-        choosing.map(keys).collect()
+        topics
+            .iter()
+            .filter_map(|(topic, rules)| rules.topic_keys(topic, &self.0.modules, (module, described)))
+            .collect()
     }
 
     fn configs(&self) -> BTreeMap<String, BTreeMap<String, String>> {
@@ -224,13 +195,4 @@ impl Topics for DirectAdmission {
             .find(|(_, rules)| rules.id.get() == Some(&id))
             .map(|(topic, _)| topic.clone())
     }
-}
-
-/// Returns the first line of a module's text without control characters. A backtrace follows that of a trap.
-fn printable(text: &str) -> String {
-    text.lines().next().unwrap_or_default().replace(char::is_control, " ")
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

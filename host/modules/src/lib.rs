@@ -23,13 +23,18 @@ mod direct;
 mod events;
 mod file;
 mod former;
+#[doc(hidden)]
+pub mod forwarded;
 mod in_progress;
 mod judges;
 mod metrics;
 mod problems;
+mod remote;
 mod rollback;
 mod section;
 mod service;
+#[doc(hidden)]
+pub mod site;
 mod status;
 mod store;
 mod swap;

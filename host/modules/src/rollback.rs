@@ -7,9 +7,10 @@ use verbatim_broker::{Distribution, ModuleUsage, Previous};
 use verbatim_engine::{Module, NoRollback};
 
 use super::service::{distribute, is_distributed, stored_as};
-use super::store::{Outcome, StoreError};
+use super::store::Outcome;
 use super::swap::suits_its_topics;
 use super::{Modules, Named, Requester, SwapError, Swapped, Topics};
+use crate::site::Site;
 use crate::store::described;
 
 impl Modules {
@@ -34,8 +35,8 @@ impl Modules {
         let before = named.slot.current();
         let cluster = topics.host().filter(|host| host.is_distributed(name)).map(ModuleUsage::of_cluster);
         let topics = cluster.as_ref().map_or(topics, |cluster| cluster);
-        if let Some(cluster) = &cluster {
-            let (module, change) = self.before_in_cluster(named, name, cluster)?;
+        if let Some(site) = topics.site().filter(|site| site.is_distributed(name)) {
+            let (module, change) = self.before_in_cluster(named, name, site)?;
             suits_its_topics(name, &module, force, (topics, requester))?;
             distribute(name, change, (topics, requester))?;
         } else {
@@ -61,10 +62,10 @@ impl Modules {
         &self,
         named: &Named,
         name: &str,
-        cluster: &ModuleUsage,
+        site: &dyn Site,
     ) -> Result<(Module, Distribution), SwapError> {
         let no = |why| Err(SwapError::NoRollback { name: name.to_owned(), why });
-        match (cluster.previous(name).map_err(StoreError::of_cluster)?, &named.own) {
+        match (site.previous(name)?, &named.own) {
             (Previous::File(bytes), _) => Ok((self.load(name, &bytes)?, Distribution::RollBack(bytes))),
             (Previous::RolledBack, _) => {
                 no(NoRollback::WasRolledBack { number: named.slot.current().number().saturating_sub(1) })

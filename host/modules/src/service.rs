@@ -134,23 +134,12 @@ pub(super) fn distribute(
     change: Distribution,
     (topics, requester): (&dyn Topics, &dyn Requester),
 ) -> Result<(), StoreError> {
-    let Some(host) = topics.host() else { return Ok(()) };
-    let is_confirmation = matches!(change, Distribution::Confirm);
-    requester.report(match is_confirmation {
-        true => "waiting for all hosts to apply the changes of topics".to_owned(),
-        false => "waiting for all hosts of the cluster".to_owned(),
-    });
-    let stopped =
-        host.distribute(name, change, &|| !requester.is_disconnected()).map_err(StoreError::of_cluster)?;
-    for node in stopped.into_iter().filter(|_| !is_confirmation) {
-        requester.report(format!("host {node} is not running, and follows when it starts"));
-    }
-    Ok(())
+    topics.site().map_or(Ok(()), |site| site.distribute(name, change, requester))
 }
 
 /// Returns true if all hosts of the cluster have the same module under this name.
 pub(super) fn is_distributed(name: &str, topics: &dyn Topics) -> bool {
-    topics.host().is_some_and(|host| host.is_distributed(name))
+    topics.site().is_some_and(|site| site.is_distributed(name))
 }
 
 /// Returns the digest by which the store refers to this module, or `None` for the module that the host was started

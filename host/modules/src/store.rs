@@ -178,13 +178,10 @@ pub enum StoreError {
 
 impl StoreError {
     /// Returns the error of the topic that stores the modules of a cluster.
-    pub(super) fn of_cluster(text: String) -> Self {
-        LogError::Io {
-            what: "change the module on all hosts",
-            file: "__verbatim".into(),
-            source: std::io::Error::other(text),
-        }
-        .into()
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_topic(what: &'static str, topic: &str, text: String) -> Self {
+        LogError::Io { what, file: topic.into(), source: std::io::Error::other(text) }.into()
     }
 }
 

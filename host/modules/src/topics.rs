@@ -10,6 +10,7 @@ use verbatim_engine::{LoadError, Module};
 use verbatim_protocol::names::first_of;
 
 use super::SwapError;
+use crate::site::Site;
 use crate::store::described;
 
 /// Provides the topics of a host that select a module.
@@ -33,9 +34,15 @@ pub trait Topics {
         None
     }
 
+    /// Returns the host, or the gateway that takes its place.
+    #[doc(hidden)]
+    fn site(&self) -> Option<&dyn Site> {
+        Some(self.host()?)
+    }
+
     /// Returns the configs of all topics by name. By default, these are the topics of the host.
     fn configs(&self) -> BTreeMap<String, BTreeMap<String, String>> {
-        self.host().map(ModuleUsage::properties).unwrap_or_default()
+        self.site().map(Site::properties).unwrap_or_default()
     }
 
     /// Returns the name of the topic whose id has these high and low 64 bits. By default, the host is asked.

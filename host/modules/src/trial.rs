@@ -14,7 +14,9 @@ use verbatim_harness::{Fate, Sample, Subject};
 use verbatim_protocol::names::first_of;
 
 use crate::declaration::declares_rewrites;
+use crate::forwarded::DROPS;
 use crate::in_progress::Requester;
+use crate::site::{Properties, Site};
 use crate::swap_error::{SwapError, TRIAL};
 use crate::topics::Topics;
 
@@ -31,8 +33,6 @@ const VALUES: [Option<&str>; 4] = [
     Some("{}"),
     None,
 ];
-
-type Properties = BTreeMap<String, String>;
 
 /// The trial of a module.
 pub(crate) struct Trial<'a> {
@@ -55,9 +55,11 @@ impl Trial<'_> {
         if !self.module.is_rule() && !description.rewrites {
             return Ok(());
         }
+        let forwards = self.topics.site().is_some_and(Site::forwards);
         let mut by_keys = BTreeMap::<_, Vec<_>>::new();
         for (topic, properties) in configs {
-            let may_rewrite = properties.get(REWRITE).is_some_and(|value| value.trim() == "allow");
+            let may_rewrite =
+                forwards || properties.get(REWRITE).is_some_and(|value| value.trim() == "allow");
             let keys = module_keys(properties, &self.names, &description.name);
             by_keys.entry(keys).or_default().push((topic, may_rewrite));
         }
@@ -73,7 +75,9 @@ impl Trial<'_> {
             for (topic, may_rewrite) in topics {
                 let rewritten_with = current.get(topic).filter(|now| may_rewrite && selects(now, self.name));
                 let fates = fates(self.stored(topic, rewritten_with).into_iter(), judge.as_mut());
-                if !may_rewrite && (changes || fates.iter().any(is_change)) {
+                if forwards && fates.iter().chain(&of_made_up).any(|fate| *fate == Fate::Dropped) {
+                    return Err(SwapError::Suite { suite: TRIAL, failed: format!("on {topic}, {DROPS}") });
+                } else if !may_rewrite && (changes || fates.iter().any(is_change)) {
                     unchangeable.push(topic);
                 } else if fates.is_empty() {
                     // That it refuses made-up records is worth no warning.
@@ -97,7 +101,7 @@ impl Trial<'_> {
     /// Returns recent records of a topic. If the version in service may have changed them, with these configs, leaves out those
     /// that it would not store either: a module need not understand its own results.
     fn stored(&self, topic: &str, rewritten_with: Option<&Properties>) -> Vec<Sample> {
-        let batches = self.topics.host().map(|host| host.latest_batches(topic, PARTITIONS_MAX));
+        let batches = self.topics.site().map(|site| site.latest_batches(topic, PARTITIONS_MAX));
         let mut stored: Vec<Sample> = batches.iter().flatten().flat_map(samples).collect();
         if let Some((serving, properties)) = self.serving.zip(rewritten_with).filter(|_| !stored.is_empty()) {
             let keys = module_keys(properties, &self.names, &serving.inspect().description.name);

@@ -8,6 +8,7 @@
 
 mod address;
 mod aws;
+mod channel;
 mod checks;
 mod config;
 mod diagnosis;
@@ -49,6 +50,8 @@ use verbatim_protocol::response;
 
 pub use crate::properties::PropertyError;
 pub use address::Address;
+#[doc(hidden)]
+pub use channel::Channel;
 pub use config::{ClientConfig, ClientProperties, Peer};
 pub use error::ClientError;
 use first_exchange::of_first_exchange;
@@ -174,7 +177,7 @@ impl Connection {
         if let Some(ending) = ending {
             sleep_until(ending.renewable).await;
         }
-        let authenticated = sasl.authenticate(self).await;
+        let authenticated = sasl.authenticate(&mut &*self).await;
         if ending.is_some() && authenticated.is_err() {
             // A new connection will show the reason if the problem persists.
             close(&self.waiting, "its session has ended");

@@ -40,6 +40,8 @@ mod notices;
 mod pace;
 mod principal;
 mod reading;
+#[doc(hidden)]
+pub mod relay;
 mod secured;
 mod writing;
 
@@ -54,13 +56,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 use verbatim_protocol::api::{ApiKey, Request, Response};
 use verbatim_protocol::request::RequestHead;
 
 use self::account::{Budget, LOGIN_BYTES_MAX};
 pub use self::config::{Config, ConfigError};
+use self::connection::Handler;
 pub use self::event::{Event, InFlight, RefusedBy};
 use self::limiter::ConnectionLimiter;
 use self::notices::Notices;
@@ -250,7 +253,17 @@ impl Server {
     /// Serves until `shutdown` completes. Then stops accepting and reading, waits up to [`Config::drain_max`]
     /// for admitted requests, and returns. Dropping the future closes all connections immediately.
     pub async fn run<S: Service>(self, service: Arc<S>, shutdown: impl Future<Output = ()>) {
-        let Self { listeners, protections, config, budget, replaced_after } = self;
+        self.accept_for(service, mpsc::unbounded_channel().1, shutdown).await;
+    }
+
+    /// Implements [`Self::run`]. The sockets in `added` are further ports of the last listener.
+    async fn accept_for<S: Handler>(
+        self,
+        service: Arc<S>,
+        mut added: mpsc::UnboundedReceiver<TcpListener>,
+        shutdown: impl Future<Output = ()>,
+    ) {
+        let Self { mut listeners, protections, config, budget, replaced_after } = self;
         let (stop, stopped) = watch::channel(false);
         let shared = Arc::new(Shared::new(config, budget, protections, service));
         shared.limiter.replace_idle(replaced_after);
@@ -261,10 +274,13 @@ impl Server {
                 biased;
                 () = &mut shutdown => break,
                 Some(ended) = connections.join_next() => report_panic(ended),
+                Some(socket) = added.recv() => listeners.push(socket),
                 (listener, accepted) = accept(&listeners, turn) => match accepted {
                     Ok((stream, peer)) => {
                         turn = listener.saturating_add(1);
-                        let client = Client { peer, listener };
+                        let listener = listener.min(shared.protections.len().saturating_sub(1));
+                        let port = stream.local_addr().map_or(0, |own| own.port());
+                        let client = Client { peer, listener, port };
                         admit_connection(&mut connections, &shared, stream, client, stopped.clone());
                     }
                     Err(error) => {
@@ -319,6 +335,8 @@ struct Client {
     peer: SocketAddr,
     /// See [`RequestContext::listener`].
     listener: usize,
+    /// The port that it has connected to.
+    port: u16,
 }
 
 /// Accepts a connection, and returns it with the number of its listener. The one with the number `turn` has
@@ -336,7 +354,7 @@ async fn accept(listeners: &[TcpListener], turn: usize) -> (usize, io::Result<(T
     .await
 }
 
-fn admit_connection<S: Service>(
+fn admit_connection<S: Handler>(
     connections: &mut JoinSet<()>,
     shared: &Arc<Shared<S>>,
     stream: TcpStream,
@@ -347,7 +365,7 @@ fn admit_connection<S: Service>(
     let ticket = match shared.limiter.enter(peer.ip(), client.listener) {
         Ok(ticket) => ticket,
         Err(error) => {
-            shared.service.observe(Event::Refused(RefusedBy::from(&error)));
+            shared.service.report(Event::Refused(RefusedBy::from(&error)));
             if let Some(unsaid) = shared.notices.next() {
                 tracing::warn!(%peer, %error, unsaid, "connection refused");
             }

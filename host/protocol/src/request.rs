@@ -183,7 +183,8 @@ pub(crate) fn check_body(
 }
 
 /// Reads API key, version and correlation id, which have the same position in every header version.
-fn fixed_part(frame: &[u8]) -> Result<(i16, i16, i32), RequestError> {
+#[doc(hidden)]
+pub fn fixed_part(frame: &[u8]) -> Result<(i16, i16, i32), RequestError> {
     let short = || {
         RequestError::Header(ShapeError {
             field: "request_api_key, request_api_version, correlation_id".to_owned(),

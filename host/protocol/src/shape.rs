@@ -17,6 +17,8 @@
 //! files of this folder. Each field has a range of versions.
 
 mod acls;
+#[doc(hidden)]
+pub mod addresses;
 mod admin;
 mod cluster;
 mod controller;

@@ -12,7 +12,7 @@ use verbatim_engine::Stamp;
 
 pub(crate) use self::loader::Loader;
 use super::records::Deployed;
-use super::records::modules::{Deployment, Distribution};
+use super::records::modules::{Distribution, Previous};
 use super::{Cluster, replicas};
 use crate::errors::ApiError;
 
@@ -21,28 +21,9 @@ const LOAD_MAX: Duration = Duration::from_secs(15 * 60);
 /// The interval at which a host looks for hosts that have stopped.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The module that all hosts of a cluster had under a name before the present one.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub enum Previous {
-    /// The present module is the first that was deployed.
-    None,
-    /// It was rolled back.
-    RolledBack,
-    /// Its file.
-    File(Vec<u8>),
-}
-
 impl Deployed {
     pub(crate) fn previous(&self, name: &str) -> Previous {
-        let records = self.records();
-        match records.deployments.get(name) {
-            Some(Deployment { is_rollback: true, .. }) => Previous::RolledBack,
-            Some(Deployment { previous: Some(file), .. }) => {
-                records.bytes(name, file).map_or(Previous::None, Previous::File)
-            }
-            _ => Previous::None,
-        }
+        self.records().previous(name)
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

@@ -40,6 +40,17 @@ pub(super) fn check_selection(judges: &dyn Judges, topic: &Topic, values: &Value
     check_selected(judges, &topic.config, &TopicConfig::read(values)?)
 }
 
+/// Checks the number and size of a topic's rules and keys.
+///
+/// # Errors
+/// Returns the limit that is exceeded.
+pub fn check_module_limits(values: &Values) -> Result<(), String> {
+    match properties::rules(values).count() {
+        ..=RULES_MAX => module_keys::check_form(values).map_err(|error| error.text),
+        _ => Err(format!("a topic can have at most {RULES_MAX} rules")),
+    }
+}
+
 /// Checks what a change selects. Modules that were selected before need not be loaded, so that they block no other change.
 pub(super) fn check_selected(
     judges: &dyn Judges,

@@ -29,6 +29,42 @@ pub(crate) struct HostAddress {
     control_token_file: Option<PathBuf>,
 }
 
+/// Options that select a host, a direct mirror or a gateway.
+#[derive(Debug, Args)]
+pub(crate) struct ModulesAddress {
+    /// Port of a gateway on this machine, as in its --listen, instead of a host; the other gateways of its cluster follow
+    #[arg(long, value_name = "PORT", value_parser = port)]
+    gateway: Option<u16>,
+    #[command(flatten)]
+    host: HostAddress,
+}
+
+impl ModulesAddress {
+    /// Works like [`HostAddress::request`].
+    pub(crate) fn request(
+        self,
+        default_data: Option<&Path>,
+        ask: Operation,
+        module: &[u8],
+        progress: impl FnMut(&str),
+    ) -> anyhow::Result<Value> {
+        let Some(port) = self.gateway else { return self.host.request(default_data, ask, module, progress) };
+        let stream = socket::connect_gateway(port).with_context(|| {
+            format!("cannot connect to a gateway: one must be running on this machine, with this port in its --listen, gateway=`{port}`")
+        })?;
+        exchange(Box::new(stream), &Request { token: None, ask }, module, progress)
+    }
+}
+
+/// Parses a port, which may follow a name of this machine.
+fn port(text: &str) -> Result<u16, &'static str> {
+    let text = text.trim();
+    let port = ["localhost:", "127.0.0.1:", "[::1]:", ":"].iter().find_map(|host| text.strip_prefix(host));
+    port.unwrap_or(text)
+        .parse()
+        .map_err(|_| "expected a port such as 9192; run the command on the gateway's machine")
+}
+
 /// A connection to a host, over a socket or over TCP.
 trait Stream: Read + Write {}
 impl<T: Read + Write> Stream for T {}
@@ -41,32 +77,10 @@ impl HostAddress {
         default_data: Option<&Path>,
         ask: Operation,
         module: &[u8],
-        mut progress: impl FnMut(&str),
+        progress: impl FnMut(&str),
     ) -> anyhow::Result<Value> {
-        let (mut stream, token) = self.connect(default_data)?;
-        let mut line = serde_json::to_vec(&Request { token, ask })?;
-        line.push(b'\n');
-        // A host that refuses a request may close the connection before everything is sent; its response contains the
-        // reason.
-        let sent =
-            stream.write_all(&line).and_then(|()| stream.write_all(module)).and_then(|()| stream.flush());
-        let mut responses = BufReader::new(stream);
-        loop {
-            let mut line = String::new();
-            let read = responses.by_ref().take(RESPONSE_LEN_MAX).read_line(&mut line);
-            if read.as_ref().is_ok_and(|read| *read > 0) {
-                match serde_json::from_str(&line).context("the host sent an invalid response")? {
-                    Response::Progress(text) => progress(&text),
-                    Response::Done(value) => return Ok(value),
-                    Response::Failed(text) => bail!(text),
-                    Response::Wrong(text) => return Err(Usage(text).into()),
-                }
-            } else {
-                sent.context("cannot send the request to the host")?;
-                read.context("cannot read the host's response")?;
-                bail!("the host closed the connection without a response; its log shows the reason");
-            }
-        }
+        let (stream, token) = self.connect(default_data)?;
+        exchange(stream, &Request { token, ask }, module, progress)
     }
 
     fn connect(self, default_data: Option<&Path>) -> anyhow::Result<(Box<dyn Stream>, Option<String>)> {
@@ -85,13 +99,43 @@ impl HostAddress {
             return Ok((Box::new(stream), Some(token.trim().to_owned())));
         }
         let data = self.data.or_else(|| default_data.map(Path::to_owned));
-        let data = data.ok_or_else(|| Usage("--data is required: the data folder of the host".to_owned()))?;
+        let data = data.ok_or_else(|| Usage("--data is required: the data folder of the host; the modules of a gateway need --gateway PORT instead".to_owned()))?;
         let stream = socket::connect(&data)
             .with_context(|| {
                 let socket = data.join(SOCKET);
                 format!("cannot connect to a host: one must be running with this data folder and as this user, socket=`{}`", socket.display())
             })?;
         Ok((Box::new(stream), None))
+    }
+}
+
+fn exchange(
+    mut stream: Box<dyn Stream>,
+    request: &Request,
+    module: &[u8],
+    mut progress: impl FnMut(&str),
+) -> anyhow::Result<Value> {
+    let mut line = serde_json::to_vec(request)?;
+    line.push(b'\n');
+    // A host that refuses a request may close the connection before everything is sent; its response contains the
+    // reason.
+    let sent = stream.write_all(&line).and_then(|()| stream.write_all(module)).and_then(|()| stream.flush());
+    let mut responses = BufReader::new(stream);
+    loop {
+        let mut line = String::new();
+        let read = responses.by_ref().take(RESPONSE_LEN_MAX).read_line(&mut line);
+        if read.as_ref().is_ok_and(|read| *read > 0) {
+            match serde_json::from_str(&line).context("the host sent an invalid response")? {
+                Response::Progress(text) => progress(&text),
+                Response::Done(value) => return Ok(value),
+                Response::Failed(text) => bail!(text),
+                Response::Wrong(text) => return Err(Usage(text).into()),
+            }
+        } else {
+            sent.context("cannot send the request to the host")?;
+            read.context("cannot read the host's response")?;
+            bail!("the host closed the connection without a response; its log shows the reason");
+        }
     }
 }
 

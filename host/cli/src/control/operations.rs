@@ -1,4 +1,4 @@
-//! The operations that a host or a direct mirror offers to operators.
+//! The operations that a host, a gateway or a direct mirror offers to operators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,28 +23,54 @@ pub(crate) fn handler(
 ) -> Arc<Handler> {
     Arc::new(move |ask, module, requester| match ask {
         Operation::Leave => leave(requester),
+        ask => perform(&modules, &choosing, (ask, &module), requester),
+    })
+}
+
+/// Returns the same for a gateway, which reads its topics from the cluster for each change.
+pub(crate) fn of_gateway(
+    modules: Arc<Modules>,
+    topics: impl Fn() -> anyhow::Result<Box<dyn Topics>> + Send + Sync + 'static,
+) -> Arc<Handler> {
+    Arc::new(move |ask, module, requester| match ask {
         Operation::Status => done(modules.status()),
         Operation::History { name } => ended(modules.history(&name)),
-        Operation::Rollback { name, force } => ended(modules.roll_back(&name, force, &choosing, requester)),
+        ask => match topics() {
+            Ok(topics) => perform(&modules, &*topics, (ask, &module), requester),
+            Err(error) => Response::Failed(format!("{error:#}")),
+        },
+    })
+}
+
+fn perform(
+    modules: &Modules,
+    choosing: &dyn Topics,
+    (ask, module): (Operation, &[u8]),
+    requester: &dyn Requester,
+) -> Response {
+    match ask {
+        Operation::Leave => Response::Wrong("only a host can leave a cluster".to_owned()),
+        Operation::Status => done(modules.status()),
+        Operation::History { name } => ended(modules.history(&name)),
+        Operation::Rollback { name, force } => ended(modules.roll_back(&name, force, choosing, requester)),
         Operation::Swap { name, kafka, shadow, dry_run, force, .. } => {
-            let swap =
-                Swap { name: &name, module: &module, kafka, shadow: shadow.map(bound), dry_run, force };
-            ended(modules.swap(&swap, &choosing, requester))
+            let swap = Swap { name: &name, module, kafka, shadow: shadow.map(bound), dry_run, force };
+            ended(modules.swap(&swap, choosing, requester))
         }
         Operation::Deploy { name, topics, exclude, config, shadow, dry_run, force, .. } => {
-            deployed(select(&topics, &exclude, &choosing, requester).and_then(|topics| {
-                let mut deployment = Deployment::new(&module);
+            deployed(select(&topics, &exclude, choosing, requester).and_then(|topics| {
+                let mut deployment = Deployment::new(module);
                 (deployment.name, deployment.topics, deployment.keys) = (name, topics, config);
                 (deployment.shadow, deployment.dry_run, deployment.force) =
                     (shadow.map(bound), dry_run, force);
-                modules.deploy(&deployment, &choosing, requester)
+                modules.deploy(&deployment, choosing, requester)
             }))
         }
         Operation::Remove { name, topics, exclude } => deployed(
-            select(&topics, &exclude, &choosing, requester)
-                .and_then(|topics| modules.remove(&name, &topics, &choosing, requester)),
+            select(&topics, &exclude, choosing, requester)
+                .and_then(|topics| modules.remove(&name, &topics, choosing, requester)),
         ),
-    })
+    }
 }
 
 fn bound(bound: super::Bound) -> Bound {
@@ -62,13 +88,13 @@ fn select(
     requester: &dyn Requester,
 ) -> Result<Vec<String>, DeployError> {
     // A direct mirror refuses any topic, and explains why.
-    let Some(host) = topics.host().filter(|_| !texts.is_empty()) else { return Ok(texts.to_vec()) };
+    let Some(site) = topics.site().filter(|_| !texts.is_empty()) else { return Ok(texts.to_vec()) };
     let patterns = |field, texts| {
         values::patterns("module", field, texts).map_err(|error| DeployError::Invalid(error.0))
     };
     let selection = Selection::new(&patterns("topics", texts)?, &patterns("exclude", exclude)?);
-    let selected = selection
-        .select_eligible(&host.properties().keys().map(String::as_str).collect(), &host.cluster_topics());
+    let all = topics.host().map(|host| host.cluster_topics()).unwrap_or_default();
+    let selected = selection.select_eligible(&site.properties().keys().map(String::as_str).collect(), &all);
     selected.warnings.into_iter().for_each(|warning| requester.report(warning));
     Note::all(&selected.excluded.items).iter().for_each(|note| requester.report(format!("note: {note}")));
     // Without topics, a removal would concern the module itself.
@@ -79,7 +105,11 @@ fn select(
         true => (" without being left out", texts.join(",")),
         false => ("", selected.unmatched.join(",")),
     };
-    let kind = if host.is_in_cluster() { "; in a cluster, modules judge only copies" } else { "" };
+    let kind = match (site.forwards(), site.is_in_cluster()) {
+        (true, _) => "; a gateway knows the topics that the user of its --command-config may describe",
+        (false, true) => "; in a cluster, modules judge only copies",
+        (false, false) => "",
+    };
     Err(DeployError::Invalid(format!(
         "no topic matches the regular expression{left_out}{kind}, topics=`{unmatched}`"
     )))

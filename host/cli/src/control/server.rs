@@ -96,7 +96,7 @@ fn token(file: &Path) -> Result<Digest, Usage> {
 pub(crate) type Handler = dyn Fn(Operation, Vec<u8>, &dyn Requester) -> Response + Send + Sync;
 
 /// The listeners of a host's control protocol.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Control {
     stop: CancellationToken,
     /// Ends the listeners once the requests in progress have been answered.
@@ -116,29 +116,55 @@ impl Control {
         remote: Option<Remote>,
         handler: Arc<Handler>,
     ) -> anyhow::Result<Self> {
-        let (stop, finish) = (CancellationToken::new(), CancellationToken::new());
-        let (ends, mut running) = ([&stop, &finish].map(CancellationToken::clone), JoinSet::new());
-        let mut address = None;
+        let (mut control, path) = (Self::on_address(remote, &handler).await?, data.join(SOCKET));
+        match socket::bind(data) {
+            Ok(listener) => {
+                let next = async move || Ok(listener.accept().await?.0);
+                control.running.spawn(accept(control.ends(), next, Service::local(handler)));
+                control.socket = Some(path);
+            }
+            Err(error) => {
+                tracing::warn!(%error, socket = %path.display(), "cannot create the control socket, so `verbatim module swap`, `status`, `rollback` and `history` cannot use it: resolve the error and restart the host");
+            }
+        }
+        Ok(control)
+    }
+
+    /// Listens on the socket of the gateway with this port, and on the TCP address.
+    pub(crate) async fn of_gateway(
+        port: u16,
+        remote: Option<Remote>,
+        handler: Arc<Handler>,
+    ) -> anyhow::Result<Self> {
+        let mut control = Self::on_address(remote, &handler).await?;
+        // Commands must never reach another program instead.
+        let listener = socket::bind_gateway(port).with_context(|| {
+            format!("another gateway on this machine has the port {port}: choose another one with --listen")
+        })?;
+        let next = async move || socket::accept_owner(&listener).await;
+        control.running.spawn(accept(control.ends(), next, Service::local(handler)));
+        Ok(control)
+    }
+
+    async fn on_address(remote: Option<Remote>, handler: &Arc<Handler>) -> anyhow::Result<Self> {
+        let mut control = Self::default();
         if let Some(Remote { listen, token }) = remote {
             let listener = TcpListener::bind(listen).await.with_context(|| {
                 format!("cannot listen on the control address, control-listen=`{listen}`")
             })?;
-            address = Some(listener.local_addr()?);
-            let service = Service::remote(Arc::clone(&handler), token);
-            running.spawn(accept(ends.clone(), async move || Ok(listener.accept().await?.0), service));
+            control.remote = Some(listener.local_addr()?);
+            let service = Service::remote(Arc::clone(handler), token);
+            control.running.spawn(accept(
+                control.ends(),
+                async move || Ok(listener.accept().await?.0),
+                service,
+            ));
         }
-        let mut socket = Some(data.join(SOCKET));
-        match socket::bind(data) {
-            Ok(listener) => {
-                let service = Service::local(handler);
-                running.spawn(accept(ends, async move || Ok(listener.accept().await?.0), service));
-            }
-            Err(error) => {
-                let path = socket.take().unwrap_or_default();
-                tracing::warn!(%error, socket = %path.display(), "cannot create the control socket, so `verbatim module swap`, `status`, `rollback` and `history` cannot use it: resolve the error and restart the host");
-            }
-        }
-        Ok(Self { stop, finish, running, socket, remote: address })
+        Ok(control)
+    }
+
+    fn ends(&self) -> [CancellationToken; 2] {
+        [self.stop.clone(), self.finish.clone()]
     }
 
     /// Stops accepting requests, and waits for a moment until those in progress have been answered.

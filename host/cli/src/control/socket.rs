@@ -1,15 +1,19 @@
 //! The control socket in the data folder. Its path may be longer than the address of a Unix socket.
+//!
+//! A gateway has no folder. Its socket has an abstract name, and thus no permissions, so it checks the user of each connection.
 
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::os::fd::AsRawFd as _;
+use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{self, SocketAddr, UnixStream};
 use std::path::{Path, PathBuf};
 
+use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixListener;
 
-use super::SOCKET;
+use super::{Response, SOCKET};
 
 /// The longest path that is used as an address, which can have 108 bytes. Longer paths are replaced by one that
 /// refers to the open folder.
@@ -52,6 +56,35 @@ fn address(folder: &Path) -> io::Result<(PathBuf, Option<File>)> {
     }
     let open = File::open(folder)?;
     Ok((PathBuf::from(format!("/proc/self/fd/{}", open.as_raw_fd())).join(SOCKET), Some(open)))
+}
+
+fn of_gateway(port: u16) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(format!("verbatim-gateway-{port}"))
+}
+
+pub(super) fn connect_gateway(port: u16) -> io::Result<UnixStream> {
+    UnixStream::connect_addr(&of_gateway(port)?)
+}
+
+pub(super) fn bind_gateway(port: u16) -> io::Result<UnixListener> {
+    let listener = net::UnixListener::bind_addr(&of_gateway(port)?)?;
+    listener.set_nonblocking(true)?;
+    UnixListener::from_std(listener)
+}
+
+/// Accepts the next connection of this process's user or of root.
+pub(super) async fn accept_owner(listener: &UnixListener) -> io::Result<tokio::net::UnixStream> {
+    loop {
+        let (mut stream, _) = listener.accept().await?;
+        if [0, rustix::process::geteuid().as_raw()].contains(&stream.peer_cred()?.uid()) {
+            return Ok(stream);
+        }
+        let text = "the gateway belongs to another user: run the command as that user, or use --control";
+        // The buffer of a new socket has room for this.
+        _ = stream
+            .write_all(format!("{}\n", serde_json::to_string(&Response::Failed(text.to_owned()))?).as_bytes())
+            .await;
+    }
 }
 
 #[cfg(test)]

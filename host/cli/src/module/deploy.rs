@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::super::control::Operation;
-use super::super::control::client::{HostAddress, print_progress};
+use super::super::control::client::{ModulesAddress, print_progress};
 use super::super::output::Output;
 use super::super::serve::ServeOptions;
 use super::super::values;
@@ -40,7 +40,7 @@ pub(crate) struct Deploy {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    host: HostAddress,
+    host: ModulesAddress,
 }
 
 #[derive(Debug, Args)]
@@ -54,7 +54,7 @@ pub(crate) struct Remove {
     #[arg(long, value_name = "PATTERN,..", requires = "topics")]
     exclude: Vec<String>,
     #[command(flatten)]
-    host: HostAddress,
+    host: ModulesAddress,
 }
 
 impl Deploy {

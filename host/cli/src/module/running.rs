@@ -7,7 +7,7 @@ use clap::Args;
 use serde_json::Value;
 use verbatim_modules::SHADOW_TIME_MAX;
 
-use super::super::control::client::{HostAddress, print_progress};
+use super::super::control::client::{ModulesAddress, print_progress};
 use super::super::control::{Bound, Operation};
 use super::super::output::{Output, table};
 use super::super::serve::ServeOptions;
@@ -39,14 +39,14 @@ pub(crate) struct Swap {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    host: HostAddress,
+    host: ModulesAddress,
 }
 
 /// Show the modules that a running host has in service
 #[derive(Debug, Args)]
 pub(crate) struct Status {
     #[command(flatten)]
-    host: HostAddress,
+    host: ModulesAddress,
 }
 
 /// Restore the previous module of a running host
@@ -59,7 +59,7 @@ pub(crate) struct Rollback {
     #[arg(long)]
     force: bool,
     #[command(flatten)]
-    host: HostAddress,
+    host: ModulesAddress,
 }
 
 /// List the swaps of a running host with their outcomes
@@ -68,7 +68,7 @@ pub(crate) struct History {
     /// Name by which topics select the module
     name: String,
     #[command(flatten)]
-    host: HostAddress,
+    host: ModulesAddress,
 }
 
 impl Swap {

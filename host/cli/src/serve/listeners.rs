@@ -35,7 +35,7 @@ pub(crate) fn parse_listeners(listen: &[String], advertise: &[String]) -> Result
 
 /// Sets the encryption and authentication of each listener. Its protocol is that in `listener.security.protocol.map`, or the
 /// one that it is named after. Only loopback addresses have a default, unless plaintext is allowed.
-pub(super) fn protect(
+pub(crate) fn protect(
     listeners: &mut [Listener],
     properties: Option<&ListenerProperties>,
     allows_plaintext: bool,
@@ -94,7 +94,7 @@ fn without_protocol(listener: &Listener) -> Usage {
 }
 
 /// Logs one warning for all listeners that other machines can reach without encryption.
-pub(super) fn warn_of_plaintext(listeners: &[Listener]) {
+pub(crate) fn warn_of_plaintext(listeners: &[Listener]) {
     let is_open = |one: &&Listener| is_exposed(one.address) && !one.protection.protocol().is_encrypted();
     let open: Vec<String> = listeners.iter().filter(is_open).map(ToString::to_string).collect();
     if !open.is_empty() {

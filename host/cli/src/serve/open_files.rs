@@ -18,13 +18,13 @@ pub(crate) fn raise() {
 }
 
 /// Logs the limit, and warns if it is too low for this number of connections and partitions.
-pub(super) fn log_limit(connections_max: usize, partitions: usize) {
+pub(crate) fn log_limit((connections_max, sockets_each): (usize, usize), partitions: usize) {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let Some(soft) = current else {
         tracing::info!("the number of open files is unlimited");
         return;
     };
-    let needed = needed(connections_max, partitions);
+    let needed = needed(connections_max.saturating_mul(sockets_each), partitions);
     if soft < needed {
         let hard = maximum.map_or_else(|| "none".to_owned(), |hard| hard.to_string());
         tracing::warn!(

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 /// Sends the state to the socket in `NOTIFY_SOCKET`, which systemd sets for services with `Type=notify`.
-pub(super) fn report() {
+pub(crate) fn report() {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
         && let Err(error) = send(&socket)
     {

@@ -15,17 +15,13 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use uuid::Uuid;
-use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{At, Cluster, ClusterConfig, ClusterError, Partition, PartitionInfo};
-use verbatim_client::fetch::Stop;
-use verbatim_protocol::messages::ProduceResponse;
+use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError, Partition};
+use verbatim_client::table::{self, Position};
 
 use super::STATE_TOPIC;
 use super::records::{Claim, CopyState, Record};
-use crate::committed::{self, Scan};
 use crate::inventory::now_ms;
-use crate::requests::{self, NOT_ANSWERED};
 
 const VERSION: u32 = 1;
 /// The size from which on further records go into the next batch.
@@ -39,8 +35,8 @@ pub(crate) struct Store(Arc<Inner>);
 struct Inner {
     cluster: Cluster,
     table: Mutex<Table>,
-    /// The id of the topic and the next offset to read. Locked while it is read.
-    position: tokio::sync::Mutex<(Uuid, i64)>,
+    /// Locked while the topic is read.
+    position: tokio::sync::Mutex<Position>,
     queue: Mutex<Vec<Queued>>,
     /// Locked while records are written, so that those of many partitions share a request.
     writing: tokio::sync::Mutex<()>,
@@ -55,6 +51,24 @@ struct Table {
     revision: u64,
     /// A time before which all acknowledged records are included.
     as_of: Option<Instant>,
+}
+
+#[derive(Default)]
+struct Changes {
+    stored: Table,
+    removed: Vec<String>,
+}
+
+impl table::Changes for Changes {
+    fn add(&mut self, _: i64, key: String, value: Option<&[u8]>) {
+        match value {
+            Some(value) => self.stored.insert(key, value.into()),
+            None => {
+                self.stored.values.remove(&key);
+                self.removed.push(key);
+            }
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -93,7 +107,7 @@ impl Store {
             let begun = Instant::now();
             match self.read(&mut position).await {
                 // A broker that has just started may not know the topic.
-                Err(ClusterError::Unknown(_)) if position.1 == 0 => {}
+                Err(ClusterError::Unknown(_)) if position.offset == 0 => {}
                 read => read?,
             }
             lock(&self.0.table).as_of = Some(begun);
@@ -115,54 +129,15 @@ impl Store {
         lock(&self.0.table).as_of.is_some_and(|as_of| as_of.elapsed() < age)
     }
 
-    async fn read(&self, position: &mut (Uuid, i64)) -> Result<(), ClusterError> {
-        let mut start = 0;
-        loop {
-            let Err(stop) = self.read_above(start, position).await else { return Ok(()) };
-            // The cleaner of some brokers raises the log start offset to the first record that it keeps.
-            let present =
-                if matches!(stop, Stop::OutOfRange) { self.offset(At::Earliest).await? } else { start };
-            if present <= start {
-                return Err(committed::failure(&partition(), stop));
-            }
-            start = present;
-        }
-    }
-
-    async fn offset(&self, at: At) -> Result<i64, ClusterError> {
-        Ok(self.0.cluster.list_offset(&partition(), at, false).await?.map_or(0, |listed| listed.offset))
-    }
-
-    /// Reads the new records of a log that begins at `start`, or all of them if some were missed.
-    async fn read_above(&self, start: i64, position: &mut (Uuid, i64)) -> Result<(), Stop> {
-        let (cluster, partition) = (&self.0.cluster, partition());
-        let damaged = |reason: String| Stop::Failed(damaged(reason));
-        let id = cluster.partition(&partition, false).await.map_err(Stop::Failed)?.topic_id;
-        let end = self.offset(At::Latest).await.map_err(Stop::Failed)?;
-        let is_new = id != position.0 || !(start..=end).contains(&position.1);
-        let mut scan = Scan::new(cluster, &partition, if is_new { start } else { position.1 }..end);
-        let mut read = Table::default();
-        let mut removed = Vec::new();
-        while let Some(batch) = scan.next().await? {
-            for record in batch.records().map_err(damaged)? {
-                let record = record.map_err(damaged)?;
-                let key = String::from_utf8_lossy(record.key().unwrap_or_default()).into_owned();
-                match record.value() {
-                    Some(value) => read.insert(key, value.into()),
-                    None => {
-                        read.values.remove(&key);
-                        removed.push(key);
-                    }
-                }
-            }
-        }
+    async fn read(&self, position: &mut Position) -> Result<(), ClusterError> {
+        let read = table::read::<Changes>(&self.0.cluster, &partition(), *position).await?;
         let table = &mut *lock(&self.0.table);
-        if is_new {
+        if read.is_whole {
             *table = Table { revision: table.revision, ..Table::default() };
         }
-        removed.iter().for_each(|key| _ = table.values.remove(key));
-        table.append(read);
-        *position = (id, end);
+        read.changes.removed.iter().for_each(|key| _ = table.values.remove(key));
+        table.append(read.changes.stored);
+        *position = read.position;
         Ok(())
     }
 
@@ -264,35 +239,15 @@ impl Store {
     }
 
     async fn produce(&self, records: &[Queued]) -> Result<(), ClusterError> {
-        let partition = partition();
-        let read = |response: ProduceResponse| {
-            let mut results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-            match results.next().map_or(NOT_ANSWERED, |result| result.error_code) {
-                0 => Ok(()),
-                code => Err(code),
-            }
-        };
-        let build = |leader: &PartitionInfo, _| {
-            // The leader refuses a request without a batch.
-            let mut request = requests::produce([(&partition, batch(records).unwrap_or_default())]);
-            request.topic_data.iter_mut().for_each(|topic| topic.topic_id = leader.topic_id);
-            request
-        };
-        self.0.cluster.call_leader(&format!("Produce to {STATE_TOPIC}"), &partition, 3, build, read).await
+        table::write(&self.0.cluster, &partition(), || batch(records)).await
     }
 }
 
 /// Returns the batch for one attempt to write these records.
-fn batch(records: &[Queued]) -> Option<Bytes> {
+fn batch(records: &[Queued]) -> Bytes {
     let (now, attempt) = (i64::try_from(now_ms()).unwrap_or(i64::MAX), Uuid::new_v4());
     let keys = Vec::from_iter(records.iter().map(|one| states::key_of_attempt(&one.key, attempt)));
-    let batch = (0..).zip(records).zip(&keys).fold(BatchBuilder::new(0), |batch, ((delta, one), key)| {
-        batch.record(NewRecord {
-            value: one.value.as_deref(),
-            ..NewRecord::new(delta, now).key(key.as_bytes())
-        })
-    });
-    batch.build().ok().map(Bytes::from)
+    table::batch(now, keys.iter().zip(records).map(|(key, one)| (key.as_str(), one.value.as_deref())))
 }
 
 fn partition() -> Partition {

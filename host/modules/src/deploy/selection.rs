@@ -4,20 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use verbatim_broker::properties::{DEFAULT_MODULE, MODULE, RULES, module, rules, selects};
-use verbatim_broker::{Distribution, Judges as _, ModuleUsage, module_keys};
+use verbatim_broker::{Distribution, Judges as _, module_keys};
 use verbatim_engine::Module;
 
 use super::{DeployError, Deployment};
 use crate::service::{distribute, is_distributed};
+use crate::site::{Edit, Properties, Site};
 use crate::{Modules, Requester, SwapError, Topics};
-
-type Properties = BTreeMap<String, String>;
-/// Changes the configs of a topic. It is applied again when the change is made, because others may have changed them meanwhile.
-type Edit = Arc<dyn Fn(&mut Properties) -> Result<(), String> + Send + Sync>;
 
 /// The change of several topics.
 pub(super) struct Selection<'a> {
-    host: Option<&'a ModuleUsage>,
+    site: Option<&'a dyn Site>,
     edit: Edit,
     /// The configs that the topics would have if they were changed now.
     pub(super) topics: BTreeMap<String, Properties>,
@@ -57,8 +54,8 @@ impl<'a> Selection<'a> {
                 select(&selected, is_rule, properties)
             }),
         )?;
-        if let Some(host) = selection.host {
-            host.check(&selection.topics, name, description, is_rule)
+        if let Some(site) = selection.site {
+            site.check(&selection.topics, name, module)
                 .map_err(|(topic, reason)| invalid(&topic, &reason))?;
         }
         let sets: BTreeMap<_, _> =
@@ -99,13 +96,13 @@ impl<'a> Selection<'a> {
     }
 
     fn of(names: &[String], topics: &'a dyn Topics, edit: Edit) -> Result<Self, DeployError> {
-        let host = topics.host().filter(|_| !names.is_empty());
-        if host.is_none() && !names.is_empty() {
+        let site = topics.site().filter(|_| !names.is_empty());
+        if site.is_none() && !names.is_empty() {
             let text =
                 "a direct mirror selects the modules of its copies by --target-config: leave out --topics";
             return Err(DeployError::Invalid(text.to_owned()));
         }
-        let all = host.map(ModuleUsage::properties).unwrap_or_default();
+        let all = site.map(Site::properties).unwrap_or_default();
         let edited = |topic: &String| {
             let mut properties =
                 all.get(topic).ok_or_else(|| invalid(topic, "there is no such topic"))?.clone();
@@ -113,7 +110,7 @@ impl<'a> Selection<'a> {
             Ok((topic.clone(), properties))
         };
         let topics = names.iter().map(edited).collect::<Result<_, DeployError>>()?;
-        Ok(Self { host, edit, topics, keys: Vec::new() })
+        Ok(Self { site, edit, topics, keys: Vec::new() })
     }
 
     /// Returns the keys of one of the topics.
@@ -123,17 +120,17 @@ impl<'a> Selection<'a> {
 
     /// Returns true unless all topics have these configs already.
     pub(super) fn changes_configs(&self) -> bool {
-        let all = self.host.map(ModuleUsage::properties).unwrap_or_default();
+        let all = self.site.map(Site::properties).unwrap_or_default();
         self.topics.iter().any(|(topic, properties)| all.get(topic) != Some(properties))
     }
 
     /// Validates the change of all topics, and then makes it.
     pub(super) fn apply(&self) -> Result<(), DeployError> {
-        let Some(host) = self.host else { return Ok(()) };
+        let Some(site) = self.site else { return Ok(()) };
         for validate_only in [true, false] {
             for (place, topic) in self.topics.keys().enumerate() {
                 let (changed, edit) = (if validate_only { 0 } else { place }, Arc::clone(&self.edit));
-                let altered = host.alter(topic, move |properties| edit(properties), validate_only);
+                let altered = site.alter(topic, edit, validate_only);
                 altered.map_err(|reason| DeployError::Topic { topic: topic.clone(), reason, changed })?;
             }
         }
@@ -146,19 +143,19 @@ impl<'a> Selection<'a> {
         name: &str,
         (topics, requester): (&dyn Topics, &dyn Requester),
     ) -> Result<(), DeployError> {
-        let Some(host) = self.host.filter(|_| is_distributed(name, topics)) else { return Ok(()) };
+        let Some(site) = self.site.filter(|_| is_distributed(name, topics)) else { return Ok(()) };
         distribute(name, Distribution::Confirm, (topics, requester)).map_err(SwapError::from)?;
         let is_undone = |properties: &Properties| {
             let mut edited = properties.clone();
             (self.edit)(&mut edited).is_err() || edited != *properties
         };
-        let all = host.properties();
+        let all = site.properties();
         let undone: Vec<&String> =
             self.topics.keys().filter(|topic| all.get(*topic).is_some_and(is_undone)).collect();
         undone.first().map_or(Ok(()), |topic| {
             Err(DeployError::Topic {
                 topic: (*topic).clone(),
-                reason: "another host has changed the topic at the same time".to_owned(),
+                reason: "another command has changed the topic at the same time".to_owned(),
                 changed: self.topics.len().saturating_sub(undone.len()),
             })
         })
@@ -167,7 +164,7 @@ impl<'a> Selection<'a> {
 
 /// Returns the topics that select a module, in a cluster also those of other hosts.
 pub(super) fn users(name: &str, topics: &dyn Topics) -> BTreeSet<String> {
-    let all = topics.host().map(ModuleUsage::properties).unwrap_or_default();
+    let all = topics.site().map(Site::properties).unwrap_or_default();
     let users = all.into_iter().filter(|(_, properties)| selects(properties, name)).map(|(topic, _)| topic);
     users.chain(topics.of_mode(name, true)).collect()
 }

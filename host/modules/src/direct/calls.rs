@@ -8,7 +8,7 @@ use verbatim_mirror::direct::{Refusal, Remote};
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::clock::now_ms;
 
-use super::rules::Rules;
+use crate::remote::Rules;
 
 /// The size from which on a call gets no further batch. The engine limits the time and the output of each call.
 const CALL_BYTES: usize = 1 << 20;
@@ -93,21 +93,8 @@ impl Piece {
 /// Creates the call for batches at or above this end, whose last one has this leader epoch.
 fn call(rules: &Rules, remote: &Remote, (end, epoch): (i64, i32), batches: Vec<Incoming>) -> Call {
     let policy = Policy {
-        exact: true,
-        rewind_truncate: false,
-        validate_records: rules.validates,
-        may_rewrite: rules.may_rewrite,
         compacted: remote.is_compacted,
-        // The target enforces its own settings.
-        log_append_time: false,
-        max_message_bytes: i32::MAX.unsigned_abs(),
-        segment_bytes: i32::MAX.unsigned_abs(),
-        before_max_ms: i64::MAX,
-        after_max_ms: i64::MAX,
-        min_insync: 1,
-        topic_id: remote.copy_id.as_u64_pair(),
-        partition: remote.partition.index.unsigned_abs(),
-        config_generation: rules.generation,
+        ..rules.policy(remote.copy_id.as_u64_pair(), remote.partition.index)
     };
     let start = remote.source.start.clamp(0, end);
     let position = Position {

@@ -18,6 +18,7 @@ use verbatim_protocol::error::{ErrorCode, describe};
 
 use super::address::host;
 use super::aws::{self, Aws};
+use super::channel::Channel;
 use super::error::ClientError;
 use super::failure::Failure;
 use super::kerberos::{self, Kerberos};
@@ -53,6 +54,8 @@ enum Credentials {
     Token(Issuer, Vec<(String, Secret)>),
     Kerberos(Arc<Kerberos>),
     Aws(Box<Aws>),
+    /// The only message of a login, as a client has sent it to a gateway.
+    Presented(Secret),
 }
 
 /// The credentials for one authentication.
@@ -74,7 +77,7 @@ impl Credentials {
             Self::Token(issuer, extensions) => {
                 Some(Self::Token(issuer.with_other_secret(&former)?, extensions.clone()))
             }
-            Self::Kerberos(_) | Self::Aws(_) => None,
+            Self::Kerberos(_) | Self::Aws(_) | Self::Presented(_) => None,
         }
     }
 
@@ -87,7 +90,7 @@ impl Credentials {
             Self::Password(_) => ["tokenauth", "serviceName"].contains(&option),
             Self::Token(issuer, _) => issuer.uses(option),
             Self::Kerberos(_) => kerberos::OPTIONS.contains(&option),
-            Self::Aws(_) => true,
+            Self::Aws(_) | Self::Presented(_) => true,
         }
     }
 }
@@ -130,13 +133,28 @@ impl Sasl {
         Ok(with(credentials, former))
     }
 
+    /// Repeats the login of a client, whose mechanism has one message.
+    pub(super) fn presenting(mechanism: &'static str, message: Secret) -> Self {
+        Self {
+            mechanism,
+            credentials: Credentials::Presented(message),
+            former: None,
+            needs_former: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn password(&self) -> Option<Secret> {
+        let Credentials::Password(properties) = &self.credentials else { return None };
+        Some(password(&properties.lock().unwrap_or_else(PoisonError::into_inner)).ok()?.secret)
+    }
+
     /// Authenticates a connection, initially or again. Returns the lifetime of the session if it is limited.
     pub(super) async fn authenticate(
         &self,
-        connection: &Connection,
+        connection: &mut dyn Channel,
     ) -> Result<Option<Duration>, ClientError> {
         self.greet(connection).await?;
-        let address = &connection.address;
+        let address = &connection.address().to_owned();
         let shown = self.shown(address).await?;
         let failed = |problem: &str| self.failed(address, &shown.user, problem.into());
         if let Credentials::Kerberos(kerberos) = &self.credentials {
@@ -145,6 +163,10 @@ impl Sasl {
         if let Credentials::Aws(_) = &self.credentials {
             let (said, lifetime) = self.say(connection, &shown, shown.secret.0.clone().into()).await?;
             return aws::check(&said).map(|()| lifetime).map_err(|problem| failed(&problem));
+        }
+        if let Credentials::Presented(message) = &self.credentials {
+            let (said, lifetime) = self.say(connection, &shown, message.0.clone().into()).await?;
+            return if said.is_empty() { Ok(lifetime) } else { Err(failed("it refuses the token")) };
         }
         let mut session = self.session(shown.clone()).map_err(|problem| failed(&problem))?;
         let (mut said, mut lifetime): (Option<Bytes>, _) = (None, None);
@@ -170,12 +192,13 @@ impl Sasl {
     /// Exchanges the messages of GSSAPI.
     async fn present_ticket(
         &self,
-        connection: &Connection,
+        connection: &mut dyn Channel,
         kerberos: &Arc<Kerberos>,
         shown: &Shown,
     ) -> Result<Option<Duration>, ClientError> {
-        let failed = |failure| self.failed(&connection.address, &shown.user, failure);
-        let begun = kerberos.begin(host(&connection.address)).await;
+        let address = &connection.address().to_owned();
+        let failed = |failure| self.failed(address, &shown.user, failure);
+        let begun = kerberos.begin(host(address)).await;
         let (mut exchange, mut message) = begun.map_err(failed)?;
         let mut is_last = false;
         for _ in 0..STEPS_MAX {
@@ -192,19 +215,19 @@ impl Sasl {
     /// is limited.
     async fn say(
         &self,
-        connection: &Connection,
+        connection: &mut dyn Channel,
         shown: &Shown,
         message: Bytes,
     ) -> Result<(Bytes, Option<Duration>), ClientError> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message);
-        let response = connection.exchange(&request).await?;
+        let response = connection.authenticate(request).await?;
         if response.error_code != ErrorCode::None.number() {
             let text = response.error_message.map(|text| shown.secret.removed_from(&text));
             let text = text.unwrap_or_else(|| describe(response.error_code));
             let is_temporary = ErrorCode::from_number(response.error_code)
                 .is_some_and(ErrorCode::is_retriable)
                 || text.to_ascii_lowercase().contains(TOO_MANY_CONNECTS);
-            return Err(self.failed(&connection.address, &shown.user, Failure { text, is_temporary }));
+            return Err(self.failed(connection.address(), &shown.user, Failure { text, is_temporary }));
         }
         let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
         Ok((response.auth_bytes, lifetime.map(Duration::from_millis)))
@@ -239,6 +262,9 @@ impl Sasl {
             Credentials::Aws(aws) => {
                 return Ok(Shown { secret: aws.message(address).await?, ..Shown::default() });
             }
+            Credentials::Presented(message) => {
+                return Ok(Shown { secret: message.clone(), ..Shown::default() });
+            }
             Credentials::Password(properties) => properties,
         };
         let mut properties = properties.lock().unwrap_or_else(PoisonError::into_inner);
@@ -256,13 +282,13 @@ impl Sasl {
     }
 
     /// Selects the mechanism.
-    async fn greet(&self, connection: &Connection) -> Result<(), ClientError> {
-        let address = &connection.address;
+    async fn greet(&self, connection: &mut dyn Channel) -> Result<(), ClientError> {
+        let address = &connection.address().to_owned();
         let mechanisms = match handshake(connection, self.mechanism).await? {
             Greeting::Accepted => return Ok(()),
             Greeting::Other(mechanisms) => mechanisms,
             Greeting::Unneeded => {
-                let protocol = if connection.config.security.tls.is_some() { "SSL" } else { "PLAINTEXT" };
+                let protocol = if connection.is_encrypted() { "SSL" } else { "PLAINTEXT" };
                 return Err(ClientError::Denied {
                     problem: format!("{address} does not authenticate clients by SASL"),
                     remedy: format!("set security.protocol={protocol} in the client properties"),
@@ -285,6 +311,9 @@ impl Sasl {
     fn failed(&self, address: &str, user: &str, failure: Failure) -> ClientError {
         let remedy = match &self.credentials {
             Credentials::Password(_) => "check the user, its password and the address".to_owned(),
+            Credentials::Presented(_) => {
+                "check that the cluster accepts the client's own credentials".to_owned()
+            }
             Credentials::Token(..) => {
                 "check the token, its audience, its scope and the SASL extensions".to_owned()
             }
@@ -356,9 +385,9 @@ enum Greeting {
     Unneeded,
 }
 
-async fn handshake(connection: &Connection, mechanism: &str) -> Result<Greeting, ClientError> {
+async fn handshake(connection: &mut dyn Channel, mechanism: &str) -> Result<Greeting, ClientError> {
     let request = SaslHandshakeRequest::default().with_mechanism(StrBytes::from_string(mechanism.to_owned()));
-    let response = connection.exchange(&request).await?;
+    let response = connection.handshake(request).await?;
     Ok(match ErrorCode::from_number(response.error_code) {
         Some(ErrorCode::None) => Greeting::Accepted,
         Some(ErrorCode::IllegalSaslState) => Greeting::Unneeded,
@@ -368,9 +397,9 @@ async fn handshake(connection: &Connection, mechanism: &str) -> Result<Greeting,
 
 /// Verifies that a broker accepts clients without authentication. Otherwise it would close the connection at
 /// the next request.
-pub(super) async fn is_unneeded(connection: &Connection) -> Result<(), ClientError> {
+pub(super) async fn is_unneeded(mut connection: &Connection) -> Result<(), ClientError> {
     // No broker supports this mechanism, so a listener with SASL authentication answers with its mechanisms.
-    let mechanisms = match handshake(connection, "NONE").await? {
+    let mechanisms = match handshake(&mut connection, "NONE").await? {
         Greeting::Unneeded => return Ok(()),
         Greeting::Accepted => Vec::new(),
         Greeting::Other(mechanisms) => mechanisms,

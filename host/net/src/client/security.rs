@@ -3,12 +3,14 @@
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::channel::Channel;
 use super::error::ClientError;
 use super::sasl::Sasl;
 use super::tls::Tls;
-use super::transport;
-use crate::properties::{Properties, PropertyError};
+use super::{Boxed, transport};
+use crate::properties::{Properties, PropertyError, Secret};
 use crate::transport::{Reader, Writer};
 
 /// The security settings for connections to a cluster. By default, connections are neither encrypted nor
@@ -90,6 +92,36 @@ impl Security {
     /// The connection or the TLS handshake fails.
     pub async fn open(&self, address: &str) -> Result<(Reader, Writer), ClientError> {
         transport::open(address, self.tls.as_deref()).await
+    }
+
+    /// Authenticates a connection of [`Self::open`], initially or again. Returns the lifetime of the session if it is limited.
+    #[doc(hidden)]
+    pub fn log_in<'a>(&'a self, channel: &'a mut dyn Channel) -> Boxed<'a, Option<Duration>> {
+        Box::pin(async move {
+            match &self.sasl {
+                Some(sasl) => sasl.authenticate(channel).await,
+                None => Ok(None),
+            }
+        })
+    }
+
+    /// Returns true if these settings have neither a login nor a client certificate.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_anonymous(&self) -> bool {
+        self.sasl.is_none() && !self.tls.as_ref().is_some_and(|tls| tls.has_identity())
+    }
+
+    /// Replaces the login by the message of another client. Returns `None` without SASL.
+    pub(crate) fn presenting(&self, mechanism: &'static str, message: Secret) -> Option<Self> {
+        self.sasl.as_ref().map(|_| Self {
+            tls: self.tls.clone(),
+            sasl: Some(Arc::new(Sasl::presenting(mechanism, message))),
+        })
+    }
+
+    pub(crate) fn password(&self) -> Option<Secret> {
+        self.sasl.as_ref()?.password()
     }
 
     /// Returns the value of `security.protocol`.

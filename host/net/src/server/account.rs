@@ -128,6 +128,11 @@ impl Account {
         self.draw(bytes, usize::MAX, wait).await
     }
 
+    /// Reserves memory for a response before it is received, so that any number of them may wait.
+    pub(super) async fn take_ahead(&self, bytes: usize, wait: Duration) -> Result<(), NoRoom> {
+        self.draw(bytes, usize::MAX, wait).await
+    }
+
     async fn draw(&self, bytes: usize, already: usize, wait: Duration) -> Result<(), NoRoom> {
         let (mut pause, longest) = PAUSES;
         let mut until = after(wait);

@@ -16,6 +16,7 @@ use super::ended::Ended;
 use super::event::{Event, RefusedBy};
 use super::limiter::Ticket;
 use super::pace::after;
+use super::reading::Frames;
 use super::secured::Login;
 use super::{Client, ReplyFuture, Service, Shared};
 use crate::server::{reading, writing};
@@ -40,8 +41,39 @@ pub(super) enum Pending {
     Ready { key: Option<ApiKey>, response: Bytes, held: usize },
 }
 
+/// Handles the requests of connections: a [`Service`] answers them, and a relay passes them on.
+pub(super) trait Handler: Send + Sync + Sized + 'static {
+    fn report(&self, event: Event);
+
+    fn handle(
+        link: &Link<'_, Self>,
+        frames: &mut Frames,
+        writer: Writer,
+    ) -> impl Future<Output = Result<(), Ended>> + Send;
+}
+
+impl<S: Service> Handler for S {
+    fn report(&self, event: Event) {
+        self.observe(event);
+    }
+
+    async fn handle(link: &Link<'_, Self>, frames: &mut Frames, writer: Writer) -> Result<(), Ended> {
+        let (queue, pending) = mpsc::channel(link.shared.config.in_flight_requests_per_connection_max.max(1));
+        let reading = reading::read_requests(link, frames, queue);
+        let writing = writing::write_responses(link, writer, pending);
+        tokio::pin!(reading, writing);
+        tokio::select! {
+            written = &mut writing => written,
+            read = &mut reading => {
+                let written = writing.await;
+                read.and(written)
+            }
+        }
+    }
+}
+
 /// Serves a connection until it ends, and logs the reason once with the peer's address.
-pub(super) async fn serve<S: Service>(
+pub(super) async fn serve<S: Handler>(
     shared: Arc<Shared<S>>,
     stream: TcpStream,
     client: Client,
@@ -65,7 +97,7 @@ pub(super) async fn serve<S: Service>(
         Err(error) if error.is_ordinary() => tracing::debug!(%peer, %error, "connection closed"),
         Err(error) => {
             if matches!(error, Ended::GaveWay) {
-                shared.service.observe(Event::Refused(RefusedBy::GaveWay));
+                shared.service.report(Event::Refused(RefusedBy::GaveWay));
             }
             if let Some(unsaid) = shared.notices.next() {
                 tracing::warn!(%peer, error = %error.one_line(), unsaid, "connection closed");
@@ -74,7 +106,7 @@ pub(super) async fn serve<S: Service>(
     }
 }
 
-async fn run<S: Service>(
+async fn run<S: Handler>(
     link: &Link<'_, S>,
     stream: TcpStream,
     stopped: watch::Receiver<bool>,
@@ -87,17 +119,10 @@ async fn run<S: Service>(
         () = link.ticket.lost() => return Err(Ended::GaveWay),
         opened = opened => opened?,
     };
-    let (queue, pending) = mpsc::channel(link.shared.config.in_flight_requests_per_connection_max.max(1));
-    let reading = reading::read_requests(link, reader, queue, stopped, (login, handshake));
-    let writing = writing::write_responses(link, writer, pending);
-    tokio::pin!(reading, writing);
+    let mut frames = Frames::new(link, reader, login, handshake, stopped);
     tokio::select! {
         () = link.ticket.lost() => Err(Ended::GaveWay),
-        written = &mut writing => written,
-        read = &mut reading => {
-            let written = writing.await;
-            read.and(written)
-        }
+        ended = S::handle(link, &mut frames, writer) => ended,
     }
 }
 
@@ -118,18 +143,18 @@ async fn open<S>(link: &Link<'_, S>, stream: TcpStream, due: Instant) -> Result<
 }
 
 /// Reports the end of a connection to the service when it is dropped.
-struct Open<'a, S: Service>(&'a S);
+struct Open<'a, S: Handler>(&'a S);
 
-impl<'a, S: Service> Open<'a, S> {
+impl<'a, S: Handler> Open<'a, S> {
     fn new(service: &'a S) -> Self {
-        service.observe(Event::Opened);
+        service.report(Event::Opened);
         Self(service)
     }
 }
 
-impl<S: Service> Drop for Open<'_, S> {
+impl<S: Handler> Drop for Open<'_, S> {
     fn drop(&mut self) {
-        self.0.observe(Event::Closed);
+        self.0.report(Event::Closed);
     }
 }
 
@@ -229,7 +254,7 @@ mod tests {
         let (budget, (_stop, stopped)) = (Arc::new(Budget::new(0)), watch::channel(false));
         let shared = Arc::new(Shared::new(Config::default(), budget, Vec::new(), Arc::new(Large)));
         let ticket = shared.limiter.enter([127, 0, 0, 1].into(), 0).unwrap();
-        let client = Client { peer: stream.local_addr().unwrap(), listener: 0 };
+        let client = Client { peer: stream.local_addr().unwrap(), listener: 0, port: 0 };
         let bytes = size_of_val(&serve(shared, stream, client, ticket, stopped));
         assert!(bytes <= 3_072, "{bytes} bytes");
     }

@@ -16,6 +16,7 @@ use super::event::Event;
 use super::pace::{Pace, after};
 use super::secured::{Answered, Login, REQUEST_BYTES_MAX};
 use super::{Client, Reply, RequestContext, Service, Unserved};
+use crate::transport::Reader;
 
 /// The approximate memory of a request without its bytes and elements: its queue entry and its reply future.
 const REQUEST_BYTES: usize = 1024;
@@ -25,53 +26,95 @@ const ANSWERED_BYTES: usize = 256;
 const LENGTH_BYTES: usize = 4;
 
 /// A frame, and its reserved bytes.
-struct Taken {
-    frame: Bytes,
-    held: usize,
+pub(super) struct Taken {
+    pub(super) frame: Bytes,
+    pub(super) held: usize,
+}
+
+/// The frames of a client, within the limits before and after its login.
+pub(super) struct Frames {
+    pub(super) reader: Reader,
+    pub(super) login: Login,
+    pub(super) stopped: watch::Receiver<bool>,
+    /// The deadline for the login and the first request, until both are done.
+    handshake: Option<Instant>,
+    largest: usize,
+}
+
+impl Frames {
+    pub(super) fn new<S>(
+        link: &Link<'_, S>,
+        reader: Reader,
+        login: Login,
+        handshake: Instant,
+        stopped: watch::Receiver<bool>,
+    ) -> Self {
+        if !login.is_complete() {
+            link.account.move_to(&link.shared.login_budget);
+        }
+        Self { reader, login, stopped, handshake: Some(handshake), largest: 0 }
+    }
+
+    /// Returns the next frame, or `None` if the peer has closed the connection or the server stops.
+    pub(super) async fn next<S>(&mut self, link: &Link<'_, S>) -> Result<Option<Taken>, Ended> {
+        let is_known = self.login.is_complete();
+        // A read does not time out while requests keep arriving.
+        if !is_known && self.handshake.is_some_and(|handshake| handshake <= Instant::now()) {
+            return Err(Ended::NoHandshake(link.shared.config.handshake_max));
+        }
+        let taken = tokio::select! {
+            biased;
+            _ = self.stopped.wait_for(|stop| *stop) => None,
+            taken = take_frame(link, &mut self.reader, self.handshake, is_known, self.largest) => taken?,
+        };
+        Ok(taken.inspect(|taken| self.largest = self.largest.max(taken.frame.len())))
+    }
+
+    /// Counts the last frame as a request in flight. `was_known` is the state of the login before it.
+    pub(super) fn admitted<S>(&mut self, link: &Link<'_, S>, was_known: bool) {
+        if self.login.is_complete() && self.handshake.take().is_some() {
+            link.ticket.spoke();
+        }
+        link.ticket.used();
+        if self.login.is_complete() && !was_known {
+            link.account.move_to(&link.shared.budget);
+        }
+        link.idle_tracker.begin();
+    }
 }
 
 /// Reads and admits requests until the peer closes the connection, the server stops, or an error occurs.
 pub(super) async fn read_requests<S: Service>(
     link: &Link<'_, S>,
-    mut reader: impl AsyncRead + Unpin,
+    frames: &mut Frames,
     queue: mpsc::Sender<Box<Pending>>,
-    mut stopped: watch::Receiver<bool>,
-    (mut login, handshake): (Login, Instant),
 ) -> Result<(), Ended> {
-    let (mut handshake, mut largest) = (Some(handshake), 0);
-    if !login.is_complete() {
-        link.account.move_to(&link.shared.login_budget);
-    }
-    loop {
-        let is_known = login.is_complete();
-        // A read does not time out while requests keep arriving.
-        if !is_known && handshake.is_some_and(|handshake| handshake <= Instant::now()) {
-            return Err(Ended::NoHandshake(link.shared.config.handshake_max));
-        }
-        let taken = tokio::select! {
-            biased;
-            _ = stopped.wait_for(|stop| *stop) => return Ok(()),
-            taken = take_frame(link, &mut reader, handshake, is_known, largest) => taken?,
-        };
-        let Some(taken) = taken else { return Ok(()) };
-        largest = largest.max(taken.frame.len());
+    while let Some(taken) = frames.next(link).await? {
+        let was_known = frames.login.is_complete();
         // Boxed, because the service's future may be large, and most connections are idle.
-        let (pending, refusal) = Box::pin(admit(link, &mut login, taken)).await?;
-        if login.is_complete() && handshake.take().is_some() {
-            link.ticket.spoke();
-        }
-        link.ticket.used();
-        if login.is_complete() && !is_known {
-            link.account.move_to(&link.shared.budget);
-        }
-        link.idle_tracker.begin();
+        let (pending, refusal) = Box::pin(admit(link, &mut frames.login, taken)).await?;
+        frames.admitted(link, was_known);
         if queue.send(Box::new(pending)).await.is_err() {
-            return Ok(());
+            break;
         }
         if let Some(refusal) = refusal {
             return Err(refusal);
         }
     }
+    Ok(())
+}
+
+/// Decodes a request after reserving the memory for its elements, which is added to `held`.
+pub(super) async fn decode<S>(
+    link: &Link<'_, S>,
+    checked: request::Checked,
+    held: &mut usize,
+) -> Result<request::Decoded, Ended> {
+    let each = ELEMENT_BYTES.saturating_add(ANSWERED_BYTES);
+    let more = checked.elements.saturating_mul(each).saturating_add(REQUEST_BYTES);
+    link.account.take(more, *held, link.shared.config.room_wait_max).await?;
+    *held = held.saturating_add(more);
+    Ok(checked.decode()?)
 }
 
 /// Reads one frame. Returns `None` if the peer closed the connection between frames. A client is known if it is
@@ -160,7 +203,7 @@ async fn admit<S: Service>(
     login: &mut Login,
     taken: Taken,
 ) -> Result<(Pending, Option<Ended>), Ended> {
-    let (shared, Client { peer, listener }) = (link.shared, link.client);
+    let (shared, Client { peer, listener, .. }) = (link.shared, link.client);
     let Taken { frame, mut held } = taken;
     let checked = match request::check(&frame, shared.config.limits, |key| shared.service.serves(key)) {
         Err(RequestError::UnsupportedVersion { key: ApiKey::ApiVersions, version, correlation_id }) => {
@@ -186,11 +229,7 @@ async fn admit<S: Service>(
     drop(frame);
     let RequestHead { key, .. } = checked.head;
     shared.service.observe(Event::Received { key, bytes });
-    let each = ELEMENT_BYTES.saturating_add(ANSWERED_BYTES);
-    let more = checked.elements.saturating_mul(each).saturating_add(REQUEST_BYTES);
-    link.account.take(more, held, shared.config.room_wait_max).await?;
-    held = held.saturating_add(more);
-    let request::Decoded { head, request } = checked.decode()?;
+    let request::Decoded { head, request } = decode(link, checked, &mut held).await?;
     let keys = |mechanism, user: &str| shared.service.scram_keys(mechanism, user);
     if let Some(Answered { response, refusal }) = login.response(&request, head.version, keys).await? {
         let reply = Box::pin(std::future::ready(Reply::Answer(response)));

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use tokio::net::TcpStream;
 
-pub(super) use self::login::{Answered, Login, REQUEST_BYTES_MAX};
+pub(super) use self::login::{Answered, Login, REQUEST_BYTES_MAX, refused};
 pub use self::scram::{ScramKeys, ScramMechanism};
 pub(super) use self::tls::Tls;
 use self::tokens::Tokens;
@@ -195,6 +195,12 @@ impl Protection {
         let (stream, principal) = tls.accept(stream).await?;
         let (reader, writer) = tokio::io::split(stream);
         Ok((Box::new(reader), Box::new(writer), principal))
+    }
+
+    /// Returns the names of the SASL mechanisms.
+    #[doc(hidden)]
+    pub fn mechanisms(&self) -> impl Iterator<Item = &'static str> {
+        self.sasl.iter().flat_map(|sasl| &sasl.mechanisms).map(|mechanism| mechanism.name())
     }
 
     /// Returns the protocol that clients must use.

@@ -30,7 +30,7 @@ pub(super) async fn write_responses<S: Service>(
         let held = match *next {
             Pending::Ready { key, response, held } => {
                 let bytes = response.len();
-                write_all(link, &mut writer, response.into(), true).await?;
+                write_all(link, &mut writer, Outgoing::from(response), true).await?;
                 if let Some(key) = key {
                     link.shared.service.observe(Event::Sent { key, bytes });
                 }
@@ -75,10 +75,10 @@ fn encode(head: &RequestHead, reply: Reply) -> Result<Option<Outgoing>, Ended> {
 
 /// Writes all bytes if the peer reads them at the minimum rate. If requested, accounts for bytes that the
 /// peer does not read immediately.
-async fn write_all<S>(
+pub(super) async fn write_all<S>(
     link: &Link<'_, S>,
     writer: &mut (impl AsyncWrite + Unpin),
-    mut bytes: Outgoing,
+    mut bytes: impl Buf,
     is_counted: bool,
 ) -> Result<(), Ended> {
     let config = &link.shared.config;
@@ -117,7 +117,7 @@ async fn write_all<S>(
 /// Writes the bytes that can be written without waiting. Returns `None` if there are none.
 async fn write_now(
     writer: &mut (impl AsyncWrite + Unpin),
-    bytes: &mut Outgoing,
+    bytes: &mut impl Buf,
 ) -> Option<io::Result<usize>> {
     let mut write = pin!(writer.write_buf(bytes));
     poll_fn(|context| match write.as_mut().poll(context) {

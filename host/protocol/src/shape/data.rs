@@ -43,9 +43,9 @@ const PRODUCED_PARTITION: &[Field] = &[
 const RECORD_ERROR: &[Field] =
     &[field("batch_index", I32), field("batch_index_error_message", STR).nullable()];
 
-const LEADER: &[Field] = &[field("leader_id", I32), field("leader_epoch", I32)];
+pub(super) const LEADER: &[Field] = &[field("leader_id", I32), field("leader_epoch", I32)];
 
-const NODE_ENDPOINT: &[Field] =
+pub(super) const NODE_ENDPOINT: &[Field] =
     &[field("node_id", I32), field("host", STR), field("port", I32), field("rack", STR).nullable()];
 
 pub(super) const FETCH_REQUEST: &[Field] = &[

@@ -18,7 +18,7 @@ pub struct Walked {
 /// # Errors
 /// The first field that does not match the shape. The caller must check for remaining bytes.
 pub fn walk(message: Message, version: i16, body: &[u8], limits: Limits) -> Result<Walked, ShapeError> {
-    let walker = Walker::run(message, version, body, limits.elements_max, None)?;
+    let walker = Walker { limit: limits.elements_max, ..Walker::new(message, version, body) }.run(message)?;
     Ok(Walked { bytes: walker.at(), elements: walker.elements })
 }
 
@@ -28,7 +28,22 @@ pub(crate) fn lengths_of_bytes(
     version: i16,
     body: &[u8],
 ) -> Result<Vec<Range<usize>>, ShapeError> {
-    Ok(Walker::run(message, version, body, usize::MAX, Some(Vec::new()))?.lengths.unwrap_or_default())
+    let walker = Walker { lengths: Some(Vec::new()), ..Walker::new(message, version, body) };
+    Ok(walker.run(message)?.lengths.unwrap_or_default())
+}
+
+/// The places of a message that change with the addresses in it.
+#[derive(Default)]
+pub(super) struct Hosts {
+    /// The fields with the name `host`, including their lengths.
+    pub(super) fields: Vec<Range<usize>>,
+    /// The position and the value of the size of the tagged field that contains them.
+    pub(super) tag_size: Option<(Range<usize>, usize)>,
+}
+
+pub(super) fn hosts(message: Message, version: i16, body: &[u8]) -> Result<Hosts, ShapeError> {
+    let walker = Walker { hosts: Some(Hosts::default()), ..Walker::new(message, version, body) };
+    Ok(walker.run(message)?.hosts.unwrap_or_default())
 }
 
 struct Walker<'a> {
@@ -40,6 +55,8 @@ struct Walker<'a> {
     limit: usize,
     /// Collects the result of [`lengths_of_bytes`].
     lengths: Option<Vec<Range<usize>>>,
+    /// Collects the result of [`hosts`].
+    hosts: Option<Hosts>,
 }
 
 /// An error while it is returned through the levels of the message. Each level adds its name to the path.
@@ -58,18 +75,23 @@ impl Fault {
 }
 
 impl<'a> Walker<'a> {
-    fn run(
-        message: Message,
-        version: i16,
-        body: &'a [u8],
-        limit: usize,
-        lengths: Option<Vec<Range<usize>>>,
-    ) -> Result<Self, ShapeError> {
-        let flexible = version >= message.flexible_from;
-        let mut walker =
-            Self { rest: body, total: body.len(), version, flexible, elements: 0, limit, lengths };
-        match walker.fields(message.fields) {
-            Ok(()) => Ok(walker),
+    fn new(message: Message, version: i16, body: &'a [u8]) -> Self {
+        let (flexible, total) = (version >= message.flexible_from, body.len());
+        Self {
+            rest: body,
+            total,
+            version,
+            flexible,
+            elements: 0,
+            limit: usize::MAX,
+            lengths: None,
+            hosts: None,
+        }
+    }
+
+    fn run(mut self, message: Message) -> Result<Self, ShapeError> {
+        match self.fields(message.fields) {
+            Ok(()) => Ok(self),
             Err(fault) => Err(ShapeError { field: fault.path, offset: fault.offset, problem: fault.problem }),
         }
     }
@@ -85,8 +107,13 @@ impl<'a> Walker<'a> {
     fn fields(&mut self, fields: &'static [Field]) -> Result<(), Fault> {
         let version = self.version;
         for field in fields.iter().filter(|field| field.tag.is_none() && field.exists(version)) {
+            let start = self.at();
             self.value(field.kind, version >= field.nullable_from)
                 .map_err(|fault| fault.inside(field.name))?;
+            let place = start..self.at();
+            if let Some(hosts) = self.hosts.as_mut().filter(|_| field.name == "host") {
+                hosts.fields.push(place);
+            }
         }
         if self.flexible { self.tags(fields) } else { Ok(()) }
     }
@@ -166,9 +193,15 @@ impl<'a> Walker<'a> {
         if !field.exists(self.version) {
             return Err(self.fault(Problem::TagVersion { tag, version: self.version }));
         }
+        let before = self.at();
         let stated = self.tag_size()?;
         let start = self.at();
         self.value(field.kind, self.version >= field.nullable_from)?;
+        if let Some(hosts) = &mut self.hosts
+            && hosts.fields.last().is_some_and(|host| host.start > start)
+        {
+            hosts.tag_size = Some((before..start, stated));
+        }
         let held = self.at().saturating_sub(start);
         if held == stated { Ok(()) } else { Err(self.fault(Problem::TagSize { stated, held })) }
     }

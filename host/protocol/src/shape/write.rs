@@ -133,7 +133,7 @@ pub(crate) fn length(length: Option<usize>, plain_bytes: usize, compact: bool, o
     out.extend(length.iter().skip(length.len().saturating_sub(plain_bytes)));
 }
 
-fn varint(mut value: usize, out: &mut Vec<u8>) {
+pub(super) fn varint(mut value: usize, out: &mut Vec<u8>) {
     while value >= 0x80 {
         out.push(value.to_le_bytes().first().copied().unwrap_or_default() | 0x80);
         value >>= 7;

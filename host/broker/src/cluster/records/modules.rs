@@ -1,4 +1,5 @@
 //! The records about deployed modules in the topic `__verbatim`. Earlier releases skip them, because their keys are no topic ids.
+//! Gateways keep the first two kinds in their own topic.
 //!
 //! | key | value |
 //! |---|---|
@@ -39,21 +40,35 @@ pub enum Distribution {
     Withdraw,
 }
 
+/// The module that all hosts of a cluster had under a name before the present one.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Previous {
+    /// The present module is the first that was deployed.
+    None,
+    /// It was rolled back.
+    RolledBack,
+    /// Its file.
+    File(Vec<u8>),
+}
+
 /// The module that all hosts must have under a name.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Deployment {
+#[doc(hidden)]
+pub struct Deployment {
     /// Differs for each command, so that hosts answer each one.
-    pub(crate) id: String,
-    pub(crate) file: File,
+    pub id: String,
+    pub file: File,
     /// The file that was deployed before. It is kept for a rollback.
     pub(crate) previous: Option<File>,
-    pub(crate) is_rollback: bool,
+    pub is_rollback: bool,
 }
 
 /// Refers to the pieces of a module's file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct File {
-    pub(crate) sha256: String,
+#[doc(hidden)]
+pub struct File {
+    pub sha256: String,
     pieces: usize,
 }
 
@@ -74,14 +89,16 @@ pub(crate) struct Report {
 
 /// The sum of these records.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ModuleRecords {
-    pub(crate) deployments: BTreeMap<String, Deployment>,
+#[doc(hidden)]
+pub struct ModuleRecords {
+    pub deployments: BTreeMap<String, Deployment>,
     /// The pieces and reports by their keys.
     others: BTreeMap<String, Bytes>,
 }
 
+#[doc(hidden)]
 impl ModuleRecords {
-    pub(super) fn apply(&mut self, (key, value): Entry) {
+    pub fn apply(&mut self, (key, value): Entry) {
         match (key.strip_prefix(DEPLOYMENT), value) {
             // No host can match a deployment that is unreadable, so that none judges with another module.
             (Some(name), Some(value)) => {
@@ -94,12 +111,22 @@ impl ModuleRecords {
     }
 
     /// Returns the bytes of a file, if they are complete and intact.
-    pub(crate) fn bytes(&self, name: &str, file: &File) -> Option<Vec<u8>> {
+    pub fn bytes(&self, name: &str, file: &File) -> Option<Vec<u8>> {
         let mut bytes = Vec::new();
         for index in 0..file.pieces {
             bytes.extend_from_slice(self.others.get(&piece_key(name, &file.sha256, index))?);
         }
         (File::of(&bytes) == *file).then_some(bytes)
+    }
+
+    pub fn previous(&self, name: &str) -> Previous {
+        match self.deployments.get(name) {
+            Some(Deployment { is_rollback: true, .. }) => Previous::RolledBack,
+            Some(Deployment { previous: Some(file), .. }) => {
+                self.bytes(name, file).map_or(Previous::None, Previous::File)
+            }
+            _ => Previous::None,
+        }
     }
 
     pub(crate) fn report(&self, name: &str, node: i32) -> Option<Report> {
@@ -113,7 +140,7 @@ impl ModuleRecords {
     }
 
     /// Returns the id of the deployment that results from a change, and the records in the order of writing.
-    pub(crate) fn changing(&self, name: &str, change: &Distribution) -> (Option<String>, Vec<Entry>) {
+    pub fn changing(&self, name: &str, change: &Distribution) -> (Option<String>, Vec<Entry>) {
         let (id, current) = (uuid::Uuid::new_v4().to_string(), self.deployments.get(name).cloned());
         let (deployment, bytes) = match change {
             Distribution::Deploy(bytes) => {

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use ring::hmac;
 use tokio::time::Instant;
-use verbatim_protocol::api::{ApiKey, Request, Response};
+use verbatim_protocol::api::{Request, Response};
 use verbatim_protocol::error::ErrorCode;
 
 use super::super::Principal;
@@ -66,6 +66,19 @@ impl Login {
         self.is_complete
     }
 
+    /// Returns true between the messages of an authentication.
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.step.is_some()
+    }
+
+    /// Returns the selected mechanism if the client's next message is all that it needs.
+    pub(crate) fn repeatable(&self) -> Option<&'static str> {
+        match self.step.as_deref()? {
+            Step::Selected(mechanism @ (Mechanism::Plain | Mechanism::OAuthBearer)) => Some(mechanism.name()),
+            _ => None,
+        }
+    }
+
     pub(crate) fn principal(&self) -> &Principal {
         &self.principal
     }
@@ -86,16 +99,15 @@ impl Login {
             )),
             Request::SaslHandshake(request) => Ok(Some(self.select(&sasl, request))),
             Request::SaslAuthenticate(request) => Ok(Some(self.step(&sasl, request, keys).await)),
-            other => self.admit(other.key()).map(|()| None),
+            other => self.admit(other.key().name()).map(|()| None),
         }
     }
 
     /// Checks whether the client may send other requests.
-    fn admit(&self, key: ApiKey) -> Result<(), Ended> {
+    pub(crate) fn admit(&self, request: &str) -> Result<(), Ended> {
         if !self.is_complete {
             let text = format!(
-                "{} before the authentication; set security.protocol and sasl.mechanism in the client's properties",
-                key.name()
+                "{request} before the authentication; set security.protocol and sasl.mechanism in the client's properties"
             );
             return Err(Ended::Unauthenticated(text));
         }
@@ -211,7 +223,7 @@ fn plain(sasl: &Sasl, message: &[u8]) -> Result<String, &'static str> {
 }
 
 /// Refuses a client. The log names the reason, but the client does not learn whether the user exists.
-async fn refused(problem: String) -> Answered {
+pub(crate) async fn refused(problem: String) -> Answered {
     tokio::time::sleep(REFUSAL_DELAY).await;
     let text =
         "authentication failed: check the user, the password or the token; the server's log names the reason";

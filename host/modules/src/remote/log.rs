@@ -12,7 +12,7 @@ use verbatim_engine::{Incoming, Partition, keys_of};
 
 use super::rules::Rules;
 
-pub(super) struct RemoteLog {
+pub(crate) struct RemoteLog {
     rules: Arc<Rules>,
     partition: cluster::Partition,
     reading: BTreeMap<u32, Reading>,
@@ -29,7 +29,7 @@ enum Reading {
 }
 
 impl RemoteLog {
-    pub(super) fn new(rules: &Arc<Rules>, partition: &cluster::Partition) -> Self {
+    pub(crate) fn new(rules: &Arc<Rules>, partition: &cluster::Partition) -> Self {
         Self { rules: Arc::clone(rules), partition: partition.clone(), reading: BTreeMap::new() }
     }
 }

@@ -6,30 +6,31 @@ use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 use verbatim_batch::{HEADER_LEN, Header, Record, Records, TimestampType, frames};
-use verbatim_client::cluster::{Cluster, ClusterError, Partition};
-use verbatim_client::fetch::{FetchOnce, FetchPosition, Stop};
-use verbatim_client::reader::visible_batches;
 use verbatim_compression::{DEFAULT_LIMIT_BYTES, inflate};
+
+use crate::cluster::{Cluster, ClusterError, Partition};
+use crate::fetch::{FetchOnce, FetchPosition, Stop};
+use crate::reader::visible_batches;
 
 /// The sizes of the first response of a scan and of the largest one. Most scans need only one batch.
 const FIRST_BYTES: usize = 16 * 1024;
 const RESPONSE_BYTES: usize = 1024 * 1024;
 
 /// The only header of a filler in a gap of a compacted topic.
-pub(crate) const FILLER: &[u8] = b"__filler";
+pub const FILLER: &[u8] = b"__filler";
 
 /// A batch with a correct checksum.
 #[derive(Debug, Clone)]
-pub(crate) struct Batch {
-    pub(crate) header: Header,
+pub struct Batch {
+    pub header: Header,
     /// The records, compressed as the header says.
-    pub(crate) payload: Bytes,
+    pub payload: Bytes,
     /// False for markers and aborted records.
-    pub(crate) is_visible: bool,
+    pub is_visible: bool,
 }
 
 /// Splits a fetch response with these aborted transactions.
-pub(crate) fn batches(response: &Bytes, aborted: &[(i64, i64)]) -> VecDeque<Batch> {
+pub fn batches(response: &Bytes, aborted: &[(i64, i64)]) -> VecDeque<Batch> {
     let all = frames(response).zip(visible_batches(response, aborted)).filter_map(|(frame, is_visible)| {
         let header = frame.header()?;
         Some(Batch { header, payload: response.slice_ref(frame.bytes().get(HEADER_LEN..)?), is_visible })
@@ -39,17 +40,17 @@ pub(crate) fn batches(response: &Bytes, aborted: &[(i64, i64)]) -> VecDeque<Batc
 
 impl Batch {
     /// Returns the offset after this batch.
-    pub(crate) fn end(&self) -> i64 {
+    pub fn end(&self) -> i64 {
         self.header.next_offset().unwrap_or(i64::MAX)
     }
 
     /// Returns true unless a cleaner has removed some of its records.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub fn is_whole(&self) -> bool {
         self.header.last_offset_delta.checked_add(1) == Some(self.header.record_count)
     }
 
     /// Returns the visible records, or the reason why they cannot be decompressed.
-    pub(crate) fn records(&self) -> Result<Cursor, String> {
+    pub fn records(&self) -> Result<Cursor, String> {
         let left = if self.is_visible { self.header.record_count } else { 0 };
         let plain = match left {
             ..=0 => Bytes::new(),
@@ -62,7 +63,7 @@ impl Batch {
 
 /// The remaining records of a batch.
 #[derive(Debug, Clone)]
-pub(crate) struct Cursor {
+pub struct Cursor {
     header: Header,
     plain: Bytes,
     left: i32,
@@ -70,15 +71,15 @@ pub(crate) struct Cursor {
 
 /// A record as a consumer sees it.
 #[derive(Debug, Clone)]
-pub(crate) struct Visible {
-    pub(crate) offset: i64,
-    pub(crate) timestamp: i64,
+pub struct Visible {
+    pub offset: i64,
+    pub timestamp: i64,
     encoded: Bytes,
 }
 
 impl Cursor {
     /// Returns the next record with its offset and timestamp, without advancing.
-    pub(crate) fn peek(&self) -> Option<Result<(Placed<'_>, usize), String>> {
+    pub fn peek(&self) -> Option<Result<(Placed<'_>, usize), String>> {
         let mut records = Records::new(&self.plain, self.left);
         let record = records.next().filter(|_| self.left > 0)?;
         let Header { base_offset, base_timestamp, max_timestamp, attributes, .. } = self.header;
@@ -98,7 +99,7 @@ impl Cursor {
     }
 
     /// Passes the record of which [`Self::peek`] has returned this length.
-    pub(crate) fn advance(&mut self, length: usize) {
+    pub fn advance(&mut self, length: usize) {
         let length = length.min(self.plain.len());
         self.plain.advance(length);
         self.left = self.left.saturating_sub(1);
@@ -106,10 +107,10 @@ impl Cursor {
 }
 
 /// A record with its absolute offset and timestamp.
-pub(crate) struct Placed<'a> {
-    pub(crate) offset: i64,
-    pub(crate) timestamp: i64,
-    pub(crate) record: Record<'a>,
+pub struct Placed<'a> {
+    pub offset: i64,
+    pub timestamp: i64,
+    pub record: Record<'a>,
 }
 
 impl Iterator for Cursor {
@@ -131,32 +132,32 @@ impl Iterator for Cursor {
 }
 
 impl Visible {
-    pub(crate) fn record(&self) -> Option<Record<'_>> {
+    pub fn record(&self) -> Option<Record<'_>> {
         Records::new(&self.encoded, 1).next()?.ok()
     }
 
-    pub(crate) fn key(&self) -> Option<&[u8]> {
+    pub fn key(&self) -> Option<&[u8]> {
         self.record()?.key
     }
 
-    pub(crate) fn value(&self) -> Option<&[u8]> {
+    pub fn value(&self) -> Option<&[u8]> {
         self.record()?.value
     }
 
-    pub(crate) fn is_filler(&self) -> bool {
+    pub fn is_filler(&self) -> bool {
         self.record()
             .is_some_and(|record| record.value.is_none() && record.headers.map(|one| one.key).eq([FILLER]))
     }
 
     /// Returns true if both have the same key, value and headers.
-    pub(crate) fn has_contents_of(&self, other: &Self) -> bool {
+    pub fn has_contents_of(&self, other: &Self) -> bool {
         let Some((one, other)) = self.record().zip(other.record()) else { return false };
         (one.key, one.value) == (other.key, other.value) && one.headers.eq(other.headers)
     }
 }
 
 /// Reads the batches in a range of offsets, which must be below the last stable offset.
-pub(crate) struct Scan<'a> {
+pub struct Scan<'a> {
     cluster: &'a Cluster,
     partition: &'a Partition,
     /// The offsets that remain to be fetched.
@@ -166,12 +167,12 @@ pub(crate) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, partition: &'a Partition, range: Range<i64>) -> Self {
+    pub fn new(cluster: &'a Cluster, partition: &'a Partition, range: Range<i64>) -> Self {
         Self { cluster, partition, range, fetched: VecDeque::new(), bytes_max: FIRST_BYTES }
     }
 
     /// Returns the next batch. The first may begin below the range, and the last may end above it.
-    pub(crate) async fn next(&mut self) -> Result<Option<Batch>, Stop> {
+    pub async fn next(&mut self) -> Result<Option<Batch>, Stop> {
         if self.fetched.is_empty() && !self.range.is_empty() {
             self.fetch().await?;
         }
@@ -205,7 +206,7 @@ impl<'a> Scan<'a> {
 }
 
 /// Describes the reason why a scan has ended early.
-pub(crate) fn failure(partition: &Partition, stop: Stop) -> ClusterError {
+pub fn failure(partition: &Partition, stop: Stop) -> ClusterError {
     let last = match stop {
         Stop::Failed(error) => return error,
         stop => format!("{partition} has changed while it was read: {stop:?}"),

@@ -1,18 +1,20 @@
-//! The configs of a direct copy that concern its module.
+//! The configs of a topic in another cluster that concern its modules.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use verbatim_broker::Judges as _;
 use verbatim_broker::properties::{
     DEFAULT_MODULE, Kind, MODULE, PROPERTIES, REWRITE, RULES, VALIDATION, rules,
 };
+use verbatim_broker::{Judges as _, TopicKeys};
+use verbatim_engine::contract::Policy;
 use verbatim_engine::{Failure, Judge as _, MAX_KEY_LEN, Misconfigured, Partition, SlotJudge, Stamp};
 use verbatim_protocol::topic_properties::PREFIX;
 
-use super::{Modules, lock};
+use super::lock;
+use crate::Modules;
 
 /// How often a check of keys is repeated after a missed deadline, which a busy machine may cause.
 const LATE_CHECKS_MAX: usize = 3;
@@ -21,24 +23,26 @@ const LATE_CHECKS_MAX: usize = 3;
 static GENERATIONS: AtomicU64 = AtomicU64::new(0);
 
 #[derive(Debug)]
-pub(super) struct Rules {
-    pub(super) properties: Arc<BTreeMap<String, String>>,
+pub(crate) struct Rules {
+    pub(crate) properties: Arc<BTreeMap<String, String>>,
     /// The name that selects the module.
-    pub(super) module: String,
+    pub(crate) module: String,
     /// The names that select its rules.
-    pub(super) rules: Vec<String>,
-    pub(super) may_rewrite: bool,
-    pub(super) validates: bool,
-    pub(super) generation: u64,
+    pub(crate) rules: Vec<String>,
+    /// False if producers write to the topic, and true for a copy.
+    pub(crate) is_exact: bool,
+    pub(crate) may_rewrite: bool,
+    pub(crate) validates: bool,
+    pub(crate) generation: u64,
     /// The id of the copy, once its batches have been judged.
-    pub(super) id: OnceLock<(u64, u64)>,
+    pub(crate) id: OnceLock<(u64, u64)>,
     /// For each name, the last module that was found to support the topic.
     supported_by: Mutex<BTreeMap<String, Stamp>>,
 }
 
 impl Rules {
     /// Reads the configs, and checks those that do not belong to a module.
-    pub(super) fn new(properties: &Arc<BTreeMap<String, String>>) -> Result<Self, String> {
+    pub(crate) fn new(properties: &Arc<BTreeMap<String, String>>) -> Result<Self, String> {
         for (name, value) in properties.iter() {
             match PROPERTIES.iter().find(|property| property.name == name) {
                 None if name.starts_with(PREFIX) || name.len() > MAX_KEY_LEN => {
@@ -61,6 +65,7 @@ impl Rules {
             properties: Arc::clone(properties),
             module: value(MODULE).unwrap_or(DEFAULT_MODULE).to_owned(),
             rules: rules(properties).map(str::to_owned).collect(),
+            is_exact: true,
             may_rewrite: value(REWRITE) == Some("allow"),
             validates: value(VALIDATION) == Some("records"),
             generation: GENERATIONS.fetch_add(1, Relaxed),
@@ -70,23 +75,56 @@ impl Rules {
     }
 
     /// Returns the value of a module key.
-    pub(super) fn key(&self, name: &str) -> Option<&String> {
+    pub(crate) fn key(&self, name: &str) -> Option<&String> {
         self.properties.get(name).filter(|_| is_module_key(name))
     }
 
+    /// Returns the keys for a new version of a module, if the topic has any or selects it as a rule.
+    pub(crate) fn topic_keys(
+        &self,
+        topic: &str,
+        modules: &Modules,
+        (name, described): (&str, &str),
+    ) -> Option<TopicKeys> {
+        let is_rule = self.rules.iter().any(|rule| rule == name);
+        let (read, unread) =
+            (is_rule || self.module == name && self.has_keys()).then(|| self.keys(modules, described))?;
+        Some(TopicKeys { topic: topic.to_owned(), read, unread: if is_rule { Vec::new() } else { unread } })
+    }
+
+    /// Returns the policy of a partition. Its cluster enforces its own limits.
+    pub(crate) fn policy(&self, topic_id: (u64, u64), partition: i32) -> Policy {
+        Policy {
+            exact: self.is_exact,
+            rewind_truncate: false,
+            validate_records: self.validates,
+            may_rewrite: self.may_rewrite,
+            compacted: false,
+            log_append_time: false,
+            max_message_bytes: i32::MAX.unsigned_abs(),
+            segment_bytes: i32::MAX.unsigned_abs(),
+            before_max_ms: i64::MAX,
+            after_max_ms: i64::MAX,
+            min_insync: 1,
+            topic_id,
+            partition: partition.unsigned_abs(),
+            config_generation: self.generation,
+        }
+    }
+
     /// Returns the names of the module and the rules, in the order in which they judge.
-    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
         std::iter::once(&self.module).chain(&self.rules)
     }
 
-    pub(super) fn has_keys(&self) -> bool {
+    pub(crate) fn has_keys(&self) -> bool {
         self.properties.keys().any(|name| is_module_key(name))
     }
 
     /// Returns the keys that belong to a module with this name in its description, and the names of those that belong to none of
     /// the topic's rules either. Names
     /// may contain dots, so a key belongs to the module with the longest matching name.
-    pub(super) fn keys(&self, modules: &Modules, described: &str) -> (Vec<(String, String)>, Vec<String>) {
+    pub(crate) fn keys(&self, modules: &Modules, described: &str) -> (Vec<(String, String)>, Vec<String>) {
         let names = modules.names();
         let owner = |key: &str| {
             let is_under = |name: &&str| key.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'));
@@ -107,9 +145,9 @@ impl Rules {
         (read, other.into_iter().map(|(name, _)| name).filter(|name| !is_of_rule(name)).collect())
     }
 
-    /// Checks that a judge's module judges copies, and reads and accepts all keys. Otherwise, data that a key protects
+    /// Checks that a judge's module judges such topics, and reads and accepts all keys. Otherwise, data that a key protects
     /// would be copied unchanged.
-    pub(super) fn check_module(
+    pub(crate) fn check_module(
         &self,
         modules: &Modules,
         judge: &SlotJudge<impl Partition>,
@@ -123,7 +161,10 @@ impl Rules {
         if (name == self.module) == is_rule || (!is_rule && self.rules.iter().any(|rule| rule == name)) {
             return Err(format!("{module} must be selected by {}", if is_rule { RULES } else { MODULE }));
         }
-        if !described.supports_exact {
+        if !self.is_exact && !described.supports_normal {
+            return Err(format!("{module} does not judge normal topics"));
+        }
+        if self.is_exact && !described.supports_exact {
             return Err(format!("{module} does not judge copies: use one that supports exact topics"));
         }
         let (read, unread) = self.keys(modules, &described.name);

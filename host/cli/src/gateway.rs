@@ -1,0 +1,125 @@
+//! `verbatim gateway`: forwards the clients of a cluster until it receives SIGTERM, SIGINT or SIGHUP.
+
+mod options;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use clap::Args;
+use serde::Serialize;
+use verbatim_admin::connect::{Side, reach};
+use verbatim_gateway::{Config, Gateway as Running, Logins};
+use verbatim_modules::Modules;
+
+use super::budgets::Budgets;
+use super::client::Client;
+use super::control::operations;
+use super::control::server::{Control, Remote};
+use super::output::Output;
+use super::serve::{log_open_files, raise_open_files, report_ready};
+use super::signals::Signals;
+use super::values::missing;
+pub(super) use options::GatewayOptions;
+
+/// The time limit for stopping threads that compile or test a module.
+const END_MAX: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(super) struct Gateway {
+    #[command(flatten)]
+    options: GatewayOptions,
+    #[command(flatten)]
+    budgets: Budgets,
+}
+
+impl Gateway {
+    pub(super) fn run(
+        self,
+        (file, budgets): (GatewayOptions, Budgets),
+        (client, address): (&Client, Option<&str>),
+        output: Output,
+    ) -> anyhow::Result<()> {
+        let cluster = client.bootstrap("gateway", Side::CLUSTER, address)?;
+        let cluster = cluster
+            .ok_or_else(|| missing("gateway", "bootstrap-server", "brokers of the cluster to forward to"))?;
+        let options = self.options.or(file);
+        let remote = options.remote()?;
+        let settings = options.config(cluster.cluster())?;
+        let modules = Arc::new(Modules::open(&self.budgets.or(budgets).config(None)?)?);
+        raise_open_files();
+        let runtime = tokio::runtime::Runtime::new().context("cannot start the runtime")?;
+        let served = runtime.block_on(serve(settings, modules, remote, output));
+        runtime.shutdown_timeout(END_MAX);
+        served
+    }
+}
+
+/// The description that is printed after the start.
+#[derive(Serialize)]
+struct Started {
+    version: &'static str,
+    listen: SocketAddr,
+    cluster: String,
+    /// The port for each broker id.
+    brokers: BTreeMap<i32, u16>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metrics_listen: Option<SocketAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    control_listen: Option<SocketAddr>,
+}
+
+async fn serve(
+    (config, logins): (Config, Logins),
+    modules: Arc<Modules>,
+    remote: Option<Remote>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let mut signals = Signals::new()?;
+    let (cluster, connections_max) = (config.cluster.bootstrap.join(","), config.limits.connections_max);
+    let starting = async {
+        reach(&config.cluster, Side::CLUSTER).await?;
+        Running::start(config, logins, Arc::clone(&modules)).await
+    };
+    let gateway = tokio::select! {
+        started = starting => started.context("cannot start the gateway")?,
+        _ = signals.next() => return Ok(()),
+    };
+    let (listen, metrics_listen, brokers) =
+        (gateway.local_addr(), gateway.metrics_addr(), BTreeMap::from_iter(gateway.ports()));
+    let served = async {
+        let control =
+            Control::of_gateway(listen.port(), remote, operations::of_gateway(modules, gateway.topics()))
+                .await?;
+        let started = Started {
+            version: crate::VERSION,
+            listen,
+            cluster,
+            brokers,
+            metrics_listen,
+            control_listen: control.remote,
+        };
+        output.write("started", &started, || started.line())?;
+        report_ready();
+        log_open_files((connections_max, 2), 0);
+        let signal = signals.next().await;
+        tracing::info!("{signal}: shutting down");
+        control.stop().await;
+        Ok(())
+    };
+    let served = served.await;
+    gateway.shutdown().await;
+    served
+}
+
+impl Started {
+    fn line(&self) -> String {
+        let brokers = self.brokers.iter().map(|(id, port)| format!("broker {id} on port {port}"));
+        let others = [("metrics", self.metrics_listen), ("control", self.control_listen)];
+        let others = others.into_iter().filter_map(|(name, address)| Some(format!("{name} {}", address?)));
+        let parts = Vec::from_iter(brokers.chain(others)).join(", ");
+        format!("verbatim {} forwards {} to {}: {parts}", self.version, self.listen, self.cluster)
+    }
+}

@@ -1,0 +1,152 @@
+//! The options of a gateway, and their conversion into its configuration.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Deserialize;
+use verbatim_broker::Listener;
+use verbatim_client::cluster::ClusterConfig;
+use verbatim_gateway::{Config, Logins};
+use verbatim_net::server::{self, ListenerProperties};
+
+use super::super::Usage;
+use super::super::control::server::Remote;
+use super::super::exposure::{metrics_protection, warn_of_unused};
+use super::super::serve::{parse_listeners, protect, warn_of_plaintext};
+use super::super::values::address::listening;
+use super::super::values::{Size, missing, path, wrong};
+
+const PLACE: &str = "gateway";
+const LISTEN: &str = "127.0.0.1:9192";
+/// Every client of the cluster may connect, as at a host that has joined it.
+const CONNECTIONS_MAX: usize = 10_000;
+
+/// The options of `verbatim gateway`, which are also the fields of the table `[gateway]`.
+#[derive(Args, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub(crate) struct GatewayOptions {
+    /// Address for the clients' bootstrap.servers; each broker gets one of the ports after it [default: 127.0.0.1:9192]
+    ///
+    /// An address that other machines can reach needs a protocol, as in SASL_SSL://0.0.0.0:9192 or PLAINTEXT://0.0.0.0:9192. Port 0
+    /// selects free ports, which are printed.
+    #[arg(long, env = "VERBATIM_GATEWAY_LISTEN", value_name = "[PROTOCOL://]HOST:PORT")]
+    listen: Option<String>,
+    /// Host and first port that clients connect to, such as those of a load balancer [default: the listening address]
+    #[arg(long, env = "VERBATIM_GATEWAY_ADVERTISE", value_name = "HOST:PORT")]
+    advertise: Option<String>,
+    /// File with the certificate and the SASL mechanisms of the listener, in the format of Kafka's server.properties
+    #[arg(long, env = "VERBATIM_GATEWAY_LISTENER_CONFIG", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
+    listener_config: Option<PathBuf>,
+    /// Folder with a file NAME.properties for each user: the client properties with which it reaches the cluster
+    #[arg(long, env = "VERBATIM_GATEWAY_LOGINS", value_name = "DIR")]
+    #[serde(deserialize_with = "path::one")]
+    logins: Option<PathBuf>,
+    /// Address to serve a status page, /metrics, /healthz and /readyz on [default: none]
+    #[arg(long, env = "VERBATIM_GATEWAY_METRICS_LISTEN", value_name = "HOST:PORT")]
+    metrics_listen: Option<String>,
+    /// File with a certificate for TLS at that address; required unless it is a loopback address
+    #[arg(long, env = "VERBATIM_GATEWAY_METRICS_CONFIG", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
+    metrics_config: Option<PathBuf>,
+    /// Loopback address at which other users of this machine manage modules [default: none]
+    #[arg(long, env = "VERBATIM_GATEWAY_CONTROL_LISTEN", value_name = "HOST:PORT")]
+    control_listen: Option<String>,
+    /// File with the token that they must send, with at least 16 characters
+    #[arg(long, env = "VERBATIM_GATEWAY_CONTROL_TOKEN_FILE", value_name = "FILE")]
+    #[serde(deserialize_with = "path::one")]
+    control_token_file: Option<PathBuf>,
+    /// Maximum number of connections [default: 10000]
+    #[arg(long, env = "VERBATIM_GATEWAY_CONNECTIONS_MAX", value_name = "N")]
+    connections_max: Option<usize>,
+    /// Maximum number of connections from one IP address [default: no limit]
+    #[arg(long, env = "VERBATIM_GATEWAY_CONNECTIONS_PER_IP_MAX", value_name = "N")]
+    connections_per_ip_max: Option<usize>,
+    /// Maximum size of a request; a larger one closes the connection [default: 104857600]
+    #[arg(long, env = "VERBATIM_GATEWAY_REQUEST_BYTES_MAX", value_name = "BYTES")]
+    request_bytes_max: Option<Size>,
+    /// Memory for all requests, and as much again for all responses [default: 268435456]
+    #[arg(long, env = "VERBATIM_GATEWAY_IN_FLIGHT_BYTES_MAX", value_name = "BYTES")]
+    in_flight_bytes_max: Option<Size>,
+}
+
+impl GatewayOptions {
+    /// Combines flags with the table of the configuration file. Flags take precedence.
+    pub(super) fn or(self, file: Self) -> Self {
+        Self {
+            listen: self.listen.or(file.listen),
+            advertise: self.advertise.or(file.advertise),
+            listener_config: self.listener_config.or(file.listener_config),
+            logins: self.logins.or(file.logins),
+            metrics_listen: self.metrics_listen.or(file.metrics_listen),
+            metrics_config: self.metrics_config.or(file.metrics_config),
+            control_listen: self.control_listen.or(file.control_listen),
+            control_token_file: self.control_token_file.or(file.control_token_file),
+            connections_max: self.connections_max.or(file.connections_max),
+            connections_per_ip_max: self.connections_per_ip_max.or(file.connections_per_ip_max),
+            request_bytes_max: self.request_bytes_max.or(file.request_bytes_max),
+            in_flight_bytes_max: self.in_flight_bytes_max.or(file.in_flight_bytes_max),
+        }
+    }
+
+    pub(super) fn remote(&self) -> Result<Option<Remote>, Usage> {
+        Remote::new(PLACE, self.control_listen.as_deref(), self.control_token_file.as_deref(), false)
+    }
+
+    pub(super) fn config(self, cluster: ClusterConfig) -> Result<(Config, Logins), Usage> {
+        let (listener, limits) = (self.listener()?, self.limits()?);
+        let address = listening(PLACE, "metrics-listen", self.metrics_listen.as_deref())?;
+        let protection = metrics_protection(PLACE, address, self.metrics_config.as_deref(), false)?;
+        let logins = Logins::read(self.logins, cluster.client.security.clone(), &listener.protection);
+        let logins = logins.map_err(|error| Usage(format!("{PLACE}: {error:#}")))?;
+        Ok((
+            Config { cluster, listener, limits, metrics: address.map(|address| (address, protection)) },
+            logins,
+        ))
+    }
+
+    fn listener(&self) -> Result<Listener, Usage> {
+        let listen = self.listen.as_deref().unwrap_or(LISTEN);
+        let mut listeners = parse_listeners(&[listen.to_owned()], self.advertise.as_slice())?;
+        let invalid = |error| Usage(format!("--listener-config: {error}"));
+        let properties =
+            self.listener_config.as_deref().map(ListenerProperties::read).transpose().map_err(invalid)?;
+        protect(&mut listeners, properties.as_ref(), false)?;
+        properties.inspect(|properties| warn_of_unused("listener-config", properties));
+        let [listener] = <[Listener; 1]>::try_from(listeners)
+            .map_err(|_| wrong(PLACE, "listen", listen, "one address"))?;
+        match (&listener.advertise, listener.address) {
+            (None, address) if address.ip().is_unspecified() => {
+                return Err(missing(
+                    PLACE,
+                    "advertise",
+                    "the host and port at which clients reach this machine",
+                ));
+            }
+            (Some(_), address) if address.port() == 0 => {
+                return Err(wrong(PLACE, "listen", listen, "a fixed port, because of --advertise"));
+            }
+            _ => warn_of_plaintext(std::slice::from_ref(&listener)),
+        }
+        Ok(listener)
+    }
+
+    fn limits(&self) -> Result<server::Config, Usage> {
+        let default = server::Config::default();
+        let in_flight_bytes_max = self.in_flight_bytes_max.map_or(default.in_flight_bytes_max, Size::get);
+        let limits = server::Config {
+            connections_max: self.connections_max.unwrap_or(CONNECTIONS_MAX),
+            connections_per_ip_max: self.connections_per_ip_max.unwrap_or(default.connections_per_ip_max),
+            request_bytes_max: self.request_bytes_max.map_or(default.request_bytes_max, Size::get),
+            in_flight_bytes_per_connection_max: in_flight_bytes_max / 2,
+            in_flight_bytes_max,
+            ..default
+        };
+        if limits.request_bytes_max > in_flight_bytes_max / 2 {
+            let expected = format!("at least twice request-bytes-max, which is {}", limits.request_bytes_max);
+            return Err(wrong(PLACE, "in-flight-bytes-max", &in_flight_bytes_max.to_string(), &expected));
+        }
+        limits.check().map_err(|error| Usage(format!("--{error}").replace('_', "-")))?;
+        Ok(limits)
+    }
+}

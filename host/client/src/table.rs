@@ -1,0 +1,120 @@
+//! Reads and writes a compacted partition that a program uses as a table.
+
+use bytes::Bytes;
+use uuid::Uuid;
+use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use verbatim_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
+
+use crate::cluster::{At, Cluster, ClusterError, Partition, PartitionInfo};
+use crate::committed::{self, Scan};
+use crate::fetch::Stop;
+
+/// The time that the leader has for replicating a write.
+const REPLICATION_MS: i32 = 20_000;
+
+/// How far a table has been read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    pub topic_id: Uuid,
+    pub offset: i64,
+}
+
+/// Collects the records of one read.
+pub trait Changes: Default {
+    fn add(&mut self, offset: i64, key: String, value: Option<&[u8]>);
+}
+
+pub struct Read<T> {
+    pub changes: T,
+    /// True if the changes are the whole table, because the log does not continue at the earlier position.
+    pub is_whole: bool,
+    pub position: Position,
+}
+
+/// Reads all records from a position on that were acknowledged before this call.
+pub async fn read<T: Changes>(
+    cluster: &Cluster,
+    partition: &Partition,
+    from: Position,
+) -> Result<Read<T>, ClusterError> {
+    let mut start = 0;
+    loop {
+        let stop = match read_above(cluster, partition, start, from).await {
+            Ok(read) => return Ok(read),
+            Err(stop) => stop,
+        };
+        // The cleaner of some brokers raises the log start offset to the first record that it keeps.
+        let present = if matches!(stop, Stop::OutOfRange) {
+            offset(cluster, partition, At::Earliest).await?
+        } else {
+            start
+        };
+        if present <= start {
+            return Err(committed::failure(partition, stop));
+        }
+        start = present;
+    }
+}
+
+/// Reads the new records of a log that begins at `start`, or all of them if some were missed.
+async fn read_above<T: Changes>(
+    cluster: &Cluster,
+    partition: &Partition,
+    start: i64,
+    from: Position,
+) -> Result<Read<T>, Stop> {
+    let damaged =
+        |reason| Stop::Failed(ClusterError::Contradictory(format!("topic {}: {reason}", partition.topic)));
+    let topic_id = cluster.partition(partition, false).await.map_err(Stop::Failed)?.topic_id;
+    let end = offset(cluster, partition, At::Latest).await.map_err(Stop::Failed)?;
+    let is_whole = topic_id != from.topic_id || !(start..=end).contains(&from.offset);
+    let mut scan = Scan::new(cluster, partition, if is_whole { start } else { from.offset }..end);
+    let mut changes = T::default();
+    while let Some(batch) = scan.next().await? {
+        for record in batch.records().map_err(damaged)? {
+            let record = record.map_err(damaged)?;
+            let key = String::from_utf8_lossy(record.key().unwrap_or_default()).into_owned();
+            changes.add(record.offset, key, record.value());
+        }
+    }
+    Ok(Read { changes, is_whole, position: Position { topic_id, offset: end } })
+}
+
+/// Returns the start or the high watermark of a partition.
+pub async fn offset(cluster: &Cluster, partition: &Partition, at: At) -> Result<i64, ClusterError> {
+    Ok(cluster.list_offset(partition, at, false).await?.map_or(0, |listed| listed.offset))
+}
+
+/// Writes a batch, which is built for each attempt, and waits for all in-sync replicas.
+pub async fn write(
+    cluster: &Cluster,
+    partition: &Partition,
+    batch: impl Fn() -> Bytes,
+) -> Result<(), ClusterError> {
+    let read = |response: ProduceResponse| {
+        let mut results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+        match results.next().map_or(ErrorCode::RequestTimedOut.number(), |result| result.error_code) {
+            0 => Ok(()),
+            code => Err(code),
+        }
+    };
+    let build = |leader: &PartitionInfo, _| {
+        let data = PartitionProduceData::default().with_index(partition.index).with_records(Some(batch()));
+        let topic = TopicProduceData::default()
+            .with_name(TopicName(partition.topic.clone().into()))
+            .with_topic_id(leader.topic_id)
+            .with_partition_data(vec![data]);
+        ProduceRequest::default().with_acks(-1).with_timeout_ms(REPLICATION_MS).with_topic_data(vec![topic])
+    };
+    cluster.call_leader(&format!("Produce to {}", partition.topic), partition, 3, build, read).await
+}
+
+/// Encodes keys and values as a batch. If they do not fit into one, the result is empty, which a leader refuses.
+pub fn batch<'a>(now_ms: i64, records: impl IntoIterator<Item = (&'a str, Option<&'a [u8]>)>) -> Bytes {
+    let batch = (0..).zip(records).fold(BatchBuilder::new(0), |batch, (delta, (key, value))| {
+        batch.record(NewRecord { value, ..NewRecord::new(delta, now_ms).key(key.as_bytes()) })
+    });
+    batch.build().map(Bytes::from).unwrap_or_default()
+}

@@ -1,0 +1,178 @@
+//! The brokers of the cluster, and the port on which the gateway stands for each.
+
+mod slots;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use serde::Serialize;
+use tokio::net::{TcpListener, TcpSocket};
+use tokio::sync::mpsc;
+use verbatim_broker::Listener;
+use verbatim_client::cluster::Broker;
+
+pub(crate) use self::slots::Slots;
+
+/// The time after which the slot of a broker that has gone is free for another one.
+const KEPT: Duration = Duration::from_secs(24 * 3_600);
+const BACKLOG: u32 = 1_024;
+
+pub(crate) struct Brokers {
+    pub(crate) bootstrap: SocketAddr,
+    /// The host that clients are told.
+    pub(crate) host: String,
+    /// The difference between the advertised ports and the real ones.
+    shift: i32,
+    /// True if the operating system chooses the ports.
+    has_any_ports: bool,
+    sockets: mpsc::UnboundedSender<TcpListener>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    nodes: BTreeMap<i32, Node>,
+    slots: Slots,
+    /// The port of each slot that is open.
+    ports: BTreeMap<u16, u16>,
+    /// Spreads the connections to the bootstrap port.
+    turn: usize,
+}
+
+struct Node {
+    /// Unknown if the broker has not run since the gateway started.
+    address: Option<String>,
+    is_running: bool,
+    seen: Instant,
+}
+
+#[derive(Serialize)]
+pub(crate) struct BrokerStatus {
+    pub(crate) id: i32,
+    address: Option<String>,
+    pub(crate) port: Option<u16>,
+    pub(crate) is_running: bool,
+}
+
+impl Brokers {
+    /// Opens the bootstrap port. The receiver gets its socket, and later those for brokers.
+    pub(crate) fn listen(
+        listener: &Listener,
+    ) -> anyhow::Result<(Self, mpsc::UnboundedReceiver<TcpListener>)> {
+        let ((sockets, opened), given) = (mpsc::unbounded_channel(), listener.address);
+        let bootstrap = open(given, &sockets)
+            .with_context(|| format!("cannot listen: choose another address, listen=`{given}`"))?;
+        let (host, port) =
+            listener.advertise.clone().unwrap_or_else(|| (given.ip().to_string(), given.port()));
+        let (shift, has_any_ports) = (i32::from(port) - i32::from(given.port()), given.port() == 0);
+        Ok((Self { bootstrap, host, shift, has_any_ports, sockets, state: Mutex::default() }, opened))
+    }
+
+    /// Takes over the running brokers and the stored slots. Returns the slots as they should be stored.
+    pub(crate) fn update(&self, running: Vec<Broker>, stored: &Slots) -> Slots {
+        let (state, seen) = (&mut *self.state(), Instant::now());
+        state.nodes.values_mut().for_each(|node| node.is_running = false);
+        for Broker { id, address } in running {
+            state.nodes.insert(id, Node { address: Some(address), is_running: true, seen });
+        }
+        for id in stored.values() {
+            state.nodes.entry(*id).or_insert(Node { address: None, is_running: false, seen });
+        }
+        // A slot that another gateway has freed stays free.
+        let has_slot = |id| slots::slot_of(stored, id).is_some();
+        state.nodes.retain(|id, node| {
+            node.seen.elapsed() < if has_slot(*id) { KEPT } else { Duration::from_secs(60) }
+        });
+        let mut kept = stored.clone();
+        kept.retain(|_, id| state.nodes.contains_key(id));
+        state.slots = slots::assign(&kept, &state.slots, &Vec::from_iter(state.nodes.keys().copied()));
+        state.slots.clone()
+    }
+
+    /// Opens the ports that are missing.
+    pub(crate) fn open_ports(&self) -> anyhow::Result<()> {
+        let state = &mut *self.state();
+        let opened = Vec::from_iter(state.slots.clone().into_iter().map(|(slot, id)| {
+            let remedy = "each broker needs one of the ports after that of --listen";
+            self.open_slot(state, slot)
+                .with_context(|| format!("{remedy}, but broker {id} gets none"))
+                .map(drop)
+        }));
+        opened.into_iter().collect()
+    }
+
+    fn open_slot(&self, state: &mut State, slot: u16) -> anyhow::Result<u16> {
+        if let Some(port) = state.ports.get(&slot) {
+            return Ok(*port);
+        }
+        let port = if self.has_any_ports { Some(0) } else { self.bootstrap.port().checked_add(slot) };
+        let mut address = self.bootstrap;
+        address.set_port(port.filter(|port| self.shifted(*port).is_some()).context("ports end at 65535")?);
+        let port =
+            open(address, &self.sockets).with_context(|| format!("cannot listen on {address}"))?.port();
+        state.ports.insert(slot, port);
+        Ok(port)
+    }
+
+    fn shifted(&self, port: u16) -> Option<u16> {
+        u16::try_from(i32::from(port) + self.shift).ok()
+    }
+
+    /// Returns the port that a client is told for a broker in a response, which may be new. It is 0 if there is none.
+    pub(crate) fn advertise(&self, id: i32, host: &str, port: i32) -> u16 {
+        let state = &mut *self.state();
+        if id >= 0 && state.nodes.get(&id).is_none_or(|node| !node.is_running) {
+            let address =
+                if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+            state.nodes.insert(id, Node { address: Some(address), is_running: false, seen: Instant::now() });
+            state.slots = slots::assign(&state.slots, &Slots::new(), &[id]);
+        }
+        let port = slots::slot_of(&state.slots, id).and_then(|slot| self.open_slot(state, slot).ok());
+        port.and_then(|port| self.shifted(port)).unwrap_or(0)
+    }
+
+    /// Returns the brokers that may serve a connection to this port, in the order in which to try them.
+    pub(crate) fn behind(&self, port: u16) -> Vec<Broker> {
+        let state = &mut *self.state();
+        let broker = |(id, node): (&i32, &Node)| Some(Broker { id: *id, address: node.address.clone()? });
+        if let Some((slot, _)) = state.ports.iter().find(|(_, its)| **its == port) {
+            return Vec::from_iter(
+                state.slots.get(slot).and_then(|id| broker(state.nodes.get_key_value(id)?)),
+            );
+        }
+        let mut running =
+            Vec::from_iter(state.nodes.iter().filter(|(_, node)| node.is_running).filter_map(broker));
+        state.turn = state.turn.wrapping_add(1);
+        let first = state.turn.checked_rem(running.len()).unwrap_or(0);
+        running.rotate_left(first);
+        running
+    }
+
+    pub(crate) fn status(&self) -> Vec<BrokerStatus> {
+        let state = self.state();
+        let status = state.nodes.iter().map(|(id, node)| BrokerStatus {
+            id: *id,
+            address: node.address.clone(),
+            port: slots::slot_of(&state.slots, *id).and_then(|slot| state.ports.get(&slot).copied()),
+            is_running: node.is_running,
+        });
+        status.collect()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn open(address: SocketAddr, sockets: &mpsc::UnboundedSender<TcpListener>) -> std::io::Result<SocketAddr> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    let address = socket.local_addr()?;
+    // This fails only after the shutdown.
+    _ = sockets.send(socket.listen(BACKLOG)?);
+    Ok(address)
+}

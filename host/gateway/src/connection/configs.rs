@@ -1,0 +1,23 @@
+//! Hides the configs of brokers that contain their addresses.
+
+use verbatim_protocol::messages::DescribeConfigsResponse;
+
+const BROKER: i8 = 4;
+/// The ends of their names.
+const NAMES: [&str; 6] =
+    ["listeners", "host.name", "quorum.voters", "bootstrap.servers", "zookeeper.connect", "advertised.port"];
+
+/// Makes them look like passwords: sensitive, and without a value.
+pub(super) fn hide_addresses(response: &mut DescribeConfigsResponse) {
+    let configs = response
+        .results
+        .iter_mut()
+        .filter(|result| result.resource_type == BROKER)
+        .flat_map(|result| &mut result.configs);
+    for config in configs
+        .filter(|config| config.value.is_some() && NAMES.iter().any(|name| config.name.ends_with(name)))
+    {
+        (config.value, config.is_sensitive) = (None, true);
+        config.synonyms.iter_mut().for_each(|synonym| synonym.value = None);
+    }
+}

@@ -1,0 +1,182 @@
+//! The half of a connection that reads the broker's responses.
+
+use std::io;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use verbatim_net::Reader;
+use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Responses};
+use verbatim_protocol::frame::LENGTH_BYTES;
+use verbatim_protocol::messages::{DescribeConfigsRequest, ProduceRequest};
+use verbatim_protocol::shape::{Limits, addresses};
+use verbatim_protocol::{ApiKey, RequestBody, Response, response};
+
+use super::configs;
+use super::expected::{Expected, Forwarded};
+use super::upstream::framed;
+use crate::shared::Shared;
+
+/// The most that a connection holds of a response that it need not change, such as that to Fetch.
+const PIECE_BYTES: usize = 256 << 10;
+
+struct Responder<'a> {
+    shared: &'a Shared,
+    client: Responses<'a, Shared>,
+    broker: Option<BufReader<Reader>>,
+}
+
+/// Writes the responses in order, until the queue ends or the broker closes the connection.
+pub(super) async fn respond<'a>(
+    shared: &'a Shared,
+    client: Responses<'a, Shared>,
+    mut queue: mpsc::Receiver<Expected<'a>>,
+) -> Result<(), Closed> {
+    let mut responder = Responder { shared, client, broker: None };
+    // A broker closes the connection after a refused login, of which the client must still learn.
+    let mut is_watching = false;
+    loop {
+        let next = tokio::select! {
+            biased;
+            next = queue.recv() => next,
+            () = responder.stirs(), if is_watching => queue.try_recv().ok(),
+        };
+        let Some(next) = next else { return Ok(()) };
+        is_watching = matches!(next, Expected::Response(_) | Expected::Ready(_));
+        Box::pin(responder.handle(next)).await?;
+    }
+}
+
+impl<'a> Responder<'a> {
+    /// Waits until the broker sends something or closes the connection.
+    async fn stirs(&mut self) {
+        match &mut self.broker {
+            Some(broker) => _ = broker.fill_buf().await,
+            None => std::future::pending().await,
+        }
+    }
+
+    async fn handle(&mut self, expected: Expected<'a>) -> Result<(), Closed> {
+        match expected {
+            Expected::From(reader) => self.broker = Some(BufReader::with_capacity(BUFFER_BYTES, reader)),
+            Expected::Own(gateway) => {
+                let length = self.length().await?;
+                let _reserved = self.client.reserve(length).await?;
+                _ = gateway.send(self.whole(length).await?);
+            }
+            Expected::Ready(frame) => self.client.write(frame).await.map(|()| self.client.done())?,
+            Expected::Response(request) => self.pass_on(&request).await.map(|()| self.client.done())?,
+        }
+        Ok(())
+    }
+
+    async fn pass_on(&mut self, request: &Forwarded<'a>) -> Result<(), Closed> {
+        let (length, brokers) = (self.length().await?, &self.shared.brokers);
+        self.shared.counters.response_bytes.add(length + LENGTH_BYTES);
+        let (shape, has_configs) =
+            (addresses::shape(request.key, request.version), request.key == ApiKey::DescribeConfigs.number());
+        if shape.is_none() && !has_configs && request.refused.is_none() {
+            return self.stream(request, length).await;
+        }
+        let _reserved = self.client.reserve(length).await?;
+        let mut frame = self.whole(length).await?;
+        check_order(request, &frame)?;
+        if let Some(shape) = shape {
+            let replaced =
+                addresses::replace((shape, request.version), frame, &brokers.host, |id, host, port| {
+                    brokers.advertise(id, host, port)
+                });
+            frame = replaced.map_err(|error| {
+                Closed::because(format!("its broker's response of API {} is malformed: {error}", request.key))
+            })?;
+        }
+        match request.refused.as_deref() {
+            Some((refused, _)) => {
+                self.client
+                    .write(edited::<ProduceRequest>(request, frame, |response| refused.restore(response))?)
+                    .await
+            }
+            None if has_configs => {
+                self.client
+                    .write(edited::<DescribeConfigsRequest>(request, frame, configs::hide_addresses)?)
+                    .await
+            }
+            None => self.client.write(framed(frame)).await,
+        }
+    }
+
+    /// Passes on a response piece by piece, so that a slow client slows down its broker's connection instead of using memory.
+    async fn stream(&mut self, request: &Forwarded<'a>, length: usize) -> Result<(), Closed> {
+        let size = length.min(PIECE_BYTES);
+        let _reserved = self.client.reserve(size).await?;
+        let mut piece = BytesMut::with_capacity(size);
+        while piece.len() < size.min(size_of::<i32>()) {
+            self.read(&mut piece, size).await?;
+        }
+        check_order(request, &piece)?;
+        let head = i32::try_from(length).unwrap_or(i32::MAX).to_be_bytes();
+        self.client.write(bytes::Buf::chain(&head[..], piece.chunk())).await?;
+        let mut left = length - piece.len();
+        while left > 0 {
+            piece.clear();
+            self.read(&mut piece, left.min(size)).await?;
+            left -= piece.len();
+            self.client.write(piece.chunk()).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the next response, which may take as long as the client is willing to wait.
+    async fn length(&mut self) -> Result<usize, Closed> {
+        let length = self.broker()?.read_i32().await.map_err(lost)?;
+        usize::try_from(length).map_err(|_| lost(io::ErrorKind::InvalidData.into()))
+    }
+
+    async fn whole(&mut self, length: usize) -> Result<Bytes, Closed> {
+        let mut frame = BytesMut::with_capacity(length);
+        while frame.len() < length {
+            self.read(&mut frame, length).await?;
+        }
+        Ok(frame.freeze())
+    }
+
+    /// Reads once, until the buffer has at most this length.
+    async fn read(&mut self, buffer: &mut BytesMut, length: usize) -> Result<(), Closed> {
+        let (room, stall_max) = (length.saturating_sub(buffer.len()), self.shared.limits.stall_max);
+        match timeout(stall_max, self.broker()?.read_buf(&mut buffer.limit(room))).await {
+            Ok(Ok(1..)) => Ok(()),
+            Ok(Ok(0)) => Err(lost(io::ErrorKind::UnexpectedEof.into())),
+            Ok(Err(error)) => Err(lost(error)),
+            Err(elapsed) => Err(lost(elapsed.into())),
+        }
+    }
+
+    fn broker(&mut self) -> Result<&mut BufReader<Reader>, Closed> {
+        self.broker.as_mut().ok_or_else(|| lost(io::ErrorKind::NotConnected.into()))
+    }
+}
+
+/// Checks that a response belongs to the request. Otherwise it might pass with the addresses that it contains.
+fn check_order(request: &Forwarded<'_>, frame: &[u8]) -> Result<(), Closed> {
+    let is_expected = response::correlation_id(frame) == Some(request.correlation_id);
+    is_expected
+        .then_some(())
+        .ok_or_else(|| Closed::because("its broker has answered another request than the next one"))
+}
+
+/// Returns the whole frame of a changed response.
+fn edited<R: RequestBody<Response: Into<Response>>>(
+    request: &Forwarded<'_>,
+    frame: Bytes,
+    edit: impl FnOnce(&mut R::Response),
+) -> Result<Bytes, Closed> {
+    let mut response =
+        response::decode::<R>(request.version, frame, Limits::RESPONSE).map_err(Closed::because)?;
+    edit(&mut response);
+    response::encode(request.version, request.correlation_id, &response.into()).map_err(Closed::because)
+}
+
+fn lost(error: io::Error) -> Closed {
+    Closed::because(format!("its broker has not sent a whole response: {error}"))
+}

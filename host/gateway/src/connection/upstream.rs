@@ -1,0 +1,136 @@
+//! A client's connection to a broker. The gateway logs in by itself, so that it needs the client neither to renew nor to replace it.
+
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+use verbatim_client::BoxFuture;
+use verbatim_net::Writer;
+use verbatim_net::client::{Channel, ClientError, Security};
+use verbatim_protocol::messages::{
+    SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
+};
+use verbatim_protocol::shape::Limits;
+use verbatim_protocol::{RequestBody, api, response};
+
+use super::expected::{Expected, Queue};
+
+const CONNECT_MAX: Duration = Duration::from_secs(10);
+/// The time for which a broker may read nothing. It does so during a quota's delay, and clients give up sooner.
+const WRITE_MAX: Duration = Duration::from_secs(60);
+/// The time for renewing a session. An earlier request, such as JoinGroup, may still be waiting.
+const RENEWAL_MAX: Duration = Duration::from_secs(330);
+/// Apache Kafka lets a client authenticate again only once a second.
+const SESSION_MIN: Duration = Duration::from_millis(1_100);
+/// The first version with the lifetime of a session.
+const SASL_VERSION: i16 = 1;
+
+pub(super) struct Upstream<'a> {
+    address: String,
+    pub(super) security: Security,
+    pub(super) writer: Writer,
+    queue: Queue<'a>,
+    /// The time from which on the session is renewed before a request.
+    due: Option<Instant>,
+}
+
+impl<'a> Upstream<'a> {
+    /// Connects and logs in. `greeting` is the client's ApiVersions request, which tells the broker the name of its software.
+    pub(super) async fn open(
+        address: String,
+        security: Security,
+        greeting: Option<Bytes>,
+        queue: Queue<'a>,
+    ) -> Result<Self, ClientError> {
+        within("connection", CONNECT_MAX, async {
+            let (reader, writer) = security.open(&address).await?;
+            queue.send(Expected::From(reader)).await.map_err(closed)?;
+            let mut upstream = Self { address, security, writer, queue, due: None };
+            if let Some(greeting) = greeting {
+                upstream.exchange(framed(greeting)).await?;
+            }
+            upstream.log_in().await.map(|()| upstream)
+        })
+        .await
+    }
+
+    async fn log_in(&mut self) -> Result<(), ClientError> {
+        let lifetime = self.security.clone().log_in(self).await?;
+        self.due =
+            lifetime.and_then(|lifetime| Instant::now().checked_add((lifetime / 5 * 4).max(SESSION_MIN)));
+        Ok(())
+    }
+
+    /// Forwards a request of the client.
+    pub(super) async fn send(&mut self, frame: impl Buf, expected: Expected<'a>) -> Result<(), ClientError> {
+        if self.due.is_some_and(|due| due <= Instant::now()) {
+            Box::pin(within("authentication", RENEWAL_MAX, self.log_in())).await?;
+        }
+        self.write(frame, expected).await
+    }
+
+    async fn write(&mut self, mut frame: impl Buf, expected: Expected<'a>) -> Result<(), ClientError> {
+        self.queue.send(expected).await.map_err(closed)?;
+        within("progress of a request", WRITE_MAX, async {
+            self.writer.write_all_buf(&mut frame).await.map_err(closed)?;
+            self.writer.flush().await.map_err(closed)
+        })
+        .await
+    }
+
+    async fn exchange(&mut self, frame: impl Buf) -> Result<Bytes, ClientError> {
+        let (sender, response) = oneshot::channel();
+        self.write(frame, Expected::Own(sender)).await?;
+        response.await.map_err(|_| closed("by the broker"))
+    }
+
+    async fn call<R: RequestBody>(&mut self, request: R) -> Result<R::Response, ClientError> {
+        let frame = api::encode_with(R::KEY, SASL_VERSION, 0, Some("verbatim-gateway"), &|out| {
+            request.encode_body(SASL_VERSION, out)
+        })?;
+        Ok(response::decode::<R>(SASL_VERSION, self.exchange(frame).await?, Limits::RESPONSE)?)
+    }
+}
+
+impl Channel for Upstream<'_> {
+    fn address(&self) -> &str {
+        &self.address
+    }
+
+    fn is_encrypted(&self) -> bool {
+        self.security.protocol().ends_with("SSL")
+    }
+
+    fn handshake(
+        &mut self,
+        request: SaslHandshakeRequest,
+    ) -> BoxFuture<'_, Result<SaslHandshakeResponse, ClientError>> {
+        Box::pin(self.call(request))
+    }
+
+    fn authenticate(
+        &mut self,
+        request: SaslAuthenticateRequest,
+    ) -> BoxFuture<'_, Result<SaslAuthenticateResponse, ClientError>> {
+        Box::pin(self.call(request))
+    }
+}
+
+/// Puts the length before a frame.
+pub(super) fn framed(frame: Bytes) -> impl Buf {
+    std::io::Cursor::new(i32::try_from(frame.len()).unwrap_or(i32::MAX).to_be_bytes()).chain(frame)
+}
+
+async fn within<T>(
+    what: &'static str,
+    waited: Duration,
+    work: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, ClientError> {
+    timeout(waited, work).await.unwrap_or(Err(ClientError::Timeout { what, waited }))
+}
+
+fn closed(reason: impl ToString) -> ClientError {
+    ClientError::Closed { reason: reason.to_string() }
+}

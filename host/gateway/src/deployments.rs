@@ -1,0 +1,185 @@
+//! Presents the topics of the cluster to the `module` commands, and stores their changes for all gateways.
+
+mod confirmation;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use bytes::Bytes;
+use tokio::runtime::Handle;
+use verbatim_broker::properties::{DEFAULT_MODULE, selects};
+use verbatim_broker::{Distribution, Previous, TopicKeys, check_module_limits};
+use verbatim_client::cluster::{self, At, Partition, PartitionInfo};
+use verbatim_client::fetch::{FetchOnce, FetchPosition};
+use verbatim_client::table::offset;
+use verbatim_engine::Module;
+use verbatim_modules::forwarded::{DROPS, Selection, topic_id};
+use verbatim_modules::site::{Edit, Properties, Site};
+use verbatim_modules::{Requester, StoreError, Topics};
+
+use crate::shared::Shared;
+use crate::store::TOPIC;
+
+/// How many of a partition's latest offsets a rule is tried on, and how they are read.
+const SAMPLE_OFFSETS: i64 = 20;
+const SAMPLE: FetchOnce = FetchOnce { wait: Duration::ZERO, bytes_max: 256 << 10, read_committed: false };
+
+/// The view of one command.
+pub(crate) struct Deployments {
+    shared: Arc<Shared>,
+    runtime: Handle,
+    /// The topics that the gateway's own user may see.
+    partitions: BTreeMap<String, Vec<PartitionInfo>>,
+}
+
+impl Deployments {
+    pub(crate) fn read(shared: Arc<Shared>, runtime: Handle) -> anyhow::Result<Self> {
+        runtime.block_on(shared.store.sync())?;
+        let topics = runtime.block_on(shared.cluster.topics(cluster::Topics::All));
+        let topics =
+            topics.map_err(|error| anyhow!("cannot list the topics of the cluster: {}", error.cause()))?;
+        let topics = topics.into_iter().filter(|topic| !topic.internal && topic.name != TOPIC);
+        Ok(Self { shared, runtime, partitions: topics.map(|topic| (topic.name, topic.partitions)).collect() })
+    }
+
+    async fn sample(&self, topic: &str, leader: &PartitionInfo) -> Option<Bytes> {
+        let (cluster, partition) =
+            (&self.shared.cluster, Partition { topic: topic.to_owned(), index: leader.index });
+        let (start, end) = tokio::try_join!(
+            offset(cluster, &partition, At::Earliest),
+            offset(cluster, &partition, At::Latest)
+        )
+        .ok()?;
+        let from = FetchPosition { offset: end.saturating_sub(SAMPLE_OFFSETS).max(start), last_epoch: -1 };
+        Some(cluster.fetch_once(&partition, from, leader.leader_epoch, SAMPLE).await.ok()?.batches)
+    }
+
+    async fn change(
+        &self,
+        name: &str,
+        change: &Distribution,
+        requester: &dyn Requester,
+    ) -> anyhow::Result<()> {
+        let (store, recorded) = (&self.shared.store, "the change is recorded, but not complete");
+        if matches!(change, Distribution::Confirm) {
+            return confirmation::wait(store, None, requester).await.context(recorded);
+        }
+        let (id, entries) = store.sync().await?.modules.changing(name, change);
+        for entry in entries {
+            store.write(&[entry]).await?;
+        }
+        requester.report("waiting for all gateways of the cluster".to_owned());
+        confirmation::wait(store, Some(name), requester).await.context(recorded)?;
+        let is_same = store.table().modules.deployments.get(name).map(|deployed| &deployed.id) == id.as_ref();
+        ensure!(is_same, "another command has changed the module meanwhile: see `verbatim module status`");
+        Ok(())
+    }
+}
+
+impl Topics for Deployments {
+    fn of_mode(&self, module: &str, exact: bool) -> Vec<String> {
+        let topics = self.shared.store.table().topics().into_iter();
+        topics
+            .filter(|(_, properties)| !exact && selects(properties, module))
+            .map(|(topic, _)| topic)
+            .collect()
+    }
+
+    fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
+        let topics = self.shared.store.table().topics().into_iter();
+        topics
+            .filter_map(|(topic, properties)| {
+                Selection::new(properties).ok()?.keys(&topic, &self.shared.modules, (module, described))
+            })
+            .collect()
+    }
+
+    fn site(&self) -> Option<&dyn Site> {
+        Some(self)
+    }
+
+    fn name_of(&self, id: (u64, u64)) -> Option<String> {
+        self.partitions.keys().find(|name| topic_id(name) == id).cloned()
+    }
+}
+
+impl Site for Deployments {
+    /// Includes deleted topics with rules, which apply again to a new topic of the name.
+    fn properties(&self) -> BTreeMap<String, Properties> {
+        self.partitions
+            .keys()
+            .map(|topic| (topic.clone(), Properties::new()))
+            .chain(self.shared.store.table().topics())
+            .collect()
+    }
+
+    fn is_in_cluster(&self) -> bool {
+        true
+    }
+
+    fn is_distributed(&self, name: &str) -> bool {
+        let table = self.shared.store.table();
+        name == DEFAULT_MODULE || table.modules.deployments.contains_key(name)
+    }
+
+    fn latest_batches(&self, topic: &str, partitions: usize) -> Vec<Bytes> {
+        let leaders = self.partitions.get(topic).into_iter().flatten().take(partitions);
+        leaders.filter_map(|leader| self.runtime.block_on(self.sample(topic, leader))).collect()
+    }
+
+    fn check(
+        &self,
+        topics: &BTreeMap<String, Properties>,
+        _: &str,
+        module: &Module,
+    ) -> Result<(), (String, String)> {
+        let check = |properties: &Properties| {
+            if !module.inspect().description.supports_normal {
+                return Err("the module judges only exact topics, which a gateway does not have".to_owned());
+            }
+            // No trial finds these, because they name particular records.
+            let drops = |(key, value): &(&String, &String)| {
+                key.starts_with("redact.drop.") && !value.is_empty()
+                    || *key == "redact.json.invalid" && *value == "drop"
+            };
+            if let Some((key, _)) = properties.iter().find(drops) {
+                return Err(format!("with {key}, {DROPS}"));
+            }
+            check_module_limits(properties).and_then(|()| Selection::new(properties.clone()).map(drop))
+        };
+        topics
+            .iter()
+            .try_for_each(|(topic, properties)| check(properties).map_err(|reason| (topic.clone(), reason)))
+    }
+
+    fn alter(&self, topic: &str, edit: Edit, validate_only: bool) -> Result<(), String> {
+        let table = self.shared.store.table();
+        let mut properties = table.properties(topic);
+        edit(&mut properties)?;
+        let entries = if validate_only { Vec::new() } else { table.changing(topic, &properties) };
+        self.runtime.block_on(self.shared.store.write(&entries)).map_err(|error| format!("{error:#}"))
+    }
+
+    fn previous(&self, name: &str) -> Result<Previous, StoreError> {
+        Ok(self.runtime.block_on(self.shared.store.sync()).map_err(of_gateways)?.modules.previous(name))
+    }
+
+    fn distribute(
+        &self,
+        name: &str,
+        change: Distribution,
+        requester: &dyn Requester,
+    ) -> Result<(), StoreError> {
+        self.runtime.block_on(self.change(name, &change, requester)).map_err(of_gateways)
+    }
+
+    fn forwards(&self) -> bool {
+        true
+    }
+}
+
+fn of_gateways(error: anyhow::Error) -> StoreError {
+    StoreError::of_topic("change the module on all gateways", TOPIC, format!("{error:#}"))
+}

@@ -1,0 +1,66 @@
+//! Waits until no gateway judges new requests by the rules before a change.
+
+use std::time::Duration;
+
+use anyhow::{bail, ensure};
+use tokio::time::{Instant, sleep};
+use verbatim_modules::Requester;
+
+use crate::rules::LEASE;
+use crate::store::{Missing, Registration, Store};
+
+const INTERVAL: Duration = Duration::from_millis(100);
+/// The time after which the operator learns whom the command waits for.
+const SLOW: Duration = Duration::from_secs(5);
+/// The time limit for all gateways to compile a module.
+const LOAD_MAX: Duration = Duration::from_secs(10 * 60);
+/// The clocks of two machines do not run equally fast.
+const MARGIN: Duration = Duration::from_secs(1);
+
+/// Waits for all changes that were written before this call. Fails if a gateway cannot load the `module`.
+pub(super) async fn wait(
+    store: &Store,
+    module: Option<&str>,
+    requester: &dyn Requester,
+) -> anyhow::Result<()> {
+    let revision = store.sync().await?.revision;
+    let (begun, mut is_explained) = (Instant::now(), false);
+    loop {
+        let has_expired = begun.elapsed() > LEASE + MARGIN;
+        let (behind, current): (Vec<_>, Vec<_>) =
+            store.sync().await?.registrations().partition(|one| one.revision < revision);
+        let missing = |one: &Registration| one.report.missing.get(module?).cloned();
+        let loading = current.iter().filter(|one| missing(one) == Some(Missing::Loading));
+        let awaited = Vec::from_iter(
+            behind.iter().filter(|_| !has_expired).chain(loading).map(|one| one.report.address.as_str()),
+        );
+        if awaited.is_empty() {
+            for silent in &behind {
+                requester.report(format!(
+                    "gateway {} does not respond, and forwards no write until it has followed",
+                    silent.report.address
+                ));
+            }
+            store.write(&Vec::from_iter(behind.iter().map(Registration::deleted))).await?;
+            return current.iter().try_for_each(|one| match missing(one) {
+                Some(Missing::Failed(error)) => bail!(
+                    "gateway {} refuses the writes that the module judges, until it can load this version or you deploy another one: {error}",
+                    one.report.address
+                ),
+                _ => Ok(()),
+            });
+        }
+        let awaited = awaited.join(", ");
+        ensure!(
+            !requester.is_disconnected() && begun.elapsed() < LOAD_MAX,
+            "these gateways have not followed yet: {awaited}"
+        );
+        if begun.elapsed() > SLOW && !std::mem::replace(&mut is_explained, true) {
+            requester.report(format!(
+                "waiting for {awaited}; a gateway that was killed takes {} s",
+                LEASE.as_secs()
+            ));
+        }
+        sleep(INTERVAL).await;
+    }
+}

@@ -1,0 +1,162 @@
+//! Keeps a gateway in line with the deployments, the brokers and the files of logins.
+
+mod loader;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::anyhow;
+use tokio::time::{Instant, sleep};
+
+use self::loader::Loader;
+use crate::rules::{LEASE, Rules};
+use crate::shared::Shared;
+use crate::store::{Missing, Registration, Report, Table};
+
+const DEPLOYMENTS_INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct Follower {
+    shared: Arc<Shared>,
+    loader: Loader,
+    address: String,
+    /// Describes the rules in force.
+    applied: Option<Registration>,
+    /// The revision that was registered last, and a time at which it was the latest one.
+    registered: Option<(i64, Instant)>,
+}
+
+impl Follower {
+    /// Loads the deployed modules, and gets the first lease.
+    pub(crate) async fn start(shared: Arc<Shared>) -> anyhow::Result<Self> {
+        let machine = std::fs::read_to_string("/proc/sys/kernel/hostname")
+            .unwrap_or_else(|_| shared.brokers.host.clone());
+        let address = format!("{}:{}", machine.trim(), shared.brokers.bootstrap.port());
+        let mut follower =
+            Self { shared, loader: Loader::default(), address, applied: None, registered: None };
+        while follower.shared.rules.left().is_zero() {
+            follower.step().await?;
+            sleep(DEPLOYMENTS_INTERVAL / 5).await;
+        }
+        Ok(follower)
+    }
+
+    pub(crate) async fn run(mut self) {
+        loop {
+            sleep(DEPLOYMENTS_INTERVAL).await;
+            let error = self.step().await.err();
+            self.shared.problems.set(
+                "deployments",
+                error,
+                "Restore the gateway's access to the topic. After 30 seconds without it, all writes stop.",
+            );
+        }
+    }
+
+    async fn step(&mut self) -> anyhow::Result<()> {
+        let (shared, begun) = (&*self.shared, Instant::now());
+        let table = shared.store.sync().await?;
+        let missing = self.loader.advance(&shared.modules, &table).await;
+        // While a new version is compiled, the old one serves on the rest of the lease.
+        let can_wait =
+            |applied: &Registration| applied.revision != table.revision && shared.rules.left() > LEASE / 3;
+        if missing.values().any(|state| *state == Missing::Loading)
+            && self.applied.as_ref().is_none_or(can_wait)
+        {
+            return Ok(());
+        }
+        let failed = missing.iter().find_map(|(name, state)| match state {
+            Missing::Failed(error) => {
+                Some(format!("the topics of {name} accept no writes, because it cannot be loaded: {error}"))
+            }
+            Missing::Loading => None,
+        });
+        shared.problems.set(
+            "modules",
+            failed,
+            "Deploy it again, deploy another version, or raise this gateway's budgets.",
+        );
+        let due = Registration {
+            gateway: shared.id,
+            revision: table.revision,
+            report: Report { address: self.address.clone(), missing },
+        };
+        if self.applied.as_ref() != Some(&due) {
+            shared.rules.replace(Rules::new(&table, &due.report.missing));
+            self.applied = Some(due.clone());
+        }
+        loader::remove_withdrawn(&shared.modules, &table).map_err(|error| anyhow!(error))?;
+        let mut own = Vec::from_iter(table.registrations().filter(|one| one.gateway == shared.id));
+        if own.iter().any(|one| one.revision == due.revision) {
+            self.registered = Some((due.revision, begun));
+        }
+        // Deployments wait only for gateways that they find in the table.
+        if let Some((_, latest)) =
+            self.registered.filter(|(revision, _)| own.iter().any(|one| one.revision == *revision))
+        {
+            shared.rules.renew(latest);
+        }
+        if own != std::slice::from_ref(&due) {
+            own.retain(|one| one.revision != due.revision);
+            shared
+                .store
+                .write(&Vec::from_iter(own.iter().map(Registration::deleted).chain([due.stored()])))
+                .await?;
+            self.registered = Some((due.revision, begun));
+        }
+        Ok(())
+    }
+}
+
+/// Tells later deployments that they need not wait for this gateway, which no longer serves.
+pub(crate) async fn leave(shared: &Shared) -> anyhow::Result<()> {
+    let table = shared.store.sync().await?;
+    let own =
+        Vec::from_iter(table.registrations().filter(|one| one.gateway == shared.id).map(|one| one.deleted()));
+    shared.store.write(&own).await
+}
+
+/// Gives each broker of the cluster its port.
+pub(crate) async fn follow_brokers(shared: &Shared) -> anyhow::Result<()> {
+    let running = shared
+        .cluster
+        .brokers()
+        .await
+        .map_err(|error| anyhow!("the cluster does not name its brokers: {}", error.cause()))?;
+    let changes =
+        |table: &Table| table.changing_slots(&shared.brokers.update(running.clone(), &table.slots()));
+    let is_stored = changes(&shared.store.table()).is_empty();
+    shared.brokers.open_ports()?;
+    if is_stored {
+        return Ok(());
+    }
+    // Another gateway may have been faster.
+    shared.store.write(&changes(&*shared.store.sync().await?)).await
+}
+
+pub(crate) async fn keep_following_brokers(shared: Arc<Shared>) {
+    loop {
+        sleep(INTERVAL).await;
+        let (followed, ()) = tokio::join!(follow_brokers(&shared), shared.store.find_leader());
+        shared.problems.set(
+            "brokers",
+            followed.err(),
+            "Check that the cluster runs, and that the ports are free. The gateway keeps trying.",
+        );
+    }
+}
+
+pub(crate) async fn keep_reading_logins(shared: Arc<Shared>) {
+    loop {
+        sleep(INTERVAL).await;
+        let shared = Arc::clone(&shared);
+        let read = move || {
+            shared.problems.set(
+                "logins",
+                shared.logins.refresh().err(),
+                "Correct it. The gateway reads it again by itself.",
+            )
+        };
+        _ = tokio::task::spawn_blocking(read).await;
+    }
+}

@@ -1,0 +1,126 @@
+//! A gateway forwards the Kafka protocol to a cluster, and lets modules judge what producers write. This crate is a part of the command
+//! `verbatim`, and no library for other programs.
+//!
+//! - `connection` serves a client over its own connection to one broker, with one of the `logins`.
+//! - `brokers` gives each broker a port, and `versions` decides which requests are offered.
+//! - `produce` applies the `rules`, which the `follower` reads from the `store` that all gateways of a cluster share.
+//! - `deployments` writes to that store on behalf of the `module` commands.
+
+mod brokers;
+mod config;
+mod connection;
+mod counters;
+mod deployments;
+mod follower;
+mod logins;
+mod monitor;
+mod problems;
+mod produce;
+mod rules;
+mod shared;
+mod store;
+mod versions;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, JoinSet};
+use verbatim_modules::{Modules, Topics};
+use verbatim_monitor::Endpoint;
+use verbatim_net::server::Server;
+
+use brokers::Brokers;
+pub use config::Config;
+use deployments::Deployments;
+use follower::Follower;
+pub use logins::Logins;
+use shared::Shared;
+
+/// The time for which a gateway tries to tell the others that it has ended.
+const LEAVE_MAX: Duration = Duration::from_secs(3);
+
+/// A running gateway.
+pub struct Gateway {
+    shared: Arc<Shared>,
+    stop: oneshot::Sender<()>,
+    serving: JoinHandle<()>,
+    following: JoinSet<()>,
+    endpoint: Option<Endpoint>,
+}
+
+impl Gateway {
+    /// Opens the ports, loads the deployed modules, and then serves clients.
+    ///
+    /// # Errors
+    /// A port is in use, or the cluster or the topic of the gateways cannot be used.
+    pub async fn start(config: Config, logins: Logins, modules: Arc<Modules>) -> anyhow::Result<Self> {
+        let server = Server::new(config.limits.clone())?;
+        let (brokers, sockets) = Brokers::listen(&config.listener)?;
+        let shared = Arc::new(Shared::new(&config, brokers, logins, modules));
+        let mut endpoint = None;
+        if let Some((address, protection)) = config.metrics {
+            let bound =
+                TcpListener::bind(address).await.and_then(|socket| Ok((socket.local_addr()?, socket)));
+            let (address, socket) =
+                bound.with_context(|| format!("cannot listen, metrics-listen=`{address}`"))?;
+            endpoint = Some(Endpoint::start((socket, address), protection, Arc::<Shared>::clone(&shared)));
+        }
+        shared.store.prepare().await?;
+        follower::follow_brokers(&shared).await?;
+        let mut following = JoinSet::new();
+        following.spawn(Follower::start(Arc::clone(&shared)).await?.run());
+        following.spawn(follower::keep_following_brokers(Arc::clone(&shared)));
+        following.spawn(follower::keep_reading_logins(Arc::clone(&shared)));
+        let (stop, stopped) = oneshot::channel();
+        let stopped = async { _ = stopped.await };
+        let serving =
+            tokio::spawn(server.relay(Arc::clone(&shared), config.listener.protection, sockets, stopped));
+        shared.is_serving.send_replace(true);
+        Ok(Self { shared, stop, serving, following, endpoint })
+    }
+
+    /// Returns the address for `bootstrap.servers`, as it is bound.
+    #[must_use]
+    pub fn local_addr(&self) -> SocketAddr {
+        self.shared.brokers.bootstrap
+    }
+
+    /// Returns the address of the metrics.
+    #[must_use]
+    pub fn metrics_addr(&self) -> Option<SocketAddr> {
+        self.endpoint.as_ref().map(Endpoint::address)
+    }
+
+    /// Returns the id of each running broker, and the port on which the gateway listens for it.
+    #[must_use]
+    pub fn ports(&self) -> Vec<(i32, u16)> {
+        let all = self.shared.brokers.status().into_iter().filter(|broker| broker.is_running);
+        all.filter_map(|broker| Some((broker.id, broker.port?))).collect()
+    }
+
+    /// Returns a function that reads the topics for one command of [`Modules`]. It blocks the thread.
+    pub fn topics(&self) -> impl Fn() -> anyhow::Result<Box<dyn Topics>> + Send + Sync + use<> {
+        let (shared, runtime) = (Arc::clone(&self.shared), tokio::runtime::Handle::current());
+        move || Ok(Box::new(Deployments::read(Arc::clone(&shared), runtime.clone())?))
+    }
+
+    /// Stops reading requests, and passes on the responses to those in flight.
+    pub async fn shutdown(mut self) {
+        self.shared.is_serving.send_replace(false);
+        drop(self.stop);
+        _ = self.serving.await;
+        self.following.shutdown().await;
+        if !matches!(tokio::time::timeout(LEAVE_MAX, follower::leave(&self.shared)).await, Ok(Ok(()))) {
+            tracing::warn!(
+                "the cluster does not respond: the next deployment will wait for this gateway's lease to end"
+            );
+        }
+        if let Some(endpoint) = self.endpoint {
+            endpoint.end().await;
+        }
+    }
+}

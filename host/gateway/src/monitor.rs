@@ -1,0 +1,138 @@
+//! The metrics, the health and the status page of a gateway.
+
+use std::fmt;
+
+use serde_json::json;
+use verbatim_broker::properties::{MODULE, rules};
+use verbatim_monitor::{
+    Family, Health, Kind, Listed, MetricsSource as _, MetricsWriter, PROBLEMS, Problem, Section, Site,
+};
+
+use crate::shared::Shared;
+use crate::store::TOPIC;
+
+const LISTED_MAX: usize = 200;
+const NO_LEASE: &str = "no writes are forwarded, because the gateway has not read the current rules";
+
+const CONNECTIONS: Family = Family {
+    name: "verbatim_gateway_connections",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Number of connected clients.",
+};
+const REFUSED: Family = Family {
+    name: "verbatim_gateway_refused_connections_total",
+    kind: Kind::Counter,
+    labels: &[],
+    help: "Connections that were refused because of a limit.",
+};
+const REQUESTS: Family = Family {
+    name: "verbatim_gateway_requests_total",
+    kind: Kind::Counter,
+    labels: &[],
+    help: "Requests that were forwarded to brokers.",
+};
+const BYTES: Family = Family {
+    name: "verbatim_gateway_forwarded_bytes_total",
+    kind: Kind::Counter,
+    labels: &["direction"],
+    help: "Bytes of forwarded requests and responses.",
+};
+const BATCHES: Family = Family {
+    name: "verbatim_gateway_batches_total",
+    kind: Kind::Counter,
+    labels: &["verdict"],
+    help: "Batches for topics with modules: accepted, changed or refused.",
+};
+const BROKERS: Family = Family {
+    name: "verbatim_gateway_brokers",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Number of running brokers, when the cluster last named them.",
+};
+const LEASE: Family = Family {
+    name: "verbatim_gateway_lease_seconds",
+    kind: Kind::Gauge,
+    labels: &[],
+    help: "Time for which the gateway still forwards writes without reading the deployments again.",
+};
+
+impl Shared {
+    fn all_problems(&self) -> Vec<Problem> {
+        let stopped = self.rules.left().is_zero().then(|| Problem {
+            subject: "writes".to_owned(),
+            problem: NO_LEASE.to_owned(),
+            remedy: format!("Check that the gateway can read and write the topic {TOPIC}. At its start, wait until it has loaded the modules."),
+        });
+        stopped.into_iter().chain(self.problems.all()).collect()
+    }
+}
+
+impl Site for Shared {
+    fn write(&self, out: &mut MetricsWriter<'_>) -> fmt::Result {
+        let counters = &self.counters;
+        out.one(&PROBLEMS, self.all_problems().len().try_into().ok())?;
+        out.one(&CONNECTIONS, Some(counters.connections()))?;
+        out.one(&REFUSED, Some(counters.refused_connections.get()))?;
+        out.one(&REQUESTS, Some(counters.requests.get()))?;
+        let bytes = [("request", &counters.request_bytes), ("response", &counters.response_bytes)];
+        let batches = [
+            ("accepted", &counters.accepted),
+            ("changed", &counters.changed),
+            ("refused", &counters.refused),
+        ];
+        for (family, all) in [(&BYTES, &bytes[..]), (&BATCHES, &batches[..])] {
+            out.family(family, |series| {
+                all.iter().try_for_each(|(label, counter)| series.number(&[label], counter.get()))
+            })?;
+        }
+        out.one(
+            &BROKERS,
+            self.brokers.status().iter().filter(|broker| broker.is_running).count().try_into().ok(),
+        )?;
+        out.one(&LEASE, Some(self.rules.left().as_secs()))?;
+        self.modules.write(out)
+    }
+
+    fn sections(&self) -> serde_json::Result<Vec<Section>> {
+        let topics = self.store.table().topics().into_iter().map(|(topic, properties)| {
+            let modules = Vec::from_iter(
+                properties.get(MODULE).map(String::as_str).into_iter().chain(rules(&properties)),
+            );
+            json!({ "topic": topic, "modules": modules })
+        });
+        let content = json!({
+            "address": self.brokers.bootstrap,
+            "cluster": self.cluster.config().bootstrap.join(","),
+            "connections": self.counters.connections(),
+            "accepted_batches": self.counters.accepted.get(),
+            "changed_batches": self.counters.changed.get(),
+            "refused_batches": self.counters.refused.get(),
+            "brokers": Listed::new(self.brokers.status(), LISTED_MAX),
+            "topics": Listed::new(topics, LISTED_MAX),
+        });
+        let own = Section { name: "gateway", content, problems: self.all_problems() };
+        Ok([own].into_iter().chain(self.modules.section()).collect())
+    }
+
+    fn ready(&self) -> Health {
+        match (*self.is_serving.borrow(), self.rules.left().is_zero()) {
+            (false, _) => Health::bad("the gateway is starting or stopping\n".to_owned()),
+            (true, true) => Health::bad(format!("{NO_LEASE}\n")),
+            (true, false) => Health::good("ok"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reference_has_each_metric() {
+        let page = include_str!("../../../docs/reference/metrics.md");
+        for Family { name, help, .. } in [CONNECTIONS, REFUSED, REQUESTS, BYTES, BATCHES, BROKERS, LEASE] {
+            assert!(page.lines().any(|row| row.contains(name) && row.contains(help)), "{name}");
+        }
+    }
+}

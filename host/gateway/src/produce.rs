@@ -1,0 +1,140 @@
+//! Lets the modules of each topic judge a Produce request.
+
+mod refused;
+mod retries;
+
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+use verbatim_batch::Header;
+use verbatim_client::cluster::{ClusterError, Partition};
+use verbatim_modules::forwarded::{Admission, Refusal, Write};
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::ProduceRequest;
+
+pub(crate) use self::refused::Refused;
+use crate::rules::Rules;
+use crate::shared::Shared;
+
+/// Tells a producer that its batch was stored earlier.
+const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
+/// The time for finding out which refused batches of a request are stored.
+const LOOK_MAX: Duration = Duration::from_secs(10);
+
+/// A request as the modules have left it.
+pub(crate) struct Judged {
+    pub(crate) request: ProduceRequest,
+    pub(crate) refused: Refused,
+    accepted: usize,
+    changed: usize,
+}
+
+/// Returns `None` if the request can be forwarded as it is, and an error if the connection must be closed.
+pub(crate) async fn judge(
+    shared: &Shared,
+    request: ProduceRequest,
+    api_version: i16,
+) -> Result<Option<Judged>, String> {
+    // An error for the partitions would let later requests overtake this one.
+    let rules = shared
+        .rules
+        .current()
+        .await
+        .ok_or("a write was not forwarded, because the gateway cannot read the current rules")?;
+    if !request.topic_data.iter().any(|topic| rules.topics.contains_key(topic.name.as_str())) {
+        return Ok(None);
+    }
+    let room = shared.limits.request_bytes_max;
+    let mut judged = shared
+        .admission
+        .run(move |admission| judge_all(admission, &rules, (request, api_version), room))
+        .await?;
+    shared.counters.accepted.add(judged.accepted);
+    shared.counters.changed.add(judged.changed);
+    shared.counters.refused.add(judged.refused.batches.len());
+    if judged.changed == 0 && judged.refused.is_empty() {
+        return Ok(None);
+    }
+    if judged.request.acks == 0 {
+        // A broker would report the error by closing the connection, which loses later batches.
+        for topic in &mut judged.request.topic_data {
+            topic.partition_data.retain(|data| !judged.refused.batches.contains_key(&data.index));
+        }
+        judged.request.topic_data.retain(|topic| !topic.partition_data.is_empty());
+    } else {
+        Box::pin(recognize_retries(shared, &mut judged.refused)).await;
+    }
+    Ok(Some(judged))
+}
+
+/// Judges each batch. `room` limits the bytes of the changed ones.
+fn judge_all(
+    admission: &Admission,
+    rules: &Rules,
+    (request, api_version): (ProduceRequest, i16),
+    mut room: usize,
+) -> Judged {
+    let acks = request.acks;
+    let mut judged = Judged { request, refused: Refused::default(), accepted: 0, changed: 0 };
+    for topic in &mut judged.request.topic_data {
+        let Some(of_topic) = rules.topics.get(topic.name.as_str()) else { continue };
+        for data in &mut topic.partition_data {
+            let verdict = of_topic.selection.clone().and_then(|selection| {
+                let partition = Partition { topic: topic.name.to_string(), index: data.index };
+                let records = data.records.clone().unwrap_or_default();
+                let changed = admission.judge(&Write { selection, partition, records, acks, api_version })?;
+                let too_large = || {
+                    Refusal::new(
+                        ErrorCode::MessageTooLarge,
+                        "the changed batches exceed the size of a request",
+                    )
+                };
+                room = room
+                    .checked_sub(changed.as_ref().map_or(0, |batch| batch.len()))
+                    .ok_or_else(too_large)?;
+                Ok(changed)
+            });
+            match verdict {
+                Ok(None) => judged.accepted += 1,
+                Ok(changed) => (data.records, judged.changed) = (changed, judged.changed + 1),
+                Err(refusal) => {
+                    of_topic.log(&topic.name, &refusal);
+                    judged.refused.take(&topic.name, data, refusal);
+                }
+            }
+        }
+    }
+    judged
+}
+
+async fn recognize_retries(shared: &Shared, refused: &mut Refused) {
+    let deadline = Instant::now() + LOOK_MAX;
+    for batch in refused.batches.values_mut() {
+        let is_final = !ErrorCode::from_number(batch.refusal.code).is_some_and(ErrorCode::is_retriable);
+        let Some(header) = Header::read(&batch.records).filter(|header| is_final && header.has_producer())
+        else {
+            continue;
+        };
+        let partition = Partition { topic: batch.topic.to_string(), index: batch.index };
+        let asked = async {
+            timeout_at(deadline, retries::is_stored(&shared.cluster, &partition, &header)).await.ok()
+        };
+        match if Instant::now() < deadline { asked.await } else { None } {
+            Some(Ok(true)) => {
+                batch.refusal =
+                    Refusal { code: DUPLICATE_SEQUENCE_NUMBER, text: String::new(), records: Vec::new() }
+            }
+            Some(Ok(false) | Err(ClusterError::Unsupported(_))) => {}
+            Some(Err(error)) if error.is_unauthorized() => shared.problems.set(
+                &format!("topic {}", partition.topic),
+                Some("the gateway cannot tell whether a refused batch is the retry of a stored one"),
+                "Grant the user of --command-config Read on the topic.",
+            ),
+            _ => {
+                batch.refusal = Refusal::retriable(
+                    "the partition's leader has not told the gateway whether it has this batch",
+                )
+            }
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! Lets modules judge the batches of producers, before a gateway forwards them.
+//!
+//! A module sees an empty partition of a normal topic. Sequence numbers, transactions and the topic's own limits are left to the broker.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use verbatim_batch::{HEADER_LEN, Header, crc_matches, reseal};
+use verbatim_broker::TopicKeys;
+use verbatim_client::cluster::Partition;
+use verbatim_engine::contract::{Framing, Position, Request};
+use verbatim_engine::{
+    Call, Denied, Failure, Judge as _, Judged, Placed, RefusedRecord, SlotJudge, refusal_code,
+};
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::clock::now_ms;
+
+use crate::Modules;
+use crate::remote::{Pool, RemoteLog, Rules, printable};
+use crate::site::Properties;
+
+/// The reason why a gateway refuses modules that drop records.
+pub const DROPS: &str = "the module drops records, which a gateway cannot do, because brokers count a producer's records: let it refuse or mask them";
+/// How often a batch is judged, each time by a new instance, before a failure is final.
+const ATTEMPTS: usize = 3;
+
+/// The modules that a topic selects, with their keys.
+#[derive(Clone, Debug)]
+pub struct Selection(Arc<Rules>);
+
+impl Selection {
+    pub fn new(properties: Properties) -> Result<Self, String> {
+        let mut rules = Rules::new(&Arc::new(properties))?;
+        (rules.is_exact, rules.may_rewrite) = (false, true);
+        Ok(Self(Arc::new(rules)))
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.names()
+    }
+
+    pub fn keys(&self, topic: &str, modules: &Modules, (name, described): (&str, &str)) -> Option<TopicKeys> {
+        self.0.topic_keys(topic, modules, (name, described))
+    }
+}
+
+/// Returns the id by which modules know a topic. A gateway only knows its name.
+pub fn topic_id(name: &str) -> (u64, u64) {
+    use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+    (0, BuildHasherDefault::<DefaultHasher>::default().hash_one(name))
+}
+
+/// The records for one partition in a Produce request.
+pub struct Write {
+    pub selection: Selection,
+    pub partition: Partition,
+    pub records: Bytes,
+    pub acks: i16,
+    pub api_version: i16,
+}
+
+/// The error that a producer gets instead of the broker's response.
+#[derive(Clone, Debug)]
+pub struct Refusal {
+    pub code: i16,
+    pub text: String,
+    pub records: Vec<RefusedRecord>,
+}
+
+impl Refusal {
+    pub fn new(code: ErrorCode, text: impl Into<String>) -> Self {
+        Self { code: code.number(), text: text.into(), records: Vec::new() }
+    }
+
+    /// Returns an error after which the producer tries again.
+    pub fn retriable(text: impl Into<String>) -> Self {
+        Self::new(ErrorCode::KafkaStorageError, text)
+    }
+}
+
+#[derive(Debug)]
+pub struct Admission {
+    modules: Arc<Modules>,
+    pool: Pool,
+}
+
+impl Admission {
+    pub fn new(modules: Arc<Modules>) -> Arc<Self> {
+        Arc::new(Self { modules, pool: Pool::default() })
+    }
+
+    /// Runs work that calls [`Self::judge`] on one of a few threads.
+    pub async fn run<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let admission = Arc::clone(self);
+        self.pool.run(move || work(&admission)).await
+    }
+
+    /// Returns the batch to forward instead of the received one, if a module has changed it. Blocks the thread.
+    pub fn judge(&self, write: &Write) -> Result<Option<Bytes>, Refusal> {
+        let take = |name: &String| {
+            let missing = || Refusal::retriable(format!("the gateway has not loaded the module {name}"));
+            self.pool.take(&self.modules, name).ok_or_else(missing)
+        };
+        let mut judges = write.selection.names().map(take).collect::<Result<Vec<_>, _>>()?;
+        let judged = self.ask(&mut judges, write, ATTEMPTS);
+        self.pool.give(judges);
+        judged
+    }
+
+    fn ask(
+        &self,
+        judges: &mut [SlotJudge<RemoteLog>],
+        write: &Write,
+        attempts: usize,
+    ) -> Result<Option<Bytes>, Refusal> {
+        let rules = &write.selection.0;
+        let (mut call, mut partition, mut plan) =
+            (call(write), RemoteLog::new(rules, &write.partition), None);
+        for judge in judges.iter_mut() {
+            let judged = match plan {
+                None => judge.judge(call, partition),
+                Some(plan) => judge.review(Judged { call, partition, verdict: Ok(plan) }),
+            };
+            // Only now is it certain which version has judged.
+            rules.check_module(&self.modules, judge).map_err(Refusal::retriable)?;
+            (call, partition, plan) = match judged.verdict {
+                Ok(plan) => (judged.call, judged.partition, Some(plan)),
+                // A retry by the producer could be overtaken by its later batches.
+                Err(Denied::Failed(_)) if attempts > 1 => return self.ask(judges, write, attempts - 1),
+                Err(denied) => return Err(refusal(judge, &denied)),
+            };
+        }
+        match (plan.as_ref().map(|plan| plan.appends()), call.batches.as_slice()) {
+            (Some([placed]), [shown]) if shown.bytes.len() == write.records.len() => {
+                forwarded(&write.records, &shown.bytes, placed)
+            }
+            _ => Err(Refusal::new(
+                ErrorCode::InvalidRecord,
+                "a request must have one batch for each partition",
+            )),
+        }
+    }
+}
+
+fn call(write: &Write) -> Call {
+    let policy = write.selection.0.policy(topic_id(&write.partition.topic), write.partition.index);
+    let position = Position {
+        start: 0,
+        end: 0,
+        high_watermark: 0,
+        stable_offset: 0,
+        last_entry: None,
+        epoch_before_end: -1,
+        shown_epoch: 0,
+    };
+    let request = Request {
+        now_ms: now_ms(),
+        acks: write.acks,
+        api_version: write.api_version,
+        transactional: false,
+        framing: Framing::Complete,
+        has_tag: false,
+        source_topic_matches: true,
+        expected_end: -1,
+        epoch_before: -1,
+        source_start: -1,
+        source_end: -1,
+        source_epoch: -1,
+        end_to: None,
+        truncate_to: None,
+    };
+    Call::new(policy, position, request, Vec::new(), &outside_transaction(&write.records), |_| None)
+}
+
+/// Clears the flag of a transactional batch, which admission modules refuse for lack of a coordinator. Damage remains visible.
+fn outside_transaction(batch: &Bytes) -> Bytes {
+    let Some(header) = Header::read(batch).filter(|header| header.attributes.is_transactional()) else {
+        return batch.clone();
+    };
+    let header = Header { attributes: header.attributes.with_transactional(false), ..header };
+    let payload = batch.get(HEADER_LEN..).unwrap_or_default();
+    if crc_matches(batch) { sealed(&header, payload) } else { [&header.to_bytes(), payload].concat().into() }
+}
+
+/// Returns the changed batch with the producer's own flags and position.
+fn forwarded(received: &[u8], shown: &[u8], placed: &Placed) -> Result<Option<Bytes>, Refusal> {
+    let is_same = shown
+        .get(HEADER_LEN..)
+        .is_some_and(|payload| std::ptr::eq(payload, &*placed.payload) || *payload == placed.payload);
+    match Header::read(received).filter(|header| header.record_count == placed.header.record_count) {
+        None => Err(Refusal::new(ErrorCode::InvalidRecord, DROPS)),
+        Some(_) if is_same => Ok(None),
+        Some(header) => {
+            Ok(Some(sealed(&Header { batch_length: placed.header.batch_length, ..header }, &placed.payload)))
+        }
+    }
+}
+
+fn sealed(header: &Header, payload: &[u8]) -> Bytes {
+    let mut batch = [&header.to_bytes(), payload].concat();
+    // If this fails, the checksum is wrong, so that the batch is refused.
+    let _ = reseal(&mut batch);
+    batch.into()
+}
+
+fn refusal(judge: &SlotJudge<RemoteLog>, denied: &Denied) -> Refusal {
+    let described = judge.describe();
+    let module = format!("module {} {}", described.name, described.version);
+    let cause = printable(&denied.to_string());
+    match denied {
+        Denied::Refused(refusal) => Refusal {
+            code: refusal_code(refusal.reason).number,
+            text: format!("{cause}, refused by {module}"),
+            records: judge.refused_records(),
+        },
+        Denied::Failed(Failure::Start { .. }) => Refusal::retriable(format!("{module}: {cause}")),
+        Denied::Failed(_) => Refusal {
+            records: Vec::from_iter(
+                judge.trapped_on().map(|record| RefusedRecord::new(record, cause.clone())),
+            ),
+            ..Refusal::new(ErrorCode::InvalidRecord, format!("{module} cannot judge the batch: {cause}"))
+        },
+    }
+}
