@@ -275,11 +275,6 @@ fn append(log: &mut Log, plan: &Plan<'_>) -> Result<(), LogError> {
         shown_epoch: plan.shown_epoch,
         ..log.facts.clone()
     };
-    // Epochs that begin within the durable log need none of the batches, which can then share a flush with other logs.
-    let is_independent = !log.dirty
-        && !plan.restarts
-        && plan.end.or(plan.start).is_none()
-        && plan.epochs.last().is_none_or(|last| last.start <= log.end);
     if let Some(first) = plan.batches.first() {
         log.persist(facts.clone())?;
         if plan.restarts {
@@ -287,7 +282,7 @@ fn append(log: &mut Log, plan: &Plan<'_>) -> Result<(), LogError> {
         }
         write_batches(log, &plan.batches, plan.now_ms)?;
     }
-    if plan.declares && !is_independent {
+    if plan.declares {
         log.sync_last()?;
     }
     if let Some(end) = plan.end {
