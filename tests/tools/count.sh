@@ -16,7 +16,7 @@ trap 'rm -r "$folder"' EXIT
 
 status=$(cat "$folder/status")
 # The reasons of failures are repeated, because a long log is often cut to its end.
-awk '/^---- .* ----$/ { left = 12 } /^failures:$/ { left = 0 } left > 0 && NF { left--; print substr($0, 1, 400) }' "$folder/output"
+awk '/^---- .* ----$/ { left = 12 } /^failures:$|^the last lines of / { left = 0 } left > 0 && NF { left--; print substr($0, 1, 400) }' "$folder/output"
 awk -v status="$status" '
     /^test result: / {
         # Names are unique only within a program. A test may also fail after its notice.

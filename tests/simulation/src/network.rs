@@ -42,7 +42,11 @@ impl World {
             Some(Fault::LostRequest) => return connection.close(),
             Some(Fault::LateRequest) => {
                 connection.close();
+                let sent = arrival;
                 arrival += within(&mut self.random, 0..LATE_REQUEST_MAX);
+                if packet.calls.iter().any(|call| call.kind() == "IncrementalAlterConfigs") {
+                    self.processes[process].stray_configs.push(sent..arrival);
+                }
             }
             Some(Fault::After(signal)) => self.signal(process, signal),
             Some(Fault::Cluster(mishap)) => self.befall(connection.side, mishap),

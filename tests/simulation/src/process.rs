@@ -66,6 +66,8 @@ pub(crate) struct Process {
     /// The kinds of those that it has written after a pause, and the time from which it runs again.
     pub(crate) sent_late: Vec<String>,
     pub(crate) resumes: Ms,
+    /// The times in which a change of configs was still in the network, although its connection had ended.
+    pub(crate) stray_configs: Vec<Range<Ms>>,
     /// The times in which a fault has held it up.
     pub(crate) delays: Vec<Range<Ms>>,
     status: watch::Receiver<Status>,
@@ -106,6 +108,7 @@ impl Process {
             held,
             sent_late: Vec::new(),
             resumes: 0,
+            stray_configs: Vec::new(),
             delays,
             status,
             result,

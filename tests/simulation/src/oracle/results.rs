@@ -108,7 +108,20 @@ impl World {
                 if let Some(text) =
                     self.unexpected(name, &property, ledger.promotion.map_or(0, |last| last.look))
                 {
-                    self.journal.report(violation, text);
+                    let edited = ledger
+                        .edits
+                        .get(&property)
+                        .and_then(|edits| edits.last())
+                        .filter(|edit| edit.side == ledger.home);
+                    let mut strays = self.processes.iter().flat_map(|one| &one.stray_configs);
+                    if violation == Violation::WrongConfig
+                        && edited.is_some_and(|edit| strays.any(|stray| stray.contains(&edit.at)))
+                    {
+                        self.journal
+                            .count("limits of Kafka: a config that arrives after the operator's".to_owned());
+                    } else {
+                        self.journal.report(violation, text);
+                    }
                 }
             }
             let denial = home.acls.iter().find(|acl| acl.is_denial_of(name));
