@@ -12,7 +12,7 @@ use tokio::runtime::Handle;
 use verbatim_broker::properties::{DEFAULT_MODULE, selects};
 use verbatim_broker::{Distribution, Previous, TopicKeys, check_module_limits};
 use verbatim_client::cluster::{self, At, Partition, PartitionInfo};
-use verbatim_client::fetch::{FetchOnce, FetchPosition};
+use verbatim_client::fetch::{FetchOnce, FetchPosition, Stop};
 use verbatim_client::table::offset;
 use verbatim_engine::Module;
 use verbatim_modules::forwarded::{DROPS, Selection, topic_id};
@@ -44,16 +44,16 @@ impl Deployments {
         Ok(Self { shared, runtime, partitions: topics.map(|topic| (topic.name, topic.partitions)).collect() })
     }
 
-    async fn sample(&self, topic: &str, leader: &PartitionInfo) -> Option<Bytes> {
+    async fn sample(&self, topic: &str, leader: &PartitionInfo) -> Result<Bytes, Stop> {
         let (cluster, partition) =
             (&self.shared.cluster, Partition { topic: topic.to_owned(), index: leader.index });
         let (start, end) = tokio::try_join!(
             offset(cluster, &partition, At::Earliest),
             offset(cluster, &partition, At::Latest)
         )
-        .ok()?;
+        .map_err(Stop::Failed)?;
         let from = FetchPosition { offset: end.saturating_sub(SAMPLE_OFFSETS).max(start), last_epoch: -1 };
-        Some(cluster.fetch_once(&partition, from, leader.leader_epoch, SAMPLE).await.ok()?.batches)
+        Ok(cluster.fetch_once(&partition, from, leader.leader_epoch, SAMPLE).await?.batches)
     }
 
     async fn change(
@@ -126,7 +126,7 @@ impl Site for Deployments {
 
     fn latest_batches(&self, topic: &str, partitions: usize) -> Vec<Bytes> {
         let leaders = self.partitions.get(topic).into_iter().flatten().take(partitions);
-        leaders.filter_map(|leader| self.runtime.block_on(self.sample(topic, leader))).collect()
+        leaders.filter_map(|leader| self.runtime.block_on(self.sample(topic, leader)).ok()).collect()
     }
 
     fn check(
@@ -135,7 +135,14 @@ impl Site for Deployments {
         _: &str,
         module: &Module,
     ) -> Result<(), (String, String)> {
-        let check = |properties: &Properties| {
+        let check = |topic: &str, properties: &Properties| {
+            let first = self.partitions.get(topic).and_then(|partitions| partitions.first());
+            if let Some(Err(Stop::Failed(error))) =
+                first.map(|first| self.runtime.block_on(self.sample(topic, first)))
+                && error.is_unauthorized()
+            {
+                return Err("grant the user of the gateway's --command-config Read on the topic".to_owned());
+            }
             if !module.inspect().description.supports_normal {
                 return Err("the module judges only exact topics, which a gateway does not have".to_owned());
             }
@@ -149,9 +156,9 @@ impl Site for Deployments {
             }
             check_module_limits(properties).and_then(|()| Selection::new(properties.clone()).map(drop))
         };
-        topics
-            .iter()
-            .try_for_each(|(topic, properties)| check(properties).map_err(|reason| (topic.clone(), reason)))
+        topics.iter().try_for_each(|(topic, properties)| {
+            check(topic, properties).map_err(|reason| (topic.clone(), reason))
+        })
     }
 
     fn alter(&self, topic: &str, edit: Edit, validate_only: bool) -> Result<(), String> {

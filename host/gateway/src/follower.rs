@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use self::loader::Loader;
 use crate::rules::{LEASE, Rules};
 use crate::shared::Shared;
-use crate::store::{Missing, Registration, Report, Table};
+use crate::store::{Missing, Registration, Report, TOPIC, Table};
 
 const DEPLOYMENTS_INTERVAL: Duration = Duration::from_millis(250);
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -126,6 +126,9 @@ pub(crate) async fn follow_brokers(shared: &Shared) -> anyhow::Result<()> {
     let changes =
         |table: &Table| table.changing_slots(&shared.brokers.update(running.clone(), &table.slots()));
     let is_stored = changes(&shared.store.table()).is_empty();
+    let few = shared.store.too_few_replicas(running.len());
+    let few = few.map(|replicas| format!("the topic {TOPIC} has a replication factor of {replicas}, and all writes stop while it is offline"));
+    shared.problems.set("replicas", few, "Add replicas with kafka-reassign-partitions.sh.");
     shared.brokers.open_ports()?;
     if is_stored {
         return Ok(());

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, bail, ensure};
 use verbatim_net::client::Security;
-use verbatim_net::server::relay::Identity;
+use verbatim_net::server::relay::{DerivedKeys, Identity};
 use verbatim_net::server::{Principal, Protection, ScramKeys, ScramMechanism};
 
 const SUFFIX: &str = ".properties";
+/// The pause before an invalid file is read again. It may have referred to one that was missing.
+const RETRY: Duration = Duration::from_secs(30);
 
 /// The client properties of each principal, from the files `NAME.properties` of a folder.
 pub struct Logins {
@@ -24,8 +26,8 @@ struct Login {
     /// The time and the size of its file.
     stamp: Option<(SystemTime, u64)>,
     security: Result<Security, String>,
-    sha256: OnceLock<Option<ScramKeys>>,
-    sha512: OnceLock<Option<ScramKeys>>,
+    read: Instant,
+    keys: DerivedKeys,
 }
 
 impl Logins {
@@ -62,6 +64,9 @@ impl Logins {
     pub(crate) fn refresh(&self) -> anyhow::Result<()> {
         let Some(folder) = &self.folder else { return Ok(()) };
         let files = fs::read_dir(folder).and_then(|files| files.map(|file| Ok(file?.path())).collect());
+        if !folder.exists() {
+            *self.by_name.lock().unwrap_or_else(PoisonError::into_inner) = Arc::default();
+        }
         let files: Vec<PathBuf> =
             files.with_context(|| format!("cannot read the folder, logins=`{}`", folder.display()))?;
         let known = self.all();
@@ -69,14 +74,18 @@ impl Logins {
             let name =
                 file.file_name()?.to_str()?.strip_suffix(SUFFIX).filter(|name| !name.starts_with('.'))?;
             let stamp = fs::metadata(file).and_then(|file| Ok((file.modified()?, file.len()))).ok();
-            let same =
-                known.get(name).filter(|login| login.stamp == stamp && login.security.is_ok()).cloned();
+            let same = known
+                .get(name)
+                .filter(|login| {
+                    login.stamp == stamp && (login.security.is_ok() || login.read.elapsed() < RETRY)
+                })
+                .cloned();
             let new = || {
                 Arc::new(Login {
                     stamp,
                     security: self.security(file),
-                    sha256: OnceLock::new(),
-                    sha512: OnceLock::new(),
+                    read: Instant::now(),
+                    keys: DerivedKeys::default(),
                 })
             };
             Some((name.to_owned(), same.unwrap_or_else(new)))
@@ -111,8 +120,7 @@ impl Logins {
     pub(crate) fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {
         let all = self.all();
         let login = all.get(user)?;
-        let keys = if mechanism == ScramMechanism::Sha256 { &login.sha256 } else { &login.sha512 };
-        keys.get_or_init(|| ScramKeys::of_client(mechanism, login.security.as_ref().ok()?)).clone()
+        login.keys.of(login.security.as_ref().ok()?, mechanism)
     }
 
     fn all(&self) -> Arc<BTreeMap<String, Arc<Login>>> {

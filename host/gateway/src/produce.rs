@@ -1,5 +1,6 @@
 //! Lets the modules of each topic judge a Produce request.
 
+mod judged;
 mod refused;
 mod retries;
 
@@ -8,26 +9,18 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use verbatim_batch::Header;
 use verbatim_client::cluster::{ClusterError, Partition};
-use verbatim_modules::forwarded::{Admission, Refusal, Write};
+use verbatim_modules::forwarded::Refusal;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::ProduceRequest;
 
+pub(crate) use self::judged::Judged;
 pub(crate) use self::refused::Refused;
-use crate::rules::Rules;
 use crate::shared::Shared;
 
 /// Tells a producer that its batch was stored earlier.
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 /// The time for finding out which refused batches of a request are stored.
 const LOOK_MAX: Duration = Duration::from_secs(10);
-
-/// A request as the modules have left it.
-pub(crate) struct Judged {
-    pub(crate) request: ProduceRequest,
-    pub(crate) refused: Refused,
-    accepted: usize,
-    changed: usize,
-}
 
 /// Returns `None` if the request can be forwarded as it is, and an error if the connection must be closed.
 pub(crate) async fn judge(
@@ -44,11 +37,10 @@ pub(crate) async fn judge(
     if !request.topic_data.iter().any(|topic| rules.topics.contains_key(topic.name.as_str())) {
         return Ok(None);
     }
-    let room = shared.limits.request_bytes_max;
-    let mut judged = shared
-        .admission
-        .run(move |admission| judge_all(admission, &rules, (request, api_version), room))
-        .await?;
+    let mut judged = Judged::new(request, api_version, rules);
+    while !judged.is_complete() {
+        judged = shared.admission.run(|admission| judged.advance(admission)).await?;
+    }
     shared.counters.accepted.add(judged.accepted);
     shared.counters.changed.add(judged.changed);
     shared.counters.refused.add(judged.refused.batches.len());
@@ -65,46 +57,6 @@ pub(crate) async fn judge(
         Box::pin(recognize_retries(shared, &mut judged.refused)).await;
     }
     Ok(Some(judged))
-}
-
-/// Judges each batch. `room` limits the bytes of the changed ones.
-fn judge_all(
-    admission: &Admission,
-    rules: &Rules,
-    (request, api_version): (ProduceRequest, i16),
-    mut room: usize,
-) -> Judged {
-    let acks = request.acks;
-    let mut judged = Judged { request, refused: Refused::default(), accepted: 0, changed: 0 };
-    for topic in &mut judged.request.topic_data {
-        let Some(of_topic) = rules.topics.get(topic.name.as_str()) else { continue };
-        for data in &mut topic.partition_data {
-            let verdict = of_topic.selection.clone().and_then(|selection| {
-                let partition = Partition { topic: topic.name.to_string(), index: data.index };
-                let records = data.records.clone().unwrap_or_default();
-                let changed = admission.judge(&Write { selection, partition, records, acks, api_version })?;
-                let too_large = || {
-                    Refusal::new(
-                        ErrorCode::MessageTooLarge,
-                        "the changed batches exceed the size of a request",
-                    )
-                };
-                room = room
-                    .checked_sub(changed.as_ref().map_or(0, |batch| batch.len()))
-                    .ok_or_else(too_large)?;
-                Ok(changed)
-            });
-            match verdict {
-                Ok(None) => judged.accepted += 1,
-                Ok(changed) => (data.records, judged.changed) = (changed, judged.changed + 1),
-                Err(refusal) => {
-                    of_topic.log(&topic.name, &refusal);
-                    judged.refused.take(&topic.name, data, refusal);
-                }
-            }
-        }
-    }
-    judged
 }
 
 async fn recognize_retries(shared: &Shared, refused: &mut Refused) {

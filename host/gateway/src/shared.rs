@@ -17,6 +17,7 @@ use crate::logins::Logins;
 use crate::problems::Problems;
 use crate::rules::Leased;
 use crate::store::Store;
+use crate::versions::Asked;
 
 /// The time limit of the gateway's own requests. A frozen broker must not use up the lease.
 const RESPONSE_MAX: Duration = Duration::from_secs(4);
@@ -29,6 +30,7 @@ pub(crate) struct Shared {
     pub(crate) cluster: Cluster,
     pub(crate) store: Store,
     pub(crate) brokers: Brokers,
+    pub(crate) versions: Asked,
     pub(crate) logins: Logins,
     pub(crate) modules: Arc<Modules>,
     pub(crate) admission: Arc<Admission>,
@@ -49,6 +51,7 @@ impl Shared {
             cluster: Cluster::new(ClusterConfig { attempts_max: 2, ..own.clone() }),
             store: Store::new(own),
             brokers,
+            versions: Asked::default(),
             logins,
             admission: Admission::new(Arc::clone(&modules)),
             modules,

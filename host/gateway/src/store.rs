@@ -20,7 +20,8 @@ use verbatim_protocol::messages::{CreateTopicsRequest, TopicName};
 
 pub(crate) use self::table::{Entry, Missing, Registration, Report, Table};
 
-pub(crate) const TOPIC: &str = "__verbatim_gateway";
+pub(crate) const TOPIC: &str = verbatim_protocol::names::GATEWAYS_TOPIC;
+const REPLICAS: usize = 3;
 const COMPACT: (&str, &str) = ("cleanup.policy", "compact");
 /// Each gateway reads the active segment at its start.
 const CONFIGS: &[(&str, &str)] = &[
@@ -66,11 +67,15 @@ impl Store {
     /// Creates the topic unless it exists, checks that it keeps its records, and reads it.
     pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
         if self.reading.topics(Topics::Named(&[TOPIC.to_owned()])).await.map_err(explained)?.is_empty() {
-            let replicas = i16::try_from(self.reading.brokers().await.map_err(explained)?.len().clamp(1, 3))?;
+            let replicas =
+                i16::try_from(self.reading.brokers().await.map_err(explained)?.len().clamp(1, REPLICAS))?;
             // Managed services refuse some configs and numbers of replicas.
             if self.create(replicas, CONFIGS).await.is_err() {
                 self.create(-1, &[COMPACT]).await?;
             }
+            tracing::warn!(
+                "created the topic {TOPIC}: no topic has a rule until `verbatim module deploy` adds one"
+            );
         }
         let begun = Instant::now();
         let configs = loop {
@@ -133,6 +138,13 @@ impl Store {
     pub(crate) async fn find_leader(&self) {
         // The next read reports any error.
         _ = self.reading.partition(&partition(), true).await;
+    }
+
+    /// Returns the number of the topic's replicas if a cluster of this size should give it more.
+    pub(crate) fn too_few_replicas(&self, brokers: usize) -> Option<usize> {
+        usize::try_from(self.reading.replication_factor(TOPIC)?)
+            .ok()
+            .filter(|replicas| (1..brokers.min(REPLICAS)).contains(replicas))
     }
 
     /// Returns the table with all records that were acknowledged before this call.

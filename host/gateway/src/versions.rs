@@ -1,7 +1,11 @@
 //! The requests that a gateway offers. Any other could carry records past the rules, or the address of a broker to a client.
 
+mod asked;
+
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::messages::ApiVersionsResponse;
+
+pub(crate) use self::asked::Asked;
 
 /// The APIs of a broker in Apache Kafka 4.4, each with its last version.
 #[rustfmt::skip]
@@ -87,10 +91,13 @@ const APIS: &[(i16, i16)] = &[
     (94, 0), // UnregisterController
 ];
 
+/// DescribeConfigs, ShareFetch and ShareAcknowledge, whose first responses had other fields.
+const WITHOUT_VERSION_0: [i16; 3] = [32, 78, 79];
+
 fn range(key: i16) -> Option<(i16, i16)> {
     let (_, max) = APIS.get(APIS.binary_search_by_key(&key, |(key, _)| *key).ok()?)?;
-    // Its responses are decoded. Produce is refused below version 3, but librdkafka only compresses if version 0 is listed.
-    let min = if key == ApiKey::DescribeConfigs.number() { ApiKey::DescribeConfigs.api().min } else { 0 };
+    // Produce is refused below version 3, but librdkafka only compresses if version 0 is listed.
+    let min = i16::from(WITHOUT_VERSION_0.contains(&key));
     Some((min, *max))
 }
 

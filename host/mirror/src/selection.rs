@@ -12,13 +12,14 @@ use crate::inventory::{Inventory, Item, Kind, State};
 pub(crate) use patterns::{Patterns, as_written};
 
 /// The topics of brokers that they do not always mark as internal.
-const INTERNAL: [&str; 7] = [
+const INTERNAL: [&str; 8] = [
     "__cluster_metadata",
     "__consumer_offsets",
     "__remote_log_metadata",
     "__share_group_state",
     "__transaction_state",
     verbatim_protocol::names::HOSTS_TOPIC,
+    verbatim_protocol::names::GATEWAYS_TOPIC,
     crate::direct::STATE_TOPIC,
 ];
 

@@ -24,6 +24,10 @@ pub fn is_topic_name(name: &str) -> bool {
 /// The topic in which the hosts of a cluster record their copies and modules.
 pub const HOSTS_TOPIC: &str = "__verbatim";
 
+/// The topic through which the gateways of a cluster share their modules.
+#[doc(hidden)]
+pub const GATEWAYS_TOPIC: &str = "__verbatim_gateway";
+
 /// The compacted topic with the state of all direct copies in a cluster. The consumer group of the mirrors has the same name,
 /// and their transactional ids begin with it.
 pub const STATE_TOPIC: &str = "__verbatim_direct";

@@ -18,6 +18,8 @@ use super::{Response, SOCKET};
 /// The longest path that is used as an address, which can have 108 bytes. Longer paths are replaced by one that
 /// refers to the open folder.
 const PATH_LEN_MAX: usize = 100;
+const OTHER_USER: &str =
+    "the gateway belongs to another user: run the command as that user, or use --control";
 
 /// Connects to the host that uses this data folder.
 pub(super) fn connect(data: &Path) -> io::Result<UnixStream> {
@@ -63,7 +65,18 @@ fn of_gateway(port: u16) -> io::Result<SocketAddr> {
 }
 
 pub(super) fn connect_gateway(port: u16) -> io::Result<UnixStream> {
-    UnixStream::connect_addr(&of_gateway(port)?)
+    let stream = UnixStream::connect_addr(&of_gateway(port)?)?;
+    stream.set_nonblocking(true)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let _entered = runtime.enter();
+    let stream = tokio::net::UnixStream::from_std(stream)?;
+    // Any user can take the name while no gateway has it.
+    let (own, other) = (rustix::process::geteuid().as_raw(), stream.peer_cred()?.uid());
+    if own != 0 && other != 0 && own != other {
+        return Err(io::Error::other(OTHER_USER));
+    }
+    let stream = stream.into_std()?;
+    stream.set_nonblocking(false).map(|()| stream)
 }
 
 pub(super) fn bind_gateway(port: u16) -> io::Result<UnixListener> {
@@ -79,10 +92,11 @@ pub(super) async fn accept_owner(listener: &UnixListener) -> io::Result<tokio::n
         if [0, rustix::process::geteuid().as_raw()].contains(&stream.peer_cred()?.uid()) {
             return Ok(stream);
         }
-        let text = "the gateway belongs to another user: run the command as that user, or use --control";
         // The buffer of a new socket has room for this.
         _ = stream
-            .write_all(format!("{}\n", serde_json::to_string(&Response::Failed(text.to_owned()))?).as_bytes())
+            .write_all(
+                format!("{}\n", serde_json::to_string(&Response::Failed(OTHER_USER.to_owned()))?).as_bytes(),
+            )
             .await;
     }
 }

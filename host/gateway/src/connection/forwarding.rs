@@ -5,7 +5,7 @@ use verbatim_client::cluster::Broker;
 use verbatim_net::Writer;
 use verbatim_net::client::ClientError;
 use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Frame, Identity, LoginStep, Received, Requests};
-use verbatim_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use verbatim_protocol::messages::ApiVersionsResponse;
 use verbatim_protocol::outgoing::Outgoing;
 use verbatim_protocol::request::Decoded;
 use verbatim_protocol::{ApiKey, Request, response};
@@ -71,7 +71,6 @@ impl<'a> Forwarder<'a> {
         self.queue.send(Expected::Ready(frame)).await.map_err(Closed::because)
     }
 
-    /// Answers ApiVersions, which precedes the login and thus the client's own connection to the broker.
     async fn offer(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
         let (version, offered) = versions::offer(self.versions().await?, frame.version);
         if offered.error_code == 0 && frame.bytes.len() <= BUFFER_BYTES {
@@ -84,17 +83,9 @@ impl<'a> Forwarder<'a> {
     }
 
     async fn versions(&mut self) -> Result<ApiVersionsResponse, Closed> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name("verbatim".into())
-            .with_client_software_version(env!("CARGO_PKG_VERSION").into());
         let mut problem = NO_BROKER.to_owned();
         for broker in std::mem::take(&mut self.brokers) {
-            match self
-                .shared
-                .cluster
-                .call_broker(broker.id, "ApiVersions", 0, &request, |response| response.error_code)
-                .await
-            {
+            match self.shared.versions.of(&self.shared.cluster, broker.id).await {
                 Ok(response) => {
                     self.brokers = vec![broker];
                     return Ok(response);

@@ -5,8 +5,11 @@
 
 use std::time::Duration;
 
-use verbatim_batch::Header;
-use verbatim_client::cluster::{Cluster, ClusterError, Partition, Producer};
+use verbatim_batch::{Header, frames};
+use verbatim_client::cluster::{At, Cluster, ClusterError, Partition, Producer};
+use verbatim_client::committed::failure;
+use verbatim_client::fetch::{FetchOnce, FetchPosition};
+use verbatim_client::table::offset;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use verbatim_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
@@ -15,6 +18,8 @@ use verbatim_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, Topic
 const CONSUMER: i32 = -1;
 const DEBUGGER: i32 = -2;
 const LATEST: i64 = -1;
+const SEARCH_BYTES_MAX: usize = 64 << 20;
+const SEARCH: FetchOnce = FetchOnce { wait: Duration::ZERO, bytes_max: 1 << 20, read_committed: false };
 
 /// Returns true once all in-sync replicas have the batch, or false if the leader does not. The caller limits the time.
 pub(super) async fn is_stored(
@@ -22,22 +27,57 @@ pub(super) async fn is_stored(
     partition: &Partition,
     batch: &Header,
 ) -> Result<bool, ClusterError> {
-    let has_it = async || {
+    let beyond = async || {
         Ok::<_, ClusterError>(
-            cluster.producers(partition).await?.iter().any(|producer| covers(producer, batch)),
+            cluster.producers(partition).await?.into_iter().find(|producer| covers(producer, batch)),
         )
     };
-    if !has_it().await? {
+    if beyond().await?.is_none() {
         return Ok(false);
     }
     // All further answers must come from one leader.
     let epoch = cluster.partition(partition, true).await?.leader_epoch;
-    let has_it = has_it().await?;
+    let Some(producer) = beyond().await? else { return Ok(false) };
     let end = latest(cluster, partition, epoch, DEBUGGER).await?;
-    while has_it && latest(cluster, partition, epoch, CONSUMER).await? < end {
+    while latest(cluster, partition, epoch, CONSUMER).await? < end {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    Ok(has_it)
+    // A later batch proves nothing, because a broker accepts any first sequence of a producer.
+    Ok(producer.last_sequence == batch.last_sequence()
+        || search(cluster, partition, (epoch, end), batch).await?)
+}
+
+/// Looks for a batch in growing steps backwards from the end.
+async fn search(
+    cluster: &Cluster,
+    partition: &Partition,
+    (epoch, mut end): (i32, i64),
+    batch: &Header,
+) -> Result<bool, ClusterError> {
+    let sequences = |header: &Header| {
+        (header.producer_id, header.producer_epoch, header.base_sequence, header.last_offset_delta)
+    };
+    let (start, mut step, mut bytes) = (offset(cluster, partition, At::Earliest).await?, 1_024_i64, 0);
+    while end > start && bytes < SEARCH_BYTES_MAX {
+        let from = end.saturating_sub(step).max(start);
+        let mut next = FetchPosition { offset: from, last_epoch: -1 };
+        while next.offset < end && bytes < SEARCH_BYTES_MAX {
+            let fetched = cluster
+                .fetch_once(partition, next, epoch, SEARCH)
+                .await
+                .map_err(|stop| failure(partition, stop))?;
+            if frames(&fetched.batches)
+                .filter_map(|frame| frame.header())
+                .any(|found| sequences(&found) == sequences(batch))
+            {
+                return Ok(true);
+            }
+            next.offset = if fetched.batches.is_empty() { end } else { fetched.next.offset };
+            bytes += fetched.batches.len();
+        }
+        (end, step) = (from, step.saturating_mul(2));
+    }
+    Ok(false)
 }
 
 /// Returns true if the producer's last sequence is not before that of the batch. Sequences wrap around.

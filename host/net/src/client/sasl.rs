@@ -145,7 +145,8 @@ impl Sasl {
 
     pub(super) fn password(&self) -> Option<Secret> {
         let Credentials::Password(properties) = &self.credentials else { return None };
-        Some(password(&properties.lock().unwrap_or_else(PoisonError::into_inner)).ok()?.secret)
+        let renewed = properties.lock().unwrap_or_else(PoisonError::into_inner).renewed();
+        Some(password(&renewed.ok()?).ok()?.secret)
     }
 
     /// Authenticates a connection, initially or again. Returns the lifetime of the session if it is limited.

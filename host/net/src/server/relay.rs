@@ -1,6 +1,7 @@
 //! Connections whose frames a gateway passes on. They have the encryption, the logins and the limits of a server.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
@@ -156,6 +157,22 @@ impl Identity {
     pub fn presented_with(&self, security: &Security) -> Option<Security> {
         let (mechanism, message) = self.presented.clone()?;
         security.presenting(mechanism, message)
+    }
+}
+
+/// The keys for the password of a login, which take milliseconds to derive. The password may be in a file that changes.
+#[derive(Default)]
+pub struct DerivedKeys(Mutex<BTreeMap<ScramMechanism, (Secret, ScramKeys)>>);
+
+impl DerivedKeys {
+    pub fn of(&self, login: &Security, mechanism: ScramMechanism) -> Option<ScramKeys> {
+        let (password, mut known) =
+            (login.password()?, self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        if known.get(&mechanism).is_none_or(|(its, _)| *its != password) {
+            let keys = ScramKeys::of_password(mechanism, &password.0)?;
+            known.insert(mechanism, (password, keys));
+        }
+        known.get(&mechanism).map(|(_, keys)| keys.clone())
     }
 }
 

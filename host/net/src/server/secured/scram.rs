@@ -10,8 +10,6 @@ use base64::prelude::BASE64_STANDARD;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use ring::{digest, hmac, pbkdf2};
 
-use crate::client::Security;
-
 /// Number of random bytes in the server's part of a nonce.
 const NONCE_BYTES: usize = 18;
 
@@ -83,17 +81,15 @@ pub struct ScramKeys {
 }
 
 impl ScramKeys {
-    /// Derives the keys from the password in a client's settings, with a new salt and Kafka's default of iterations.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn of_client(mechanism: ScramMechanism, client: &Security) -> Option<Self> {
+    /// Derives the keys from a password, with a new salt and Kafka's default of iterations.
+    pub(crate) fn of_password(mechanism: ScramMechanism, password: &str) -> Option<Self> {
         let (algorithm, mut salted) = match mechanism {
             ScramMechanism::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, vec![0; digest::SHA256_OUTPUT_LEN]),
             ScramMechanism::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, vec![0; digest::SHA512_OUTPUT_LEN]),
         };
         let (mut salt, iterations) = ([0; NONCE_BYTES], std::num::NonZeroU32::new(4_096)?);
         SystemRandom::new().fill(&mut salt).ok()?;
-        pbkdf2::derive(algorithm, iterations, &salt, client.password()?.0.as_bytes(), &mut salted);
+        pbkdf2::derive(algorithm, iterations, &salt, password.as_bytes(), &mut salted);
         Some(Self::new(mechanism, iterations.get(), &salt, &salted))
     }
 
