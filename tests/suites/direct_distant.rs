@@ -44,7 +44,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// The memory holds only a quarter of the partitions as a whole.
+    /// Copies with memory that holds only a quarter of the partitions as a whole.
     fn all_partitions_with_transactions_advance(&self) -> anyhow::Result<()> {
         let topic =
             Topic { name: "shared", partitions: 16, records: 3_840, transaction: 64, ..Topic::UNCOMPRESSED };
@@ -92,7 +92,7 @@ impl Scene {
         Ok(())
     }
 
-    /// A broker reads the next request of a connection only after the throttle time of the previous one.
+    /// Copies under a quota: a broker reads the next request of a connection only after the throttle time of the previous one.
     fn no_queued_append_follows_a_promotion(&self) -> anyhow::Result<()> {
         let topic = Topic { name: "queued", partitions: 1, records: 4_000, ..Topic::UNCOMPRESSED };
         bench::client(&self.source)?.create_topic(topic.name, 1, &[("max.message.bytes", "200000")])?;

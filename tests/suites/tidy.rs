@@ -43,7 +43,7 @@ const KNOWS: &[(&str, &str)] = &[
         "host",
         "admin batch broker cli client compression engine harness log mirror modules monitor net protocol wire",
     ),
-    ("host/admin", "batch broker client mirror net protocol"),
+    ("host/admin", "batch broker client compression mirror net protocol"),
     ("host/broker", "batch compression contract engine log metadata monitor net protocol"),
     ("host/cli", "admin batch broker client engine gateway harness log mirror modules monitor net protocol"),
     ("host/client", "batch compression contract net protocol"),

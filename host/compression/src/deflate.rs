@@ -38,6 +38,16 @@ pub fn deflate(codec: Codec, plain: &[u8]) -> Result<Vec<u8>, DeflateError> {
     packed.map_err(|source| DeflateError { codec, len: plain.len(), source })
 }
 
+/// Compresses records with zstd at another level than Kafka's default.
+#[doc(hidden)]
+pub fn deflate_zstd(plain: &[u8], level: i32) -> Result<Vec<u8>, DeflateError> {
+    zstd::bulk::compress(plain, level).map_err(|source| DeflateError {
+        codec: Codec::Zstd,
+        len: plain.len(),
+        source,
+    })
+}
+
 fn gzip(plain: &[u8]) -> io::Result<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::new(GZIP_LEVEL));
     encoder.write_all(plain)?;

@@ -36,6 +36,6 @@ mod lz4;
 mod snappy;
 mod zstd;
 
-pub use deflate::{DeflateError, deflate};
+pub use deflate::{DeflateError, deflate, deflate_zstd};
 pub use error::InflateError;
 pub use inflate::{DEFAULT_LIMIT_BYTES, Inflater, PIECE_MAX_BYTES, inflate};

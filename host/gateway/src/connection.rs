@@ -1,8 +1,8 @@
 //! Serves a client: one half forwards its requests to a broker, and the other half passes on the responses.
 
-mod configs;
 mod expected;
 mod forwarding;
+mod hidden;
 mod responding;
 mod upstream;
 

@@ -18,7 +18,7 @@ type All = BTreeMap<String, (Problem, Instant)>;
 pub(crate) struct Problems(Mutex<All>);
 
 impl Problems {
-    /// Begins, continues or ends the problem of a subject.
+    /// Sets or ends the problem of a subject.
     pub(crate) fn set(&self, subject: &str, problem: Option<impl Display>, remedy: &str) {
         let mut all = self.current();
         let Some(problem) = problem.map(|problem| format!("{problem:#}")) else {

@@ -123,7 +123,7 @@ impl Store {
         {
             let (error, text) = (describe(created.error_code), created.error_message.unwrap_or_default());
             bail!(
-                "cannot create the topic {TOPIC}: create it with one partition and cleanup.policy=compact: {error}: {text}"
+                "cannot create the topic {TOPIC}: grant the user of --command-config Create on it, or create it with one partition and cleanup.policy=compact: {error}: {text}"
             );
         }
         Ok(())

@@ -58,7 +58,7 @@ const APIS: &[(i16, i16)] = &[
     (49, 1), // AlterClientQuotas
     (50, 0), // DescribeUserScramCredentials
     (51, 0), // AlterUserScramCredentials
-    (55, 1), // DescribeQuorum: version 2 has the addresses of controllers
+    (55, 2), // DescribeQuorum
     (57, 2), // UpdateFeatures
     (60, 2), // DescribeCluster
     (61, 0), // DescribeProducers

@@ -33,7 +33,7 @@ pub(crate) fn log_limit((connections_max, sockets_each): (usize, usize), partiti
             needed,
             connections_max,
             partitions,
-            "the limit of open files is too low, so partitions may go offline and connections may be refused: raise the hard limit (LimitNOFILE, ulimit -Hn) or reduce connections-max"
+            "the limit of open files is too low, so connections may be refused and a host's partitions may go offline: raise the hard limit (LimitNOFILE, ulimit -Hn) or reduce connections-max"
         );
     } else {
         tracing::info!(open_files_max = soft, needed, "limit of open files");

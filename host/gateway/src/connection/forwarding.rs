@@ -151,7 +151,9 @@ impl<'a> Forwarder<'a> {
 
     async fn forward(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
         let Frame { key, version, correlation_id, .. } = frame;
-        if !versions::is_offered(key, version) {
+        if !versions::is_offered(key, version)
+            || key == ApiKey::Produce.number() && version < ApiKey::Produce.api().min
+        {
             return Err(Closed::because(format!(
                 "the gateway does not offer version {version} of API {key}"
             )));

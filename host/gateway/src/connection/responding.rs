@@ -9,12 +9,13 @@ use tokio::time::timeout;
 use verbatim_net::Reader;
 use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Responses};
 use verbatim_protocol::frame::LENGTH_BYTES;
-use verbatim_protocol::messages::{DescribeConfigsRequest, ProduceRequest};
+use verbatim_protocol::messages::{DescribeConfigsRequest, DescribeQuorumRequest, ProduceRequest};
+use verbatim_protocol::protocol::Encodable;
 use verbatim_protocol::shape::{Limits, addresses};
-use verbatim_protocol::{ApiKey, RequestBody, Response, response};
+use verbatim_protocol::{ApiKey, RequestBody, response};
 
-use super::configs;
 use super::expected::{Expected, Forwarded};
+use super::hidden;
 use super::upstream::framed;
 use crate::shared::Shared;
 
@@ -74,9 +75,11 @@ impl<'a> Responder<'a> {
     async fn pass_on(&mut self, request: &Forwarded<'a>) -> Result<(), Closed> {
         let (length, brokers) = (self.length().await?, &self.shared.brokers);
         self.shared.counters.response_bytes.add(length + LENGTH_BYTES);
-        let (shape, has_configs) =
-            (addresses::shape(request.key, request.version), request.key == ApiKey::DescribeConfigs.number());
-        if shape.is_none() && !has_configs && request.refused.is_none() {
+        let (shape, key) = (addresses::shape(request.key, request.version), ApiKey::from_number(request.key));
+        if shape.is_none()
+            && request.refused.is_none()
+            && !matches!(key, Some(ApiKey::DescribeConfigs | ApiKey::DescribeQuorum))
+        {
             return self.stream(request, length).await;
         }
         let _reserved = self.client.reserve(length).await?;
@@ -91,19 +94,19 @@ impl<'a> Responder<'a> {
                 Closed::because(format!("its broker's response of API {} is malformed: {error}", request.key))
             })?;
         }
-        match request.refused.as_deref() {
-            Some((refused, _)) => {
-                self.client
-                    .write(edited::<ProduceRequest>(request, frame, |response| refused.restore(response))?)
-                    .await
+        let frame = match (key, request.refused.as_deref()) {
+            (_, Some((refused, _))) => {
+                edited::<ProduceRequest>(request, frame, |response| refused.restore(response))?
             }
-            None if has_configs => {
-                self.client
-                    .write(edited::<DescribeConfigsRequest>(request, frame, configs::hide_addresses)?)
-                    .await
+            (Some(ApiKey::DescribeConfigs), _) => {
+                edited::<DescribeConfigsRequest>(request, frame, hidden::configs)?
             }
-            None => self.client.write(framed(frame)).await,
-        }
+            (Some(ApiKey::DescribeQuorum), _) => {
+                edited::<DescribeQuorumRequest>(request, frame, hidden::controllers)?
+            }
+            _ => frame,
+        };
+        self.client.write(framed(frame)).await
     }
 
     /// Passes on a response piece by piece, so that a slow client slows down its broker's connection instead of using memory.
@@ -165,8 +168,7 @@ fn check_order(request: &Forwarded<'_>, frame: &[u8]) -> Result<(), Closed> {
         .ok_or_else(|| Closed::because("its broker has answered another request than the next one"))
 }
 
-/// Returns the whole frame of a changed response.
-fn edited<R: RequestBody<Response: Into<Response>>>(
+fn edited<R: RequestBody<Response: Encodable>>(
     request: &Forwarded<'_>,
     frame: Bytes,
     edit: impl FnOnce(&mut R::Response),
@@ -174,7 +176,10 @@ fn edited<R: RequestBody<Response: Into<Response>>>(
     let mut response =
         response::decode::<R>(request.version, frame, Limits::RESPONSE).map_err(Closed::because)?;
     edit(&mut response);
-    response::encode(request.version, request.correlation_id, &response.into()).map_err(Closed::because)
+    let mut frame = BytesMut::from(&request.correlation_id.to_be_bytes()[..]);
+    // The header has no tagged fields.
+    frame.put_bytes(0, usize::from(R::KEY.api().response_header_version(request.version) > 0));
+    response.encode(&mut frame, request.version).map(|()| frame.freeze()).map_err(Closed::because)
 }
 
 fn lost(error: io::Error) -> Closed {

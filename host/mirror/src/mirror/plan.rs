@@ -129,10 +129,7 @@ async fn compare(
     }
     topics.sort_by(|one, other| one.topic.cmp(&other.topic));
     let (of_groups, groups, more_warnings) = groups::plan(config, &planner.reach).await;
-    let is_notable = |item: &&Item| !matches!(item.state, State::Copied | State::Planned | State::Paused);
-    let different =
-        planner.items.iter().filter(|item| item.kind == Kind::Setting && item.state != State::Unknown);
-    notes.extend(described(different.chain(&of_groups).filter(is_notable)));
+    notes.extend(of_settings_and_groups(&planner.items, &of_groups));
     notes.extend(warnings.into_iter().chain(more_warnings));
     let copied = topics.iter().filter(|topic| matches!(topic.step, Step::Create | Step::GoOn));
     let names = copied.map(|topic| (topic.topic.clone(), topic.target_topic.clone())).collect();
@@ -141,16 +138,15 @@ async fn compare(
     items.extend([planner.items, of_groups, security.items].concat());
     let (plan, inventory) =
         (Plan { topics, groups, security: security.changes, notes }, Inventory::new(items));
-    Ok((
-        Preview {
-            plan,
-            inventory,
-            filling: planner.effort.sum(),
-            effort: planner.effort,
-            additions: security.additions,
-        },
-        security.error,
-    ))
+    let (effort, additions) = (planner.effort, security.additions);
+    Ok((Preview { plan, inventory, filling: effort.sum(), effort, additions }, security.error))
+}
+
+fn of_settings_and_groups(of_topics: &[Item], of_groups: &[Item]) -> Vec<String> {
+    let is_notable = |item: &&Item| !matches!(item.state, State::Copied | State::Planned | State::Paused);
+    let different =
+        of_topics.iter().filter(|item| item.kind == Kind::Setting && item.state != State::Unknown);
+    described(different.chain(of_groups).filter(is_notable))
 }
 
 /// Returns true for a notable item of the security settings that no change describes. Those of changes have their own text.

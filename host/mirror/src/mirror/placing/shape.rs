@@ -331,8 +331,8 @@ impl Append {
             let plain = Merged { codec: Some(Codec::None), ..merged }
                 .finish()?
                 .ok_or("there are no offsets to fill")?;
-            let payload =
-                zstd::bulk::compress(&plain.payload, START_LEVEL).map_err(|error| error.to_string())?;
+            let payload = verbatim_compression::deflate_zstd(&plain.payload, START_LEVEL)
+                .map_err(|error| error.to_string())?;
             Ok(Self {
                 attributes: plain.attributes.with_codec(Codec::Zstd),
                 payload: Bytes::copy_from_slice(&payload),

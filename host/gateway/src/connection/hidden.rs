@@ -1,14 +1,14 @@
-//! Hides the configs of brokers that contain their addresses.
+//! Hides the addresses for which the gateway has no port.
 
-use verbatim_protocol::messages::DescribeConfigsResponse;
+use verbatim_protocol::messages::{DescribeConfigsResponse, DescribeQuorumResponse};
 
 const BROKER: i8 = 4;
-/// The ends of their names.
+/// The ends of the names of configs with addresses.
 const NAMES: [&str; 6] =
     ["listeners", "host.name", "quorum.voters", "bootstrap.servers", "zookeeper.connect", "advertised.port"];
 
-/// Makes them look like passwords: sensitive, and without a value.
-pub(super) fn hide_addresses(response: &mut DescribeConfigsResponse) {
+/// Makes these configs look like passwords: sensitive, and without a value.
+pub(super) fn configs(response: &mut DescribeConfigsResponse) {
     let configs = response
         .results
         .iter_mut()
@@ -20,4 +20,8 @@ pub(super) fn hide_addresses(response: &mut DescribeConfigsResponse) {
         (config.value, config.is_sensitive) = (None, true);
         config.synonyms.iter_mut().for_each(|synonym| synonym.value = None);
     }
+}
+
+pub(super) fn controllers(response: &mut DescribeQuorumResponse) {
+    response.nodes.iter_mut().for_each(|node| node.listeners.clear());
 }
