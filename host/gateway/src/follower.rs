@@ -35,7 +35,15 @@ impl Follower {
         let mut follower =
             Self { shared, loader: Loader::default(), address, applied: None, registered: None };
         while follower.shared.rules.left().is_zero() {
-            follower.step().await?;
+            if let Err(error) = follower.step().await {
+                // It may be registered without being able to read that.
+                _ = follower
+                    .shared
+                    .store
+                    .write(&Vec::from_iter(follower.applied.iter().map(Registration::deleted)))
+                    .await;
+                return Err(error);
+            }
             sleep(DEPLOYMENTS_INTERVAL / 5).await;
         }
         Ok(follower)
@@ -150,16 +158,16 @@ pub(crate) async fn keep_following_brokers(shared: Arc<Shared>) {
 }
 
 pub(crate) async fn keep_reading_logins(shared: Arc<Shared>) {
+    let mut last = None;
     loop {
         sleep(INTERVAL).await;
-        let shared = Arc::clone(&shared);
-        let read = move || {
-            shared.problems.set(
-                "logins",
-                shared.logins.refresh().err(),
-                "Correct it. The gateway reads it again by itself.",
-            )
-        };
-        _ = tokio::task::spawn_blocking(read).await;
+        let reader = Arc::clone(&shared);
+        let Ok(read) = tokio::task::spawn_blocking(move || reader.logins.refresh()).await else { return };
+        let problem = read.err().map(|error| format!("{error:#}"));
+        if last.is_some() && problem.is_some() && last != problem {
+            tracing::warn!(problem, "the invalid logins have changed");
+        }
+        shared.problems.set("logins", problem.as_ref(), "Correct it. The gateway reads it again by itself.");
+        last = problem;
     }
 }

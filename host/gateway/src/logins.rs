@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use verbatim_net::client::Security;
 use verbatim_net::server::relay::{DerivedKeys, Identity};
 use verbatim_net::server::{Principal, Protection, ScramKeys, ScramMechanism};
@@ -90,9 +90,10 @@ impl Logins {
             };
             Some((name.to_owned(), same.unwrap_or_else(new)))
         }));
-        let invalid = read.values().find_map(|login| login.security.clone().err());
+        let invalid = Vec::from_iter(read.values().filter_map(|login| login.security.clone().err()));
         *self.by_name.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(read);
-        invalid.map_or(Ok(()), |problem| bail!(problem))
+        ensure!(invalid.is_empty(), invalid.join("; "));
+        Ok(())
     }
 
     fn security(&self, file: &Path) -> Result<Security, String> {

@@ -7,7 +7,7 @@ const BROKER: i8 = 4;
 const NAMES: [&str; 6] =
     ["listeners", "host.name", "quorum.voters", "bootstrap.servers", "zookeeper.connect", "advertised.port"];
 
-/// Makes these configs look like passwords: sensitive, and without a value.
+/// Removes the values of these configs.
 pub(super) fn configs(response: &mut DescribeConfigsResponse) {
     let configs = response
         .results
@@ -17,7 +17,7 @@ pub(super) fn configs(response: &mut DescribeConfigsResponse) {
     for config in configs
         .filter(|config| config.value.is_some() && NAMES.iter().any(|name| config.name.ends_with(name)))
     {
-        (config.value, config.is_sensitive) = (None, true);
+        config.value = None;
         config.synonyms.iter_mut().for_each(|synonym| synonym.value = None);
     }
 }
