@@ -56,7 +56,7 @@ impl Follower {
             self.shared.problems.set(
                 "deployments",
                 error,
-                "Restore the gateway's access to the topic. After 30 seconds without it, all writes stop.",
+                "Restore the gateway's access to the topic. After 30 seconds without it, all writes stop. If it was deleted, restart all gateways, and deploy the rules again.",
             );
         }
     }

@@ -116,7 +116,7 @@ impl Gateway {
         self.following.shutdown().await;
         if !matches!(tokio::time::timeout(LEAVE_MAX, follower::leave(&self.shared)).await, Ok(Ok(()))) {
             tracing::warn!(
-                "the cluster does not respond: the next deployment will wait for this gateway's lease to end"
+                "cannot tell the other gateways: the next deployment will wait for this gateway's lease to end"
             );
         }
         if let Some(endpoint) = self.endpoint {
