@@ -65,6 +65,7 @@ fuzz: ## fuzz each parser for FUZZ_SECONDS, or some of them, as in `make fuzz FU
 
 bench: build ## run the benchmarks, or one of them, as in `make bench BENCH=mirrormaker`
 	@for tool in kafka mirrormaker python; do sh tests/tools/$$tool.sh || exit; done
+	@sh tests/tools/kroxylicious.sh || true
 	$(CARGO) bench --locked --workspace --bench '$(BENCH)'
 
 plot: ## draw the comparison with MirrorMaker 2 in docs/images
