@@ -336,6 +336,28 @@ impl Frame {
     }
 }
 
+/// Returns an address that forwards one connection to `target` from another loopback IP address.
+///
+/// # Errors
+/// Fails if there is no free port.
+pub fn forward_from(source: &str, target: SocketAddr) -> anyhow::Result<SocketAddr> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?;
+    let elsewhere: SocketAddr = format!("{source}:0").parse()?;
+    thread::spawn(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async {
+            listener.set_nonblocking(true)?;
+            let (mut near, _) = tokio::net::TcpListener::from_std(listener)?.accept().await?;
+            let socket = tokio::net::TcpSocket::new_v4()?;
+            socket.bind(elsewhere)?;
+            let mut far = socket.connect(target).await?;
+            tokio::io::copy_bidirectional(&mut near, &mut far).await
+        })
+    });
+    Ok(address)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -23,8 +23,8 @@ pub const ADMIN: &str = "admin";
 pub const PASSWORD: &str = "admin's secret";
 /// The time after which clients must authenticate again over SASL_PLAINTEXT, in milliseconds.
 pub const SESSION_MS: u64 = 2_000;
-/// The expected issuer and audience of tokens.
-const ISSUER: &str = "https://issuer.example";
+/// The expected issuer of tokens.
+pub const ISSUER: &str = "https://issuer.example";
 
 /// A host that requires encryption, authentication and permissions.
 #[derive(Debug)]
@@ -36,8 +36,7 @@ pub struct SecuredHost {
     folder: TempDir,
     /// The addresses for SASL_SSL, SSL and SASL_PLAINTEXT.
     addresses: [SocketAddr; 3],
-    /// The private key of the issuer of tokens.
-    tokens: Vec<u8>,
+    tokens: Issuer,
 }
 
 impl SecuredHost {
@@ -57,11 +56,7 @@ impl SecuredHost {
         let Some(configs) = tools::find("kafka-configs")? else { return Ok(None) };
         let folder = tempfile::Builder::new().prefix("verbatim-secured-host-").tempdir()?;
         make_authority(folder.path())?;
-        let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_FIXED_SIGNING);
-        let tokens = EcdsaKeyPair::generate_pkcs8(algorithm, &random).map_err(|_| anyhow!("no key"))?;
-        let issuer = EcdsaKeyPair::from_pkcs8(algorithm, tokens.as_ref(), &random)
-            .map_err(|error| anyhow!("no key: {error}"))?;
-        fs::write(folder.path().join("keys.json"), keys(issuer.public_key().as_ref()).to_string())?;
+        let tokens = Issuer::new(&folder.path().join("keys.json"))?;
         let file = folder.path().join("listeners.properties");
         fs::write(&file, properties(folder.path()))?;
         let addresses = [free_address()?, free_address()?, free_address()?];
@@ -76,7 +71,7 @@ impl SecuredHost {
             &format!("SASL_SSL://{sasl_ssl},SSL://{ssl},INTERNAL://{sasl}"),
         ]);
         let host = home.start()?;
-        let secured = Self { host, home, folder, addresses, tokens: tokens.as_ref().to_vec() };
+        let secured = Self { host, home, folder, addresses, tokens };
         secured.add_user(&configs, ADMIN, PASSWORD)?;
         Ok(Some(secured))
     }
@@ -169,14 +164,40 @@ impl SecuredHost {
     /// # Errors
     /// Fails if the token cannot be signed.
     pub fn token(&self, user: &str, seconds: i64, issuer: Option<&str>) -> anyhow::Result<String> {
+        self.tokens.token(user, seconds, issuer)
+    }
+}
+
+/// The private key of an issuer of tokens for the audience `kafka`.
+#[derive(Debug)]
+pub struct Issuer(Vec<u8>);
+
+impl Issuer {
+    /// Creates a key, and writes its public part to this file.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be written.
+    pub fn new(file: &Path) -> anyhow::Result<Self> {
+        let (random, algorithm) = (SystemRandom::new(), &ECDSA_P256_SHA256_FIXED_SIGNING);
+        let tokens = EcdsaKeyPair::generate_pkcs8(algorithm, &random).map_err(|_| anyhow!("no key"))?;
+        let issuer = EcdsaKeyPair::from_pkcs8(algorithm, tokens.as_ref(), &random)
+            .map_err(|error| anyhow!("no key: {error}"))?;
+        fs::write(file, keys(issuer.public_key().as_ref()).to_string())?;
+        Ok(Self(tokens.as_ref().to_vec()))
+    }
+
+    /// Works like [`SecuredHost::token`].
+    ///
+    /// # Errors
+    /// Fails if the token cannot be signed.
+    pub fn token(&self, user: &str, seconds: i64, issuer: Option<&str>) -> anyhow::Result<String> {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_secs();
         let expires = i64::try_from(now)?.saturating_add(seconds);
-        let mut claims =
-            json!({ "sub": user, "exp": expires, "iss": issuer.unwrap_or(ISSUER), "aud": "kafka" });
+        let mut claims = json!({ "sub": user, "iat": now, "exp": expires, "iss": issuer.unwrap_or(ISSUER), "aud": "kafka" });
         // An empty issuer stands for a token without one.
         claims.as_object_mut().into_iter().for_each(|claims| claims.retain(|_, value| *value != ""));
         let header = Header { kid: Some("one".to_owned()), ..Header::new(Algorithm::ES256) };
-        Ok(jsonwebtoken::encode(&header, &claims, &EncodingKey::from_ec_der(&self.tokens))?)
+        Ok(jsonwebtoken::encode(&header, &claims, &EncodingKey::from_ec_der(&self.0))?)
     }
 }
 

@@ -5,9 +5,7 @@ use super::requests::{DOOMED, EXISTING, GROUP, KEPT, commit, find_coordinator, t
 use anyhow::ensure;
 use std::any::Any;
 use std::cell::Cell;
-use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
-use tokio::net::TcpSocket;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_net::client::Security;
 use verbatim_protocol::messages::create_acls_request::AclCreation;
@@ -16,6 +14,7 @@ use verbatim_protocol::messages::{CreateAclsRequest, DeleteAclsRequest};
 use verbatim_tests::client::Client;
 use verbatim_tests::host::{Home, free_address};
 use verbatim_tests::kafka::Kafka;
+use verbatim_tests::proxy::forward_from;
 
 /// The address from which the administrator of a host connects, because a host does not authenticate clients.
 const ELSEWHERE: &str = "127.0.0.2";
@@ -82,7 +81,7 @@ impl Side {
         host.stop()?;
         let home = home.without_arguments().arguments(&["--authorizer"]);
         let host = home.start()?;
-        let admin = Client::connect(forward_from_elsewhere(host.address())?)?;
+        let admin = Client::connect(forward_from(ELSEWHERE, host.address())?)?;
         let client = Client::connect(host.address())?;
         Self { admin, admin_config: None, client, applied: Cell::new(0), _server: Box::new((host, home)) }
             .prepared()
@@ -138,23 +137,4 @@ fn create(admin: &Client, acls: Vec<AclCreation>) -> anyhow::Result<()> {
     let response = admin.call(&CreateAclsRequest::default().with_creations(acls))?;
     ensure!(response.results.iter().all(|result| result.error_code == 0), "{response:?}");
     Ok(())
-}
-
-/// Returns an address that forwards one connection to `target` from [`ELSEWHERE`].
-fn forward_from_elsewhere(target: SocketAddr) -> anyhow::Result<SocketAddr> {
-    let listener = TcpListener::bind((HERE, 0))?;
-    let address = listener.local_addr()?;
-    let elsewhere: SocketAddr = format!("{ELSEWHERE}:0").parse()?;
-    std::thread::spawn(move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(async {
-            listener.set_nonblocking(true)?;
-            let (mut near, _) = tokio::net::TcpListener::from_std(listener)?.accept().await?;
-            let socket = TcpSocket::new_v4()?;
-            socket.bind(elsewhere)?;
-            let mut far = socket.connect(target).await?;
-            tokio::io::copy_bidirectional(&mut near, &mut far).await
-        })
-    });
-    Ok(address)
 }
