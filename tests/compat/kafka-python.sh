@@ -37,15 +37,16 @@ list) pytest --collect-only -q test/integration | sed -n 's,^test/integration/\(
 run)
     export PLAINTEXT_ADDRESS="$2"
     seconds=$3
+    log=${RUN_LOG:-$tools/kafka-python-run.log}
     shift 3
     for test in "$@"; do
         set -- "$@" "test/integration/$test"
         shift
     done
     pytest -v --tb=short --show-capture=no --timeout "$seconds" --timeout-method=signal -rA "$@" \
-        >"$tools/kafka-python-run.log" 2>&1 || true
+        >"$log" 2>&1 || true
     sed -n -e 's,^PASSED test/integration/\([^ ]*\).*,pass \1,p' -e 's,^FAILED test/integration/\([^ ]*\).*,fail \1,p' \
-        -e 's,^ERROR test/integration/\([^ ]*\).*,fail \1,p' "$tools/kafka-python-run.log"
-    sed -n 's,^test/integration/\([^ ]*\) SKIPPED.*,skip \1,p' "$tools/kafka-python-run.log"
+        -e 's,^ERROR test/integration/\([^ ]*\).*,fail \1,p' "$log"
+    sed -n 's,^test/integration/\([^ ]*\) SKIPPED.*,skip \1,p' "$log"
     ;;
 esac

@@ -26,8 +26,8 @@ const EXCLUDED_SECONDS: u32 = 10;
 /// The time limit for a script.
 const PATIENCE: Duration = Duration::from_secs(300);
 /// The user that the tests of kafka-python expect.
-const USER: &str = "alice";
-const PASSWORD: &str = "alice-secret";
+pub(super) const USER: &str = "alice";
+pub(super) const PASSWORD: &str = "alice-secret";
 
 #[test]
 fn franz_go() -> anyhow::Result<()> {
@@ -45,8 +45,7 @@ fn suite(name: &str, fetched: &str) -> anyhow::Result<()> {
         return Ok(());
     }
     let list = List::read(name)?;
-    let there: BTreeSet<String> = succeed(script(name).arg("list"))?.lines().map(str::to_owned).collect();
-    list.must_be_of(&there)?;
+    list.must_be_of(&tests_of(name)?)?;
     let broker = Broker::start()?;
     let host = &broker.host;
     let wanted: Vec<&str> = list.run.iter().map(String::as_str).collect();
@@ -124,26 +123,15 @@ struct Broker {
 
 impl Broker {
     fn start() -> anyhow::Result<Self> {
-        let (sasl, tls, certificates) = (free_address()?, free_address()?, TempDir::new()?);
+        let (sasl, tls, certificates) = (free_address()?, free_address()?, listener_files()?);
         let file = |name: &str| certificates.path().join(name).display().to_string();
-        make_authority(certificates.path())?;
-        // kafka-python expects this name.
-        fs::rename(file("ca.pem"), file("ca-cert"))?;
-        let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-        let properties = format!(
-            "ssl.keystore.location={}\n\
-             sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512\n\
-             plain.sasl.jaas.config={module} user_{USER}=\"{PASSWORD}\";\n",
-            file("server.pem")
-        );
-        fs::write(file("listeners.properties"), properties)?;
         let home = Home::new()?
             .arguments(&["--group-session-ms-min=1000", "--group-initial-rebalance-delay-ms=0"])
             .arguments(&["--authorizer", "--allow-everyone-if-no-acl-found"])
             .arguments(&["--listener-config", &file("listeners.properties")])
             .arguments(&["--listen", &format!("SASL_PLAINTEXT://{sasl},SSL://{tls}")]);
         let host = home.start()?;
-        add_scram_user(&host)?;
+        add_scram_user(host.address())?;
         Ok(Self { host, sasl, tls, certificates, _home: home })
     }
 
@@ -153,16 +141,43 @@ impl Broker {
         script.args(["run", &self.host.bootstrap(), &seconds.to_string()]).args(tests);
         script.env("SASL_ADDRESS", self.sasl.to_string()).env("SASL_LOGIN", format!("{USER}:{PASSWORD}"));
         script.env("TLS_ADDRESS", self.tls.to_string()).env("TLS_FOLDER", self.certificates.path());
-        let lines = succeed(&mut script)?;
-        let results = lines.lines().filter_map(|line| line.split_once(' '));
-        Ok(results.map(|(result, test)| (test.to_owned(), result.to_owned())).collect())
+        Ok(results_in(&succeed(&mut script)?))
     }
 }
 
+/// Returns the names of all tests of a suite.
+pub(super) fn tests_of(name: &str) -> anyhow::Result<BTreeSet<String>> {
+    Ok(succeed(script(name).arg("list"))?.lines().map(str::to_owned).collect())
+}
+
+/// Returns the result of each test in the output of a script.
+pub(super) fn results_in(lines: &str) -> BTreeMap<String, String> {
+    let results = lines.lines().filter_map(|line| line.split_once(' '));
+    results.map(|(result, test)| (test.to_owned(), result.to_owned())).collect()
+}
+
+/// Creates a folder with certificates and `listeners.properties`.
+pub(super) fn listener_files() -> anyhow::Result<TempDir> {
+    let certificates = TempDir::new()?;
+    let file = |name: &str| certificates.path().join(name).display().to_string();
+    make_authority(certificates.path())?;
+    // kafka-python expects this name.
+    fs::rename(file("ca.pem"), file("ca-cert"))?;
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let properties = format!(
+        "ssl.keystore.location={}\n\
+         sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512\n\
+         plain.sasl.jaas.config={module} user_{USER}=\"{PASSWORD}\";\n",
+        file("server.pem")
+    );
+    fs::write(file("listeners.properties"), properties)?;
+    Ok(certificates)
+}
+
 /// Adds the user for both SCRAM mechanisms. Kafka's own tool would make these suites depend on Java.
-fn add_scram_user(host: &Host) -> anyhow::Result<()> {
+pub(super) fn add_scram_user(broker: SocketAddr) -> anyhow::Result<()> {
     let (salt, iterations) = (b"salt of the tests", NonZeroU32::new(4_096).context("no iterations")?);
-    let client = Client::connect(host.address())?;
+    let client = Client::connect(broker)?;
     for (mechanism, algorithm, len) in
         [(1, pbkdf2::PBKDF2_HMAC_SHA256, 32), (2, pbkdf2::PBKDF2_HMAC_SHA512, 64)]
     {
@@ -181,7 +196,7 @@ fn add_scram_user(host: &Host) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn script(name: &str) -> Command {
+pub(super) fn script(name: &str) -> Command {
     let mut script = Command::new("sh");
     script.arg(workspace().join("tests/compat").join(name).with_extension("sh"));
     script

@@ -196,10 +196,10 @@ fn a_mirror_continues_with_further_rules_and_verify_names_them() -> anyhow::Resu
 }
 
 /// A folder with the rule as `suffix.wasm`, and with another digest as `second.wasm`.
-struct Folder(TempDir);
+pub(super) struct Folder(pub(super) TempDir);
 
 impl Folder {
-    fn new() -> anyhow::Result<Self> {
+    pub(super) fn new() -> anyhow::Result<Self> {
         let (folder, rule) = (TempDir::new()?, verbatim_artifact::suffix_rule()?);
         fs::write(folder.path().join("suffix.wasm"), rule)?;
         // A custom section with the name `n`, large enough for several records of `__verbatim`.
@@ -217,12 +217,12 @@ impl Folder {
         Ok(command)
     }
 
-    fn module(&self, arguments: &[&str]) -> anyhow::Result<Output> {
+    pub(super) fn module(&self, arguments: &[&str]) -> anyhow::Result<Output> {
         run::run(&mut self.command(arguments)?, b"")
     }
 
     /// Builds the rule `check` from the body of its function in C. `options` are those of `module build`.
-    fn build_in_c(&self, file: &str, body: &str, options: &[&str]) -> anyhow::Result<()> {
+    pub(super) fn build_in_c(&self, file: &str, body: &str, options: &[&str]) -> anyhow::Result<()> {
         let dir = format!("{file}.project");
         self.module(&["new", "check", "--language", "c", "--dir", &dir])?.success()?;
         let head = "#include \"glue.h\"\nverdict judge(struct record record, int64_t time) { (void)record; (void)time;";
@@ -239,7 +239,7 @@ impl Folder {
     }
 }
 
-fn fails(output: anyhow::Result<Output>, expected: &str) -> anyhow::Result<()> {
+pub(super) fn fails(output: anyhow::Result<Output>, expected: &str) -> anyhow::Result<()> {
     let output = output?;
     ensure!(
         !output.status.success() && format!("{output}").contains(expected),
@@ -261,7 +261,7 @@ fn problem(host: &Host, topic: &str) -> anyhow::Result<Option<String>> {
         .find(|one| one.contains(&format!(r#""subject":"topic {topic}""#))))
 }
 
-fn write(client: &Client, topic: &str, values: &[&str]) -> anyhow::Result<Response> {
+pub(super) fn write(client: &Client, topic: &str, values: &[&str]) -> anyhow::Result<Response> {
     client.produce((topic, 0), None, &batch(0, -1, values)?)
 }
 

@@ -10,6 +10,7 @@ pub mod comparison;
 pub mod connect;
 pub mod distance;
 pub mod exact;
+pub mod gateway;
 pub mod host;
 mod java;
 pub mod kafka;

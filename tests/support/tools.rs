@@ -88,6 +88,15 @@ pub fn find(name: &str) -> anyhow::Result<Option<Tool>> {
     found(name, program.map(|program| Tool { program, script: None, class: None }))
 }
 
+/// Finds one of Kafka's tools by its class in the package `org.apache.kafka.tools`, also if it has no command.
+///
+/// # Errors
+/// Fails if Kafka is missing and tools are required.
+pub fn of_kafka(class: &str) -> anyhow::Result<Option<Tool>> {
+    let class = Some(format!("org.apache.kafka.tools.{class}"));
+    Ok(find("java-runner")?.map(|runner| Tool { class, ..runner }))
+}
+
 /// Finds a script in `tests/tools/python`, which is run with the Python installation that has the Kafka clients.
 ///
 /// # Errors

@@ -121,10 +121,11 @@ go_module() {
 go_test() {
     cd "$1"
     binary=$2
+    log=${RUN_LOG:-$binary.log}
     seconds=$5
     shift 5
     names=$(printf '|%s' "$@")
-    "$binary" -test.v -test.parallel 8 -test.timeout "${seconds}s" -test.run "^(${names#|})\$" >"$binary.log" 2>&1 || true
+    "$binary" -test.v -test.parallel 8 -test.timeout "${seconds}s" -test.run "^(${names#|})\$" >"$log" 2>&1 || true
     sed -n -e 's/^--- PASS: \([^ ]*\).*/pass \1/p' -e 's/^--- FAIL: \([^ ]*\).*/fail \1/p' \
-        -e 's/^--- SKIP: \([^ ]*\).*/skip \1/p' "$binary.log"
+        -e 's/^--- SKIP: \([^ ]*\).*/skip \1/p' "$log"
 }

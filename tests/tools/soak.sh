@@ -3,7 +3,7 @@
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
-all="api crates simulation migrate direct mirror sources cluster modules packages host"
+all="api crates simulation migrate direct mirror sources cluster modules gateway packages host"
 manual='(^|::)manual_'
 cd "$workspace" || exit
 export VERBATIM_SOAK=1
@@ -17,13 +17,14 @@ suites() {
     sources) echo 'sources|secured|kerberos' ;;
     cluster) echo 'cluster' ;;
     modules) echo 'module_[a-z]*|rules|misbehaving|busy|no_compiler' ;;
+    gateway) echo 'gateway[a-z_]*' ;;
     packages) echo 'packages' ;;
     esac
 }
 
 install() {
     case $1 in
-    migrate | host) sh "$here/chromium.sh" ;;
+    migrate | gateway | host) sh "$here/chromium.sh" ;;
     sources) sh "$here/zookeeper.sh" 3.6.2 2.4.1 2.1.1 ;;
     cluster) sh "$here/kafka-version.sh" 3.8.1 3.9.1 4.0.0 4.1.0 4.2.0 4.3.0 ;;
     esac
