@@ -134,7 +134,7 @@ fn exchange(
         } else {
             sent.context("cannot send the request to the host")?;
             read.context("cannot read the host's response")?;
-            bail!("the host closed the connection without a response; its log shows the reason");
+            bail!("the host or gateway closed the connection without a response; its log shows the reason");
         }
     }
 }

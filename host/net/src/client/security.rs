@@ -109,12 +109,17 @@ impl Security {
     #[doc(hidden)]
     #[must_use]
     pub fn is_anonymous(&self) -> bool {
-        self.sasl.is_none() && !self.tls.as_ref().is_some_and(|tls| tls.has_identity())
+        self.sasl.is_none() && !self.has_certificate()
     }
 
-    /// Replaces the login by the message of another client. Returns `None` without SASL.
+    fn has_certificate(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.has_identity())
+    }
+
+    /// Replaces the login by the message of another client. Returns `None` without SASL, or with a client certificate, which
+    /// might grant something too.
     pub(crate) fn presenting(&self, mechanism: &'static str, message: Secret) -> Option<Self> {
-        self.sasl.as_ref().map(|_| Self {
+        self.sasl.as_ref().filter(|_| !self.has_certificate()).map(|_| Self {
             tls: self.tls.clone(),
             sasl: Some(Arc::new(Sasl::presenting(mechanism, message))),
         })
