@@ -11,7 +11,7 @@ use verbatim_tests::workspace;
 const RULE: &str = "bundled:json-schema";
 const SCHEMA: &str = r#"{
     "required": ["a \" b\\"],
-    "properties": { "to tal": { "multipleOf": 0.01 } }
+    "properties": { "to tal": { "multipleOf": 0.01, "minimun": 0 } }
 }"#;
 const VALID: &str = r#"{"a \" b\\": 1, "to tal": 19.99}"#;
 
@@ -31,6 +31,10 @@ fn a_schema_file_and_one_command_protect_a_topic() -> anyhow::Result<()> {
     let deployed = deploy(&Vec::from_iter(saved.encode_utf16().flat_map(u16::to_le_bytes)))?;
     ensure!(
         deployed.status.success() && deployed.stderr.contains("refuses 1 of 2 recent records"),
+        "{deployed}"
+    );
+    ensure!(
+        deployed.stderr.contains("`minimun` in the schema checks nothing: did you mean `minimum`?"),
         "{deployed}"
     );
     for (schema, expected) in [

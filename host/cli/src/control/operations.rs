@@ -59,6 +59,10 @@ fn perform(
         }
         Operation::Deploy { name, topics, exclude, config, shadow, dry_run, force, .. } => {
             deployed(select(&topics, &exclude, choosing, requester).and_then(|topics| {
+                if !topics.is_empty() && choosing.site().is_some_and(|site| site.forwards()) {
+                    requester
+                        .report("note: repeat this command for topics that are created later".to_owned());
+                }
                 let mut deployment = Deployment::new(module);
                 (deployment.name, deployment.topics, deployment.keys) = (name, topics, config);
                 (deployment.shadow, deployment.dry_run, deployment.force) =

@@ -100,8 +100,10 @@ impl Progress {
     pub(super) fn show(&mut self, status: &Status) -> anyhow::Result<()> {
         let (now, mut totals) = (Instant::now(), Totals::of(&status.snapshot.partitions));
         self.meter.measure(&mut totals, now);
-        if totals.records == 0 && totals.count(|state| !is_healthy(state)) == 0 {
-            // There is no rate while only fillers are written.
+        if (totals.records == 0 || totals.remaining_bytes == Some(0) && totals.percent != Some(100))
+            && totals.count(|state| !is_healthy(state)) == 0
+        {
+            // There is no rate while only fillers are written, or while the target stores a log start.
             totals.remaining_seconds =
                 self.expected.and_then(|at| at.checked_duration_since(now)).map(|left| left.as_secs());
         }

@@ -7,6 +7,7 @@ use serde_json::Value;
 use verbatim_protocol::files::read_text_within;
 
 use super::super::Usage;
+use super::super::terminal::print_message;
 
 const KEY: &str = "json-schema.schema";
 const FILE_MIB_MAX: u32 = 1;
@@ -42,6 +43,7 @@ fn read(file: &Path) -> Result<String, String> {
     let text = read_text_within(file, FILE_MIB_MAX).map_err(|error| error.to_string())?;
     let json = serde_json::from_str(&text)
         .map_err(|error| format!("it must be one JSON value without comments: {error}"))?;
+    warn_of_typos(&json);
     // A sample record or the response of a schema registry is a valid schema too, and would protect nothing.
     if let Value::Object(members) = json
         && !members.is_empty()
@@ -57,6 +59,41 @@ fn read(file: &Path) -> Result<String, String> {
         ));
     }
     Ok(compact)
+}
+
+/// Warns of names that resemble a keyword. A schema may have any other member, which checks nothing.
+fn warn_of_typos(schema: &Value) {
+    schema.as_array().into_iter().flatten().for_each(warn_of_typos);
+    for (name, value) in schema.as_object().into_iter().flatten() {
+        match name.as_str() {
+            "$defs" | "definitions" | "dependentSchemas" | "patternProperties" | "properties" => {
+                value.as_object().into_iter().flat_map(|named| named.values()).for_each(warn_of_typos);
+            }
+            "additionalProperties"
+            | "allOf"
+            | "anyOf"
+            | "contains"
+            | "else"
+            | "if"
+            | "items"
+            | "not"
+            | "oneOf"
+            | "prefixItems"
+            | "then" => warn_of_typos(value),
+            _ if CONSTRAINTS.split(' ').any(|keyword| keyword == name) => {}
+            _ => {
+                let distances =
+                    CONSTRAINTS.split(' ').map(|keyword| (strsim::osa_distance(keyword, name), keyword));
+                if let Some((_, keyword)) =
+                    distances.min().filter(|(distance, keyword)| *distance <= keyword.len() / 4)
+                {
+                    print_message(&format!(
+                        "warning: `{name}` in the schema checks nothing: did you mean `{keyword}`?"
+                    ));
+                }
+            }
+        }
+    }
 }
 
 /// Removes the white space between the tokens of valid JSON. Writing the parsed value instead could change its numbers.

@@ -55,9 +55,9 @@ pub(super) async fn wait(
             !requester.is_disconnected() && begun.elapsed() < LOAD_MAX,
             "these gateways have not followed yet: {awaited}"
         );
-        if begun.elapsed() > SLOW && !std::mem::replace(&mut is_explained, true) {
+        if begun.elapsed() > SLOW && !behind.is_empty() && !std::mem::replace(&mut is_explained, true) {
             requester.report(format!(
-                "waiting for {awaited}; a gateway that was killed takes {} s",
+                "waiting for {awaited} to compile the module, or up to {} s for a gateway that does not respond",
                 LEASE.as_secs()
             ));
         }

@@ -43,7 +43,9 @@ impl<'a> Selection<'a> {
             )));
         }
         if deployment.topics.is_empty() && !given.is_empty() {
-            return Err(DeployError::Invalid("keys belong to topics: name them with --topics".to_owned()));
+            return Err(DeployError::Invalid(
+                "schemas and other keys belong to topics: name them with --topics".to_owned(),
+            ));
         }
         let (selected, is_rule) = (name.to_owned(), module.is_rule());
         let mut selection = Self::of(

@@ -276,7 +276,8 @@ impl StatusHandle {
             inner = lock(&self.inner);
         }
         let moved = end.saturating_sub(inner.status.end);
-        inner.sizes.copied(amount.bytes, moved);
+        let above_start = moved.min(end.saturating_sub(inner.status.source_start));
+        inner.sizes.copied(amount.bytes, above_start);
         if amount.last_ms > 0 {
             inner.copied_ms = Some(amount.last_ms);
         }

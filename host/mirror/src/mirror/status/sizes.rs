@@ -10,6 +10,8 @@
 /// The remaining offsets are assumed to have at most this multiple of the log's average size. Larger values
 /// result from sizes that include other data.
 const DENSITY_MAX: u64 = 4;
+/// Kafka's default size of a segment. Only the first one can have records below the log start offset.
+const DELETED_BYTES_MAX: u64 = 1 << 30;
 
 /// The known sizes of one partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -82,9 +84,17 @@ impl Sizes {
         if behind == 0 {
             return Some(0);
         }
-        let (bytes, offsets) = self.like.or(Some(self.copied)).filter(|(_, offsets)| *offsets > 0)?;
-        let lacking = u128::from(bytes).saturating_mul(u128::from(behind)).div_ceil(u128::from(offsets));
-        u64::try_from(lacking).ok()
+        let by = |(bytes, offsets): (u64, u64)| {
+            let lacking = (offsets > 0)
+                .then(|| u128::from(bytes).saturating_mul(behind.into()).div_ceil(offsets.into()));
+            u64::try_from(lacking?).ok()
+        };
+        let lacking = by(self.like.unwrap_or(self.copied))?;
+        // After DeleteRecords, most of the source's size can be records that no one can read.
+        let may_be_deleted = at.source_start > 0 && lacking <= DELETED_BYTES_MAX;
+        let by_copied =
+            by(self.copied).filter(|bytes| may_be_deleted && (1..lacking / DENSITY_MAX).contains(bytes));
+        by_copied.or(Some(lacking))
     }
 
     /// Returns true while the size of the copy is unknown.
@@ -146,6 +156,16 @@ mod tests {
         // The source was compacted, or stores older data elsewhere.
         sizes.source_is(90, at(99, 100));
         assert_eq!(sizes.lacking_bytes(at(99, 100)), Some(1));
+    }
+
+    #[test]
+    fn deleted_records_do_not_count_once_something_is_copied() {
+        let at = |end| Offsets { end, source_start: 500_000, source_end: 501_000 };
+        let mut sizes = Sizes::default();
+        sizes.found(0);
+        sizes.copied(10_000, 250);
+        sizes.source_is(7_000_000, at(500_250));
+        assert_eq!(sizes.lacking_bytes(at(500_250)), Some(30_000));
     }
 
     #[test]

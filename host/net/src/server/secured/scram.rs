@@ -228,7 +228,7 @@ mod tests {
     fn the_proof_of_the_standard_is_accepted() {
         let (mut salted, salt) = ([0; 32], BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap());
         let iterations = 4_096.try_into().unwrap();
-        ring::pbkdf2::derive(ring::pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, b"pencil", &mut salted);
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, b"pencil", &mut salted);
         let nonce = "rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
         let exchange = Exchange {
             mechanism: ScramMechanism::Sha256,
