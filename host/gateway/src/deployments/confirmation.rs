@@ -57,7 +57,7 @@ pub(super) async fn wait(
         );
         if begun.elapsed() > SLOW && !behind.is_empty() && !std::mem::replace(&mut is_explained, true) {
             requester.report(format!(
-                "waiting for {awaited} to compile the module, or up to {} s for a gateway that does not respond",
+                "waiting for {awaited} to compile the module, or up to {} s if it was killed",
                 LEASE.as_secs()
             ));
         }
