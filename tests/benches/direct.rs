@@ -39,7 +39,8 @@ const TOPICS: [(Topic, &[Distant]); 8] = [
     (Topic::UNCOMPRESSED, NEAR),
     (Topic::SINGLE, NEAR),
 ];
-const MANY: Topic = Topic { name: "memory", partitions: 10_000, start: 10_000, ..Topic::LZ4 };
+/// A controller creates fewer than 10,000 partitions at once.
+const MANY: Topic = Topic { name: "memory", partitions: 9_900, ..Topic::LZ4 };
 /// The log start offset that fillers must reach.
 const START: u32 = 150_000_000;
 /// The number of partitions with transactions.
