@@ -37,6 +37,7 @@ mod groups;
 mod host;
 mod last_look;
 mod leftovers;
+mod live;
 mod machine;
 mod observers;
 mod obstacles;
@@ -63,6 +64,7 @@ use clusters::Clusters;
 pub use config::{HostOptions, MigrationConfig};
 pub use host::PlannedHost;
 pub use leftovers::LeftBehind;
+pub use live::{GatewayClient, LiveOptions, LivePlan};
 pub use plan::{Change, ChangeKind, Plan, PlannedTopic, Step};
 pub use report::{MovedTopic, Report, Stopped};
 pub use status::{Phase, Replicas, Status};
@@ -82,7 +84,7 @@ impl Migration {
     pub fn new(config: MigrationConfig) -> Self {
         let config = config.in_its_direction();
         let clusters = Clusters::new(&config);
-        let status = watch::Sender::new(Status::new(&clusters));
+        let status = watch::Sender::new(Status::new(&clusters, config.live.is_some()));
         Self { config, clusters, status, confirmed: CancellationToken::new(), stop: CancellationToken::new() }
     }
 

@@ -11,7 +11,7 @@ use anyhow::Context as _;
 use clap::Args;
 use serde::Serialize;
 use verbatim_admin::connect::{Side, reach};
-use verbatim_gateway::{Config, Gateway as Running, Logins};
+use verbatim_gateway::{Config, Gateway as Running};
 use verbatim_modules::Modules;
 
 use super::budgets::Budgets;
@@ -72,16 +72,19 @@ struct Started {
 }
 
 async fn serve(
-    (config, logins): (Config, Logins),
+    config: Config,
     modules: Arc<Modules>,
     remote: Option<Remote>,
     output: Output,
 ) -> anyhow::Result<()> {
     let mut signals = Signals::new()?;
-    let (cluster, connections_max) = (config.cluster.bootstrap.join(","), config.limits.connections_max);
+    let connections_max = config.limits.connections_max;
     let starting = async {
-        reach(&config.cluster, Side::CLUSTER).await?;
-        Running::start(config, logins, Arc::clone(&modules)).await
+        // After a live migration, this cluster may have gone.
+        if config.target.is_none() {
+            reach(&config.cluster.own, Side::CLUSTER).await?;
+        }
+        Running::start(config, Arc::clone(&modules)).await
     };
     let gateway = tokio::select! {
         started = starting => started.context("cannot start the gateway")?,
@@ -96,7 +99,7 @@ async fn serve(
         let started = Started {
             version: crate::VERSION,
             listen,
-            cluster,
+            cluster: gateway.cluster(),
             brokers,
             metrics_listen,
             control_listen: control.remote,

@@ -1,4 +1,4 @@
-//! The brokers of the cluster, and the port on which the gateway stands for each.
+//! The brokers of the cluster, and the port on which the gateway stands for each. Those of two clusters share a port if they share an id.
 
 mod slots;
 
@@ -15,6 +15,7 @@ use verbatim_broker::Listener;
 use verbatim_client::cluster::Broker;
 
 pub(crate) use self::slots::Slots;
+use crate::side::Role;
 
 /// The time after which the slot of a broker that has gone is free for another one.
 const KEPT: Duration = Duration::from_secs(24 * 3_600);
@@ -34,7 +35,9 @@ pub(crate) struct Brokers {
 
 #[derive(Default)]
 struct State {
-    nodes: BTreeMap<i32, Node>,
+    nodes: BTreeMap<(Role, i32), Node>,
+    /// The time at which each id was last named by a cluster, or first by the stored slots.
+    seen: BTreeMap<i32, Instant>,
     slots: Slots,
     /// The port of each slot that is open.
     ports: BTreeMap<u16, u16>,
@@ -43,10 +46,8 @@ struct State {
 }
 
 struct Node {
-    /// Unknown if the broker has not run since the gateway started.
-    address: Option<String>,
+    address: String,
     is_running: bool,
-    seen: Instant,
 }
 
 #[derive(Serialize)]
@@ -71,24 +72,35 @@ impl Brokers {
         Ok((Self { bootstrap, host, shift, has_any_ports, sockets, state: Mutex::default() }, opened))
     }
 
-    /// Takes over the running brokers and the stored slots. Returns the slots as they should be stored.
-    pub(crate) fn update(&self, running: Vec<Broker>, stored: &Slots) -> Slots {
-        let (state, seen) = (&mut *self.state(), Instant::now());
-        state.nodes.values_mut().for_each(|node| node.is_running = false);
+    /// Takes over the running brokers of a cluster.
+    pub(crate) fn update(&self, role: Role, running: Vec<Broker>) {
+        let state = &mut *self.state();
+        state
+            .nodes
+            .iter_mut()
+            .filter(|((its, _), _)| *its == role)
+            .for_each(|(_, node)| node.is_running = false);
         for Broker { id, address } in running {
-            state.nodes.insert(id, Node { address: Some(address), is_running: true, seen });
+            state.nodes.insert((role, id), Node { address, is_running: true });
+            state.seen.insert(id, Instant::now());
         }
+    }
+
+    /// Takes over the stored slots. Returns the slots as they should be stored.
+    pub(crate) fn assign(&self, stored: &Slots) -> Slots {
+        let state = &mut *self.state();
         for id in stored.values() {
-            state.nodes.entry(*id).or_insert(Node { address: None, is_running: false, seen });
+            state.seen.entry(*id).or_insert_with(Instant::now);
         }
         // A slot that another gateway has freed stays free.
         let has_slot = |id| slots::slot_of(stored, id).is_some();
-        state.nodes.retain(|id, node| {
-            node.seen.elapsed() < if has_slot(*id) { KEPT } else { Duration::from_secs(60) }
-        });
+        state
+            .seen
+            .retain(|id, seen| seen.elapsed() < if has_slot(*id) { KEPT } else { Duration::from_secs(60) });
+        state.nodes.retain(|(_, id), _| state.seen.contains_key(id));
         let mut kept = stored.clone();
-        kept.retain(|_, id| state.nodes.contains_key(id));
-        state.slots = slots::assign(&kept, &state.slots, &Vec::from_iter(state.nodes.keys().copied()));
+        kept.retain(|_, id| state.seen.contains_key(id));
+        state.slots = slots::assign(&kept, &state.slots, &Vec::from_iter(state.seen.keys().copied()));
         state.slots.clone()
     }
 
@@ -122,43 +134,47 @@ impl Brokers {
     }
 
     /// Returns the port that a client is told for a broker in a response, which may be new. It is 0 if there is none.
-    pub(crate) fn advertise(&self, id: i32, host: &str, port: i32) -> u16 {
+    pub(crate) fn advertise(&self, role: Role, id: i32, host: &str, port: i32) -> u16 {
         let state = &mut *self.state();
-        if id >= 0 && state.nodes.get(&id).is_none_or(|node| !node.is_running) {
+        if id >= 0 && state.nodes.get(&(role, id)).is_none_or(|node| !node.is_running) {
             let address =
                 if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
-            state.nodes.insert(id, Node { address: Some(address), is_running: false, seen: Instant::now() });
+            state.nodes.insert((role, id), Node { address, is_running: false });
+            state.seen.insert(id, Instant::now());
             state.slots = slots::assign(&state.slots, &Slots::new(), &[id]);
         }
         let port = slots::slot_of(&state.slots, id).and_then(|slot| self.open_slot(state, slot).ok());
         port.and_then(|port| self.shifted(port)).unwrap_or(0)
     }
 
-    /// Returns the brokers that may serve a connection to this port, in the order in which to try them.
-    pub(crate) fn behind(&self, port: u16) -> Vec<Broker> {
+    /// Returns the broker for which a port stands.
+    pub(crate) fn behind(&self, role: Role, port: u16) -> Option<Broker> {
+        let state = self.state();
+        let id = *state.slots.get(state.ports.iter().find(|(_, its)| **its == port)?.0)?;
+        Some(Broker { id, address: state.nodes.get(&(role, id))?.address.clone() })
+    }
+
+    /// Returns the running brokers, each time with another one first.
+    pub(crate) fn in_turn(&self, role: Role) -> Vec<Broker> {
         let state = &mut *self.state();
-        let broker = |(id, node): (&i32, &Node)| Some(Broker { id: *id, address: node.address.clone()? });
-        if let Some((slot, _)) = state.ports.iter().find(|(_, its)| **its == port) {
-            return Vec::from_iter(
-                state.slots.get(slot).and_then(|id| broker(state.nodes.get_key_value(id)?)),
-            );
-        }
+        let running = state.nodes.iter().filter(|((its, _), node)| *its == role && node.is_running);
         let mut running =
-            Vec::from_iter(state.nodes.iter().filter(|(_, node)| node.is_running).filter_map(broker));
+            Vec::from_iter(running.map(|((_, id), node)| Broker { id: *id, address: node.address.clone() }));
         state.turn = state.turn.wrapping_add(1);
         let first = state.turn.checked_rem(running.len()).unwrap_or(0);
         running.rotate_left(first);
         running
     }
 
-    pub(crate) fn status(&self) -> Vec<BrokerStatus> {
+    pub(crate) fn status(&self, role: Role) -> Vec<BrokerStatus> {
         let state = self.state();
-        let status = state.nodes.iter().map(|(id, node)| BrokerStatus {
-            id: *id,
-            address: node.address.clone(),
-            port: slots::slot_of(&state.slots, *id).and_then(|slot| state.ports.get(&slot).copied()),
-            is_running: node.is_running,
-        });
+        let status =
+            state.seen.keys().map(|id| (id, state.nodes.get(&(role, *id)))).map(|(id, node)| BrokerStatus {
+                id: *id,
+                address: node.map(|node| node.address.clone()),
+                port: slots::slot_of(&state.slots, *id).and_then(|slot| state.ports.get(&slot).copied()),
+                is_running: node.is_some_and(|node| node.is_running),
+            });
         status.collect()
     }
 

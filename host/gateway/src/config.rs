@@ -6,11 +6,22 @@ use verbatim_broker::Listener;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_net::server::{self, Protection};
 
+use crate::logins::Logins;
+
+/// How a gateway and its clients reach a cluster.
+pub struct Access {
+    /// The addresses, with the gateway's own login.
+    pub own: ClusterConfig,
+    /// The logins of the clients.
+    pub logins: Logins,
+}
+
 /// The settings of a gateway.
-#[derive(Clone, Debug)]
 pub struct Config {
-    /// The cluster, with the gateway's own login.
-    pub cluster: ClusterConfig,
+    /// The cluster of `--bootstrap-server`.
+    pub cluster: Access,
+    /// The cluster to which a live migration may move the clients.
+    pub target: Option<Access>,
     /// The address for `bootstrap.servers`. The brokers get the ports after it, or any free ones if its port is 0.
     pub listener: Listener,
     /// The limits for clients.

@@ -4,6 +4,7 @@ mod expected;
 mod forwarding;
 mod hidden;
 mod responding;
+mod session;
 mod upstream;
 
 use tokio::sync::mpsc;
@@ -11,6 +12,7 @@ use verbatim_net::server::relay::{Closed, Relay, Requests, Responses};
 use verbatim_net::server::{Event, RefusedBy, ScramKeys, ScramMechanism};
 
 use self::forwarding::{End, Forwarder};
+pub(crate) use self::upstream::Upstream;
 use crate::shared::Shared;
 
 impl Relay for Shared {
@@ -37,7 +39,7 @@ impl Relay for Shared {
     }
 
     fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {
-        self.logins.scram_keys(mechanism, user)
+        self.bootstrap.logins.scram_keys(mechanism, user)
     }
 
     fn observe(&self, event: Event) {

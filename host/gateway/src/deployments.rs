@@ -18,9 +18,11 @@ use verbatim_engine::Module;
 use verbatim_modules::forwarded::{DROPS, Selection, topic_id};
 use verbatim_modules::site::{Edit, Properties, Site};
 use verbatim_modules::{Requester, StoreError, Topics};
+use verbatim_switch::{Era, Stage};
 
 use crate::shared::Shared;
-use crate::store::TOPIC;
+use crate::side::Side;
+use crate::store::{Entry, TOPIC};
 
 /// How many of a partition's latest offsets a rule is tried on, and how they are read.
 const SAMPLE_OFFSETS: i64 = 20;
@@ -29,6 +31,7 @@ const SAMPLE: FetchOnce = FetchOnce { wait: Duration::ZERO, bytes_max: 256 << 10
 /// The view of one command.
 pub(crate) struct Deployments {
     shared: Arc<Shared>,
+    era: Arc<Era>,
     runtime: Handle,
     /// The topics that the gateway's own user may see.
     partitions: BTreeMap<String, Vec<PartitionInfo>>,
@@ -36,17 +39,42 @@ pub(crate) struct Deployments {
 
 impl Deployments {
     pub(crate) fn read(shared: Arc<Shared>, runtime: Handle) -> anyhow::Result<Self> {
-        runtime.block_on(shared.store.sync())?;
-        let topics = runtime.block_on(shared.cluster.topics(cluster::Topics::All));
+        let era = shared.switch.gate.era();
+        runtime.block_on(shared.side(&era).store.sync())?;
+        let topics = runtime.block_on(shared.side(&era).cluster.topics(cluster::Topics::All));
         let topics =
             topics.map_err(|error| anyhow!("cannot list the topics of the cluster: {}", error.cause()))?;
         let topics = topics.into_iter().filter(|topic| !topic.internal && topic.name != TOPIC);
-        Ok(Self { shared, runtime, partitions: topics.map(|topic| (topic.name, topic.partitions)).collect() })
+        Ok(Self {
+            shared,
+            era,
+            runtime,
+            partitions: topics.map(|topic| (topic.name, topic.partitions)).collect(),
+        })
+    }
+
+    fn side(&self) -> &Side {
+        self.shared.side(&self.era)
+    }
+
+    /// Writes records, and checks that no live migration has copied the rules without them.
+    async fn write(&self, entries: &[Entry]) -> anyhow::Result<()> {
+        let check = async || {
+            let route = self.era.site.read_route().await?;
+            ensure!(
+                route.era == self.era.number && route.stage < Stage::Holding,
+                "a live migration is switching the gateways: repeat the command"
+            );
+            Ok(())
+        };
+        check().await?;
+        self.side().store.write(entries).await?;
+        check().await
     }
 
     async fn sample(&self, topic: &str, leader: &PartitionInfo) -> Result<Bytes, Stop> {
         let (cluster, partition) =
-            (&self.shared.cluster, Partition { topic: topic.to_owned(), index: leader.index });
+            (&self.side().cluster, Partition { topic: topic.to_owned(), index: leader.index });
         let (start, end) = tokio::try_join!(
             offset(cluster, &partition, At::Earliest),
             offset(cluster, &partition, At::Latest)
@@ -62,13 +90,13 @@ impl Deployments {
         change: &Distribution,
         requester: &dyn Requester,
     ) -> anyhow::Result<()> {
-        let (store, recorded) = (&self.shared.store, "the change is recorded, but not complete");
+        let (store, recorded) = (&self.side().store, "the change is recorded, but not complete");
         if matches!(change, Distribution::Confirm) {
             return confirmation::wait(store, None, requester).await.context(recorded);
         }
         let (id, entries) = store.sync().await?.modules.changing(name, change);
         for entry in entries {
-            store.write(&[entry]).await?;
+            self.write(&[entry]).await?;
         }
         requester.report("waiting for all gateways of the cluster".to_owned());
         confirmation::wait(store, Some(name), requester).await.context(recorded)?;
@@ -80,7 +108,7 @@ impl Deployments {
 
 impl Topics for Deployments {
     fn of_mode(&self, module: &str, exact: bool) -> Vec<String> {
-        let topics = self.shared.store.table().topics().into_iter();
+        let topics = self.side().store.table().topics().into_iter();
         topics
             .filter(|(_, properties)| !exact && selects(properties, module))
             .map(|(topic, _)| topic)
@@ -88,7 +116,7 @@ impl Topics for Deployments {
     }
 
     fn keys(&self, module: &str, described: &str) -> Vec<TopicKeys> {
-        let topics = self.shared.store.table().topics().into_iter();
+        let topics = self.side().store.table().topics().into_iter();
         topics
             .filter_map(|(topic, properties)| {
                 Selection::new(properties).ok()?.keys(&topic, &self.shared.modules, (module, described))
@@ -111,7 +139,7 @@ impl Site for Deployments {
         self.partitions
             .keys()
             .map(|topic| (topic.clone(), Properties::new()))
-            .chain(self.shared.store.table().topics())
+            .chain(self.side().store.table().topics())
             .collect()
     }
 
@@ -120,7 +148,7 @@ impl Site for Deployments {
     }
 
     fn is_distributed(&self, name: &str) -> bool {
-        let table = self.shared.store.table();
+        let table = self.side().store.table();
         name == DEFAULT_MODULE || table.modules.deployments.contains_key(name)
     }
 
@@ -162,15 +190,15 @@ impl Site for Deployments {
     }
 
     fn alter(&self, topic: &str, edit: Edit, validate_only: bool) -> Result<(), String> {
-        let table = self.shared.store.table();
+        let table = self.side().store.table();
         let mut properties = table.properties(topic);
         edit(&mut properties)?;
         let entries = if validate_only { Vec::new() } else { table.changing(topic, &properties) };
-        self.runtime.block_on(self.shared.store.write(&entries)).map_err(|error| format!("{error:#}"))
+        self.runtime.block_on(self.write(&entries)).map_err(|error| format!("{error:#}"))
     }
 
     fn previous(&self, name: &str) -> Result<Previous, StoreError> {
-        Ok(self.runtime.block_on(self.shared.store.sync()).map_err(of_gateways)?.modules.previous(name))
+        Ok(self.runtime.block_on(self.side().store.sync()).map_err(of_gateways)?.modules.previous(name))
     }
 
     fn distribute(

@@ -19,7 +19,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Follower {
     shared: Arc<Shared>,
     loader: Loader,
-    address: String,
+    /// The era in whose cluster the following is stored.
+    era: u16,
     /// Describes the rules in force.
     applied: Option<Registration>,
     /// The revision that was registered last, and a time at which it was the latest one.
@@ -29,16 +30,14 @@ pub(crate) struct Follower {
 impl Follower {
     /// Loads the deployed modules, and gets the first lease.
     pub(crate) async fn start(shared: Arc<Shared>) -> anyhow::Result<Self> {
-        let machine = std::fs::read_to_string("/proc/sys/kernel/hostname")
-            .unwrap_or_else(|_| shared.brokers.host.clone());
-        let address = format!("{}:{}", machine.trim(), shared.brokers.bootstrap.port());
         let mut follower =
-            Self { shared, loader: Loader::default(), address, applied: None, registered: None };
+            Self { shared, loader: Loader::default(), era: 0, applied: None, registered: None };
         while follower.shared.rules.left().is_zero() {
             if let Err(error) = follower.step().await {
                 // It may be registered without being able to read that.
                 _ = follower
                     .shared
+                    .active()
                     .store
                     .write(&Vec::from_iter(follower.applied.iter().map(Registration::deleted)))
                     .await;
@@ -51,8 +50,14 @@ impl Follower {
 
     pub(crate) async fn run(mut self) {
         loop {
-            sleep(DEPLOYMENTS_INTERVAL).await;
-            let error = self.step().await.err();
+            let (shared, era) = (Arc::clone(&self.shared), self.shared.switch.gate.era().number);
+            // After a switch, writes wait for the first lease of the other cluster.
+            let pause =
+                if shared.rules.era() == era { DEPLOYMENTS_INTERVAL } else { DEPLOYMENTS_INTERVAL / 25 };
+            let error = tokio::select! {
+                stepped = async { sleep(pause).await; self.step().await } => stepped.err(),
+                () = shared.switch.gate.after(era) => continue,
+            };
             self.shared.problems.set(
                 "deployments",
                 error,
@@ -63,7 +68,12 @@ impl Follower {
 
     async fn step(&mut self) -> anyhow::Result<()> {
         let (shared, begun) = (&*self.shared, Instant::now());
-        let table = shared.store.sync().await?;
+        let era = shared.switch.gate.era();
+        if self.era != era.number {
+            (self.era, self.applied, self.registered) = (era.number, None, None);
+        }
+        let store = &shared.side(&era).store;
+        let table = store.sync().await?;
         let missing = self.loader.advance(&shared.modules, &table).await;
         // While a new version is compiled, the old one serves on the rest of the lease.
         let can_wait =
@@ -87,7 +97,7 @@ impl Follower {
         let due = Registration {
             gateway: shared.id,
             revision: table.revision,
-            report: Report { address: self.address.clone(), missing },
+            report: Report { address: shared.address.clone(), missing },
         };
         if self.applied.as_ref() != Some(&due) {
             shared.rules.replace(Rules::new(&table, &due.report.missing));
@@ -102,39 +112,42 @@ impl Follower {
         if let Some((_, latest)) =
             self.registered.filter(|(revision, _)| own.iter().any(|one| one.revision == *revision))
         {
-            shared.rules.renew(latest);
+            shared.rules.renew(era.number, latest);
         }
         if own != std::slice::from_ref(&due) {
             own.retain(|one| one.revision != due.revision);
-            shared
-                .store
-                .write(&Vec::from_iter(own.iter().map(Registration::deleted).chain([due.stored()])))
-                .await?;
+            store.write(&Vec::from_iter(own.iter().map(Registration::deleted).chain([due.stored()]))).await?;
             self.registered = Some((due.revision, begun));
         }
         Ok(())
     }
 }
 
-/// Tells later deployments that they need not wait for this gateway, which no longer serves.
+/// Tells later commands that they need not wait for this gateway, which no longer serves.
 pub(crate) async fn leave(shared: &Shared) -> anyhow::Result<()> {
-    let table = shared.store.sync().await?;
+    let store = &shared.active().store;
+    let table = store.sync().await?;
     let own =
         Vec::from_iter(table.registrations().filter(|one| one.gateway == shared.id).map(|one| one.deleted()));
-    shared.store.write(&own).await
+    tokio::try_join!(store.write(&own), shared.switch.leave()).map(drop)
 }
 
 /// Gives each broker of the cluster its port.
 pub(crate) async fn follow_brokers(shared: &Shared) -> anyhow::Result<()> {
-    let running = shared
+    let side = shared.active();
+    let running = side
         .cluster
         .brokers()
         .await
         .map_err(|error| anyhow!("the cluster does not name its brokers: {}", error.cause()))?;
-    let changes =
-        |table: &Table| table.changing_slots(&shared.brokers.update(running.clone(), &table.slots()));
-    let is_stored = changes(&shared.store.table()).is_empty();
-    let few = shared.store.too_few_replicas(running.len());
+    shared.brokers.update(side.role, running.clone());
+    // Just after a switch, the table is that of an earlier era.
+    if shared.target.is_some() {
+        side.store.sync().await?;
+    }
+    let changes = |table: &Table| table.changing_slots(&shared.brokers.assign(&table.slots()));
+    let is_stored = changes(&side.store.table()).is_empty();
+    let few = side.store.too_few_replicas(running.len());
     let few = few.map(|replicas| format!("the topic {TOPIC} has a replication factor of {replicas}, and all writes stop while it is offline"));
     shared.problems.set("replicas", few, "Add replicas with kafka-reassign-partitions.sh.");
     shared.brokers.open_ports()?;
@@ -142,13 +155,13 @@ pub(crate) async fn follow_brokers(shared: &Shared) -> anyhow::Result<()> {
         return Ok(());
     }
     // Another gateway may have been faster.
-    shared.store.write(&changes(&*shared.store.sync().await?)).await
+    side.store.write(&changes(&*side.store.sync().await?)).await
 }
 
 pub(crate) async fn keep_following_brokers(shared: Arc<Shared>) {
     loop {
         sleep(INTERVAL).await;
-        let (followed, ()) = tokio::join!(follow_brokers(&shared), shared.store.find_leader());
+        let (followed, ()) = tokio::join!(follow_brokers(&shared), shared.active().store.find_leader());
         shared.problems.set(
             "brokers",
             followed.err(),
@@ -162,8 +175,14 @@ pub(crate) async fn keep_reading_logins(shared: Arc<Shared>) {
     loop {
         sleep(INTERVAL).await;
         let reader = Arc::clone(&shared);
-        let Ok(read) = tokio::task::spawn_blocking(move || reader.logins.refresh()).await else { return };
-        let problem = read.err().map(|error| format!("{error:#}"));
+        let Ok(read) = tokio::task::spawn_blocking(move || {
+            Vec::from_iter(reader.sides().map(|side| side.logins.refresh()))
+        })
+        .await
+        else {
+            return;
+        };
+        let problem = read.into_iter().find_map(Result::err).map(|error| format!("{error:#}"));
         if last.is_some() && problem.is_some() && last != problem {
             tracing::warn!(problem, "the invalid logins have changed");
         }

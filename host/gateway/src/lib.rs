@@ -5,8 +5,10 @@
 //! - `brokers` gives each broker a port, and `versions` decides which requests are offered.
 //! - `produce` applies the `rules`, which the `follower` reads from the `store` that all gateways of a cluster share.
 //! - `deployments` writes to that store on behalf of the `module` commands.
+//! - `switching` prepares a live migration from one `side` to the other, and `translation` hides it from the clients.
 
 mod brokers;
+mod clients;
 mod config;
 mod connection;
 mod counters;
@@ -18,7 +20,10 @@ mod problems;
 mod produce;
 mod rules;
 mod shared;
+mod side;
 mod store;
+mod switching;
+mod translation;
 mod versions;
 
 use std::net::SocketAddr;
@@ -34,7 +39,7 @@ use verbatim_monitor::Endpoint;
 use verbatim_net::server::Server;
 
 use brokers::Brokers;
-pub use config::Config;
+pub use config::{Access, Config};
 use deployments::Deployments;
 use follower::Follower;
 pub use logins::Logins;
@@ -57,28 +62,35 @@ impl Gateway {
     ///
     /// # Errors
     /// A port is in use, or the cluster or the topic of the gateways cannot be used.
-    pub async fn start(config: Config, logins: Logins, modules: Arc<Modules>) -> anyhow::Result<Self> {
+    pub async fn start(mut config: Config, modules: Arc<Modules>) -> anyhow::Result<Self> {
         let server = Server::new(config.limits.clone())?;
         let (brokers, sockets) = Brokers::listen(&config.listener)?;
-        let shared = Arc::new(Shared::new(&config, brokers, logins, modules));
+        let (metrics, protection) = (config.metrics.take(), config.listener.protection.clone());
+        let shared = Arc::new(Shared::new(config, brokers, modules));
         let mut endpoint = None;
-        if let Some((address, protection)) = config.metrics {
+        if let Some((address, protection)) = metrics {
             let bound =
                 TcpListener::bind(address).await.and_then(|socket| Ok((socket.local_addr()?, socket)));
             let (address, socket) =
                 bound.with_context(|| format!("cannot listen, metrics-listen=`{address}`"))?;
             endpoint = Some(Endpoint::start((socket, address), protection, Arc::<Shared>::clone(&shared)));
         }
-        shared.store.prepare().await?;
+        switching::prepare(&shared).await?;
+        let (mut following, participant) = (JoinSet::new(), Arc::clone(&shared));
+        following.spawn(switching::keep_describing(Arc::clone(&shared)));
+        following.spawn(async move { match participant.switch.run().await {} });
+        if shared.target.is_some() {
+            switching::until_routed(&shared).await?;
+        }
         follower::follow_brokers(&shared).await?;
-        let mut following = JoinSet::new();
         following.spawn(Follower::start(Arc::clone(&shared)).await?.run());
+        switching::until_routed(&shared).await?;
+        following.spawn(switching::keep_looking(Arc::clone(&shared)));
         following.spawn(follower::keep_following_brokers(Arc::clone(&shared)));
         following.spawn(follower::keep_reading_logins(Arc::clone(&shared)));
         let (stop, stopped) = oneshot::channel();
         let stopped = async { _ = stopped.await };
-        let serving =
-            tokio::spawn(server.relay(Arc::clone(&shared), config.listener.protection, sockets, stopped));
+        let serving = tokio::spawn(server.relay(Arc::clone(&shared), protection, sockets, stopped));
         shared.is_serving.send_replace(true);
         Ok(Self { shared, stop, serving, following, endpoint })
     }
@@ -87,6 +99,12 @@ impl Gateway {
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.shared.brokers.bootstrap
+    }
+
+    /// Returns the addresses of the cluster that the clients use.
+    #[must_use]
+    pub fn cluster(&self) -> String {
+        self.shared.active().address()
     }
 
     /// Returns the address of the metrics.
@@ -98,7 +116,12 @@ impl Gateway {
     /// Returns the id of each running broker, and the port on which the gateway listens for it.
     #[must_use]
     pub fn ports(&self) -> Vec<(i32, u16)> {
-        let all = self.shared.brokers.status().into_iter().filter(|broker| broker.is_running);
+        let all = self
+            .shared
+            .brokers
+            .status(self.shared.active().role)
+            .into_iter()
+            .filter(|broker| broker.is_running);
         all.filter_map(|broker| Some((broker.id, broker.port?))).collect()
     }
 

@@ -17,6 +17,8 @@ const RETRY: Duration = Duration::from_secs(30);
 
 /// The client properties of each principal, from the files `NAME.properties` of a folder.
 pub struct Logins {
+    /// The beginning of the names of this cluster's options.
+    options: &'static str,
     own: Security,
     folder: Option<PathBuf>,
     by_name: Mutex<Arc<BTreeMap<String, Arc<Login>>>>,
@@ -31,12 +33,18 @@ struct Login {
 }
 
 impl Logins {
-    /// Reads the folder for a gateway with these own client properties and this listener.
+    /// Reads the folder for a gateway with these own client properties and this listener. Messages put `options` before
+    /// `logins` and `command-config`.
     ///
     /// # Errors
     /// A file cannot be used, or no client of the listener could reach the cluster.
-    pub fn read(folder: Option<PathBuf>, own: Security, listener: &Protection) -> anyhow::Result<Self> {
-        let logins = Self { own, folder, by_name: Mutex::default() };
+    pub fn read(
+        folder: Option<PathBuf>,
+        own: Security,
+        listener: &Protection,
+        options: &'static str,
+    ) -> anyhow::Result<Self> {
+        let logins = Self { options, own, folder, by_name: Mutex::default() };
         logins.refresh()?;
         let (protocol, cluster, all) = (listener.protocol().name(), logins.own.protocol(), logins.all());
         let [presents, has_scram] =
@@ -49,10 +57,10 @@ impl Logins {
         ensure!(
             has_way,
             "the cluster requires a login ({cluster}), and clients never get that of the gateway: let them log in at --listen \
-             SASL_SSL://HOST:PORT with --listener-config, and put their client properties into the folder --logins as NAME{SUFFIX}; \
+             SASL_SSL://HOST:PORT with --listener-config, and put their client properties into the folder --{options}logins as NAME{SUFFIX}; \
              ANONYMOUS{SUFFIX} there is for all clients that do not log in"
         );
-        if has_scram && (logins.folder.is_none() || !cluster.starts_with("SASL")) {
+        if has_scram && options.is_empty() && (logins.folder.is_none() || !cluster.starts_with("SASL")) {
             let text = "no client can log in by SCRAM: the gateway takes their passwords from their logins at the cluster, in --logins";
             ensure!(presents, text);
             tracing::warn!("{text}");
@@ -67,8 +75,9 @@ impl Logins {
         if !folder.exists() {
             *self.by_name.lock().unwrap_or_else(PoisonError::into_inner) = Arc::default();
         }
-        let files: Vec<PathBuf> =
-            files.with_context(|| format!("cannot read the folder, logins=`{}`", folder.display()))?;
+        let files: Vec<PathBuf> = files.with_context(|| {
+            format!("cannot read the folder, {}logins=`{}`", self.options, folder.display())
+        })?;
         let known = self.all();
         let read = BTreeMap::from_iter(files.iter().filter_map(|file| {
             let name =
@@ -101,21 +110,27 @@ impl Logins {
         let _file = tracing::warn_span!("read", file = %shown).entered();
         match Security::read(file) {
             Ok(security) if security.protocol() == expected => Ok(security),
-            Ok(_) => Err(format!("{shown}: security.protocol must be {expected}, as in --command-config")),
+            Ok(_) => Err(format!(
+                "{shown}: security.protocol must be {expected}, as in --{}command-config",
+                self.options
+            )),
             Err(error) => Err(format!("{shown}: {error}")),
         }
     }
 
     /// Returns the settings for a client's connections to the cluster. They serve any number of connections.
-    pub(crate) fn of(&self, client: &Identity) -> Result<Security, String> {
-        let name = client.principal.name();
+    pub(crate) fn of(&self, name: &str, client: Option<&Identity>) -> Result<Security, String> {
         match self.all().get(name) {
             Some(login) => login.security.clone(),
             None if self.own.is_anonymous() => Ok(self.own.clone()),
             None => client
-                .presented_with(&self.own)
-                .ok_or_else(|| format!("the folder --logins has no file {name}{SUFFIX}")),
+                .and_then(|client| client.presented_with(&self.own))
+                .ok_or_else(|| format!("the folder --{}logins has no file {name}{SUFFIX}", self.options)),
         }
+    }
+
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.all().keys().cloned().collect()
     }
 
     pub(crate) fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {

@@ -9,6 +9,7 @@ use verbatim_monitor::{
 };
 
 use crate::shared::Shared;
+use crate::side::Side;
 use crate::store::TOPIC;
 
 const LISTED_MAX: usize = 200;
@@ -88,14 +89,21 @@ impl Site for Shared {
         }
         out.one(
             &BROKERS,
-            self.brokers.status().iter().filter(|broker| broker.is_running).count().try_into().ok(),
+            self.brokers
+                .status(self.active().role)
+                .iter()
+                .filter(|broker| broker.is_running)
+                .count()
+                .try_into()
+                .ok(),
         )?;
         out.one(&LEASE, Some(self.rules.left().as_secs()))?;
         self.modules.write(out)
     }
 
     fn sections(&self) -> serde_json::Result<Vec<Section>> {
-        let topics = self.store.table().topics().into_iter().map(|(topic, properties)| {
+        let era = self.switch.gate.era();
+        let topics = self.active().store.table().topics().into_iter().map(|(topic, properties)| {
             let modules = Vec::from_iter(
                 properties.get(MODULE).map(String::as_str).into_iter().chain(rules(&properties)),
             );
@@ -103,12 +111,16 @@ impl Site for Shared {
         });
         let content = json!({
             "address": self.brokers.bootstrap,
-            "cluster": self.cluster.config().bootstrap.join(","),
+            "cluster": self.side(&era).address(),
+            "other_cluster": self.other_side(&era).map(Side::address),
+            "switches": era.number,
+            "stage": self.switch.gate.stage(),
+            "clients": Listed::new(self.clients.all(), LISTED_MAX),
             "connections": self.counters.connections(),
             "accepted_batches": self.counters.accepted.get(),
             "changed_batches": self.counters.changed.get(),
             "refused_batches": self.counters.refused.get(),
-            "brokers": Listed::new(self.brokers.status(), LISTED_MAX),
+            "brokers": Listed::new(self.brokers.status(self.active().role), LISTED_MAX),
             "topics": Listed::new(topics, LISTED_MAX),
         });
         let own = Section { name: "gateway", content, problems: self.all_problems() };
@@ -116,7 +128,7 @@ impl Site for Shared {
     }
 
     fn ready(&self) -> Health {
-        match (*self.is_serving.borrow(), self.rules.left().is_zero()) {
+        match (*self.is_serving.borrow(), self.rules.left().is_zero() || !self.switch.gate.has_lease()) {
             (false, _) => Health::bad("the gateway is starting or stopping\n".to_owned()),
             (true, true) => Health::bad(format!("{NO_LEASE}\n")),
             (true, false) => Health::good("ok"),

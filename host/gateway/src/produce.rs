@@ -12,40 +12,44 @@ use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_modules::forwarded::Refusal;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::ProduceRequest;
+use verbatim_switch::Era;
 
 pub(crate) use self::judged::Judged;
 pub(crate) use self::refused::Refused;
 use crate::shared::Shared;
 
 /// Tells a producer that its batch was stored earlier.
-const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
+pub(crate) const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 /// The time for finding out which refused batches of a request are stored.
 const LOOK_MAX: Duration = Duration::from_secs(10);
 
-/// Returns `None` if the request can be forwarded as it is, and an error if the connection must be closed.
+/// Judges the batches that are not `refused` yet. Returns an error if the connection must be closed.
 pub(crate) async fn judge(
     shared: &Shared,
+    era: &Era,
     request: ProduceRequest,
     api_version: i16,
-) -> Result<Option<Judged>, String> {
+    refused: Refused,
+) -> Result<Judged, String> {
     // An error for the partitions would let later requests overtake this one.
     let rules = shared
         .rules
-        .current()
+        .current(era.number)
         .await
         .ok_or("a write was not forwarded, because the gateway cannot read the current rules")?;
-    if !request.topic_data.iter().any(|topic| rules.topics.contains_key(topic.name.as_str())) {
-        return Ok(None);
+    let has_rules = request.topic_data.iter().any(|topic| rules.topics.contains_key(topic.name.as_str()));
+    let (earlier, mut judged) = (refused.batches.len(), Judged::new(request, api_version, rules, refused));
+    if !has_rules {
+        return Ok(judged);
     }
-    let mut judged = Judged::new(request, api_version, rules);
     while !judged.is_complete() {
         judged = shared.admission.run(|admission| judged.advance(admission)).await?;
     }
     shared.counters.accepted.add(judged.accepted);
     shared.counters.changed.add(judged.changed);
-    shared.counters.refused.add(judged.refused.batches.len());
-    if judged.changed == 0 && judged.refused.is_empty() {
-        return Ok(None);
+    shared.counters.refused.add(judged.refused.batches.len() - earlier);
+    if !judged.is_changed() {
+        return Ok(judged);
     }
     if judged.request.acks == 0 {
         // A broker would report the error by closing the connection, which loses later batches.
@@ -54,12 +58,12 @@ pub(crate) async fn judge(
         }
         judged.request.topic_data.retain(|topic| !topic.partition_data.is_empty());
     } else {
-        Box::pin(recognize_retries(shared, &mut judged.refused)).await;
+        Box::pin(recognize_retries(shared, era, &mut judged.refused)).await;
     }
-    Ok(Some(judged))
+    Ok(judged)
 }
 
-async fn recognize_retries(shared: &Shared, refused: &mut Refused) {
+async fn recognize_retries(shared: &Shared, era: &Era, refused: &mut Refused) {
     let deadline = Instant::now() + LOOK_MAX;
     for batch in refused.batches.values_mut() {
         let is_final = !ErrorCode::from_number(batch.refusal.code).is_some_and(ErrorCode::is_retriable);
@@ -69,7 +73,9 @@ async fn recognize_retries(shared: &Shared, refused: &mut Refused) {
         };
         let partition = Partition { topic: batch.topic.to_string(), index: batch.index };
         let asked = async {
-            timeout_at(deadline, retries::is_stored(&shared.cluster, &partition, &header)).await.ok()
+            timeout_at(deadline, retries::is_stored(&shared.side(era).cluster, &partition, &header))
+                .await
+                .ok()
         };
         match if Instant::now() < deadline { asked.await } else { None } {
             Some(Ok(true)) => {

@@ -75,6 +75,8 @@ pub(crate) struct Leased(watch::Sender<Lease>);
 #[derive(Default)]
 struct Lease {
     rules: Arc<Rules>,
+    /// The era whose cluster has given it.
+    era: u16,
     ends: Option<Instant>,
 }
 
@@ -89,8 +91,12 @@ impl Leased {
         self.0.send_modify(|lease| lease.rules = Arc::new(rules));
     }
 
-    pub(crate) fn renew(&self, from: Instant) {
-        self.0.send_modify(|lease| lease.ends = Some(from + LEASE));
+    pub(crate) fn renew(&self, era: u16, from: Instant) {
+        self.0.send_modify(|lease| (lease.era, lease.ends) = (era, Some(from + LEASE)));
+    }
+
+    pub(crate) fn era(&self) -> u16 {
+        self.0.borrow().era
     }
 
     pub(crate) fn left(&self) -> Duration {
@@ -98,9 +104,10 @@ impl Leased {
     }
 
     /// Returns the rules for a request that has arrived, unless the lease is not renewed in time.
-    pub(crate) async fn current(&self) -> Option<Arc<Rules>> {
+    pub(crate) async fn current(&self, era: u16) -> Option<Arc<Rules>> {
         let mut leases = self.0.subscribe();
-        let lease = timeout(WAIT_MAX, leases.wait_for(|lease| !lease.left().is_zero())).await;
+        let lease =
+            timeout(WAIT_MAX, leases.wait_for(|lease| lease.era == era && !lease.left().is_zero())).await;
         Some(Arc::clone(&lease.ok()?.ok()?.rules))
     }
 }

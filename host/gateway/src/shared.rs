@@ -1,37 +1,35 @@
 //! The parts that the connections and tasks of a gateway share.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::watch;
 use uuid::Uuid;
-use verbatim_client::cluster::{Cluster, ClusterConfig};
 use verbatim_modules::Modules;
 use verbatim_modules::forwarded::Admission;
 use verbatim_net::server;
+use verbatim_switch::{Era, Participant};
 
 use crate::brokers::Brokers;
+use crate::clients::Clients;
 use crate::config::Config;
 use crate::counters::Counters;
-use crate::logins::Logins;
 use crate::problems::Problems;
 use crate::rules::Leased;
-use crate::store::Store;
-use crate::versions::Asked;
-
-/// The time limit of the gateway's own requests. A frozen broker must not use up the lease.
-const RESPONSE_MAX: Duration = Duration::from_secs(4);
+use crate::side::{Role, Side};
+use crate::translation::producers::Continued;
 
 pub(crate) struct Shared {
     /// Differs for each start.
     pub(crate) id: Uuid,
+    /// Names the gateway in the messages of commands.
+    pub(crate) address: String,
     pub(crate) limits: server::Config,
-    /// For the gateway's own questions. It has other connections than the store, and gives up sooner.
-    pub(crate) cluster: Cluster,
-    pub(crate) store: Store,
+    pub(crate) bootstrap: Side,
+    pub(crate) target: Option<Side>,
+    pub(crate) switch: Participant,
+    pub(crate) continued: Continued,
     pub(crate) brokers: Brokers,
-    pub(crate) versions: Asked,
-    pub(crate) logins: Logins,
+    pub(crate) clients: Clients,
     pub(crate) modules: Arc<Modules>,
     pub(crate) admission: Arc<Admission>,
     pub(crate) rules: Leased,
@@ -41,18 +39,28 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(config: &Config, brokers: Brokers, logins: Logins, modules: Arc<Modules>) -> Self {
-        let mut own = config.cluster.clone();
-        "verbatim-gateway".clone_into(&mut own.client.client_id);
-        own.client.answer_max = RESPONSE_MAX;
+    pub(crate) fn new(config: Config, brokers: Brokers, modules: Arc<Modules>) -> Self {
+        let machine =
+            std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_else(|_| brokers.host.clone());
+        let address = format!("{}:{}", machine.trim(), brokers.bootstrap.port());
+        let (bootstrap, target) = (
+            Side::new(Role::Bootstrap, config.cluster),
+            config.target.map(|access| Side::new(Role::Target, access)),
+        );
         Self {
             id: Uuid::new_v4(),
-            limits: config.limits.clone(),
-            cluster: Cluster::new(ClusterConfig { attempts_max: 2, ..own.clone() }),
-            store: Store::new(own),
+            switch: Participant::new(
+                address.clone(),
+                &bootstrap.config,
+                target.as_ref().map(|target| &target.config),
+            ),
+            address,
+            limits: config.limits,
+            bootstrap,
+            target,
+            continued: Continued::default(),
             brokers,
-            versions: Asked::default(),
-            logins,
+            clients: Clients::default(),
             admission: Admission::new(Arc::clone(&modules)),
             modules,
             rules: Leased::default(),
@@ -60,5 +68,27 @@ impl Shared {
             problems: Problems::default(),
             is_serving: watch::Sender::new(false),
         }
+    }
+
+    /// Returns the cluster that clients use in an era.
+    pub(crate) fn side(&self, era: &Era) -> &Side {
+        self.target.as_ref().filter(|_| self.switch.is_second(era)).unwrap_or(&self.bootstrap)
+    }
+
+    pub(crate) fn other_side(&self, era: &Era) -> Option<&Side> {
+        if self.switch.is_second(era) { Some(&self.bootstrap) } else { self.target.as_ref() }
+    }
+
+    pub(crate) fn active(&self) -> &Side {
+        self.side(&self.switch.gate.era())
+    }
+
+    pub(crate) fn sides(&self) -> impl Iterator<Item = &Side> {
+        [&self.bootstrap].into_iter().chain(&self.target)
+    }
+
+    /// Returns true if the clients have been switched, or can be.
+    pub(crate) fn translates(&self, era: &Era) -> bool {
+        self.target.is_some() || era.number > 0
     }
 }

@@ -48,7 +48,9 @@ struct Changes(BTreeMap<String, (i64, Option<Bytes>)>);
 
 impl topic::Changes for Changes {
     fn add(&mut self, offset: i64, key: String, value: Option<&[u8]>) {
-        self.0.insert(key, (offset, value.map(Bytes::copy_from_slice)));
+        if !key.starts_with(verbatim_switch::PREFIX) {
+            self.0.insert(key, (offset, value.map(Bytes::copy_from_slice)));
+        }
     }
 }
 
@@ -64,8 +66,11 @@ impl Store {
         }
     }
 
-    /// Creates the topic unless it exists, checks that it keeps its records, and reads it.
+    /// Creates the topic unless it exists, checks that it keeps its records, and reads it. Does nothing once it was read.
     pub(crate) async fn prepare(&self) -> anyhow::Result<()> {
+        if self.position.lock().await.is_some() {
+            return Ok(());
+        }
         if self.reading.topics(Topics::Named(&[TOPIC.to_owned()])).await.map_err(explained)?.is_empty() {
             let replicas =
                 i16::try_from(self.reading.brokers().await.map_err(explained)?.len().clamp(1, REPLICAS))?;
@@ -74,6 +79,7 @@ impl Store {
                 self.create(-1, &[COMPACT]).await?;
             }
             tracing::warn!(
+                cluster = self.reading.config().bootstrap.join(","),
                 "created the topic {TOPIC}: no topic has a rule until `verbatim module deploy` adds one"
             );
         }

@@ -21,9 +21,13 @@ mod acls;
 pub mod addresses;
 mod admin;
 mod cluster;
+#[doc(hidden)]
+pub mod consumer_groups;
 mod controller;
 mod data;
 mod describe;
+#[doc(hidden)]
+pub mod fields;
 mod groups;
 mod quotas;
 #[doc(hidden)]

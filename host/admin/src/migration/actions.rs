@@ -1,5 +1,7 @@
 //! The actions of the state machine that change a cluster. None relies on how long ago it was decided.
 
+mod gateways;
+
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
@@ -57,6 +59,7 @@ impl Actions<'_> {
     }
 
     pub(super) async fn prepare(self) -> anyhow::Result<Option<Host>> {
+        self.end_earlier_attempt().await?;
         let (Migration { config, clusters, .. }, plan, target) =
             (self.migration, self.plan, &self.target.client);
         let host = match &plan.derived {
@@ -119,10 +122,7 @@ impl Actions<'_> {
     }
 
     /// Exact copies need no seal, because their host stops all mirrors itself.
-    pub(super) async fn seal(
-        self,
-        source: Arc<LastLook>,
-    ) -> anyhow::Result<Result<Option<Sealed>, Obstacle>> {
+    async fn seal(self, source: Arc<LastLook>) -> anyhow::Result<Result<Option<Sealed>, Obstacle>> {
         let target = &self.target.client;
         if !self.plan.is_direct {
             return Ok(Ok(None));
@@ -175,6 +175,7 @@ impl Actions<'_> {
     pub(super) async fn undo(self, undo: Undo) -> anyhow::Error {
         let (Migration { config, clusters, .. }, topics) = (self.migration, names(&undo.topics));
         let Clusters { source, target } = clusters;
+        let clients = self.release_clients().await;
         // The next run does both again.
         let _ = self.clone().stop(undo.mirror).await;
         if undo.unseals {
@@ -197,8 +198,10 @@ impl Actions<'_> {
         if let Some(repeated) = finish::repeated(&copies, target) {
             error = error.context(repeated);
         }
-        match lifted {
-            Ok(fenced) if fenced.is_empty() => error,
+        if let Some(clients) = clients {
+            error = error.context(clients);
+        }
+        match lifted { Ok(fenced) if fenced.is_empty() => error,
             Ok(fenced) => error.context(format!("writes to {} remain denied at {}", named(&fenced), source.address())),
             Err(failure) => error.context(format!("the source may still be fenced ({failure:#}); --abort lifts the fence once both clusters answer")),
         }
@@ -220,13 +223,17 @@ fn explain(cause: Cause, overtaken: Option<Overtaken>, rest: &[&str]) -> anyhow:
         (Cause::Stopped, _) => Stopped.into(),
         (Cause::Failed(error), _) => error,
         (Cause::Blocked(obstacle), _) => anyhow!("nothing was promoted: {}", obstacle.text),
-        (Cause::Late(obstacle), _) => {
-            let why = obstacle
-                .as_ref()
-                .map_or("the rest was still being copied and checked", |obstacle| &obstacle.text);
-            anyhow!("nothing was promoted within --timeout-ms: {why}")
-        }
+        (Cause::Late(obstacle), _) => anyhow!("nothing was promoted within --timeout-ms: {}", why(obstacle)),
+        (Cause::HeldTooLong(limit, obstacle), _) => anyhow!(
+            "nothing was promoted within the hold of {limit:?}: {}; remove the cause, or raise --hold-ms",
+            why(obstacle)
+        ),
     }
+}
+
+fn why(obstacle: Option<Obstacle>) -> String {
+    obstacle
+        .map_or_else(|| "the rest was still being copied and checked".to_owned(), |obstacle| obstacle.text)
 }
 
 fn names<'a>(topics: impl IntoIterator<Item = &'a String>) -> Vec<&'a str> {

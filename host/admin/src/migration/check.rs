@@ -20,7 +20,7 @@ use super::clusters::{Clusters, named};
 use super::config::MigrationConfig;
 use super::plan::{Plan, PlannedTopic, Step};
 use super::roles::{self, AsFound, Role, Roles};
-use super::{estimate, host, leftovers, rehearsing};
+use super::{estimate, host, leftovers, live, rehearsing};
 use crate::connect::connect;
 
 /// The beginnings of the notes about differences that consumers can notice, and about permissions that a copy can do without.
@@ -89,6 +89,7 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
     check_mirror(config, roles, plan).await;
     security::check(config, clusters, roles, plan).await;
     or_problem(applications::check(config, clusters, roles, plan).await, plan);
+    or_problem(live::check(config, roles, plan).await, plan);
     or_problem(check_fence(config, clusters, plan).await, plan);
     or_problem(way_back::check(config, clusters, plan).await, plan);
     or_problem(estimate::estimate(config, clusters, (roles, &baseline), plan).await, plan);

@@ -13,6 +13,7 @@ use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_net::client::Security;
 use verbatim_net::server::ListenerProperties;
 
+use super::live::LiveOptions;
 use crate::connect::Bootstrap;
 
 /// The clusters, the topics and groups, and the choices of the operator.
@@ -25,6 +26,8 @@ pub struct MigrationConfig {
     pub is_back: bool,
     /// True to deny writes at the source when the cut-over begins.
     pub fences: bool,
+    /// Switches the gateways of the source at the cut-over. A fence then follows the promotion.
+    pub live: Option<LiveOptions>,
     /// The time for which nothing must reach a topic of the source. `None` derives it from the intervals between its writes.
     pub quiet: Option<Duration>,
     /// The time limit for the cut-over until the promotion.
@@ -52,6 +55,7 @@ impl MigrationConfig {
             mirror,
             is_back: false,
             fences: false,
+            live: None,
             quiet: None,
             timeout: None,
             allows_split_groups: false,
@@ -74,6 +78,7 @@ impl MigrationConfig {
             is_back: !self.is_back,
             is_standby: true,
             fences: false,
+            live: None,
             accepts_standby: false,
             allows_split_groups: true,
             ..self
@@ -91,6 +96,11 @@ impl MigrationConfig {
             mirror.target_config.set_direct(direct);
         }
         self
+    }
+
+    /// Returns true if the fence precedes the promotion. It would keep the clients of gateways from continuing at the source.
+    pub(super) const fn fences_first(&self) -> bool {
+        self.fences && self.live.is_none()
     }
 
     pub(super) fn direct(&self) -> Option<&DirectConfig> {

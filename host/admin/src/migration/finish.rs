@@ -23,7 +23,7 @@ use super::readiness::LastLook;
 use super::report::Report;
 use super::rhythm::{QUIET_UNKNOWN, later};
 use super::roles::{self, Role, Topic};
-use super::{Migration, deletion, fencing, security};
+use super::{Migration, deletion, fencing, live, security};
 pub(super) use records::repeated;
 
 /// A promotion by this run.
@@ -70,9 +70,18 @@ pub(super) async fn finish(
         report.notes.push(format!("{error:#}"));
     }
 
+    if let Some(cut_over) = &plan.cut_over
+        && stop.run_until_cancelled(live::finish(cut_over, &mut report)).await.is_none()
+    {
+        report.problems.push("the groups were still moving; repeat the command".to_owned());
+    }
     if let Some(promoted) = &promoted {
-        report.pause_ms =
-            promoted.last_write.and_then(|last| at.duration_since(last).as_millis().try_into().ok());
+        report.pause_ms = plan
+            .cut_over
+            .as_ref()
+            .and_then(|cut_over| Some(cut_over.hold_time()?.start))
+            .or(promoted.last_write)
+            .and_then(|last| at.duration_since(last).as_millis().try_into().ok());
         add_notes(promoted, &mut report);
         // A slow producer may have been missed.
         stop.run_until_cancelled(sleep_until(later(at, config.quiet.unwrap_or(QUIET_UNKNOWN)))).await;
@@ -167,7 +176,9 @@ async fn add_tasks(
     report: &mut Report,
 ) {
     let (from, to, tasks) = (&plan.source, &plan.target, &mut report.tasks);
-    tasks.push(format!("Start producers and consumers with bootstrap.servers={to}."));
+    tasks.push(match config.live {
+Some(_) => format!("Restart each application with bootstrap.servers={to} whenever you like. The status page of a gateway shows who is left."),
+None => format!("Start producers and consumers with bootstrap.servers={to}."), });
     tasks.push(match plan.is_direct {
         true => {
             "Applications that store offsets themselves must drop the leader epochs that they have stored."

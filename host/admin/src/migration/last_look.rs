@@ -44,7 +44,7 @@ pub(super) async fn look(
     let foreseen = joined(&positions?.obstacles());
     let revoked =
         (!copied.permissions.is_subset(&permissions?)).then(|| "ACLs have changed at the source".into());
-    let lacks_fence = migration.config.fences && {
+    let lacks_fence = migration.config.fences_first() && {
         let acls = client.asked(client.cluster.acls().await)?;
         !names.iter().all(|topic| fence::denies(&acls, topic))
     };

@@ -52,6 +52,10 @@ pub(super) struct Machine {
     /// The earliest time of the next attempt, once one has failed.
     retry: Option<Instant>,
     refusals: u32,
+    /// The ends of the source when the gateways stopped.
+    held: Option<Ends>,
+    /// The reason why the last attempt has failed.
+    failed: Option<Obstacle>,
 }
 
 /// The next state, and the action that replaces the one that runs.
@@ -66,7 +70,22 @@ impl Machine {
         } else {
             (State::Preparing, Action::Prepare)
         };
-        (Self { route, state, obstacle, begun, lasting, sealed, fenced, retry, refusals }, action)
+        (
+            Self {
+                route,
+                state,
+                obstacle,
+                begun,
+                lasting,
+                sealed,
+                fenced,
+                retry,
+                refusals,
+                held: None,
+                failed: None,
+            },
+            action,
+        )
     }
 
     /// Moves on, given the facts and the outcome of an action that has just ended.
@@ -95,7 +114,7 @@ impl Machine {
             State::Resuming if self.route.has_begun_promotions => Phase::Promoting,
             State::Rehearsing | State::Preparing | State::Resuming => Phase::Preparing,
             State::Ready { .. } => Phase::Waiting,
-            State::Promoting | State::Completing => Phase::Promoting,
+            State::Promoting | State::Switching | State::Completing => Phase::Promoting,
             State::Finishing => Phase::Finishing,
             _ if self.begun.is_some() => Phase::CuttingOver,
             _ => Phase::Copying,
@@ -119,6 +138,8 @@ impl Machine {
             Some(Cause::Overtaken(overtaken))
         } else if facts.is_stopped {
             Some(Cause::Stopped)
+        } else if let Some(hold) = facts.hold.time.as_ref().filter(|hold| hold.end < facts.now) {
+            Some(Cause::HeldTooLong(hold.end - hold.start, self.obstacle.clone().or(self.failed.clone())))
         } else if deadline.is_some_and(|deadline| deadline < facts.now) {
             Some(Cause::Late(self.obstacle.clone()))
         } else {
@@ -129,7 +150,7 @@ impl Machine {
     /// Decides at the end of an action.
     fn after(&mut self, state: State, outcome: Outcome, facts: &Facts<'_>) -> Transition {
         match (state, outcome) {
-            (State::Promoting | State::Completing, Outcome::Failed(error)) => {
+            (State::Promoting | State::Switching | State::Completing, Outcome::Failed(error)) => {
                 self.undo(Cause::Incomplete(error))
             }
             (_, Outcome::Failed(error)) => self.undo(Cause::Failed(error)),
@@ -150,6 +171,11 @@ impl Machine {
             (State::Resuming | State::Completing, _) => (State::Finishing, Some(Action::Finish)),
             (State::Opening, _) if self.begun.is_none() => (State::Copying, None),
             (State::Opening, _) => (State::Draining, None),
+            (State::CallingRoll, _) => self.drain(facts),
+            (State::Holding, Outcome::Held(ends)) => {
+                self.held = Some(ends);
+                self.drain(facts)
+            }
             (State::Fencing(topics), _) => {
                 self.fenced = Some((topics, facts.now));
                 self.drain(facts)
@@ -163,14 +189,17 @@ impl Machine {
             (State::Sealing(look), _) => (State::Rechecking(look), Some(Action::Look)),
             (State::Rechecking(first), Outcome::Looked(look)) => {
                 match self.judge(&first.ends, &look, facts) {
-                    Ok(()) if first.configs == look.configs => {
-                        (State::Promoting, Some(Action::Promote(look)))
+                    Ok(()) if first.configs != look.configs => {
+                        self.again("configs have changed at the source".into(), facts)
                     }
-                    Ok(()) => self.again("configs have changed at the source".into(), facts),
+                    Ok(()) if self.route.is_live => (State::Announcing(look), Some(Action::Announce)),
+                    Ok(()) => (State::Promoting, Some(Action::Promote(look))),
                     Err(obstacle) => self.again(obstacle, facts),
                 }
             }
-            (State::Promoting, _) => (State::Completing, Some(Action::Complete)),
+            (State::Announcing(look), _) => (State::Promoting, Some(Action::Promote(look))),
+            (State::Promoting, _) if self.route.is_live => (State::Switching, Some(Action::Switch)),
+            (State::Promoting | State::Switching, _) => (State::Completing, Some(Action::Complete)),
             (state, _) => (state, None),
         }
     }
@@ -183,6 +212,10 @@ impl Machine {
             }
             State::Copying | State::Ready { .. } => self.offer(&state, facts),
             State::Draining => self.drain(facts),
+            State::CallingRoll | State::Holding => {
+                self.obstacle = facts.hold.waits_for.clone().map(Into::into);
+                (state, None)
+            }
             State::Fencing(_) => {
                 self.obstacle = match facts.are_healthy().err() {
                     Some(cause) if !self.is_fenced() => {
@@ -211,7 +244,11 @@ impl Machine {
         match (facts.are_ready(), state) {
             (Ok(()), _) if facts.is_confirmed => {
                 self.begun = Some(facts.now);
-                self.drain(facts)
+                if self.route.is_live {
+                    (State::CallingRoll, Some(Action::CallRoll))
+                } else {
+                    self.drain(facts)
+                }
             }
             (Ok(()), _) => (State::Ready { shaken: None }, None),
             (Err(obstacle), State::Ready { shaken })
@@ -228,6 +265,9 @@ impl Machine {
 
     /// Fences the source unless an obstacle is known, and begins an attempt when it is about to be quiet.
     fn drain(&mut self, facts: &Facts<'_>) -> Transition {
+        if let Some(transition) = self.route.is_live.then(|| self.hold(facts)).flatten() {
+            return transition;
+        }
         let topics = || facts.topics.rhythms.keys();
         let is_fenced = self.fenced.as_ref().is_some_and(|(fenced, at)| {
             topics().all(|topic| fenced.contains(topic)) && !facts.has_passed(FENCE_INTERVAL, Some(*at))
@@ -255,6 +295,21 @@ impl Machine {
         }
     }
 
+    /// Stops the clients of the gateways unless an obstacle is known. Returns `None` once the source is seen to have stopped with them.
+    fn hold(&mut self, facts: &Facts<'_>) -> Option<Transition> {
+        let Some(held) = &self.held else {
+            self.obstacle = facts.are_ready().and_then(|()| facts.are_unhindered()).err();
+            return Some(if self.obstacle.is_some() {
+                (State::Draining, None)
+            } else {
+                (State::Holding, Some(Action::Hold))
+            });
+        };
+        let obstacle = facts.have_held_ends(held).err()?;
+        self.obstacle = Some(obstacle.clone());
+        Some(if obstacle.is_lasting { self.undo(Cause::Blocked(obstacle)) } else { (State::Draining, None) })
+    }
+
     /// Checks that a source with these ends can be left now.
     fn judge(&mut self, ends: &Ends, look: &LastLook, facts: &Facts<'_>) -> Result<(), Obstacle> {
         if look.lacks_fence {
@@ -266,7 +321,14 @@ impl Machine {
 
     /// Gives up an attempt.
     fn again(&mut self, obstacle: Obstacle, facts: &Facts<'_>) -> Transition {
-        self.retry = Some(facts.now + RETRY_PAUSE);
+        if self.route.is_live && self.state.has_stopped_mirror() {
+            // The clients must not wait for a new mirror.
+            return self.undo(Cause::Blocked(obstacle));
+        }
+        (self.retry, self.failed) = (
+            Some(facts.now + if self.route.is_live { RETRY_PAUSE / 10 } else { RETRY_PAUSE }),
+            Some(obstacle.clone()),
+        );
         if self.state.has_stopped_mirror() {
             return self.open(obstacle);
         }
@@ -283,7 +345,7 @@ impl Machine {
         // A host may carry out a promotion whose request has failed.
         let is_final = match self.state {
             State::Promoting => !self.route.is_direct,
-            State::Completing => true,
+            State::Switching | State::Completing => true,
             _ => false,
         };
         let fence = if self.route.fences && !is_final {

@@ -17,7 +17,7 @@ use super::Migration;
 use super::backlog::{Backlog, Lag};
 use super::groups::Groups;
 use super::plan::Plan;
-use super::readiness::{Facts, Foreseen, Others};
+use super::readiness::{Facts, Foreseen, Hold, Others};
 use super::rhythm::Rule;
 use super::seen::Seen;
 use super::source::Source;
@@ -114,6 +114,7 @@ impl Observers {
         &self,
         migration: &Migration,
         is_fenced: bool,
+        hold: Hold,
         judge: impl FnOnce(&Facts<'_>) -> T,
     ) -> T {
         let Published { topics, groups, verified, target, others, lag, foreseen, .. } = &*self.published;
@@ -130,7 +131,12 @@ impl Observers {
             lag: &lag.borrow(),
             foreseen: &foreseen.borrow(),
             others: *others.borrow(),
-            rule: Rule { chosen: migration.config.quiet, is_fenced },
+            // The gateways tell when their clients have stopped.
+            rule: Rule {
+                chosen: migration.config.quiet.or(migration.config.live.map(|_| Duration::ZERO)),
+                is_fenced,
+            },
+            hold,
         })
     }
 

@@ -6,11 +6,13 @@ use serde::Serialize;
 use verbatim_mirror::direct::{Additions, Effort, Mandate};
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_mirror::mirror::stranded::Stranded;
+use verbatim_switch::CutOver;
 
 use super::clusters::patterns;
 use super::config::MigrationConfig;
 use super::host::{Derived, PlannedHost};
 use super::leftovers::LeftBehind;
+use super::live::LivePlan;
 use super::positions::Reader;
 use super::roles::AsFound;
 use crate::offsets::Ends;
@@ -56,6 +58,11 @@ pub struct Plan {
     pub notes: Vec<String>,
     /// Everything that prevents it, each with its remedy.
     pub problems: Vec<String>,
+    /// The gateways and their clients, in a live migration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub live: Option<LivePlan>,
+    #[serde(skip)]
+    pub(super) cut_over: Option<CutOver>,
     #[serde(skip)]
     pub(super) derived: Option<Derived>,
     #[serde(skip)]
@@ -131,6 +138,8 @@ pub enum ChangeKind {
     Promotion,
     /// The source's topics become copies afterwards.
     Standby,
+    /// The clients of gateways move.
+    Switch,
 }
 
 /// A topic of the source.

@@ -39,6 +39,15 @@ pub(super) struct Facts<'a> {
     pub(super) foreseen: &'a Foreseen,
     pub(super) others: Others,
     pub(super) rule: Rule,
+    pub(super) hold: Hold,
+}
+
+/// The state of the gateways in a live migration.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Hold {
+    /// The time from the first delayed request to the limit.
+    pub(super) time: Option<std::ops::Range<Instant>>,
+    pub(super) waits_for: Option<String>,
 }
 
 /// The [obstacles](super::obstacles) at the last look, or its failure.
@@ -153,9 +162,15 @@ impl Facts<'_> {
         self.topics.active(self.rule, now).cloned().collect()
     }
 
+    /// Returns true if members can commit. During a hold, the handover checks that all of them use a gateway.
+    const fn is_active(&self, group: &Group) -> bool {
+        group.has_members && self.hold.time.is_none()
+    }
+
     /// Returns the groups that have members or still commit.
     pub(super) fn active_groups(&self, now: Instant) -> Vec<String> {
-        let with_members = self.groups.last.iter().filter(|(_, group)| group.has_members).map(|(id, _)| id);
+        let with_members =
+            self.groups.last.iter().filter(|(_, group)| self.is_active(group)).map(|(id, _)| id);
         let mut all: Vec<String> = with_members.chain(self.groups.active(self.rule, now)).cloned().collect();
         all.sort_unstable();
         all.dedup();
@@ -208,6 +223,23 @@ impl Facts<'_> {
         unless(gone.map(|partition| format!("the source does not report {partition}")))
     }
 
+    /// Checks that the source was last seen with the ends that it had when the gateways stopped.
+    pub(super) fn have_held_ends(&self, held: &Ends) -> Result<(), Obstacle> {
+        let compared = || {
+            held.iter().map(|(of, end)| {
+                (of, self.topics.last.get(of).map(|last| last.written).cmp(&Some(end.written)))
+            })
+        };
+        let grown = compared().find(|(_, order)| order.is_gt());
+        unless(grown.map(|(of, _)| {
+            lasting(format!(
+                "a producer has written to {} without a gateway; give it a gateway's address, or stop it",
+                of.topic
+            ))
+        }))?;
+        unless(compared().any(|(_, order)| order.is_lt()).then_some("the source has not answered yet"))
+    }
+
     pub(super) fn have_ends(&self, ends: &Ends) -> Result<(), Obstacle> {
         unless((self.topics.last != *ends).then_some(CHANGED))
     }
@@ -239,7 +271,7 @@ impl Facts<'_> {
             .map(|one| ((&one.group, &one.topic, one.partition), one.source_offset));
         let copied: BTreeMap<_, _> = copied.collect();
         let is_changed = |(id, group): &(&String, &Group)| {
-            group.has_members
+            self.is_active(group)
                 || group.offsets.iter().any(|one| {
                     copied.get(&(*id, &one.partition.topic, one.partition.index)) != Some(&one.offset)
                 })

@@ -22,6 +22,7 @@ use super::machine::{Action, Machine, Outcome, Route};
 use super::observers::Observers;
 use super::obstacles::Obstacle;
 use super::plan::{MOVED, Plan, Step};
+use super::readiness::Hold;
 use super::report::{Report, Stopped};
 use super::source::Source;
 use super::status::Phase;
@@ -87,7 +88,8 @@ async fn follow(migration: &Migration, plan: &Plan) -> anyhow::Result<Report> {
         has_begun_promotions: !plan.with(&[Step::Promote]).is_empty(),
         rehearses: plan.needs_rehearsal(),
         is_direct: plan.is_direct,
-        fences: migration.config.fences,
+        is_live: plan.cut_over.is_some(),
+        fences: migration.config.fences_first(),
         inherits_fence: plan.inherits_fence,
         timeout: migration.config.timeout,
     });
@@ -134,10 +136,20 @@ impl<'a> Run<'a> {
     fn decide(&mut self, machine: &mut Machine, outcome: Option<Outcome>) -> Option<Action> {
         self.mirror.iter().for_each(|mirror| self.observers.look_at(mirror));
         let mut status = self.migration.status.borrow().clone();
-        let action = self.observers.with_facts(self.migration, machine.is_fenced(), |facts| {
-            self.observers.describe(facts, &mut status);
-            machine.next(facts, outcome)
-        });
+        let hold = self
+            .plan
+            .cut_over
+            .as_ref()
+            .map(|live| Hold { time: live.hold_time(), waits_for: live.waits_for() });
+        let action = self.observers.with_facts(
+            self.migration,
+            machine.is_fenced(),
+            hold.unwrap_or_default(),
+            |facts| {
+                self.observers.describe(facts, &mut status);
+                machine.next(facts, outcome)
+            },
+        );
         if let Some(phase) = machine.phase() {
             status.obstacle = match phase {
                 Phase::Preparing if self.plan.host.is_some() => Some("the host joins the cluster".to_owned()),
@@ -194,8 +206,9 @@ impl<'a> Run<'a> {
 
     /// Abandons the action that runs, and begins this one.
     fn begin(&mut self, action: Action) {
+        tracing::debug!(action = action.name(), "a step of the migration begins");
         self.work = None;
-        if matches!(action, Action::Complete | Action::Undo { .. }) {
+        if matches!(action, Action::Switch | Action::Complete | Action::Undo { .. }) {
             (self.observing, self.inspector) = (None, None);
         }
         let (migration, plan) = (self.migration, self.plan);
@@ -208,6 +221,12 @@ impl<'a> Run<'a> {
             Action::Prepare => actions.prepare().map_ok(|host| Product::Host(host.map(Box::new))).boxed(),
             Action::Resume => actions.resume().map_ok(done).boxed(),
             Action::Open => actions.unseal(self.topics()).map_ok(|()| Product::Unsealed).boxed(),
+            Action::CallRoll => actions.call_roll(self.topics()).map_ok(done).boxed(),
+            Action::Hold => {
+                actions.hold(self.topics()).map_ok(|ends| Product::Outcome(Outcome::Held(ends))).boxed()
+            }
+            Action::Announce => actions.announce().map_ok(done).boxed(),
+            Action::Switch => actions.switch().map_ok(done).boxed(),
             Action::Fence(topics) => {
                 self.fenced.extend(topics.iter().cloned());
                 actions.fence(topics).map_ok(done).boxed()
@@ -215,9 +234,11 @@ impl<'a> Run<'a> {
             Action::Refresh => attempt(actions.refresh(self.mirror.clone()).map_ok(Product::Permissions)),
             Action::Look => self.look().unwrap_or_else(|error| ready(Err(error)).boxed()),
             Action::Stop => actions.stop(self.mirror.take().and_then(Arc::into_inner)).map_ok(done).boxed(),
-            Action::Seal(look) => {
-                attempt(actions.seal(look).map_ok(|sealed| sealed.map_or_else(blocked, Product::Sealed)))
-            }
+            Action::Seal(look) => attempt(
+                actions
+                    .seal_and_hand_over(look)
+                    .map_ok(|sealed| sealed.map_or_else(blocked, Product::Sealed)),
+            ),
             Action::Promote(look) => {
                 self.promoted = Some(Promoted {
                     source: Arc::clone(&look),

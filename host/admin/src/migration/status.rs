@@ -59,6 +59,8 @@ pub struct Status {
     pub waits_for: Vec<String>,
     /// True if writes are denied there.
     pub is_fenced: bool,
+    /// True if the cut-over switches gateways.
+    pub is_live: bool,
     /// The part of the source's offsets that was compared with the copies.
     pub verified_percent: u8,
     /// The time by which the copies are at least behind the source, rounded down to a multiple of 5.
@@ -74,7 +76,7 @@ pub struct Status {
 }
 
 impl Status {
-    pub(super) fn new(clusters: &Clusters) -> Self {
+    pub(super) fn new(clusters: &Clusters, is_live: bool) -> Self {
         Self {
             phase: Phase::Checking,
             source: clusters.source.address().to_owned(),
@@ -84,6 +86,7 @@ impl Status {
             active_groups: Vec::new(),
             waits_for: Vec::new(),
             is_fenced: false,
+            is_live,
             verified_percent: 0,
             lag_seconds: 0,
             replicas: None,
@@ -108,6 +111,9 @@ impl Status {
             Phase::CuttingOver if self.obstacle.is_some() => because("The cut-over waits"),
             Phase::CuttingOver => "The cut-over copies and verifies the rest".to_owned(),
             Phase::Promoting => because("The copies are being promoted"),
+            Phase::Finishing if self.is_live => {
+                format!("The cut-over is complete: the gateways forward to {}", self.target)
+            }
             Phase::Finishing => {
                 format!("The cut-over is complete: start the applications at {}", self.target)
             }

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde::Deserialize;
+use verbatim_admin::connect::Side;
 use verbatim_broker::Listener;
 use verbatim_client::cluster::ClusterConfig;
-use verbatim_gateway::{Config, Logins};
+use verbatim_gateway::{Access, Config, Logins};
 use verbatim_net::server::{self, ListenerProperties};
 
 use super::super::Usage;
+use super::super::client::{Client, ClientProperties};
 use super::super::control::server::Remote;
 use super::super::exposure::{metrics_protection, warn_of_unused};
 use super::super::serve::{parse_listeners, protect, warn_of_plaintext};
@@ -42,6 +44,16 @@ pub(crate) struct GatewayOptions {
     #[arg(long, env = "VERBATIM_GATEWAY_LOGINS", value_name = "DIR")]
     #[serde(deserialize_with = "path::one")]
     logins: Option<PathBuf>,
+    /// Bootstrap servers of the cluster to which `migrate --live` can move the clients [default: none]
+    #[arg(long, env = "VERBATIM_GATEWAY_TARGET", value_name = "HOST:PORT,..")]
+    target: Option<String>,
+    /// File with the gateway's own client properties for that cluster
+    #[arg(long, env = "VERBATIM_GATEWAY_TARGET_COMMAND_CONFIG", value_name = "FILE")]
+    target_command_config: Option<ClientProperties>,
+    /// Folder like --logins, for that cluster
+    #[arg(long, env = "VERBATIM_GATEWAY_TARGET_LOGINS", value_name = "DIR")]
+    #[serde(deserialize_with = "path::one")]
+    target_logins: Option<PathBuf>,
     /// Address to serve a status page, /metrics, /healthz and /readyz on [default: none]
     #[arg(long, env = "VERBATIM_GATEWAY_METRICS_LISTEN", value_name = "HOST:PORT")]
     metrics_listen: Option<String>,
@@ -78,6 +90,9 @@ impl GatewayOptions {
             advertise: self.advertise.or(file.advertise),
             listener_config: self.listener_config.or(file.listener_config),
             logins: self.logins.or(file.logins),
+            target: self.target.or(file.target),
+            target_command_config: self.target_command_config.or(file.target_command_config),
+            target_logins: self.target_logins.or(file.target_logins),
             metrics_listen: self.metrics_listen.or(file.metrics_listen),
             metrics_config: self.metrics_config.or(file.metrics_config),
             control_listen: self.control_listen.or(file.control_listen),
@@ -93,16 +108,40 @@ impl GatewayOptions {
         Remote::new(PLACE, self.control_listen.as_deref(), self.control_token_file.as_deref(), false)
     }
 
-    pub(super) fn config(self, cluster: ClusterConfig) -> Result<(Config, Logins), Usage> {
+    pub(super) fn config(self, cluster: ClusterConfig) -> Result<Config, Usage> {
         let (listener, limits) = (self.listener()?, self.limits()?);
         let address = listening(PLACE, "metrics-listen", self.metrics_listen.as_deref())?;
         let protection = metrics_protection(PLACE, address, self.metrics_config.as_deref(), false)?;
-        let logins = Logins::read(self.logins, cluster.client.security.clone(), &listener.protection);
-        let logins = logins.map_err(|error| Usage(format!("{PLACE}: {error:#}")))?;
-        Ok((
-            Config { cluster, listener, limits, metrics: address.map(|address| (address, protection)) },
-            logins,
-        ))
+        let access = |own: ClusterConfig, folder: &Option<PathBuf>, options| {
+            let logins =
+                Logins::read(folder.clone(), own.client.security.clone(), &listener.protection, options);
+            logins.map(|logins| Access { own, logins }).map_err(|error| Usage(format!("{PLACE}: {error:#}")))
+        };
+        let cluster = access(cluster, &self.logins, "")?;
+        let target =
+            self.target(&cluster.own)?.map(|own| access(own, &self.target_logins, "target-")).transpose()?;
+        Ok(Config {
+            cluster,
+            target,
+            listener,
+            limits,
+            metrics: address.map(|address| (address, protection)),
+        })
+    }
+
+    fn target(&self, cluster: &ClusterConfig) -> Result<Option<ClusterConfig>, Usage> {
+        let mut side = Side::TARGET;
+        side.properties = "target-command-config";
+        let client = Client::read(self.target_command_config.as_ref(), side.properties)?;
+        match client.bootstrap(PLACE, side, self.target.as_deref())? {
+            None if self.target_command_config.is_some() || self.target_logins.is_some() => {
+                Err(missing(PLACE, "target", "HOST:PORT of the new cluster"))
+            }
+            Some(target) if target.addresses().iter().any(|address| cluster.bootstrap.contains(address)) => {
+                Err(wrong(PLACE, "target", &target.address, "another cluster than --bootstrap-server"))
+            }
+            target => Ok(target.map(|target| target.cluster())),
+        }
     }
 
     fn listener(&self) -> Result<Listener, Usage> {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use verbatim_admin::connect::Side;
-use verbatim_admin::migration::{HostOptions, MigrationConfig};
+use verbatim_admin::migration::{HostOptions, LiveOptions, MigrationConfig};
 use verbatim_mirror::direct::DirectConfig;
 use verbatim_mirror::mirror::{MirrorConfig, OnDataLost, TargetConfig};
 use verbatim_modules::Modules;
@@ -51,6 +51,12 @@ pub(super) struct MigrateOptions {
     /// Copy as an ordinary client, into any Kafka cluster; otherwise a host joins the new cluster, and batches keep their bytes
     #[arg(long)]
     direct: bool,
+    /// Switch the gateways of the source at the cut-over, so that their clients keep running
+    #[arg(long, requires = "direct")]
+    live: bool,
+    /// Time for which these clients may wait before they continue at the source, up to 25000 [default: 8000]
+    #[arg(long, requires = "live", value_name = "MS")]
+    hold_ms: Option<Millis>,
     /// Deny writes at the source when the cut-over begins, by ACLs
     #[arg(long)]
     fence: bool,
@@ -173,6 +179,7 @@ impl MigrateOptions {
         let mut config = MigrationConfig::new(mirror);
         (config.is_back, config.fences, config.allows_split_groups) =
             (self.back, self.fence, self.allow_split_groups);
+        config.live = self.live()?;
         config.quiet = self.quiet_ms.map(Millis::duration);
         config.timeout = self.timeout_ms.map(|ms| at_least_1(PLACE, "timeout-ms", ms.get())).transpose()?;
         (config.stranded_file, config.replace) =
@@ -181,6 +188,20 @@ impl MigrateOptions {
             config.host = Some(self.host.options(client, &target.address)?);
         }
         Ok(config)
+    }
+
+    fn live(&self) -> Result<Option<LiveOptions>, Usage> {
+        let mut live = LiveOptions::default();
+        live.hold = self.hold_ms.map_or(live.hold, Millis::duration);
+        if !LiveOptions::HOLDS.contains(&live.hold) {
+            return Err(wrong(
+                PLACE,
+                "hold-ms",
+                &live.hold.as_millis().to_string(),
+                "1000 to 25000, because clients give up after 30 seconds",
+            ));
+        }
+        Ok(self.live.then_some(live))
     }
 
     fn target_config(&self) -> Result<TargetConfig, Usage> {

@@ -151,6 +151,9 @@ impl Progress {
             (Phase::Waiting, Role::Asking) if self.is_deaf => {
                 "There is no input to confirm it: stop this command, and repeat it with --yes."
             }
+            (Phase::Waiting, Role::Asking) if status.is_live => {
+                "Type yes to move the clients of the gateways. They keep running."
+            }
             (Phase::Waiting, Role::Asking) => "Stop the applications, then type yes to cut over.",
             _ => return Vec::new(),
         };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::ensure;
-use verbatim_admin::migration::{ChangeKind, LeftBehind, Plan, Report, Step};
+use verbatim_admin::migration::{ChangeKind, LeftBehind, LivePlan, Plan, Report, Step};
 use verbatim_protocol::names::first_of;
 
 use super::super::output::{Output, table};
@@ -31,6 +31,7 @@ pub(super) fn plan(plan: &Plan, output: Output) -> anyhow::Result<()> {
             });
             lines.extend(rows_of(["PARTITION", "OFFSETS", "RECORDS"], rows.collect(), usize::MAX));
         }
+        lines.extend(plan.live.iter().flat_map(clients));
         for cluster in [&plan.target, &plan.source] {
             let changes = plan.changes.iter().filter(|change| change.cluster == *cluster);
             lines.extend(list(
@@ -50,6 +51,29 @@ pub(super) fn plan(plan: &Plan, output: Output) -> anyhow::Result<()> {
         counted(plan.problems.len() as u64, "problem")
     );
     Ok(())
+}
+
+fn clients(live: &LivePlan) -> Vec<String> {
+    let mut lines = Vec::new();
+    if !live.gateways.is_empty() {
+        lines.extend([
+            String::new(),
+            format!(
+                "{} at the gateways {}:",
+                counted(live.clients.len() as u64, "client"),
+                live.gateways.join(", ")
+            ),
+        ]);
+    }
+    if !live.clients.is_empty() {
+        let rows = live
+            .clients
+            .iter()
+            .map(|one| vec![one.client_id.clone(), one.principal.clone(), one.host.clone()]);
+        lines.extend(rows_of(["CLIENT ID", "USER", "HOST"], rows.collect(), usize::MAX));
+    }
+    lines.extend(list("Without a gateway", &live.bypassing));
+    lines
 }
 
 fn facts(plan: &Plan) -> Vec<String> {
@@ -114,7 +138,10 @@ pub(super) fn at_question(plan: &Plan) -> Vec<String> {
             })
         });
     let coming = plan.changes.iter().filter(|change| {
-        matches!(change.kind, ChangeKind::Fence | ChangeKind::Promotion | ChangeKind::Standby)
+        matches!(
+            change.kind,
+            ChangeKind::Fence | ChangeKind::Promotion | ChangeKind::Standby | ChangeKind::Switch
+        )
     });
     copied.chain(coming.map(|change| format!("- next, at {}: {}", change.cluster, change.text))).collect()
 }

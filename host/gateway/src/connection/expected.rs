@@ -1,9 +1,12 @@
 //! The queue between the halves of a connection. Each entry precedes its request.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
-use verbatim_net::Reader;
 use verbatim_net::server::relay::Reserved;
+use verbatim_net::{Reader, Writer};
+use verbatim_switch::{Era, Pass};
 
 use crate::produce::Refused;
 
@@ -12,8 +15,12 @@ pub(super) type Queue<'a> = mpsc::Sender<Expected<'a>>;
 pub(super) enum Expected<'a> {
     /// Later responses come from this connection to a broker.
     From(Reader),
+    /// A connection that had to stay open for the responses before this entry.
+    Retired(Writer),
+    /// Tells that the earlier requests are answered.
+    Reached(oneshot::Sender<()>),
     /// The broker's response to the client.
-    Response(Forwarded<'a>),
+    Response(Box<Forwarded<'a>>),
     /// The broker's response to the gateway.
     Own(oneshot::Sender<Bytes>),
     /// The gateway's response to the client, with its length. It is empty if the request has none.
@@ -25,5 +32,11 @@ pub(super) struct Forwarded<'a> {
     pub(super) version: i16,
     pub(super) correlation_id: i32,
     /// The refused batches keep the memory of their request.
-    pub(super) refused: Option<Box<(Refused, Reserved<'a>)>>,
+    pub(super) refused: Option<(Refused, Reserved<'a>)>,
+    pub(super) era: Arc<Era>,
+    pub(super) pass: Option<Pass>,
+    /// The id of an idempotent producer, as the client knows it.
+    pub(super) producer: Option<i64>,
+    /// True if only the gateway has asked for an acknowledgement.
+    pub(super) is_unwanted: bool,
 }

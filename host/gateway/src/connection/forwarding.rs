@@ -1,24 +1,32 @@
 //! The half of a connection that reads the client's requests.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use bytes::{Buf, Bytes};
-use verbatim_client::cluster::Broker;
+use tokio::time::timeout;
 use verbatim_net::Writer;
 use verbatim_net::client::ClientError;
-use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Frame, Identity, LoginStep, Received, Requests};
-use verbatim_protocol::messages::ApiVersionsResponse;
+use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Frame, LoginStep, Received, Requests};
 use verbatim_protocol::outgoing::Outgoing;
 use verbatim_protocol::request::Decoded;
+use verbatim_protocol::shape::fields::Shapes;
 use verbatim_protocol::{ApiKey, Request, response};
+use verbatim_switch::{Client, Era, Pass, Stage, only_while};
 
 use super::expected::{Expected, Forwarded, Queue};
-use super::upstream::{Upstream, framed};
+use super::session::Session;
+use super::upstream::{NO_LEASE, framed};
+use crate::clients::Listing;
 use crate::produce::{self, Judged};
 use crate::shared::Shared;
+use crate::translation::{self, Exchange, logs, offers, producers, transactions};
 use crate::versions;
 
-const NO_BROKER: &str = "no broker runs behind this port";
-const LOGIN_REMEDY: &str =
-    "Put client properties that the cluster accepts into its file in the folder --logins.";
+/// The time for which a request waits for the end of a hold, and otherwise for a new lease.
+const HOLD_MAX: Duration = Duration::from_secs(40);
+const WAIT_MAX: Duration = Duration::from_secs(10);
+const CLIENT_ID_CHARS_MAX: usize = 128;
 
 pub(super) enum End {
     ClientGone,
@@ -29,22 +37,14 @@ pub(super) struct Forwarder<'a> {
     shared: &'a Shared,
     requests: Requests<'a, Shared>,
     queue: Queue<'a>,
-    /// The brokers that may serve the connection. Only one remains once the client knows its versions.
-    brokers: Vec<Broker>,
-    greeting: Option<Bytes>,
-    upstream: Option<Upstream<'a>>,
+    session: Session<'a>,
+    listing: Option<Listing<'a>>,
 }
 
 impl<'a> Forwarder<'a> {
     pub(super) fn new(shared: &'a Shared, requests: Requests<'a, Shared>, queue: Queue<'a>) -> Self {
-        Self {
-            shared,
-            brokers: shared.brokers.behind(requests.port()),
-            requests,
-            queue,
-            greeting: None,
-            upstream: None,
-        }
+        let session = Session::new(shared, requests.port(), requests.identity(), queue.clone());
+        Self { shared, requests, queue, session, listing: None }
     }
 
     pub(super) async fn run(&mut self) -> Result<End, Closed> {
@@ -64,7 +64,7 @@ impl<'a> Forwarder<'a> {
 
     /// Ends the queue, and returns what keeps the connection to the broker open.
     pub(super) fn finish(self) -> Option<Writer> {
-        self.upstream.map(|upstream| upstream.writer)
+        self.session.upstream.map(|upstream| upstream.writer)
     }
 
     async fn respond(&mut self, frame: Bytes) -> Result<(), Closed> {
@@ -72,9 +72,18 @@ impl<'a> Forwarder<'a> {
     }
 
     async fn offer(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
-        let (version, offered) = versions::offer(self.versions().await?, frame.version);
+        let era = self.shared.switch.gate.era();
+        let mut known = self.session.versions(&era).await?;
+        if self.shared.translates(&era) {
+            offers::restrict(
+                &mut known,
+                era.number,
+                self.shared.other_side(&era).and_then(|other| other.versions.last()),
+            );
+        }
+        let (version, offered) = versions::offer(known, frame.version);
         if offered.error_code == 0 && frame.bytes.len() <= BUFFER_BYTES {
-            self.greeting = Some(frame.bytes);
+            self.session.greeting = Some(frame.bytes);
         }
         self.respond(
             response::encode(version, frame.correlation_id, &offered.into()).map_err(Closed::because)?,
@@ -82,24 +91,11 @@ impl<'a> Forwarder<'a> {
         .await
     }
 
-    async fn versions(&mut self) -> Result<ApiVersionsResponse, Closed> {
-        let mut problem = NO_BROKER.to_owned();
-        for broker in std::mem::take(&mut self.brokers) {
-            match self.shared.versions.of(&self.shared.cluster, broker.id).await {
-                Ok(response) => {
-                    self.brokers = vec![broker];
-                    return Ok(response);
-                }
-                Err(error) => problem = format!("broker {} does not respond: {}", broker.id, error.cause()),
-            }
-        }
-        Err(Closed::because(problem))
-    }
-
     /// Answers a step of the login. The last one succeeds only if the cluster accepts the client too.
     async fn log_in(&mut self, mut step: LoginStep) -> Result<(), Closed> {
         if let Some(client) = step.identity.take() {
-            match self.act_as(&client).await {
+            self.listing = None;
+            match self.session.log_in(&self.shared.switch.gate.era(), client).await {
                 Err(denied @ ClientError::Denied { .. }) => step.refuse(denied.to_string()).await,
                 // Clients would take a refusal as final.
                 other => other.map_err(upstream)?,
@@ -110,93 +106,156 @@ impl<'a> Forwarder<'a> {
         refusal.map_or(Ok(()), Err)
     }
 
-    async fn act_as(&mut self, client: &Identity) -> Result<(), ClientError> {
-        let connected = self.connect(client).await;
-        if let Ok(()) | Err(ClientError::Denied { .. }) = &connected {
-            self.shared.problems.set(
-                &format!("client {}", client.principal),
-                connected.as_ref().err(),
-                LOGIN_REMEDY,
-            );
-        }
-        connected
-    }
-
-    async fn connect(&mut self, client: &Identity) -> Result<(), ClientError> {
-        let denied = |remedy| ClientError::Denied {
-            problem: format!("{} has no login at the cluster", client.principal),
-            remedy,
-        };
-        let security = self.shared.logins.of(client).map_err(denied)?;
-        if let Some(upstream) = &mut self.upstream {
-            upstream.security = security;
-            return Ok(());
-        }
-        let mut opened = Err(ClientError::Closed { reason: NO_BROKER.to_owned() });
-        for broker in std::mem::take(&mut self.brokers) {
-            opened = Upstream::open(
-                broker.address.clone(),
-                security.clone(),
-                self.greeting.clone(),
-                self.queue.clone(),
-            )
-            .await;
-            self.brokers = vec![broker];
-            if !matches!(opened, Err(ClientError::Connect(_))) {
-                break;
-            }
-        }
-        opened.map(|upstream| self.upstream = Some(upstream))
-    }
-
-    async fn forward(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
-        let Frame { key, version, correlation_id, .. } = frame;
-        if !versions::is_offered(key, version)
-            || key == ApiKey::Produce.number() && version < ApiKey::Produce.api().min
+    async fn forward(&mut self, frame: Frame<'a>) -> Result<(), Closed> {
+        let (Frame { key, version, .. }, gate) = (&frame, &self.shared.switch.gate);
+        let (era, is_produce) = (gate.era(), *key == ApiKey::Produce.number());
+        let translates = self.shared.translates(&era);
+        if !versions::is_offered(*key, *version)
+            || is_produce && *version < ApiKey::Produce.api().min
+            || translates && !offers::range(*key, era.number).is_some_and(|range| range.contains(version))
         {
             return Err(Closed::because(format!(
                 "the gateway does not offer version {version} of API {key}"
             )));
         }
-        if self.upstream.is_none() {
-            let client = self.requests.identity();
-            Box::pin(self.act_as(&client)).await.map_err(upstream)?;
+        if self.listing.is_none() {
+            self.list(&frame.bytes);
         }
-        let response = |refused| Expected::Response(Forwarded { key, version, correlation_id, refused });
-        if key != ApiKey::Produce.number() {
-            return self.send(framed(frame.bytes), response(None)).await;
+        if is_produce {
+            return self.produce(frame).await;
+        } else if !translates && gate.stage() < Stage::Holding {
+            return self.send(framed(frame.bytes.clone()), forwarded(&frame, era, None)).await;
+        } else if let Some(shapes) = translation::shapes(*key) {
+            return Box::pin(self.translate(frame, shapes)).await;
         }
-        let Decoded { head, request: Request::Produce(request) } = self.requests.decode(&mut frame).await?
+        let pass = admit(self.shared, *key, "").await?;
+        if offers::IMMOVABLE_HEARTBEATS.contains(key) {
+            let broker = self.session.upstream(&pass.era).await.map_err(upstream)?;
+            let response = broker.ask(frame.bytes.clone()).await.map_err(upstream)?;
+            offers::note_immovable(&pass.era, &frame.bytes, &response);
+            return self.respond(whole(response)).await;
+        }
+        self.send(framed(frame.bytes.clone()), forwarded(&frame, Arc::clone(&pass.era), Some(pass))).await
+    }
+
+    fn list(&mut self, frame: &[u8]) {
+        let (id, _) = translation::split_header(frame).unwrap_or_default();
+        let client = Client {
+            principal: self.session.client.principal.name().to_owned(),
+            client_id: String::from_utf8_lossy(id).chars().take(CLIENT_ID_CHARS_MAX).collect(),
+            host: self.requests.host().to_string(),
+        };
+        self.listing = Some(self.shared.clients.add(client, &self.session.client));
+    }
+
+    async fn translate(&mut self, mut frame: Frame<'a>, shapes: Shapes) -> Result<(), Closed> {
+        let (shared, key, version, bytes) = (self.shared, frame.key, frame.version, frame.bytes.len());
+        let mut request =
+            shapes.request(version, std::mem::take(&mut frame.bytes)).map_err(Closed::because)?;
+        let begun =
+            if transactions::BEGINNING.contains(&key) { request.text("transactional_id") } else { "" };
+        let pass = admit(shared, key, begun).await?;
+        logs::for_cluster(&pass.era, &mut request);
+        if !translation::COORDINATED.contains(&key) {
+            return self
+                .send(framed(request.into_frame()), forwarded(&frame, Arc::clone(&pass.era), Some(pass)))
+                .await;
+        }
+        let upstream = self.session.upstream(&pass.era).await.map_err(upstream)?;
+        let mut exchange = Exchange { era: &pass.era, key, version, shapes, upstream };
+        let response =
+            only_while(|| shared.switch.gate.honors(&pass), exchange.with_transaction(request)).await;
+        let mut response = response
+            .ok_or_else(|| Closed::because(NO_LEASE))?
+            .map_err(|error| Closed::because(format!("{error:#}")))?;
+        logs::for_client(&pass.era, key, &mut response);
+        let response = whole(response.into_frame());
+        shared.counters.requests.add(1);
+        shared.counters.request_bytes.add(bytes);
+        shared.counters.response_bytes.add(response.len());
+        self.respond(response).await
+    }
+
+    async fn produce(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
+        let Decoded { head, request: Request::Produce(mut request) } =
+            self.requests.decode(&mut frame).await?
         else {
             return Err(Closed::because("the request is not of its API"));
         };
-        let acks = request.acks;
-        let expected = |refused| if acks == 0 { Expected::Ready(Bytes::new()) } else { response(refused) };
-        let Some(Judged { request, refused, .. }) =
-            produce::judge(self.shared, request, version).await.map_err(Closed::because)?
-        else {
-            return self.send(framed(frame.bytes), expected(None)).await;
+        let pass =
+            admit(self.shared, frame.key, request.transactional_id.as_ref().map_or("", |id| id.as_str()))
+                .await?;
+        let (era, is_unwanted) = (Arc::clone(&pass.era), request.acks == 0);
+        let mut sent = Forwarded {
+            producer: producers::id(&request),
+            is_unwanted,
+            ..forwarded(&frame, Arc::clone(&era), Some(pass))
         };
-        if request.topic_data.is_empty() {
+        let broker = self.session.upstream(&era).await.map_err(upstream)?;
+        let refused = match era.number {
+            0 => Default::default(),
+            _ => Box::pin(self.shared.continued.translate(&era, &mut request, broker)).await,
+        };
+        let judged = produce::judge(self.shared, &era, request, frame.version, refused)
+            .await
+            .map_err(Closed::because)?;
+        // A cut-over must know that the broker has the records.
+        let asks = is_unwanted && self.shared.translates(&era);
+        if !judged.is_changed() && era.number == 0 && !asks {
+            return self.send(framed(frame.bytes), sent).await;
+        }
+        let Judged { mut request, refused, .. } = judged;
+        if is_unwanted && request.topic_data.is_empty() {
             return self.respond(Bytes::new()).await;
         }
-        let changed = Outgoing::produce(version, correlation_id, head.client_id.as_deref(), request)
-            .map_err(Closed::because)?;
-        let refused =
-            if refused.is_empty() || acks == 0 { None } else { Some(Box::new((refused, frame.reserved))) };
-        self.send(changed, expected(refused)).await
+        request.acks += i16::from(asks);
+        let changed =
+            Outgoing::produce(frame.version, frame.correlation_id, head.client_id.as_deref(), request)
+                .map_err(Closed::because)?;
+        if !refused.is_empty() && !is_unwanted {
+            sent.refused = Some((refused, frame.reserved));
+        }
+        self.send(changed, sent).await
     }
 
-    async fn send(&mut self, frame: impl Buf, expected: Expected<'a>) -> Result<(), Closed> {
-        self.shared.counters.requests.add(1);
-        self.shared.counters.request_bytes.add(frame.remaining());
-        self.upstream
-            .as_mut()
-            .ok_or_else(|| Closed::because(NO_BROKER))?
-            .send(frame, expected)
+    async fn send(&mut self, frame: impl Buf, sent: Forwarded<'a>) -> Result<(), Closed> {
+        let (shared, pass) = (self.shared, sent.pass.clone().filter(|_| sent.key != ApiKey::Fetch.number()));
+        let broker = self.session.upstream(&sent.era).await.map_err(upstream)?;
+        shared.counters.requests.add(1);
+        shared.counters.request_bytes.add(frame.remaining());
+        let has_response = !sent.is_unwanted || shared.translates(&sent.era);
+        let expected =
+            if has_response { Expected::Response(Box::new(sent)) } else { Expected::Ready(Bytes::new()) };
+        let is_allowed = || pass.as_ref().is_none_or(|pass| shared.switch.gate.honors(pass));
+        only_while(is_allowed, broker.send(frame, expected))
             .await
+            .ok_or_else(|| Closed::because(NO_LEASE))?
             .map_err(upstream)
     }
+}
+
+/// Waits at the gate. `transactional_id` is empty unless the request may begin a transaction.
+async fn admit(shared: &Shared, key: i16, transactional_id: &str) -> Result<Pass, Closed> {
+    let (gate, limit) = (&shared.switch.gate, if shared.target.is_some() { HOLD_MAX } else { WAIT_MAX });
+    let pass = match transactional_id {
+        "" => timeout(limit, gate.enter(key != ApiKey::Fetch.number())).await,
+        id => timeout(limit, gate.enter_transaction(id)).await,
+    };
+    pass.map_err(|_| {
+        Closed::because(
+            "a request was not forwarded, because the gateway cannot read the current rules and route",
+        )
+    })
+}
+
+fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwarded<'a> {
+    let Frame { key, version, correlation_id, .. } = *frame;
+    Forwarded { key, version, correlation_id, refused: None, era, pass, producer: None, is_unwanted: false }
+}
+
+fn whole(response: Bytes) -> Bytes {
+    let mut frame = framed(response);
+    frame.copy_to_bytes(frame.remaining())
 }
 
 fn upstream(error: ClientError) -> Closed {

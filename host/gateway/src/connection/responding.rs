@@ -16,8 +16,9 @@ use verbatim_protocol::{ApiKey, RequestBody, response};
 
 use super::expected::{Expected, Forwarded};
 use super::hidden;
-use super::upstream::framed;
+use super::upstream::{NO_LEASE, framed};
 use crate::shared::Shared;
+use crate::translation;
 
 /// The most that a connection holds of a response that it need not change, such as that to Fetch.
 const PIECE_BYTES: usize = 256 << 10;
@@ -61,6 +62,8 @@ impl<'a> Responder<'a> {
     async fn handle(&mut self, expected: Expected<'a>) -> Result<(), Closed> {
         match expected {
             Expected::From(reader) => self.broker = Some(BufReader::with_capacity(BUFFER_BYTES, reader)),
+            Expected::Retired(writer) => drop(writer),
+            Expected::Reached(gateway) => _ = gateway.send(()),
             Expected::Own(gateway) => {
                 let length = self.length().await?;
                 let _reserved = self.client.reserve(length).await?;
@@ -76,7 +79,19 @@ impl<'a> Responder<'a> {
         let (length, brokers) = (self.length().await?, &self.shared.brokers);
         self.shared.counters.response_bytes.add(length + LENGTH_BYTES);
         let (shape, key) = (addresses::shape(request.key, request.version), ApiKey::from_number(request.key));
+        let (role, translated) = (
+            self.shared.side(&request.era).role,
+            translation::shapes(request.key).filter(|_| self.shared.translates(&request.era)),
+        );
+        if request
+            .pass
+            .as_ref()
+            .is_some_and(|pass| key != Some(ApiKey::Fetch) && !self.shared.switch.gate.honors(pass))
+        {
+            return Err(Closed::because(NO_LEASE));
+        }
         if shape.is_none()
+            && translated.is_none()
             && request.refused.is_none()
             && !matches!(key, Some(ApiKey::DescribeConfigs | ApiKey::DescribeQuorum))
         {
@@ -88,13 +103,26 @@ impl<'a> Responder<'a> {
         if let Some(shape) = shape {
             let replaced =
                 addresses::replace((shape, request.version), frame, &brokers.host, |id, host, port| {
-                    brokers.advertise(id, host, port)
+                    brokers.advertise(role, id, host, port)
                 });
             frame = replaced.map_err(|error| {
                 Closed::because(format!("its broker's response of API {} is malformed: {error}", request.key))
             })?;
         }
-        let frame = match (key, request.refused.as_deref()) {
+        if let Some(shapes) = translated {
+            let mut response = shapes.response(request.version, frame).map_err(Closed::because)?;
+            translation::logs::note(&request.era, request.key, &response, request.producer);
+            if request.is_unwanted {
+                // A broker tells such a producer in the same way that it needs new metadata.
+                return translation::errors(&response)
+                    .all(|code| code == 0)
+                    .then_some(())
+                    .ok_or_else(|| Closed::because("a write with acks=0 has failed"));
+            }
+            translation::logs::for_client(&request.era, request.key, &mut response);
+            frame = response.into_frame();
+        }
+        let frame = match (key, &request.refused) {
             (_, Some((refused, _))) => {
                 edited::<ProduceRequest>(request, frame, |response| refused.restore(response))?
             }

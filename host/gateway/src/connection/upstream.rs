@@ -27,7 +27,9 @@ const SESSION_MIN: Duration = Duration::from_millis(1_100);
 /// The first version with the lifetime of a session.
 const SASL_VERSION: i16 = 1;
 
-pub(super) struct Upstream<'a> {
+pub(super) const NO_LEASE: &str = "the gateway has not read its route in time";
+
+pub(crate) struct Upstream<'a> {
     address: String,
     pub(super) security: Security,
     pub(super) writer: Writer,
@@ -69,6 +71,21 @@ impl<'a> Upstream<'a> {
             Box::pin(within("authentication", RENEWAL_MAX, self.log_in())).await?;
         }
         self.write(frame, expected).await
+    }
+
+    /// Forwards a request of the client, and returns the response to the caller.
+    pub(crate) async fn ask(&mut self, frame: Bytes) -> Result<Bytes, ClientError> {
+        let (sender, response) = oneshot::channel();
+        self.send(framed(frame), Expected::Own(sender)).await?;
+        response.await.map_err(|_| closed("by the broker"))
+    }
+
+    /// Waits until all earlier requests are answered.
+    pub(crate) async fn catch_up(&mut self) {
+        let (sender, reached) = oneshot::channel();
+        // The next request notices a connection that has ended.
+        _ = self.queue.send(Expected::Reached(sender)).await;
+        _ = reached.await;
     }
 
     async fn write(&mut self, mut frame: impl Buf, expected: Expected<'a>) -> Result<(), ClientError> {

@@ -30,10 +30,15 @@ pub(crate) struct Judged {
 }
 
 impl Judged {
-    pub(super) fn new(request: ProduceRequest, api_version: i16, rules: Arc<Rules>) -> Self {
+    pub(super) fn new(
+        request: ProduceRequest,
+        api_version: i16,
+        rules: Arc<Rules>,
+        refused: Refused,
+    ) -> Self {
         Self {
             request,
-            refused: Refused::default(),
+            refused,
             accepted: 0,
             changed: 0,
             api_version,
@@ -41,6 +46,10 @@ impl Judged {
             next: (0, 0),
             room: GROWTH_MAX.1,
         }
+    }
+
+    pub(crate) fn is_changed(&self) -> bool {
+        self.changed > 0 || !self.refused.is_empty()
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -63,6 +72,9 @@ impl Judged {
         let topic = self.request.topic_data.get_mut(self.next.0)?;
         let (rules, data) =
             (self.rules.topics.get(topic.name.as_str())?, topic.partition_data.get_mut(self.next.1)?);
+        if self.refused.batches.get(&data.index).is_some_and(|batch| batch.topic == topic.name) {
+            return Some(());
+        }
         let verdict = rules.selection.clone().and_then(|selection| {
             let partition = Partition { topic: topic.name.to_string(), index: data.index };
             let records = data.records.clone().unwrap_or_default();

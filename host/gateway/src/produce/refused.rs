@@ -37,7 +37,7 @@ pub(super) struct RefusedBatch {
 }
 
 impl Refused {
-    pub(super) fn take(&mut self, topic: &TopicName, data: &mut PartitionProduceData, mut refusal: Refusal) {
+    pub(crate) fn take(&mut self, topic: &TopicName, data: &mut PartitionProduceData, mut refusal: Refusal) {
         let mut fits = |text: &str| {
             self.text_bytes =
                 self.text_bytes.saturating_add(text.len() + size_of::<BatchIndexAndErrorMessage>());

@@ -61,7 +61,9 @@ impl Connection {
         Box::pin(self.call_unlisted(END_TXN, request, shape::transactions::ENDED))
     }
 
-    async fn call_unlisted<A: Decodable>(
+    /// Sends a request of any other API in a flexible version, given the shape of its response.
+    #[doc(hidden)]
+    pub async fn call_unlisted<A: Decodable>(
         &self,
         (key, version): (i16, i16),
         request: &impl Encodable,

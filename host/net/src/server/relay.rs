@@ -188,6 +188,10 @@ impl<'a, R: Relay> Requests<'a, R> {
         self.link.client.port
     }
 
+    pub fn host(&self) -> std::net::IpAddr {
+        self.link.client.peer.ip()
+    }
+
     /// Returns the client without its credentials.
     pub fn identity(&self) -> Identity {
         Identity { principal: self.frames.login.principal().clone(), presented: None }

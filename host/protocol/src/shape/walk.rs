@@ -46,6 +46,19 @@ pub(super) fn hosts(message: Message, version: i16, body: &[u8]) -> Result<Hosts
     Ok(walker.run(message)?.hosts.unwrap_or_default())
 }
 
+/// The names of fields in a message, each with its position including any length.
+pub(super) type Places = Vec<(&'static str, Range<usize>)>;
+
+/// Returns the fields with these names, in the order of their ends.
+pub(super) fn places(
+    message: Message,
+    version: i16,
+    body: &[u8],
+    wanted: &[&str],
+) -> Result<Places, ShapeError> {
+    Ok(Walker { wanted, ..Walker::new(message, version, body) }.run(message)?.places)
+}
+
 struct Walker<'a> {
     rest: &'a [u8],
     total: usize,
@@ -57,6 +70,9 @@ struct Walker<'a> {
     lengths: Option<Vec<Range<usize>>>,
     /// Collects the result of [`hosts`].
     hosts: Option<Hosts>,
+    /// The argument and the result of [`places`].
+    wanted: &'a [&'a str],
+    places: Places,
 }
 
 /// An error while it is returned through the levels of the message. Each level adds its name to the path.
@@ -86,6 +102,8 @@ impl<'a> Walker<'a> {
             limit: usize::MAX,
             lengths: None,
             hosts: None,
+            wanted: &[],
+            places: Vec::new(),
         }
     }
 
@@ -111,6 +129,9 @@ impl<'a> Walker<'a> {
             self.value(field.kind, version >= field.nullable_from)
                 .map_err(|fault| fault.inside(field.name))?;
             let place = start..self.at();
+            if self.wanted.contains(&field.name) {
+                self.places.push((field.name, place.clone()));
+            }
             if let Some(hosts) = self.hosts.as_mut().filter(|_| field.name == "host") {
                 hosts.fields.push(place);
             }

@@ -36,6 +36,7 @@ fn after(
         foreseen,
         others,
         rule,
+        hold: Default::default(),
     };
     let action = machine.next(&facts, outcome);
     (machine, action)

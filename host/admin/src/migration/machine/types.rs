@@ -19,6 +19,7 @@ pub(in crate::migration) struct Route {
     pub(in crate::migration) has_begun_promotions: bool,
     pub(in crate::migration) rehearses: bool,
     pub(in crate::migration) is_direct: bool,
+    pub(in crate::migration) is_live: bool,
     pub(in crate::migration) fences: bool,
     pub(in crate::migration) inherits_fence: bool,
     pub(in crate::migration) timeout: Option<Duration>,
@@ -37,6 +38,8 @@ pub(super) enum State {
     Ready {
         shaken: Option<Instant>,
     },
+    CallingRoll,
+    Holding,
     Fencing(BTreeSet<String>),
     /// The source is not quiet, or the copies lack its last records.
     Draining,
@@ -50,7 +53,9 @@ pub(super) enum State {
     Sealing(Arc<LastLook>),
     /// The second look, while the copies cannot change.
     Rechecking(Arc<LastLook>),
+    Announcing(Arc<LastLook>),
     Promoting,
+    Switching,
     Completing,
     Finishing,
     Undoing {
@@ -71,6 +76,10 @@ pub(in crate::migration) enum Action {
     Open,
     /// Does nothing, and has no end.
     Wait,
+    /// Waits until all gateways and their clients can move.
+    CallRoll,
+    /// Lets the gateways stop their clients, for a limited time.
+    Hold,
     Fence(Vec<String>),
     /// Lets the mirror copy configs, committed offsets and ACLs now.
     Refresh,
@@ -78,10 +87,14 @@ pub(in crate::migration) enum Action {
     Look,
     /// Stops the mirror.
     Stop,
-    /// Stops all mirrors of direct copies, and checks that these have the ends of this source.
+    /// Stops all mirrors of direct copies, and checks that these have the ends of this source. Also writes the handover for gateways.
     Seal(Arc<LastLook>),
+    /// Makes the gateways follow the promotion, even if the command dies.
+    Announce,
     /// Makes the decision that cannot be undone.
     Promote(Arc<LastLook>),
+    /// Lets the gateways forward to the target.
+    Switch,
     /// Lets applications write to direct copies.
     Complete,
     /// Checks that nothing has reached the source since, and ends with a report.
@@ -99,6 +112,8 @@ pub(in crate::migration) enum Action {
 pub(in crate::migration) enum Outcome {
     Done,
     Looked(Arc<LastLook>),
+    /// The gateways have stopped at these ends.
+    Held(Ends),
     /// Another attempt may succeed.
     Blocked(Obstacle),
     /// The action, the mirror or the host has failed.
@@ -113,6 +128,8 @@ pub(in crate::migration) enum Cause {
     Blocked(Obstacle),
     /// The time limit has passed during this wait.
     Late(Option<Obstacle>),
+    /// The same for the limit of a hold.
+    HeldTooLong(Duration, Option<Obstacle>),
     Failed(anyhow::Error),
     /// The promotion may have begun.
     Incomplete(anyhow::Error),
@@ -122,9 +139,12 @@ impl State {
     /// Returns true if the migration may be interrupted, also depending on whether the action has ended.
     pub(super) const fn may_end(&self, has_outcome: bool) -> bool {
         match self {
-            Self::Resuming | Self::Promoting | Self::Completing | Self::Finishing | Self::Undoing { .. } => {
-                false
-            }
+            Self::Resuming
+            | Self::Promoting
+            | Self::Switching
+            | Self::Completing
+            | Self::Finishing
+            | Self::Undoing { .. } => false,
             // Their requests must not overtake those that undo them.
             Self::Fencing(_) | Self::Stopping(_) => has_outcome,
             _ => true,
@@ -137,6 +157,32 @@ impl State {
     }
 
     pub(super) const fn has_stopped_mirror(&self) -> bool {
-        matches!(self, Self::Sealing(_) | Self::Rechecking(_) | Self::Promoting)
+        matches!(self, Self::Sealing(_) | Self::Rechecking(_) | Self::Announcing(_) | Self::Promoting)
+    }
+}
+
+impl Action {
+    /// Returns its name for the log.
+    pub(in crate::migration) const fn name(&self) -> &'static str {
+        match self {
+            Self::Rehearse => "rehearse",
+            Self::Prepare => "prepare",
+            Self::Resume => "resume",
+            Self::Open => "open",
+            Self::Wait => "wait",
+            Self::CallRoll => "call-roll",
+            Self::Hold => "hold",
+            Self::Fence { .. } => "fence",
+            Self::Refresh => "refresh",
+            Self::Look => "look",
+            Self::Stop => "stop",
+            Self::Seal { .. } => "seal",
+            Self::Announce => "announce",
+            Self::Promote { .. } => "promote",
+            Self::Switch => "switch",
+            Self::Complete => "complete",
+            Self::Finish => "finish",
+            Self::Undo { .. } => "undo",
+        }
     }
 }

@@ -1,0 +1,125 @@
+//! The parts of a plan and of a report that concern the gateways and their running clients.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use serde::Serialize;
+use verbatim_mirror::selection::Selection;
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_switch::{Client, CutOver, Scope};
+
+use super::config::MigrationConfig;
+use super::plan::{Change, ChangeKind, Plan};
+use super::report::Report;
+use super::roles::Roles;
+use crate::patience::Patience;
+
+/// The choices for a migration that switches the gateways of the source.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct LiveOptions {
+    /// The time for which clients may wait, within [`Self::HOLDS`]. Short sessions of consumers lower it.
+    pub hold: Duration,
+}
+
+impl LiveOptions {
+    /// The possible limits. Clients give up on a request after 30 seconds.
+    pub const HOLDS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(25);
+}
+
+impl Default for LiveOptions {
+    fn default() -> Self {
+        Self { hold: Duration::from_secs(8) }
+    }
+}
+
+/// The clients that a migration moves while they run, and those that it cannot.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct LivePlan {
+    /// The machine and the port of each gateway.
+    pub gateways: Vec<String>,
+    /// Those that are connected now, up to 500 of each gateway.
+    pub clients: Vec<GatewayClient>,
+    /// Descriptions of the consumers and idempotent producers without a gateway.
+    pub bypassing: Vec<String>,
+}
+
+/// A client of a gateway.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct GatewayClient {
+    /// Its user.
+    pub principal: String,
+    /// Its `client.id`.
+    pub client_id: String,
+    /// The IP address from which it connects.
+    pub host: String,
+}
+
+pub(super) fn scope(config: &MigrationConfig, topics: BTreeSet<String>, readers: BTreeSet<String>) -> Scope {
+    Scope {
+        topics,
+        readers,
+        excluded: Selection::new(&config.mirror.exclude, &[]),
+        groups: Selection::new(&config.mirror.groups, &[]),
+    }
+}
+
+pub(super) async fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) -> anyhow::Result<()> {
+    let pending = BTreeSet::from_iter(plan.pending().into_iter().map(str::to_owned));
+    let Some(options) = config.live else {
+        if roles.unselected.contains(GATEWAYS_TOPIC) && !pending.is_empty() && !config.is_standby {
+            plan.warn(format!("without --live, any gateways of {} go on forwarding to it", plan.source));
+        }
+        return Ok(());
+    };
+    anyhow::ensure!(
+        plan.is_direct && LiveOptions::HOLDS.contains(&options.hold),
+        "a live migration needs direct copies, and a hold of 1 to 25 seconds"
+    );
+    if pending.is_empty() && !plan.problems.is_empty() {
+        return Ok(());
+    }
+    let cut_over = CutOver::new(&config.mirror.source, &config.mirror.target, options.hold);
+    let scope = scope(config, pending, plan.groups.iter().cloned().collect());
+    let found = cut_over.plan(&scope).await?;
+    let clients = found.clients.into_iter().map(|Client { principal, client_id, host }| GatewayClient {
+        principal,
+        client_id,
+        host,
+    });
+    plan.live =
+        Some(LivePlan { gateways: found.gateways, clients: clients.collect(), bypassing: found.bypassing });
+    plan.problems.extend(found.problems);
+    plan.waits_for.extend(found.waits);
+    plan.cut_over = Some(cut_over);
+    if !scope.topics.is_empty() {
+        let text = format!(
+            "hold the clients of the gateways for up to {:?}, switch them, and remove their members from the groups",
+            options.hold
+        );
+        plan.changes.push(Change { cluster: plan.source.clone(), kind: ChangeKind::Switch, text });
+        plan.change_target(ChangeKind::Switch, format!("take over the transactional ids of the clients, and replace the rules in {GATEWAYS_TOPIC} by theirs"));
+    }
+    Ok(())
+}
+
+/// Waits until the groups have arrived.
+pub(super) async fn finish(cut_over: &CutOver, report: &mut Report) {
+    let mut patience = Patience::default();
+    let error = loop {
+        match cut_over.follow_groups().await {
+            Ok(problems) => return report.problems.extend(problems),
+            Err(error) => {
+                if let Err(error) = patience.wait(error).await {
+                    break error;
+                }
+            }
+        }
+    };
+    report
+        .problems
+        .push(format!("it is unknown whether all clients have moved: {error:#}; repeat the command"));
+}

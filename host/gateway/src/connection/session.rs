@@ -1,0 +1,133 @@
+//! Connects a client to the right broker with the right login, in whichever cluster it uses.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use verbatim_client::cluster::Broker;
+use verbatim_net::client::ClientError;
+use verbatim_net::server::relay::{Closed, Identity};
+use verbatim_protocol::messages::ApiVersionsResponse;
+use verbatim_switch::Era;
+
+use super::expected::{Expected, Queue};
+use super::upstream::Upstream;
+use crate::shared::Shared;
+
+const NO_BROKER: &str = "no broker runs behind this port";
+const LOGIN_REMEDY: &str =
+    "Put client properties that the cluster accepts into its file in the folder --logins.";
+
+pub(super) struct Session<'a> {
+    shared: &'a Shared,
+    port: u16,
+    queue: Queue<'a>,
+    pub(super) client: Arc<Identity>,
+    pub(super) greeting: Option<Bytes>,
+    /// The era and the broker whose versions the client knows, or that it is connected to.
+    chosen: Option<(u16, Broker)>,
+    pub(super) upstream: Option<Upstream<'a>>,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(shared: &'a Shared, port: u16, client: Identity, queue: Queue<'a>) -> Self {
+        Self { shared, port, queue, client: Arc::new(client), greeting: None, chosen: None, upstream: None }
+    }
+
+    pub(super) async fn versions(&mut self, era: &Era) -> Result<ApiVersionsResponse, Closed> {
+        self.follow(era).await;
+        let (side, mut problem) = (self.shared.side(era), NO_BROKER.to_owned());
+        for broker in self.candidates(era) {
+            match side.versions.of(&side.cluster, broker.id).await {
+                Ok(response) => {
+                    self.chosen = Some((era.number, broker));
+                    return Ok(response);
+                }
+                Err(error) => problem = format!("broker {} does not respond: {}", broker.id, error.cause()),
+            }
+        }
+        Err(Closed::because(problem))
+    }
+
+    pub(super) async fn log_in(&mut self, era: &Era, client: Identity) -> Result<(), ClientError> {
+        self.client = Arc::new(client);
+        self.follow(era).await;
+        self.connect_or_report(era).await
+    }
+
+    pub(super) async fn upstream(&mut self, era: &Era) -> Result<&mut Upstream<'a>, ClientError> {
+        self.follow(era).await;
+        if self.upstream.is_none() {
+            Box::pin(self.connect_or_report(era)).await?;
+        }
+        self.upstream.as_mut().ok_or_else(no_broker)
+    }
+
+    /// Gives up a broker of an earlier era, or one that has answered for another which is now known.
+    async fn follow(&mut self, era: &Era) {
+        let own = || self.shared.brokers.behind(self.shared.side(era).role, self.port);
+        let is_outdated = |(its, broker): &mut (u16, Broker)| {
+            *its != era.number || era.number > 0 && own().is_some_and(|own| own.id != broker.id)
+        };
+        if self.chosen.take_if(is_outdated).is_some()
+            && let Some(old) = self.upstream.take()
+        {
+            // The next request notices a connection that has ended.
+            _ = self.queue.send(Expected::Retired(old.writer)).await;
+        }
+    }
+
+    /// Returns the brokers that may serve the client, in the order in which to try them.
+    fn candidates(&self, era: &Era) -> Vec<Broker> {
+        let (brokers, role) = (&self.shared.brokers, self.shared.side(era).role);
+        match self.chosen.clone().map(|(_, broker)| broker).or_else(|| brokers.behind(role, self.port)) {
+            // Any broker can tell a client that the id of the other cluster has gone.
+            None if self.port == brokers.bootstrap.port() || era.number > 0 => brokers.in_turn(role),
+            own => Vec::from_iter(own),
+        }
+    }
+
+    async fn connect_or_report(&mut self, era: &Era) -> Result<(), ClientError> {
+        let connected = self.connect(era).await;
+        if let Ok(()) | Err(ClientError::Denied { .. }) = &connected {
+            self.shared.problems.set(
+                &format!("client {}", self.client.principal),
+                connected.as_ref().err(),
+                LOGIN_REMEDY,
+            );
+        }
+        connected
+    }
+
+    async fn connect(&mut self, era: &Era) -> Result<(), ClientError> {
+        let principal = &self.client.principal;
+        let denied = |remedy| ClientError::Denied {
+            problem: format!("{principal} has no login at the cluster"),
+            remedy,
+        };
+        let security =
+            self.shared.side(era).logins.of(principal.name(), Some(&self.client)).map_err(denied)?;
+        if let Some(upstream) = &mut self.upstream {
+            upstream.security = security;
+            return Ok(());
+        }
+        let mut opened = Err(no_broker());
+        for broker in self.candidates(era) {
+            opened = Upstream::open(
+                broker.address.clone(),
+                security.clone(),
+                self.greeting.clone(),
+                self.queue.clone(),
+            )
+            .await;
+            self.chosen = Some((era.number, broker));
+            if !matches!(opened, Err(ClientError::Connect(_))) {
+                break;
+            }
+        }
+        opened.map(|upstream| self.upstream = Some(upstream))
+    }
+}
+
+fn no_broker() -> ClientError {
+    ClientError::Closed { reason: NO_BROKER.to_owned() }
+}

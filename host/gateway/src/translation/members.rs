@@ -1,0 +1,183 @@
+//! Translates the requests of members that have joined their group before a switch.
+
+use std::time::Duration;
+
+use verbatim_protocol::messages::ConsumerGroupHeartbeatResponse;
+use verbatim_protocol::shape::consumer_groups::CONSUMER_GROUP_HEARTBEAT;
+use verbatim_protocol::shape::fields::{Fields, Value};
+use verbatim_protocol::shape::transactions::TXN_OFFSET_COMMIT;
+use verbatim_protocol::{ApiKey, ErrorCode};
+use verbatim_switch::{Instruction, Member, Membership, MovedGroup, Resource, Settled};
+
+use super::{ERROR, Exchange, errors, replace_errors};
+
+const MEMBER: &str = "member_id";
+const GENERATION: [&str; 3] = ["generation_id", "generation_id_or_member_epoch", "member_epoch"];
+const INTERVAL: &str = "heartbeat_interval_ms";
+const FENCED_MEMBER_EPOCH: i16 = 110;
+/// The responses to a member that the coordinator does not have.
+const UNKNOWN: [i16; 3] = [
+    ErrorCode::UnknownMemberId.number(),
+    ErrorCode::IllegalGeneration.number(),
+    ErrorCode::GroupIdNotFound.number(),
+];
+/// The interval of heartbeats while members give up and get partitions, and the time for getting them.
+const HURRIED_MS: i32 = 500;
+const HURRIED: Duration = Duration::from_secs(5);
+/// An array without elements, which is not null.
+const EMPTY: &[u8] = &[1];
+
+impl Exchange<'_, '_> {
+    pub(super) async fn with_member(&mut self, request: Fields) -> anyhow::Result<Fields> {
+        let response = match self.era.group(request.text("group_id")) {
+            None => self.ask(request.clone()).await?,
+            Some(group) if self.key == CONSUMER_GROUP_HEARTBEAT => {
+                self.consumer_heartbeat(group, &request).await?
+            }
+            Some(group) => match self.before_settled(group, request.clone()).await? {
+                Some(response) => response,
+                None => self.ask(translated(group, group.until_settled().await, request.clone())).await?,
+            },
+        };
+        if errors(&response).any(|code| code == 0) {
+            self.note(&request, &response);
+        }
+        Ok(response)
+    }
+
+    /// Serves a request while the coordinator does not know the members. Returns `None` if it must wait for that.
+    async fn before_settled(
+        &mut self,
+        group: MovedGroup<'_>,
+        mut request: Fields,
+    ) -> anyhow::Result<Option<Fields>> {
+        let key = ApiKey::from_number(self.key);
+        if group.settled().is_some()
+            || matches!(key, Some(ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::LeaveGroup))
+        {
+            return Ok(None);
+        }
+        match group.member(request.text(MEMBER)) {
+            None => return self.ask(request).await.map(Some),
+            Some(member) if !is_current(member, &request) => return Ok(None),
+            Some(_) => request.change_texts("group_instance_id", |_| None),
+        }
+        if key == Some(ApiKey::Heartbeat) {
+            let mut response = self.ask(request).await?;
+            replace_errors(&mut response, &UNKNOWN, 0);
+            return Ok(Some(response));
+        }
+        // A group without members accepts the commits of anyone.
+        request.change_texts(MEMBER, |_| (key != Some(ApiKey::OffsetFetch)).then(String::new));
+        request.change_numbers(&GENERATION, |_| -1);
+        let is_refusal = |code| UNKNOWN.contains(&code) || code == ErrorCode::RebalanceInProgress.number();
+        Ok(Some(self.ask(request).await?).filter(|response| !errors(response).any(is_refusal)))
+    }
+
+    async fn consumer_heartbeat(
+        &mut self,
+        group: MovedGroup<'_>,
+        request: &Fields,
+    ) -> anyhow::Result<Fields> {
+        let (member, epoch) = (group.member(request.text(MEMBER)), generation(request));
+        if epoch == 0 && group.settled().is_none() {
+            return self.delay_join(group, member, request.clone()).await;
+        }
+        let mut response = self.ask(request.clone()).await?;
+        let Some(member) =
+            member.filter(|_| epoch != 0 && errors(&response).any(|code| UNKNOWN.contains(&code)))
+        else {
+            if group.age() < HURRIED {
+                response.change_numbers(&[INTERVAL], |ms| ms.min(HURRIED_MS.into()));
+            }
+            return Ok(response);
+        };
+        let mut own = ConsumerGroupHeartbeatResponse::default()
+            .with_member_id(Some(request.text(MEMBER).to_owned().into()))
+            .with_member_epoch(epoch)
+            .with_heartbeat_interval_ms(HURRIED_MS)
+            .with_error_message(None)
+            .with_assignment(None);
+        let owns_nothing = request.all(&["topic_partitions"]).any(|owned| owned.bytes == EMPTY);
+        if epoch < 0 {
+            group.release(member).await?;
+        } else if group.settled().is_some() {
+            own.error_code = FENCED_MEMBER_EPOCH;
+        } else if group.heartbeat(member, owns_nothing).await? == Instruction::Revoke {
+            own.assignment = Some(Default::default());
+        }
+        response.replace_body(&own).map_err(anyhow::Error::msg)?;
+        Ok(response)
+    }
+
+    /// Tells a client to join later, because other members still own partitions. The broker refuses an epoch that no member has.
+    async fn delay_join(
+        &mut self,
+        group: MovedGroup<'_>,
+        member: Option<&Member>,
+        mut request: Fields,
+    ) -> anyhow::Result<Fields> {
+        request.change_numbers(&GENERATION, |_| i32::MAX.into());
+        request.change_texts(MEMBER, |_| Some("verbatim-gateway".to_owned()));
+        request.change_texts("instance_id", |_| None);
+        let mut response = self.ask(request).await?;
+        if errors(&response).any(|code| UNKNOWN.contains(&code)) {
+            response.set(ERROR, ErrorCode::CoordinatorLoadInProgress.number());
+            if let Some(member) = member {
+                group.release(member).await?;
+            }
+        }
+        Ok(response)
+    }
+
+    /// Notes the group and the member of an accepted request.
+    fn note(&self, request: &Fields, response: &Fields) {
+        let usage = &self.era.usage;
+        let member = [response, request]
+            .into_iter()
+            .map(|message| message.text(MEMBER))
+            .find(|id| !id.is_empty())
+            .unwrap_or_default();
+        match (ApiKey::from_number(self.key), self.key) {
+            (Some(ApiKey::JoinGroup), _) => usage.note_classic(member, |known| Membership {
+                generation: generation(response),
+                session_ms: request.number("session_timeout_ms").unwrap_or(known.session_ms),
+                rebalance_ms: request.number("rebalance_timeout_ms").unwrap_or(known.rebalance_ms),
+                is_leader: response.text("leader") == member,
+            }),
+            (Some(ApiKey::Heartbeat), _) => {
+                usage.note_classic(member, |known| Membership { generation: generation(request), ..known })
+            }
+            (_, CONSUMER_GROUP_HEARTBEAT) => usage.note(Resource::Member, member),
+            (Some(ApiKey::OffsetCommit), _) | (_, TXN_OFFSET_COMMIT) => {}
+            _ => return,
+        }
+        usage.note(Resource::Group, request.text("group_id"));
+    }
+}
+
+/// Gives a request the id and the generation of its member's stand-in. The client takes both over at the next rebalance.
+fn translated(group: MovedGroup<'_>, settled: &Settled, mut request: Fields) -> Fields {
+    match (group.member(request.text(MEMBER)), settled) {
+        (Some(member), Settled::Rebuilt { generation, members }) => {
+            let generation = if is_current(member, &request) { *generation } else { 0 };
+            request.change_numbers(&GENERATION, |_| generation.into());
+            request.change_texts(MEMBER, |id| Some(members.get(id).map_or(id, String::as_str).to_owned()));
+        }
+        // A stand-in that is left over would fence a static member for good.
+        (Some(Member { classic: Some(_), .. }), Settled::Dissolved { .. }) => {
+            request.change_texts("group_instance_id", |_| None)
+        }
+        _ => {}
+    }
+    request
+}
+
+/// Returns false if the former coordinator would have refused the request's generation.
+fn is_current(member: &Member, request: &Fields) -> bool {
+    member.classic.is_none_or(|classic| generation(request) >= classic.generation)
+}
+
+fn generation(message: &Fields) -> i32 {
+    message.all(&GENERATION).next().map(Value::number).and_then(|number| number.try_into().ok()).unwrap_or(-1)
+}

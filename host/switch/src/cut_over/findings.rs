@@ -1,0 +1,165 @@
+//! Decides what keeps the gateways and their clients from moving. Makes no request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+
+use super::Scope;
+use crate::groups::CONSUMER;
+use crate::handover::Handover;
+use crate::named;
+use crate::producer_ids::{ERA_MAX, at_client, is_carried};
+use crate::report::{Client, Report};
+use crate::route::{Route, Stage};
+use crate::survey::{FoundGroup, Survey, Transaction};
+use crate::usage::MINUTE_MS;
+
+/// The time after its last record for which a producer that bypasses the gateways is waited for, and for which it is listed.
+const ACTIVE_MS: u64 = 10_000;
+const LISTED_MS: u64 = 3_600_000;
+/// The time for which no client must have used a topic that is excluded.
+const UNUSED_MS: i64 = 2 * MINUTE_MS;
+
+#[derive(Debug, Default)]
+pub struct Findings {
+    pub gateways: Vec<String>,
+    pub clients: BTreeSet<Client>,
+    /// Describes the consumers and producers that do not use a gateway.
+    pub bypassing: Vec<String>,
+    /// The obstacles that need the operator, and those that may end by themselves.
+    pub problems: Vec<String>,
+    pub waits: Vec<String>,
+    pub(super) shortest_session: Option<Duration>,
+}
+
+/// Judges a migration of which an earlier run has moved the topics or the clients.
+pub(super) fn of_earlier_run(route: &Route, scope: &Scope, target: &str) -> Findings {
+    let (to, left) = (&route.attempt.address, named(&scope.topics));
+    let problem = match route.stage {
+        Stage::Promoting | Stage::Left if route.attempt.target != target => Some(format!("the clients of the source's gateways have moved to {to}")),
+        Stage::Promoting => None,
+        Stage::Left => left.map(|topics| format!("the clients have moved to {to} already; move {topics} without --live")),
+        _ => Some("the topics have moved without --live, and the gateways still serve the source; restart the applications at the target".to_owned()),
+    };
+    Findings { problems: Vec::from_iter(problem), ..Findings::default() }
+}
+
+pub(super) fn of_clients(survey: &Survey, last: &Handover, scope: &Scope) -> Findings {
+    let mut found = Findings::default();
+    found.add_selection(survey, scope);
+    found.add_producers(survey, last);
+    survey.groups.iter().for_each(|group| found.add_group(group));
+    found.waits.extend(rebalances(&survey.groups));
+    let members = survey.groups.iter().flat_map(|found| &found.group.members);
+    found.shortest_session = members
+        .filter_map(|member| member.classic?.session_ms.try_into().ok())
+        .min()
+        .map(Duration::from_millis);
+    found
+}
+
+pub(super) fn open_transactions(transactions: &BTreeMap<String, Transaction>) -> Option<String> {
+    let open = named(transactions.iter().filter(|(_, found)| found.is_open()).map(|(id, _)| id))?;
+    Some(format!("the transactional id {open} has an open transaction"))
+}
+
+pub(super) fn rebalances(groups: &[FoundGroup]) -> Option<String> {
+    let unstable = named(
+        groups
+            .iter()
+            .filter(|found| found.protocol_type == CONSUMER && !found.is_stable)
+            .map(|found| &found.group.id),
+    )?;
+    Some(format!("the group {unstable} is rebalancing"))
+}
+
+impl Findings {
+    fn add_selection(&mut self, survey: &Survey, scope: &Scope) {
+        let excluded =
+            scope.excluded.select(survey.used_topics.keys().map(|name| (name.as_str(), false))).topics;
+        let lacking = survey.used_topics.iter().filter(|(name, used)| {
+            !scope.topics.contains(*name)
+                && (!excluded.contains(*name) || survey.at_ms.saturating_sub(used.at_ms) < UNUSED_MS)
+        });
+        let lacking = Vec::from_iter(lacking.map(|(name, _)| name.as_str())).join(", ");
+        self.problems.extend((!lacking.is_empty()).then(|| format!(
+            "all clients of the gateways move together, and they also use {lacking}; add it to --topics, or to --exclude once no client has used it for two minutes"
+        )));
+        let selected = scope.groups.select(survey.used_groups.iter().map(|id| (id.as_str(), false))).topics;
+        let lacking = Vec::from_iter(&survey.used_groups - &selected).join(", ");
+        self.problems.extend((!lacking.is_empty()).then(|| format!("all clients of the gateways move together, and they also use the group {lacking}; add it to --groups, or delete it")));
+    }
+
+    fn add_producers(&mut self, survey: &Survey, last: &Handover) {
+        let transactional = BTreeSet::from_iter(survey.transactions.values().map(|found| found.producer.id));
+        let mut youngest = BTreeMap::new();
+        for (partition, producer) in &survey.producers {
+            let is_unknown = at_client(producer.id, survey.era)
+                .is_some_and(|id| !is_carried(id, survey.era) && !survey.used_producers.contains(&id));
+            let age = survey.at_ms.abs_diff(producer.last_timestamp);
+            if is_unknown
+                && !transactional.contains(&producer.id)
+                && producer.last_timestamp > last.at_ms
+                && age < LISTED_MS
+            {
+                let known = youngest.entry(&partition.topic).or_insert((age, producer.id));
+                *known = (*known).min((age, producer.id));
+            }
+        }
+        for (topic, (age, id)) in youngest {
+            self.bypassing.push(format!("producer {id}, which wrote to {topic} {} seconds ago", age / 1_000));
+            self.waits.extend((age < ACTIVE_MS).then(|| format!("producer {id} writes to {topic} without a gateway; give it a gateway's address, or stop it")));
+        }
+    }
+
+    fn add_group(&mut self, FoundGroup { group, protocol_type, bypassing, .. }: &FoundGroup) {
+        let id = &group.id;
+        if protocol_type != CONSUMER {
+            self.problems.push(format!(
+                "the {protocol_type} group {id} cannot move while it runs; stop its members for the cut-over"
+            ));
+        } else if group.protocol.is_none() && group.members.iter().any(|member| member.classic.is_some()) {
+            self.problems.push(format!(
+                "the group {id} has members of both group protocols; complete its upgrade first"
+            ));
+        }
+        if let Some(members) = named(bypassing) {
+            self.bypassing.push(format!("group {id}: {members}"));
+            self.waits.push(format!(
+                "{members} of the group {id} reads without a gateway; give it a gateway's address, or stop it"
+            ));
+        }
+    }
+
+    pub(super) fn add_gateways(&mut self, reports: &[Report], target: &str) {
+        for Report { address, checked, clients, .. } in reports {
+            self.gateways.push(address.clone());
+            self.clients.extend(clients.iter().cloned());
+            match checked {
+                None => self.waits.push(format!("gateway {address} has not checked the logins yet")),
+                Some(checked) if checked.problems.is_empty() && checked.target.as_deref() != Some(target) => {
+                    self.problems.push(format!(
+                        "gateway {address} has another cluster as its --target; restart it with this one"
+                    ));
+                }
+                Some(checked) => self
+                    .problems
+                    .extend(checked.problems.iter().map(|problem| format!("gateway {address}: {problem}"))),
+            }
+        }
+    }
+
+    /// Refuses a target whose own gateways would get the route and the rules of the source.
+    pub(super) fn add_target(&mut self, ours: &Route, theirs: &Route, reports: &[Report]) {
+        let is_left = theirs.stage == Stage::Left
+            || theirs.stage == Stage::Promoting && theirs.attempt.arrival == ours.arrival;
+        if !is_left && (theirs.era > 0 || reports.iter().any(Report::is_recent)) {
+            self.problems.push(format!(
+                "the target has gateways of its own; when their clients have left, stop them, delete the topic {GATEWAYS_TOPIC} there, and restart the source's gateways"
+            ));
+        } else if ours.era.max(theirs.era) >= ERA_MAX {
+            self.problems.push(format!("gateways can switch {ERA_MAX} times; migrate without --live"));
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Stops the clients between their transactions and rebalances.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use verbatim_client::BoxFuture;
+
+use super::{CutOver, Scope, findings};
+use crate::era::Era;
+use crate::route::{Route, Stage};
+use crate::{lock, named, survey};
+
+const INTERVAL: Duration = Duration::from_millis(15);
+/// The time after which the cause of a request in flight is looked for.
+const SLOW: Duration = Duration::from_millis(500);
+
+impl CutOver {
+    /// Ends when no client can change the source. The caller ends it at the limit of [`Self::hold_time`].
+    pub fn hold<'a>(&'a self, scope: &'a Scope) -> BoxFuture<'a, anyhow::Result<()>> {
+        Box::pin(async move {
+            let era = Era::of(&self.source, &self.source.route()?)?;
+            lock(&self.progress).held = Some(Instant::now());
+            self.advance(Stage::Draining).await?;
+            let mut since = Instant::now();
+            loop {
+                sleep(INTERVAL).await;
+                let route = self.own_route().await?;
+                let busy = self.busy(&route)?;
+                let unrest =
+                    if busy.is_none() || since.elapsed() > SLOW { unrest(&era, scope).await } else { None };
+                self.set_waits_for(
+                    [busy.clone(), unrest.clone()]
+                        .into_iter()
+                        .flatten()
+                        .reduce(|one, other| format!("{one}, and {other}")),
+                );
+                let next = match (route.stage, busy, unrest) {
+                    (Stage::Holding, None, None) => return Ok(()),
+                    // It has begun at the last moment, and needs further requests to end.
+                    (Stage::Holding, _, Some(_)) => Stage::Draining,
+                    (_, None, None) => Stage::Holding,
+                    _ => continue,
+                };
+                self.advance(next).await?;
+                since = Instant::now();
+            }
+        })
+    }
+
+    fn busy(&self, route: &Route) -> anyhow::Result<Option<String>> {
+        let (following, silent): (Vec<_>, Vec<_>) =
+            self.reports(route)?.into_iter().partition(|report| report.step == route.step);
+        let silent = named(silent.iter().map(|report| &report.address))
+            .map(|silent| format!("gateway {silent} has not answered"));
+        let waiting =
+            named(following.iter().filter(|report| !report.is_drained).map(|report| &report.address));
+        Ok(silent.or(waiting.map(|waiting| format!("gateway {waiting} waits for a response of the source"))))
+    }
+}
+
+async fn unrest(era: &Era, scope: &Scope) -> Option<String> {
+    match tokio::try_join!(era.site.used_transactions(), survey::groups(era, &scope.readers)) {
+        Ok((transactions, (groups, _))) => {
+            findings::open_transactions(&transactions).or_else(|| findings::rebalances(&groups))
+        }
+        Err(error) => Some(format!("{error:#}")),
+    }
+}

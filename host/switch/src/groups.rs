@@ -1,0 +1,118 @@
+//! Hands the groups that had members at a switch to their new coordinators. Until then, members keep their partitions.
+
+mod rebuilding;
+mod removal;
+mod revoking;
+mod stand_ins;
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
+
+pub use self::revoking::Instruction;
+use crate::era::{ERAS, Era};
+use crate::handover::{Group, Member};
+use crate::store::Current;
+
+/// The protocol type of consumers, with either group protocol.
+pub(crate) const CONSUMER: &str = "consumer";
+const INTERVAL: Duration = Duration::from_millis(20);
+/// The number of groups that one gateway rebuilds at a time. Each member takes a connection.
+const REBUILT_MAX: usize = 50;
+
+/// The end of a group's move.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Settled {
+    /// The coordinator has a member for each id that a client knows, with the same partitions.
+    Rebuilt { generation: i32, members: BTreeMap<String, String> },
+    /// The members join again. Without a problem, all have given up their partitions first.
+    Dissolved { problem: Option<String> },
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum State {
+    /// The gateway with this id rebuilds the group.
+    Claimed(String),
+    Settled(Settled),
+}
+
+#[derive(Clone, Copy)]
+pub struct MovedGroup<'a> {
+    pub(crate) era: &'a Era,
+    pub(crate) index: usize,
+    pub(crate) group: &'a Group,
+    pub(crate) result: &'a OnceLock<(Settled, Instant)>,
+}
+
+impl<'a> MovedGroup<'a> {
+    pub fn member(self, id: &str) -> Option<&'a Member> {
+        self.group.members.iter().find(|member| member.id == id)
+    }
+
+    pub fn settled(self) -> Option<&'a Settled> {
+        if self.result.get().is_none()
+            && let State::Settled(settled) = self.state().ok()??.value
+        {
+            _ = self.result.set((settled, Instant::now()));
+        }
+        self.result.get().map(|(settled, _)| settled)
+    }
+
+    /// Returns the time for which the group has been settled.
+    pub fn age(self) -> Duration {
+        self.result.get().map_or(Duration::ZERO, |(_, since)| since.elapsed())
+    }
+
+    pub async fn until_settled(self) -> &'a Settled {
+        loop {
+            match self.settled() {
+                Some(settled) => return settled,
+                None => sleep(INTERVAL).await,
+            }
+        }
+    }
+
+    fn key(self, kind: &str) -> String {
+        format!("{ERAS}{}/group/{}/{kind}/", self.era.number, self.index)
+    }
+
+    fn state(self) -> anyhow::Result<Option<Current<State>>> {
+        self.era.site.store.current(&self.key("state"))
+    }
+
+    async fn propose(self, step: u64, state: &State) -> anyhow::Result<bool> {
+        self.era.site.store.propose(&self.key("state"), step, state).await
+    }
+
+    async fn settle(self, gateway: &str, turns: &Semaphore) {
+        while self.settled().is_none() {
+            let result = if self.group.protocol.is_some() {
+                self.rebuild(gateway, turns).await
+            } else {
+                self.dissolve().await
+            };
+            if let Err(error) = result {
+                tracing::warn!(
+                    group = self.group.id,
+                    error = format!("{error:#}"),
+                    "the group has not moved yet"
+                );
+                sleep(Duration::from_secs(1)).await;
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+/// Does the part of the gateway with this id, until all groups are settled.
+pub(crate) async fn settle_all(era: &Era, gateway: &str) {
+    let turns = Semaphore::new(REBUILT_MAX);
+    join_all(Vec::from_iter(era.unsettled().into_iter().map(|group| group.settle(gateway, &turns)))).await;
+}

@@ -1,0 +1,89 @@
+//! What running clients know of the cluster that they have left, and what corresponds to it in the next one.
+
+mod building;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::building::build;
+use crate::store::{BATCH_BYTES, Entry, Store, decode};
+use crate::usage::Membership;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Handover {
+    pub at_ms: i64,
+    /// The id that clients know for each topic id of the cluster.
+    pub topic_ids: BTreeMap<u128, u128>,
+    /// By the client's producer id, the topic and the partition.
+    pub(crate) sequences: BTreeMap<i64, BTreeMap<String, BTreeMap<i32, NextSequence>>>,
+    /// By transactional id.
+    pub transactors: BTreeMap<String, Transactor>,
+    /// The groups with members, sorted by id.
+    pub(crate) groups: Vec<Group>,
+}
+
+/// The sequence number after the last one that a producer has stored in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NextSequence {
+    pub epoch: i16,
+    pub sequence: i32,
+    /// The end of the era in which it was stored.
+    pub at_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identity {
+    pub id: i64,
+    pub epoch: i16,
+}
+
+/// The latest producer with a transactional id. All earlier ones are fenced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transactor {
+    pub at_client: Identity,
+    pub at_cluster: Identity,
+    /// The result of its last transaction, whose response it may have missed.
+    pub has_committed: Option<bool>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Group {
+    pub(crate) id: String,
+    /// The assignor of a classic group.
+    pub(crate) protocol: Option<String>,
+    pub(crate) members: Vec<Member>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Member {
+    /// Its id at the client, and at the coordinator that it has left.
+    pub(crate) id: String,
+    pub(crate) former_id: String,
+    pub(crate) instance_id: Option<String>,
+    pub(crate) client_id: String,
+    pub classic: Option<Membership>,
+    /// These two are known in a classic group, and the third in any other.
+    pub(crate) subscription: Vec<u8>,
+    pub(crate) assignment: Vec<u8>,
+    pub(crate) has_partitions: bool,
+}
+
+impl Handover {
+    pub fn next_sequence(&self, producer: i64, topic: &str, partition: i32) -> Option<NextSequence> {
+        self.sequences.get(&producer)?.get(topic)?.get(&partition).copied()
+    }
+
+    pub(crate) fn read(store: &Store, prefix: &str) -> anyhow::Result<Self> {
+        decode(prefix, &Vec::from_iter(store.under(prefix).into_values()).concat())
+    }
+
+    pub(crate) fn entries(&self, prefix: &str) -> anyhow::Result<Vec<Entry>> {
+        let whole = Bytes::from(serde_json::to_vec(self)?);
+        let pieces = whole.chunks(BATCH_BYTES).enumerate();
+        Ok(pieces
+            .map(|(number, piece)| (format!("{prefix}{number:06}"), Some(whole.slice_ref(piece))))
+            .collect())
+    }
+}

@@ -1,0 +1,46 @@
+//! Switches the gateways of a cluster, with their running clients, to its direct copy. This crate is a part of the command `verbatim`,
+//! and no library for other programs.
+//!
+//! The command and the gateways never talk to each other. They share a [`Route`] in each cluster, which changes only by compare-and-set.
+//! The time between two switches is an [`Era`].
+//!
+//! - [`CutOver`] is the command's part. It stops the clients, and writes the [`Handover`] that they need at the other cluster.
+//! - [`Participant`] is a gateway's part. It opens and closes the [`Gate`], moves the groups, and acts for a command that has died.
+#![expect(missing_docs, reason = "only the crates of this workspace use it")]
+
+mod cut_over;
+mod era;
+mod gate;
+mod groups;
+mod handover;
+mod participant;
+pub mod producer_ids;
+mod report;
+mod route;
+mod settlement;
+mod site;
+mod store;
+mod survey;
+mod usage;
+
+pub use cut_over::{CutOver, Findings, Scope};
+pub use era::Era;
+pub use gate::{Gate, Pass, only_while};
+pub use groups::{Instruction, MovedGroup, Settled};
+pub use handover::{Handover, Identity, Member, NextSequence, Transactor};
+pub use participant::{Login, Participant, Presence};
+pub use report::Client;
+pub use route::{Route, Stage};
+pub use site::Site;
+pub use store::PREFIX;
+pub use usage::{Membership, Resource, Usage};
+
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
+/// Names the first of these topics, groups or gateways.
+fn named(names: impl IntoIterator<Item = impl AsRef<str>>) -> Option<String> {
+    let names = Vec::from_iter(names);
+    (!names.is_empty()).then(|| verbatim_protocol::names::first_of(&names, names.len()))
+}

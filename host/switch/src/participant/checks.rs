@@ -1,0 +1,206 @@
+//! Finds out in advance whether the other cluster would accept a gateway and its clients.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, bail};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError};
+use verbatim_mirror::direct::STATE_TOPIC;
+use verbatim_net::client::Security;
+use verbatim_protocol::ErrorCode;
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
+use verbatim_protocol::messages::{GroupId, HeartbeatRequest, MetadataRequest, TopicName};
+
+use super::{BRISK, Participant};
+use crate::report::Checked;
+use crate::route::Stage;
+use crate::site::{KeyType, Site, find_coordinators};
+use crate::usage::Resource;
+use crate::{lock, named};
+
+/// The intervals between two checks without a problem, and with one.
+const USUAL: Duration = Duration::from_secs(60);
+const SOON: Duration = Duration::from_secs(3);
+const CONCURRENT_MAX: usize = 16;
+const PROBLEMS_MAX: usize = 100;
+/// The operations on topics, with their numbers.
+const READ: (&str, u32) = ("Read", 3);
+const WRITE: (&str, u32) = ("Write", 4);
+const DESCRIBE: (&str, u32) = ("Describe", 8);
+
+/// The settings with which a client reaches the cluster that it uses and the other one, or the reason why it has none.
+#[derive(Clone, Debug)]
+pub struct Login {
+    pub principal: String,
+    pub here: Result<Security, String>,
+    pub there: Result<Security, String>,
+}
+
+/// The resources whose permissions are checked.
+struct Resources {
+    topics: Vec<String>,
+    groups: Vec<String>,
+    transactional_ids: Vec<String>,
+}
+
+impl Participant {
+    pub(super) async fn keep_checking(&self, here: &Site, there: Option<&Site>) -> Infallible {
+        let Some(there) = there else {
+            *lock(&self.checked) = Some(Checked {
+                problems: vec!["it has no --target; restart it with one".to_owned()],
+                ..Checked::default()
+            });
+            return std::future::pending().await;
+        };
+        let (mut last, mut due) = (None, Instant::now());
+        loop {
+            sleep(4 * BRISK).await;
+            let (route, presence) = (here.route().unwrap_or_default(), lock(&self.presence).clone());
+            let attempt = (route.stage == Stage::Preparing).then_some(route.attempt.id);
+            let logins = Vec::from_iter(
+                presence.logins.iter().map(|login| (login.principal.clone(), login.there.is_ok())),
+            );
+            let subject = Some((attempt.clone(), logins, presence.problems.clone()));
+            if route.stage > Stage::Preparing || subject == last && Instant::now() < due {
+                continue;
+            }
+            // The copies and their ACLs exist only by the time of an attempt.
+            let resources = attempt.is_some().then(|| Resources::used(here));
+            let mut problems = presence.problems;
+            match check_own(here, there, resources.as_ref(), route.attempt.is_protected).await {
+                Err(error) => problems.push(format!("{error:#}")),
+                Ok(()) => {
+                    for some in presence.logins.chunks(CONCURRENT_MAX) {
+                        let results = join_all(Vec::from_iter(
+                            some.iter().map(|login| login.check(here, there, resources.as_ref())),
+                        ))
+                        .await;
+                        problems.extend(
+                            results.into_iter().filter_map(|result| Some(format!("{:#}", result.err()?))),
+                        );
+                    }
+                }
+            }
+            problems.truncate(PROBLEMS_MAX);
+            (last, due) = (subject, Instant::now() + if problems.is_empty() { USUAL } else { SOON });
+            *lock(&self.checked) = Some(Checked { target: there.id.get().cloned(), attempt, problems });
+        }
+    }
+}
+
+async fn check_own(
+    here: &Site,
+    there: &Site,
+    used: Option<&Resources>,
+    is_protected: bool,
+) -> anyhow::Result<()> {
+    if here.id().await? == there.id().await? {
+        bail!("its --bootstrap-server and --target are the same cluster");
+    }
+    there.store.sync().await?;
+    let Some(used) = used else { return Ok(()) };
+    here.used_transactions().await.context("its own user needs Describe on the transactional ids")?;
+    let state = [STATE_TOPIC.to_owned()];
+    let mut lacking = there.with_address(denied_topics(&there.cluster, &state, &[READ, WRITE]).await)?;
+    lacking.extend(there.with_address(denied_topics(&there.cluster, &used.topics, &[READ]).await)?);
+    lacking.extend(there.with_address(denied_groups(&there.cluster, &used.groups).await)?);
+    if let Some(lacking) = named(lacking) {
+        bail!("its own user lacks {lacking} at {}; grant it", there.address());
+    }
+    if is_protected {
+        there
+            .with_address(there.cluster.check_may_change_acls().await)
+            .context("its own user needs Alter on the cluster to complete a promotion")?;
+    }
+    Ok(())
+}
+
+impl Login {
+    async fn check(&self, here: &Site, there: &Site, used: Option<&Resources>) -> anyhow::Result<()> {
+        let (name, to) = (&self.principal, there.address());
+        let new =
+            client(there, self.there.as_ref().map_err(|why| anyhow!("{name} has no login at {to}: {why}"))?);
+        new.brokers().await.map_err(|error| {
+            anyhow!("{name} cannot log in at {to}; correct its file or its password there: {}", error.cause())
+        })?;
+        let (Some(used), Ok(old)) = (used, &self.here) else { return Ok(()) };
+        let mut lost = there.with_address(used.denied(&new).await)?;
+        if !lost.is_empty() {
+            lost = &lost - &here.with_address(used.denied(&client(here, old)).await)?;
+        }
+        named(lost)
+            .map_or(Ok(()), |lost| bail!("{name} would lose {lost} at {to}; add --acls, or grant it there"))
+    }
+}
+
+impl Resources {
+    fn used(site: &Site) -> Self {
+        let [topics, groups, transactional_ids] =
+            [Resource::Topic, Resource::Group, Resource::TransactionalId]
+                .map(|kind| site.used(kind).into_keys().collect());
+        Self { topics, groups, transactional_ids }
+    }
+
+    /// Describes the permissions that a user lacks. Write cannot be asked for, because copies deny it.
+    async fn denied(&self, user: &Cluster) -> Result<BTreeSet<String>, ClusterError> {
+        let mut all = denied_topics(user, &self.topics, &[READ, DESCRIBE]).await?;
+        all.extend(denied_groups(user, &self.groups).await?);
+        let found = find_coordinators(user, KeyType::Transaction, &self.transactional_ids).await?;
+        let denied = found
+            .iter()
+            .filter(|one| one.error_code == ErrorCode::TransactionalIdAuthorizationFailed.number());
+        all.extend(denied.map(|one| format!("Write on the transactional id {}", one.key)));
+        Ok(all)
+    }
+}
+
+async fn denied_topics(
+    user: &Cluster,
+    topics: &[String],
+    operations: &[(&str, u32)],
+) -> Result<BTreeSet<String>, ClusterError> {
+    let topics = topics
+        .iter()
+        .map(|name| MetadataRequestTopic::default().with_name(Some(TopicName(name.clone().into()))));
+    let request = MetadataRequest::default()
+        .with_topics(Some(topics.collect()))
+        .with_allow_auto_topic_creation(false)
+        .with_include_topic_authorized_operations(true);
+    let mut all = BTreeSet::new();
+    for topic in user.call_any("Metadata", 8, &request, |_| 0).await?.topics {
+        let (name, allowed) = (topic.name.unwrap_or_default(), topic.topic_authorized_operations);
+        let is_hidden = topic.error_code == ErrorCode::TopicAuthorizationFailed.number();
+        let denied = operations.iter().filter(|(_, number)| {
+            is_hidden || topic.error_code == 0 && allowed > 0 && allowed & 1 << number == 0
+        });
+        all.extend(denied.map(|(operation, _)| format!("{operation} on the topic {}", *name)));
+    }
+    Ok(all)
+}
+
+/// Sends a heartbeat without a member for each group. Any broker checks the permission first.
+async fn denied_groups(user: &Cluster, groups: &[String]) -> Result<Vec<String>, ClusterError> {
+    let mut all = Vec::new();
+    for found in find_coordinators(user, KeyType::Group, groups).await? {
+        let request = HeartbeatRequest::default().with_group_id(GroupId(found.key.clone()));
+        let code = if found.error_code == 0 {
+            user.call_any("Heartbeat", 0, &request, |_| 0).await?.error_code
+        } else {
+            found.error_code
+        };
+        all.extend(
+            (code == ErrorCode::GroupAuthorizationFailed.number())
+                .then(|| format!("Read on the group {}", found.key)),
+        );
+    }
+    Ok(all)
+}
+
+fn client(site: &Site, security: &Security) -> Cluster {
+    let mut config = ClusterConfig { attempts_max: 2, ..site.cluster.config().clone() };
+    config.client.security = security.clone();
+    Cluster::new(config)
+}

@@ -1,0 +1,126 @@
+//! The connections to one of the two clusters.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow, ensure};
+use verbatim_client::cluster::{Cluster, ClusterConfig, ClusterError};
+use verbatim_mirror::direct::Copies;
+use verbatim_net::client::Connection;
+use verbatim_protocol::error::describe;
+use verbatim_protocol::messages::FindCoordinatorRequest;
+use verbatim_protocol::messages::find_coordinator_response::Coordinator;
+use verbatim_protocol::protocol::{Decodable, Encodable};
+use verbatim_protocol::shape::Message;
+
+use crate::lock;
+use crate::store::Store;
+
+/// The time limit of a request. A frozen broker must not use up a lease.
+const RESPONSE_MAX: Duration = Duration::from_secs(5);
+/// The first version of FindCoordinator with several keys (Kafka 3.0).
+const MANY_KEYS: i16 = 4;
+
+#[derive(Clone, Copy)]
+pub(crate) enum KeyType {
+    Group = 0,
+    Transaction = 1,
+}
+
+#[derive(Debug)]
+pub struct Site {
+    pub cluster: Cluster,
+    pub(crate) store: Store,
+    pub(crate) copies: Copies,
+    pub(crate) id: OnceLock<String>,
+    /// For the APIs that a [`Cluster`] does not have.
+    connections: Mutex<BTreeMap<i32, Arc<Connection>>>,
+}
+
+impl Site {
+    /// Creates a client that keeps the records whose keys begin with `kept`.
+    pub(crate) fn new(config: &ClusterConfig, kept: &'static str) -> Self {
+        let mut config = config.clone();
+        config.client.answer_max = RESPONSE_MAX;
+        Self {
+            store: Store::new(&config, kept),
+            copies: Copies::new(&config),
+            cluster: Cluster::new(ClusterConfig { attempts_max: 3, ..config }),
+            id: OnceLock::new(),
+            connections: Mutex::default(),
+        }
+    }
+
+    pub fn address(&self) -> String {
+        self.cluster.config().bootstrap.join(",")
+    }
+
+    pub(crate) async fn id(&self) -> anyhow::Result<&String> {
+        if let Some(id) = self.id.get() {
+            return Ok(id);
+        }
+        let id = self
+            .with_address(self.cluster.id().await)?
+            .with_context(|| format!("{} has no cluster id", self.address()))?;
+        Ok(self.id.get_or_init(|| id))
+    }
+
+    pub(crate) fn with_address<T>(&self, result: Result<T, ClusterError>) -> anyhow::Result<T> {
+        result.map_err(|error| match error {
+            ClusterError::Unsupported(_) => {
+                anyhow!("a live migration needs Kafka 3.0 or later: {}: {error}", self.address())
+            }
+            _ => anyhow!("{}: {}", self.address(), error.cause()),
+        })
+    }
+
+    /// Fails unless the error code about this subject is 0.
+    pub(crate) fn accepted(&self, code: i16, kind: &str, name: &str) -> anyhow::Result<()> {
+        ensure!(code == 0, "{} answers {} for the {kind} {name}", self.address(), describe(code));
+        Ok(())
+    }
+
+    /// Returns these transactional ids by their coordinators.
+    pub(crate) async fn by_coordinator(&self, ids: &[String]) -> anyhow::Result<BTreeMap<i32, Vec<String>>> {
+        let mut by_node = BTreeMap::<_, Vec<_>>::new();
+        for found in self.with_address(find_coordinators(&self.cluster, KeyType::Transaction, ids).await)? {
+            self.accepted(found.error_code, "transactional id", &found.key)?;
+            by_node.entry(found.node_id.0).or_default().push(found.key.to_string());
+        }
+        Ok(by_node)
+    }
+
+    /// Sends version 0 of an API once.
+    pub(crate) async fn call_unlisted<A: Decodable>(
+        &self,
+        node: i32,
+        key: i16,
+        request: &impl Encodable,
+        shape: Message,
+    ) -> anyhow::Result<A> {
+        let open = lock(&self.connections).get(&node).filter(|open| !open.is_closed()).cloned();
+        let connection = match open {
+            Some(open) => open,
+            None => Arc::new(self.with_address(self.cluster.connect_to(node).await)?),
+        };
+        lock(&self.connections).insert(node, Arc::clone(&connection));
+        connection.call_unlisted((key, 0), request, shape).await.map_err(|error| {
+            lock(&self.connections).remove(&node);
+            anyhow!("broker {node} of {}: {error}", self.address())
+        })
+    }
+}
+
+pub(crate) async fn find_coordinators(
+    cluster: &Cluster,
+    kind: KeyType,
+    keys: &[String],
+) -> Result<Vec<Coordinator>, ClusterError> {
+    if keys.is_empty() {
+        return Ok(Vec::new());
+    }
+    let keys = keys.iter().map(|key| key.clone().into()).collect();
+    let request = FindCoordinatorRequest::default().with_key_type(kind as i8).with_coordinator_keys(keys);
+    Ok(cluster.call_any("FindCoordinator", MANY_KEYS, &request, |_| 0).await?.coordinators)
+}

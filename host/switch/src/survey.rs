@@ -1,0 +1,167 @@
+//! Reads the producers, transactions and group members of a cluster.
+
+mod members;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::future::try_join_all;
+use verbatim_client::cluster::{Partition, Producer, TopicInfo, Topics};
+use verbatim_protocol::clock::now_ms;
+use verbatim_protocol::messages::describe_producers_request::TopicRequest;
+use verbatim_protocol::messages::{
+    DescribeProducersRequest, DescribeTransactionsRequest, DescribeTransactionsResponse, TopicName,
+    TransactionalId,
+};
+use verbatim_protocol::shape::transactions::{DESCRIBE_TRANSACTIONS, DESCRIBED};
+
+pub(crate) use self::members::{FoundGroup, read as groups};
+use crate::cut_over::Scope;
+use crate::era::Era;
+use crate::handover::Identity;
+use crate::site::Site;
+use crate::usage::{Resource, Use};
+
+const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
+
+/// A cluster, as far as the clients of its gateways or the selection concern it.
+#[derive(Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) era: u16,
+    pub(crate) at_ms: i64,
+    /// The selected topics, and their producers.
+    pub(crate) topics: Vec<TopicInfo>,
+    pub(crate) producers: Vec<(Partition, Producer)>,
+    pub(crate) transactions: BTreeMap<String, Transaction>,
+    /// The groups with members.
+    pub(crate) groups: Vec<FoundGroup>,
+    /// What the clients of the gateways have used, without deleted topics and groups.
+    pub(crate) used_topics: BTreeMap<String, Use>,
+    pub(crate) used_groups: BTreeSet<String>,
+    pub(crate) used_producers: BTreeSet<i64>,
+}
+
+/// A transactional id at its coordinator.
+#[derive(Debug)]
+pub(crate) struct Transaction {
+    pub(crate) producer: Identity,
+    pub(crate) timeout_ms: i32,
+    pub(crate) state: String,
+}
+
+impl Transaction {
+    pub(crate) fn has_committed(&self) -> Option<bool> {
+        match self.state.as_str() {
+            "CompleteCommit" => Some(true),
+            "CompleteAbort" => Some(false),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.state != "Empty" && self.has_committed().is_none()
+    }
+}
+
+impl Survey {
+    pub(crate) async fn read(era: &Era, scope: &Scope) -> anyhow::Result<Self> {
+        let site = &era.site;
+        let mut topics = site.with_address(site.cluster.topics(Topics::All).await)?;
+        let existing = BTreeSet::from_iter(
+            topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.clone()),
+        );
+        topics.retain(|topic| scope.topics.contains(&topic.name));
+        let (producers, transactions, (groups, used_groups)) =
+            tokio::try_join!(site.producers(&topics), site.used_transactions(), groups(era, &scope.readers))?;
+        let mut used_topics = site.used(Resource::Topic);
+        used_topics.retain(|name, _| existing.contains(name) && !name.starts_with("__verbatim"));
+        let used_producers = site.used(Resource::Producer).keys().filter_map(|id| id.parse().ok()).collect();
+        Ok(Self {
+            era: era.number,
+            at_ms: now_ms(),
+            topics,
+            producers,
+            transactions,
+            groups,
+            used_topics,
+            used_groups,
+            used_producers,
+        })
+    }
+}
+
+impl Site {
+    pub(crate) async fn is_ongoing(&self, transactional_id: &str) -> bool {
+        let found = self.transactions(&[transactional_id.to_owned()]).await;
+        found.is_ok_and(|found| found.values().any(|one| one.state == "Ongoing"))
+    }
+
+    pub(crate) async fn used_transactions(&self) -> anyhow::Result<BTreeMap<String, Transaction>> {
+        self.transactions(&Vec::from_iter(self.used(Resource::TransactionalId).into_keys())).await
+    }
+
+    pub(crate) async fn transactions(&self, ids: &[String]) -> anyhow::Result<BTreeMap<String, Transaction>> {
+        let asked = self.by_coordinator(ids).await?.into_iter().map(|(node, ids)| async move {
+            let ids = ids.into_iter().map(|id| TransactionalId(id.into())).collect();
+            let request = DescribeTransactionsRequest::default().with_transactional_ids(ids);
+            self.call_unlisted::<DescribeTransactionsResponse>(
+                node,
+                DESCRIBE_TRANSACTIONS,
+                &request,
+                DESCRIBED,
+            )
+            .await
+        });
+        let states = try_join_all(asked).await?.into_iter().flat_map(|response| response.transaction_states);
+        let found = states.filter(|one| one.error_code != TRANSACTIONAL_ID_NOT_FOUND).map(|one| {
+            self.accepted(one.error_code, "transactional id", &one.transactional_id)?;
+            let producer = Identity { id: one.producer_id.0, epoch: one.producer_epoch };
+            let found = Transaction {
+                producer,
+                timeout_ms: one.transaction_timeout_ms,
+                state: one.transaction_state.to_string(),
+            };
+            Ok((one.transactional_id.to_string(), found))
+        });
+        found.collect()
+    }
+
+    async fn producers(&self, topics: &[TopicInfo]) -> anyhow::Result<Vec<(Partition, Producer)>> {
+        let mut by_leader = BTreeMap::<i32, BTreeMap<String, Vec<i32>>>::new();
+        for topic in topics {
+            for info in &topic.partitions {
+                by_leader
+                    .entry(info.leader)
+                    .or_default()
+                    .entry(topic.name.clone())
+                    .or_default()
+                    .push(info.index);
+            }
+        }
+        let asked = by_leader.into_iter().map(|(leader, topics)| async move {
+            let topics = topics.into_iter().map(|(name, all)| {
+                TopicRequest::default().with_name(TopicName(name.into())).with_partition_indexes(all)
+            });
+            let request = DescribeProducersRequest::default().with_topics(topics.collect());
+            self.cluster.call_broker(leader, "DescribeProducers", 0, &request, |_| 0).await
+        });
+        let mut all = Vec::new();
+        for topic in
+            self.with_address(try_join_all(asked).await)?.into_iter().flat_map(|response| response.topics)
+        {
+            for found in topic.partitions {
+                let partition = Partition { topic: topic.name.to_string(), index: found.partition_index };
+                self.accepted(found.error_code, "producers of", &partition.to_string())?;
+                let producers = found.active_producers.iter().map(|one| Producer {
+                    id: one.producer_id.0,
+                    epoch: one.producer_epoch,
+                    last_sequence: one.last_sequence,
+                    last_timestamp: one.last_timestamp,
+                    coordinator_epoch: one.coordinator_epoch,
+                    transaction_start: one.current_txn_start_offset,
+                });
+                all.extend(producers.map(|producer| (partition.clone(), producer)));
+            }
+        }
+        Ok(all)
+    }
+}

@@ -1,0 +1,141 @@
+//! Remembers what clients have used through the gateways, beyond the restart of one. Only requests that a broker has accepted count.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use serde::{Deserialize, Serialize};
+use verbatim_protocol::clock::now_ms;
+
+use crate::lock;
+use crate::site::Site;
+use crate::store::entry;
+
+pub(crate) const USED: &str = "switch/used/";
+pub(crate) const MINUTE_MS: i64 = 60_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Resource {
+    Topic,
+    Group,
+    TransactionalId,
+    /// By the ids that the clients know.
+    Member,
+    Producer,
+}
+
+impl Resource {
+    const ALL: [Self; 5] = [Self::Topic, Self::Group, Self::TransactionalId, Self::Member, Self::Producer];
+
+    fn key(self, name: &str) -> String {
+        let kind = match self {
+            Self::Topic => "topic",
+            Self::Group => "group",
+            Self::TransactionalId => "transactional-id",
+            Self::Member => "member",
+            Self::Producer => "producer",
+        };
+        format!("{USED}{kind}/{name}")
+    }
+
+    /// Returns the age at which a further use is stored.
+    const fn refreshed_ms(self) -> i64 {
+        MINUTE_MS * if matches!(self, Self::Topic) { 1 } else { 30 }
+    }
+
+    /// Returns the age at which a use is forgotten. Kafka forgets offsets and transactional ids after a week.
+    const fn kept_ms(self) -> i64 {
+        60 * MINUTE_MS * if matches!(self, Self::Member | Self::Producer) { 2 } else { 7 * 24 }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Use {
+    pub(crate) at_ms: i64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) classic: Option<Membership>,
+}
+
+/// The facts about a member with the classic protocol that its coordinator does not describe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Membership {
+    pub generation: i32,
+    pub session_ms: i32,
+    pub rebalance_ms: i32,
+    pub is_leader: bool,
+}
+
+impl Default for Membership {
+    fn default() -> Self {
+        Self { generation: -1, session_ms: 45_000, rebalance_ms: 300_000, is_leader: false }
+    }
+}
+
+/// The uses that a gateway has yet to store.
+#[derive(Debug)]
+pub struct Usage {
+    site: Arc<Site>,
+    pending: Mutex<BTreeMap<String, Use>>,
+}
+
+impl Usage {
+    pub(crate) fn new(site: Arc<Site>) -> Self {
+        Self { site, pending: Mutex::default() }
+    }
+
+    pub fn note(&self, resource: Resource, name: &str) {
+        self.update(resource, name, |_| None);
+    }
+
+    pub fn note_classic(&self, member: &str, change: impl FnOnce(Membership) -> Membership) {
+        self.update(Resource::Member, member, |known| Some(change(known.unwrap_or_default())));
+    }
+
+    fn update(
+        &self,
+        resource: Resource,
+        name: &str,
+        change: impl FnOnce(Option<Membership>) -> Option<Membership>,
+    ) {
+        let (key, mut pending) = (resource.key(name), lock(&self.pending));
+        let last = pending.get(&key).copied().or_else(|| self.site.store.get(&key)).unwrap_or_default();
+        let now = Use { at_ms: now_ms(), classic: change(last.classic) };
+        let is_new =
+            now.classic != last.classic || now.at_ms.saturating_sub(last.at_ms) > resource.refreshed_ms();
+        if is_new && !name.is_empty() && !name.contains('\0') {
+            pending.insert(key, now);
+        }
+    }
+
+    pub(crate) async fn flush(&self) -> anyhow::Result<()> {
+        let due = lock(&self.pending).clone();
+        self.site
+            .store
+            .write(&Vec::from_iter(due.iter().map(|(key, used)| entry(key.clone(), used))))
+            .await?;
+        lock(&self.pending).retain(|key, used| due.get(key) != Some(used));
+        Ok(())
+    }
+}
+
+impl Site {
+    /// Returns the last uses by name.
+    pub(crate) fn used(&self, resource: Resource) -> BTreeMap<String, Use> {
+        let prefix = resource.key("");
+        let all = self.store.under(&prefix).into_iter();
+        all.filter_map(|(key, value)| {
+            Some((key.strip_prefix(&prefix)?.to_owned(), serde_json::from_slice(&value).ok()?))
+        })
+        .collect()
+    }
+
+    pub(crate) async fn forget_old_uses(&self) -> anyhow::Result<()> {
+        let old = Resource::ALL.into_iter().flat_map(|resource| {
+            let old = self
+                .used(resource)
+                .into_iter()
+                .filter(move |(_, used)| now_ms().saturating_sub(used.at_ms) > resource.kept_ms());
+            old.map(move |(name, _)| (resource.key(&name), None))
+        });
+        self.store.write(&Vec::from_iter(old)).await
+    }
+}
