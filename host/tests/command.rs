@@ -353,6 +353,8 @@ fn a_damaged_partition_is_dumped_and_repaired() {
     let (code, shown, printed) = on_folder("repair", &[]);
     assert!(code == Some(1) && printed.contains("--apply"), "{printed}");
     assert!(shown.contains("baseOffset 65539 becomes 3"), "{shown}");
+    assert_eq!(on_folder("repair", &["--dry-run"]).1, shown);
+    assert_eq!(on_folder("repair", &["--dry-run", "--apply"]).0, Some(2));
     assert_eq!(std::fs::read(&file).unwrap(), damaged, "nothing is changed");
     let (code, shown, printed) = on_folder("repair", &["--apply"]);
     assert_eq!(code, Some(0), "{shown}{printed}");

@@ -288,7 +288,8 @@ fn for_each_file(
         for entry in fs::read_dir(&folder)? {
             let path: PathBuf = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if path.is_dir() && !["target", ".git", "generated", "programs"].contains(&&*name) {
+            let is_built = name == "target" && !path.with_extension("rs").exists();
+            if path.is_dir() && !is_built && ![".git", "generated", "programs"].contains(&&*name) {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extensions.iter().any(|one| extension == *one))
             {

@@ -3,11 +3,11 @@
 use anyhow::Context as _;
 use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_net::client::Connection;
-use verbatim_protocol::ApiKey;
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use verbatim_protocol::messages::produce_response::PartitionProduceResponse;
 use verbatim_protocol::tag::{self, AnswerTag, RequestTag};
+use verbatim_protocol::{ApiKey, ErrorCode};
 
 use crate::connect::check;
 use crate::topics::{metadata, topic_name};
@@ -50,6 +50,23 @@ impl<'a> Appender<'a> {
         }
         check(response.error_code, response.error_message.as_ref())?;
         anyhow::bail!("the broker does not support exact writes: its response contains no exact-produce tag")
+    }
+
+    /// Checks that a batch at this offset can follow the end of the partition, without sending one.
+    #[doc(hidden)]
+    pub async fn check_write(&self, before: &AnswerTag, base: i64) -> anyhow::Result<()> {
+        let response = self.send(&self.order(i64::MAX, -1, 0), None).await?;
+        // A refusal for any other reason than the impossible end would also apply to the batch.
+        if response.error_code != ErrorCode::OffsetOutOfRange.number() {
+            check(response.error_code, response.error_message.as_ref())?;
+        }
+        let (AnswerTag { end, last_epoch, .. }, epoch) = (before, self.epoch);
+        anyhow::ensure!(base >= *end, "the partition already ends at {end}, offset=`{base}`");
+        anyhow::ensure!(
+            epoch >= *last_epoch,
+            "the partition already has epoch {last_epoch}, epoch=`{epoch}`"
+        );
+        Ok(())
     }
 
     /// Writes one batch at an offset, and returns the new position. An offset above the end declares the gap between them.

@@ -13,6 +13,14 @@ const CONSUMER: i32 = -1;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
+/// The fields of a ListOffsets request.
+#[derive(Clone, Copy)]
+struct OffsetQuery {
+    replica: i32,
+    isolation: i8,
+    timestamp: i64,
+}
+
 /// The ends of partitions.
 pub(crate) type Ends = BTreeMap<Partition, End>;
 
@@ -26,12 +34,21 @@ pub(crate) struct End {
 
 /// Returns the ends of all partitions of these topics.
 pub(crate) async fn ends(cluster: &Cluster, topics: &[TopicInfo]) -> Result<Ends, ClusterError> {
-    let written = match list(cluster, topics, (DEBUGGING, 0, LATEST)).await {
+    let written = match list(
+        cluster,
+        topics,
+        OffsetQuery { replica: DEBUGGING, isolation: 0, timestamp: LATEST },
+    )
+    .await
+    {
         Ok(written) => written,
-        Err(_) => list(cluster, topics, (CONSUMER, 0, LATEST)).await?,
+        Err(_) => {
+            list(cluster, topics, OffsetQuery { replica: CONSUMER, isolation: 0, timestamp: LATEST }).await?
+        }
     };
     // In this order, a write in between does not look like an open transaction.
-    let stable = list(cluster, topics, (CONSUMER, 1, LATEST)).await?;
+    let stable =
+        list(cluster, topics, OffsetQuery { replica: CONSUMER, isolation: 1, timestamp: LATEST }).await?;
     let ends = stable.into_iter().zip(written.into_values());
     Ok(ends
         .map(|((partition, stable), written)| (partition, End { written: written.max(stable), stable }))
@@ -50,14 +67,14 @@ pub(crate) async fn starts(
     cluster: &Cluster,
     topics: &[TopicInfo],
 ) -> Result<BTreeMap<Partition, i64>, ClusterError> {
-    list(cluster, topics, (CONSUMER, 0, EARLIEST)).await
+    list(cluster, topics, OffsetQuery { replica: CONSUMER, isolation: 0, timestamp: EARLIEST }).await
 }
 
 /// Returns an offset of each partition, for a replica id, an isolation level and a timestamp.
 async fn list(
     cluster: &Cluster,
     topics: &[TopicInfo],
-    (replica, isolation, timestamp): (i32, i8, i64),
+    OffsetQuery { replica, isolation, timestamp }: OffsetQuery,
 ) -> Result<BTreeMap<Partition, i64>, ClusterError> {
     let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
     for topic in topics {

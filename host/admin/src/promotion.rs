@@ -68,7 +68,7 @@ pub async fn promote(
 ) -> anyhow::Result<Promotions> {
     let PromoteOptions { selection, dry_run, quiet, accepted, .. } = options;
     let first = connect(bootstrap).await?;
-    let mut direct = Direct::find((&first, bootstrap), selection).await?;
+    let mut direct = Direct::find(&first, bootstrap, selection).await?;
     let mut hosts = None;
     let (mut topics, unmatched) = match direct.as_mut().and_then(|direct| direct.selected.take()) {
         Some(selected) => (BTreeMap::new(), select::report_left_out(selected, notify)),
@@ -83,14 +83,11 @@ pub async fn promote(
     };
     let rules =
         Rules { accepted: *accepted, dry_run: *dry_run, waits: options.waits && !dry_run, quiet: *quiet };
-    let mut progress = Progress::new(
-        (rules, notify),
-        &topics,
-        refusals(&topics, &compared, accepted.missing_records, notify),
-    );
+    let mut progress =
+        Progress::new(rules, notify, &topics, refusals(&topics, &compared, accepted.missing_records, notify));
     let mut ended = Ok(());
     if let Some(direct) = &direct {
-        ended = direct.promote((rules, notify), &mut progress.outcomes, &mut progress.unobserved).await;
+        ended = direct.promote(rules, notify, &mut progress.outcomes, &mut progress.unobserved).await;
     }
     if let Some(hosts) = &mut hosts {
         ended = ended.and(progress.run(hosts).await.context(UNANSWERED));

@@ -18,7 +18,7 @@ use verbatim_mirror::mirror::stranded::{Finder, Stranded, StrandedRecord};
 
 use file::RecordFile;
 use line::Line;
-pub use replay::{Replayed, replay};
+pub use replay::{Replayed, check_replay, replay};
 
 /// Counts the stranded records, and adds those to the file that it lacks. The file is replaced atomically and durably.
 ///

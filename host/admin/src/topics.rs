@@ -17,6 +17,11 @@ use crate::connect::{self, check, is_host};
 const TIMEOUT_MS: i32 = 30_000;
 /// The first version of DeleteTopics that describes topics by `DeleteTopicState`.
 const DELETE_BY_STATE_FROM: i16 = 6;
+/// The first version of Metadata with authorized operations, their value if they are omitted, and the bits of two.
+const OPERATIONS_FROM: i16 = 8;
+const OPERATIONS_OMITTED: i32 = i32::MIN;
+const MAY_WRITE: i32 = 1 << 4;
+const MAY_DELETE: i32 = 1 << 6;
 
 /// Creates a topic with these numbers of partitions and replicas, or only checks that this is possible. -1 requests the default.
 pub async fn create(
@@ -54,9 +59,20 @@ pub async fn create(
 
 /// Returns the metadata of a topic, without creating it.
 pub async fn metadata(broker: &Connection, name: &str) -> anyhow::Result<MetadataResponseTopic> {
+    describe(broker, name, false).await
+}
+
+async fn describe(
+    broker: &Connection,
+    name: &str,
+    with_operations: bool,
+) -> anyhow::Result<MetadataResponseTopic> {
+    let with_operations = with_operations && broker.version_of(ApiKey::Metadata)? >= OPERATIONS_FROM;
     let requested = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-    let request =
-        MetadataRequest::default().with_topics(Some(vec![requested])).with_allow_auto_topic_creation(false);
+    let request = MetadataRequest::default()
+        .with_topics(Some(vec![requested]))
+        .with_allow_auto_topic_creation(false)
+        .with_include_topic_authorized_operations(with_operations);
     let topic = broker
         .call(&request)
         .await?
@@ -78,6 +94,26 @@ pub async fn list(broker: &Connection) -> anyhow::Result<Vec<String>> {
         topics.into_iter().filter_map(|topic| Some(topic.name?.to_string())).collect();
     names.sort_unstable();
     Ok(names)
+}
+
+/// Returns the metadata of a topic, unless this user may not delete it. DeleteTopics itself cannot be validated.
+#[doc(hidden)]
+pub async fn check_deletion(broker: &Connection, name: &str) -> anyhow::Result<MetadataResponseTopic> {
+    let topic = describe(broker, name, true).await?;
+    anyhow::ensure!(
+        allows(&topic, MAY_DELETE),
+        "this user lacks Delete on the topic; a dry run cannot see whether it has Delete on the cluster instead, topic=`{name}`"
+    );
+    Ok(topic)
+}
+
+pub(crate) async fn may_write(broker: &Connection, name: &str) -> anyhow::Result<bool> {
+    Ok(allows(&describe(broker, name, true).await?, MAY_WRITE))
+}
+
+/// Returns true unless the broker reports that this user lacks an operation.
+fn allows(topic: &MetadataResponseTopic, operation: i32) -> bool {
+    topic.topic_authorized_operations & (OPERATIONS_OMITTED | operation) != 0
 }
 
 /// Deletes a topic with its data.

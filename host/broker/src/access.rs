@@ -64,7 +64,7 @@ impl Access {
     /// Returns true if the client may perform the operation.
     pub(crate) fn may(&self, operation: Operation, resource: Resource, name: &str) -> bool {
         self.0.as_ref().is_none_or(|limited| {
-            limited.acls.permit(limited.client(), operation, (resource, name), limited.without_acls)
+            limited.acls.permit(limited.client(), operation, resource, name, limited.without_acls)
         })
     }
 
@@ -81,7 +81,7 @@ impl Access {
     /// # Errors
     /// Returns TOPIC_AUTHORIZATION_FAILED.
     pub(crate) fn topic(&self, operation: Operation, name: &str) -> Result<(), ApiError> {
-        self.check(operation, (Resource::Topic, name), ErrorCode::TopicAuthorizationFailed)
+        self.check(operation, Resource::Topic, name, ErrorCode::TopicAuthorizationFailed)
     }
 
     /// Checks an operation on a group.
@@ -89,7 +89,7 @@ impl Access {
     /// # Errors
     /// Returns GROUP_AUTHORIZATION_FAILED.
     pub(crate) fn group(&self, operation: Operation, id: &str) -> Result<(), ApiError> {
-        self.check(operation, (Resource::Group, id), ErrorCode::GroupAuthorizationFailed)
+        self.check(operation, Resource::Group, id, ErrorCode::GroupAuthorizationFailed)
     }
 
     /// Checks an operation on a transactional id.
@@ -98,7 +98,7 @@ impl Access {
     /// Returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
     pub(crate) fn transaction(&self, operation: Operation, id: &str) -> Result<(), ApiError> {
         let code = ErrorCode::TransactionalIdAuthorizationFailed;
-        self.check(operation, (Resource::TransactionalId, id), code)
+        self.check(operation, Resource::TransactionalId, id, code)
     }
 
     /// Checks an operation on the cluster.
@@ -106,7 +106,7 @@ impl Access {
     /// # Errors
     /// Returns CLUSTER_AUTHORIZATION_FAILED.
     pub(crate) fn cluster(&self, operation: Operation) -> Result<(), ApiError> {
-        self.check(operation, (Resource::Cluster, CLUSTER), ErrorCode::ClusterAuthorizationFailed)
+        self.check(operation, Resource::Cluster, CLUSTER, ErrorCode::ClusterAuthorizationFailed)
     }
 
     /// Checks the permission of mirrors and followers.
@@ -114,17 +114,14 @@ impl Access {
     /// # Errors
     /// Returns TOPIC_AUTHORIZATION_FAILED, because producers explain error 31 as a missing permission for idempotent writes.
     pub(crate) fn replication(&self) -> Result<(), ApiError> {
-        self.check(
-            Operation::ClusterAction,
-            (Resource::Cluster, CLUSTER),
-            ErrorCode::TopicAuthorizationFailed,
-        )
+        self.check(Operation::ClusterAction, Resource::Cluster, CLUSTER, ErrorCode::TopicAuthorizationFailed)
     }
 
     fn check(
         &self,
         operation: Operation,
-        (resource, name): (Resource, &str),
+        resource: Resource,
+        name: &str,
         code: ErrorCode,
     ) -> Result<(), ApiError> {
         let Some(limited) = self.0.as_ref().filter(|_| !self.may(operation, resource, name)) else {

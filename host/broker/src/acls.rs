@@ -203,7 +203,8 @@ impl Acls {
         &self,
         client: Client<'_>,
         operation: Operation,
-        (resource, name): (Resource, &str),
+        resource: Resource,
+        name: &str,
         otherwise: bool,
     ) -> bool {
         decide(self.of(resource, name).flatten(), client, operation, otherwise)
@@ -245,7 +246,7 @@ impl Acls {
         otherwise: bool,
     ) -> bool {
         // Kafka uses this name for the question whether an arbitrary resource is allowed.
-        if self.permit(client, operation, (resource, "hardcode"), otherwise) {
+        if self.permit(client, operation, resource, "hardcode", otherwise) {
             return true;
         }
         let named = |pattern, permission| -> BTreeSet<&str> {

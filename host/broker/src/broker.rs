@@ -1,6 +1,7 @@
 //! Starts and shuts down a host.
 
-use std::collections::BTreeSet;
+mod departure;
+
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -18,7 +19,7 @@ use verbatim_net::server::{ConfigError, Server};
 
 use crate::api::Apis;
 use crate::catalogue::{Catalogue, CatalogueError, Membership, State, Topic};
-use crate::cluster::{self, Cluster, Departure, Follower, LeaveError, Loader, MembershipError};
+use crate::cluster::{self, Cluster, Follower, Loader, MembershipError};
 use crate::config::{Config, FlushPolicy};
 use crate::connections::Connections;
 use crate::counters::Counters;
@@ -144,7 +145,7 @@ impl Broker {
         let (groups, offset_store) = Groups::start(&config, folder.path(), Arc::clone(&io), |topic| {
             known.topics.values().any(|known| known.id == topic)
         })?;
-        let (counters, appenders, mut threads) = start_threads(&config, (&judges, cluster.as_deref()), &io)?;
+        let (counters, appenders, mut threads) = start_threads(&config, &judges, cluster.as_deref(), &io)?;
         threads.push(offset_store);
         let (config, catalogue, groups) = (Arc::new(config), catalogue, Arc::new(groups));
         let images = cluster.as_ref().map(|cluster| cluster.member.images());
@@ -259,23 +260,6 @@ impl Broker {
                 Some(cluster) => cluster.member.failed().await.into(),
                 None => std::future::pending().await,
             }
-        })
-    }
-
-    /// Moves all partitions of this host to other brokers of its cluster. `report` receives the number of partitions that are
-    /// left and the brokers that are not in sync with them, whenever one of these changes. Dropping the future abandons this; partitions that have moved stay where they are.
-    ///
-    /// To leave the cluster, then call [`Self::shutdown`] and [`Departure::unregister`].
-    ///
-    /// # Errors
-    /// See [`LeaveError`]. The host continues to serve.
-    pub fn move_away<'a>(
-        &'a self,
-        report: &'a (dyn Fn(usize, &BTreeSet<i32>) + Send + Sync),
-    ) -> Pin<Box<dyn Future<Output = Result<Departure, LeaveError>> + Send + 'a>> {
-        Box::pin(async move {
-            let cluster = self.host.cluster.as_ref().ok_or(LeaveError::Standalone)?;
-            Departure::prepare(cluster, report).await
         })
     }
 
@@ -399,7 +383,8 @@ type Threads = (Arc<Counters>, Vec<Appender>, Vec<JoinHandle<()>>);
 
 fn start_threads(
     config: &Config,
-    (judges, cluster): (&Arc<dyn Judges>, Option<&Cluster>),
+    judges: &Arc<dyn Judges>,
+    cluster: Option<&Cluster>,
     io: &Arc<dyn Io>,
 ) -> Result<Threads, StartError> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);

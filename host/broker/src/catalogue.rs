@@ -17,7 +17,7 @@ pub(crate) mod values;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
@@ -28,9 +28,10 @@ use verbatim_protocol::names::{TOPIC_NAME_LEN_MAX, is_topic_name};
 
 use self::stored::{decode, encode, store};
 pub(crate) use self::topic::{PartitionId, State, Topic};
-use self::values::Values;
+use self::values::{ConfigChange, Values};
 use crate::acls::Acls;
 use crate::errors::ApiError;
+use crate::lock;
 use crate::quotas::rates::Rates;
 use crate::users::Users;
 
@@ -123,7 +124,10 @@ impl Snapshot {
     ///
     /// # Errors
     /// Returns POLICY_VIOLATION with length and expectation.
-    pub(crate) fn check_room(&self, (before, after): (&Values, &Values)) -> Result<(), ApiError> {
+    pub(crate) fn check_room(
+        &self,
+        ConfigChange { before, after }: ConfigChange<'_>,
+    ) -> Result<(), ApiError> {
         let bytes = |values: &Values| {
             let each = values.iter().map(|(name, value)| name.len().saturating_add(value.len()));
             each.fold(0, usize::saturating_add)
@@ -201,13 +205,13 @@ impl Catalogue {
         &self,
         change: impl FnOnce(&mut Snapshot) -> Result<T, ApiError>,
     ) -> Result<T, ApiError> {
-        let _guard = self.write.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&self.write);
         self.change(change)
     }
 
     /// Applies the ACLs, users and quotas of a cluster. They are not stored, so a failed disk cannot keep revoked rights in force.
     pub(crate) fn adopt(&self, acls: Acls, users: Users, quotas: Rates) {
-        let _guard = self.write.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&self.write);
         let (acls, users) = (Arc::new(acls), Arc::new(users));
         self.current.store(Arc::new(Snapshot {
             acls,
@@ -220,7 +224,7 @@ impl Catalogue {
     /// Changes [`Snapshot::reduced`]. If the disk refuses this, the change is kept in memory, because ordinary topics must not depend
     /// on the disk of a host.
     pub(crate) fn update_reduced(&self, change: impl FnOnce(&mut BTreeMap<PartitionId, usize>)) {
-        let _guard = self.write.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&self.write);
         let mut draft = Snapshot::clone(&self.current.load());
         change(&mut draft.reduced);
         if draft.reduced == self.current.load().reduced {
@@ -255,7 +259,7 @@ impl Catalogue {
     /// # Errors
     /// Fails if the file cannot be written or all four billion ids have been assigned.
     pub(crate) fn producer_id(&self) -> Result<i64, ApiError> {
-        let mut block = self.write.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut block = lock(&self.write);
         if block.is_empty() {
             *block = self.change(|draft| {
                 let first = draft.producer_next;
@@ -436,17 +440,18 @@ mod tests {
         for index in 0..10_000 {
             snapshot.put(Topic { values: usual.clone(), ..topic(&format!("usual-{index}"), Values::new()) });
         }
-        snapshot.check_room((&Values::new(), &usual)).unwrap();
+        snapshot.check_room(ConfigChange { before: &Values::new(), after: &usual }).unwrap();
         let mut count = 0;
-        while snapshot.check_room((&Values::new(), &long(1 << 20))).is_ok() {
+        while snapshot.check_room(ConfigChange { before: &Values::new(), after: &long(1 << 20) }).is_ok() {
             count += 1;
             assert!(count < 20, "there is a bound");
             snapshot.put(Topic { values: long(1 << 20), ..topic(&format!("long-{count}"), Values::new()) });
         }
-        let error = snapshot.check_room((&long(1), &long(2 << 20))).unwrap_err();
+        let error =
+            snapshot.check_room(ConfigChange { before: &long(1), after: &long(2 << 20) }).unwrap_err();
         assert_eq!(error.code, ErrorCode::PolicyViolation);
-        snapshot.check_room((&long(2), &long(1))).unwrap();
-        snapshot.check_room((&Values::new(), &Values::new())).unwrap();
+        snapshot.check_room(ConfigChange { before: &long(2), after: &long(1) }).unwrap();
+        snapshot.check_room(ConfigChange { before: &Values::new(), after: &Values::new() }).unwrap();
     }
 
     #[test]

@@ -40,7 +40,7 @@ use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use self::coordinator::{Bounds, Keep};
 use self::group::{Group, Rules};
-use self::messages::{Join, Leaving, Response, Sync, Who};
+use self::messages::{Join, Leaving, MemberIdentity, Response, Sync};
 use self::offset_store::{Kept, OffsetStore, Setup};
 use self::offsets::{Change, Committed, OfGroup, Stored};
 use self::runner::{Runner, millis};
@@ -119,11 +119,16 @@ impl Groups {
     }
 
     /// Handles SyncGroup. The response is sent when the leader's assignment is available.
-    pub(crate) fn sync(&self, group: &str, who: Who<'_>, sync: Sync) -> oneshot::Receiver<Response> {
+    pub(crate) fn sync(
+        &self,
+        group: &str,
+        who: MemberIdentity<'_>,
+        sync: Sync,
+    ) -> oneshot::Receiver<Response> {
         self.runner.ask(|coordinator, now, token, due| coordinator.sync(now, group, who, sync, token, due))
     }
 
-    pub(crate) fn heartbeat(&self, group: &str, who: Who<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn heartbeat(&self, group: &str, who: MemberIdentity<'_>) -> Result<(), ErrorCode> {
         self.runner.act(|coordinator, now, _| coordinator.heartbeat(now, group, who))
     }
 
@@ -136,7 +141,7 @@ impl Groups {
     pub(crate) async fn commit(
         &self,
         group: &str,
-        who: Who<'_>,
+        who: MemberIdentity<'_>,
         offsets: Vec<Stored>,
     ) -> Result<Option<Kept>, ErrorCode> {
         self.change(group, |members, now| {

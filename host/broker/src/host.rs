@@ -24,6 +24,13 @@ use crate::groups::Groups;
 use crate::partition::{PartitionView, Partitions};
 use crate::topics::Topics;
 
+/// A host with the permissions of the client whose request it answers.
+#[derive(Clone, Copy)]
+pub(crate) struct Caller<'a> {
+    pub(crate) host: &'a Host,
+    pub(crate) access: &'a Access,
+}
+
 /// A running host.
 pub(crate) struct Host {
     pub(crate) config: Arc<Config>,

@@ -54,3 +54,8 @@ pub use topics::{MirrorClient, ModuleUsage, TopicKeys};
 // The names of earlier releases.
 #[doc(hidden)]
 pub use self::{LocalPartition as OwnPartition, ModuleUsage as Choosing};
+
+/// Locks a mutex, even if a thread has panicked while it held it.
+fn lock<T: ?Sized>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -18,7 +18,7 @@ mod process;
 mod status;
 
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 pub use verbatim_monitor::{
     Endpoint, Family, Kind, Listed, MetricsSource, MetricsWriter, Problem, Section, Series, quoted,
@@ -31,6 +31,7 @@ pub use self::families::FAMILIES;
 #[doc(hidden)]
 pub use self::{MetricsSource as More, MetricsWriter as Out};
 use crate::host::Host;
+use crate::lock;
 
 /// A host with the additional metrics of other components.
 pub(crate) struct Monitor {
@@ -45,11 +46,11 @@ impl Monitor {
 
     /// Adds metrics of another component.
     pub(crate) fn add(&self, more: Arc<dyn MetricsSource>) {
-        self.more.lock().unwrap_or_else(PoisonError::into_inner).push(more);
+        lock(&self.more).push(more);
     }
 
     fn more(&self) -> Vec<Arc<dyn MetricsSource>> {
-        self.more.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.more).clone()
     }
 }
 

@@ -11,9 +11,10 @@ mod window;
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Instant;
 
+use crate::lock;
 use crate::quotas::rates::{Direction, Identity, Rates};
 use crate::quotas::window::Window;
 
@@ -74,7 +75,7 @@ impl Meters {
         measure: impl FnOnce(&mut Window, u64) -> T,
     ) -> T {
         let now_ms = u64::try_from(self.begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = lock(&self.windows);
         let key = self.hasher.hash_one((direction, client));
         make_room(&mut windows, key);
         measure(windows.entry(key).or_default(), now_ms)

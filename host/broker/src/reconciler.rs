@@ -15,7 +15,7 @@ mod schedule;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
@@ -29,6 +29,7 @@ use self::schedule::{Batch, Schedule};
 use crate::catalogue::Catalogue;
 use crate::cluster::Cluster;
 use crate::errors::{ApiError, Failures};
+use crate::lock;
 use crate::partition::Partitions;
 use crate::topics::Topics;
 
@@ -66,7 +67,7 @@ impl Reconciler {
     }
 
     fn ends(&self) -> MutexGuard<'_, Ends> {
-        self.ends.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.ends)
     }
 
     /// Works until the task is cancelled.

@@ -7,11 +7,12 @@
 //!
 //! [`Reply::muted`]: verbatim_net::server::Reply::muted
 
+use crate::lock;
 use std::collections::HashMap;
 use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The first throttle time.
@@ -45,7 +46,7 @@ impl Throttle {
     /// Returns the throttle time in milliseconds after a request. `failed` is true if the module failed on
     /// it.
     pub(crate) fn after(&self, client: Client<'_>, failed: bool) -> i32 {
-        let mut waits = self.waits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waits = lock(&self.waits);
         if !failed {
             if !waits.is_empty() {
                 waits.remove(&self.hasher.hash_one(client));

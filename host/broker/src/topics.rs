@@ -31,7 +31,7 @@ pub use self::modules::check_module_limits;
 use self::promotion::Progress;
 use crate::catalogue::properties::{self, PROPERTIES};
 use crate::catalogue::topic_config::{self, TopicConfig};
-use crate::catalogue::values::{Values, text};
+use crate::catalogue::values::{ConfigChange, Values, text};
 use crate::catalogue::{self, Catalogue, PartitionId, Snapshot, State, Topic, module_keys};
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -153,7 +153,7 @@ impl Topics {
         validate_only: bool,
     ) -> Result<Topic, ApiError> {
         let topic = self.judged(snapshot, new)?;
-        self.validate_keys((&Values::new(), &topic.values)).await?;
+        self.validate_keys(ConfigChange { before: &Values::new(), after: &topic.values }).await?;
         if let Some(left) = snapshot.topics.get(&topic.name).filter(|_| !validate_only) {
             self.remove(left).await?;
         }
@@ -213,14 +213,15 @@ impl Topics {
         edit(&mut values)?;
         let names = self.judges.names();
         let inactive = topic.known_inactive_keys(&names);
-        module_keys::check_change(&names, (&topic.values, &values), &inactive, change.by_mirror)?;
-        topic_config::check_lengths((&topic.values, &values))?;
-        snapshot.check_room((&topic.values, &values))?;
+        let edit = ConfigChange { before: &topic.values, after: &values };
+        module_keys::check_change(&names, edit, &inactive, change.by_mirror)?;
+        topic_config::check_lengths(edit)?;
+        snapshot.check_room(edit)?;
         let config = TopicConfig::read(&values)?;
-        config.check_segment_bytes((&topic.values, &values), self.config.limits.segment_bytes_min)?;
+        config.check_segment_bytes(edit, self.config.limits.segment_bytes_min)?;
         modules::check_selected(&*self.judges, &topic.config, &config)?;
         check_change(topic, &config, &values, change.by_mirror)?;
-        self.validate_keys((&topic.values, &values)).await?;
+        self.validate_keys(edit).await?;
         let mut altered =
             Topic { config, values, generation: topic.generation.saturating_add(1), ..Topic::clone(topic) };
         altered.narrow_inactive_keys(&names);
@@ -372,16 +373,12 @@ impl Topics {
             return Err(ApiError::new(ErrorCode::TopicAlreadyExists, text));
         }
         let partitions = self.partition_count(new.partitions)?;
-        module_keys::check_change(
-            &self.judges.names(),
-            (&Values::new(), &new.values),
-            &BTreeSet::new(),
-            false,
-        )?;
-        topic_config::check_lengths((&Values::new(), &new.values))?;
-        snapshot.check_room((&Values::new(), &new.values))?;
+        let edit = ConfigChange { before: &Values::new(), after: &new.values };
+        module_keys::check_change(&self.judges.names(), edit, &BTreeSet::new(), false)?;
+        topic_config::check_lengths(edit)?;
+        snapshot.check_room(edit)?;
         let config = TopicConfig::read(&new.values)?;
-        config.check_segment_bytes((&Values::new(), &new.values), self.config.limits.segment_bytes_min)?;
+        config.check_segment_bytes(edit, self.config.limits.segment_bytes_min)?;
         check_module(&*self.judges, &config)?;
         self.check_cluster(&config)?;
         Ok(Topic {

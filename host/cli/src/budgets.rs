@@ -31,7 +31,7 @@ pub(super) struct Budgets {
     #[arg(long, env = "VERBATIM_MODULE_MEMORY", value_name = "BYTES", help_heading = HEADING)]
     module_memory: Option<Size>,
     /// Processor time for compiling a module [default: 5m]
-    #[arg(long, env = "VERBATIM_MODULE_COMPILE_TIME", value_name = "TIME", help_heading = HEADING)]
+    #[arg(long, visible_alias = "module-compile-time-ms", env = "VERBATIM_MODULE_COMPILE_TIME", value_name = "TIME", help_heading = HEADING)]
     module_compile_time: Option<Millis>,
     /// Memory for compiling a module [default: 4GiB]
     #[arg(long, env = "VERBATIM_MODULE_COMPILE_MEMORY", value_name = "BYTES", help_heading = HEADING)]

@@ -14,6 +14,7 @@ use super::control::client::{HostAddress, print_progress};
 use super::output::Output;
 use super::serve::ServeOptions;
 use super::terminal::print_message;
+use super::text::counted;
 
 mod elect;
 mod status;
@@ -38,6 +39,9 @@ pub(super) enum Cluster {
 
 #[derive(Debug, Args)]
 pub(super) struct Leave {
+    /// Only check that the host can leave, and count the partitions that would move
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     host: HostAddress,
 }
@@ -81,7 +85,14 @@ impl Cluster {
                 Ok(if status.problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
             }
             Self::Elect(elect) => block_on(elect.run(bootstrap, output)).map(|()| ExitCode::SUCCESS),
-            Self::Leave(Leave { host }) => {
+            Self::Leave(Leave { host, dry_run: true }) => {
+                let done = host.request(file.data.as_deref(), Operation::CheckLeave, &[], |_| ())?;
+                let count = done.get("partitions").and_then(Value::as_u64).unwrap_or_default();
+                let moving = counted(count, "partition");
+                output.write("left", &done, || format!("the host can leave, and would move {moving}"))?;
+                Ok(ExitCode::SUCCESS)
+            }
+            Self::Leave(Leave { host, dry_run: false }) => {
                 let done =
                     host.request(file.data.as_deref(), Operation::Leave, &[], print_progress(output))?;
                 let node = done.get("node").and_then(Value::as_i64).unwrap_or_default();

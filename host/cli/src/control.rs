@@ -83,6 +83,9 @@ pub(super) enum Operation {
         /// Regular expressions for topics to leave out.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         exclude: Vec<String>,
+        /// Only performs the checks. An earlier release refuses this field.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        dry_run: bool,
     },
     /// Lists the modules in service.
     Status,
@@ -93,6 +96,9 @@ pub(super) enum Operation {
         /// Restores it even if topics have configuration keys that the module does not accept.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         force: bool,
+        /// Only performs the checks. An earlier release refuses this field.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        dry_run: bool,
     },
     /// Lists all swaps with their outcomes.
     History {
@@ -101,6 +107,8 @@ pub(super) enum Operation {
     },
     /// Moves all partitions to other brokers, stops the host and removes it from its cluster.
     Leave,
+    /// Only checks that the host can leave.
+    CheckLeave,
 }
 
 /// The end of a shadow period.

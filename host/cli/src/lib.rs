@@ -49,7 +49,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The help heading of options that all commands accept.
 const GENERAL: &str = "General options";
 
-/// Mirrors Kafka topics verbatim: the same batches, byte for byte, at the same offsets and leader epochs.
+/// Moves Kafka topics to any cluster with the same offsets, and lets WebAssembly rules judge what producers write.
 #[derive(Debug, Parser)]
 #[command(name = "verbatim", version)]
 struct Cli {
@@ -214,21 +214,17 @@ mod tests {
     }
 
     #[test]
-    fn every_option_is_documented() {
-        let pages = [
-            include_str!("../../../docs/reference/configuration.md"),
-            include_str!("../../../docs/reference/command-line.md"),
-        ];
-        let mut command = Cli::command();
-        command.build();
-        let mut flags = Vec::new();
-        collect_flags(&command, "", &mut flags);
-        assert!(flags.len() > 100, "{flags:?}");
-        for (path, flag) in flags {
-            // Options of several commands have one row without a command's name.
-            let rows = [format!("| `{path}--{flag}"), format!("| `--{flag}")];
-            let found = rows.iter().any(|row| pages.iter().any(|page| page.contains(row)));
-            assert!(found, "{path}--{flag} is missing in docs/reference");
+    fn every_command_that_changes_something_has_a_dry_run() {
+        let reading = "health verify describe list status history dump inspect test bench compile";
+        let only_own_files = "demo new build wrap export completions man";
+        let exempt = [reading, only_own_files, "gateway"].join(" ");
+        let mut commands = vec![Cli::command()];
+        while let Some(command) = commands.pop() {
+            commands.extend(command.get_subcommands().cloned());
+            let is_exempt =
+                command.has_subcommands() || exempt.split(' ').any(|name| name == command.get_name());
+            let has_one = command.get_arguments().any(|argument| argument.get_long() == Some("dry-run"));
+            assert!(has_one || is_exempt, "{command} lacks --dry-run");
         }
     }
 
@@ -305,16 +301,5 @@ mod tests {
             }
         }
         assert!(checked > 50, "only {checked} options were checked");
-    }
-
-    /// Collects the flags of all commands, each with the path of its command.
-    fn collect_flags(command: &clap::Command, path: &str, flags: &mut Vec<(String, String)>) {
-        let own = command.get_arguments().filter(|argument| path.is_empty() || !argument.is_global_set());
-        let names = own.filter(|argument| !argument.is_hide_set()).filter_map(|argument| argument.get_long());
-        let names = names.filter(|name| !["help", "version"].contains(name));
-        flags.extend(names.map(|name| (path.to_owned(), name.to_owned())));
-        for inner in command.get_subcommands().filter(|inner| inner.get_name() != "help") {
-            collect_flags(inner, &format!("{path}{} ", inner.get_name()), flags);
-        }
     }
 }

@@ -20,6 +20,9 @@ pub(super) struct Repair {
     /// With --apply, also remove batches that have valid records but whose offsets cannot be determined
     #[arg(long, requires = "apply")]
     remove_sound: bool,
+    /// Only show the damage, which is the default
+    #[arg(long, conflicts_with = "apply")]
+    dry_run: bool,
 }
 
 #[derive(Serialize)]

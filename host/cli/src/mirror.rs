@@ -122,7 +122,7 @@ async fn copy(settings: Settings, modules: Option<Arc<Modules>>, output: Output)
     let has_chosen_replicas = settings.config.replication_factor.is_some();
     let mut mirror = library::Mirror::start(settings.config);
     let measured = endpoint.is_some().then_some(&*figures);
-    let is_interrupted = follow(&mut mirror, &mut *view, (interval, measured), &mut signals).await?;
+    let is_interrupted = follow(&mut mirror, &mut *view, interval, measured, &mut signals).await?;
     let ended = mirror.ended().await;
     let (snapshot, inventory) = (mirror.snapshot(), mirror.inventory());
     // Other errors end a mirror before it has anything to show.
@@ -151,7 +151,8 @@ async fn copy(settings: Settings, modules: Option<Arc<Modules>>, output: Output)
 async fn follow(
     mirror: &mut library::Mirror,
     view: &mut dyn View,
-    (interval, figures): (Duration, Option<&MirrorMetrics>),
+    interval: Duration,
+    figures: Option<&MirrorMetrics>,
     signals: &mut Signals,
 ) -> anyhow::Result<bool> {
     let (mut updates, mut measures) = (every(interval), every(MEASURE_INTERVAL));

@@ -22,17 +22,20 @@ const LINE_MIB_MAX: u32 = 128;
 #[derive(Debug, Args)]
 pub(super) struct Produce {
     /// Topic to write to, which must have produce.at.offset=true
-    #[arg(long, alias = "topics")]
+    #[arg(long, alias = "topics", value_name = "NAME")]
     topic: String,
     /// Partition to write to
-    #[arg(long, default_value_t = 0, allow_negative_numbers = true)]
+    #[arg(long, default_value_t = 0, allow_negative_numbers = true, value_name = "N")]
     partition: i32,
     /// Offset of the first line
-    #[arg(long, allow_negative_numbers = true)]
+    #[arg(long, allow_negative_numbers = true, value_name = "N")]
     offset: i64,
     /// Leader epoch of all lines
-    #[arg(long, allow_negative_numbers = true)]
+    #[arg(long, allow_negative_numbers = true, value_name = "N")]
     epoch: i32,
+    /// Only check the partition, the offset and the epoch, and count the lines; no module judges them
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// The result of the command.
@@ -56,12 +59,17 @@ impl Produce {
         let broker = connect(bootstrap).await?;
         let target = Appender::find(&broker, &self.topic, self.partition, self.epoch).await?;
         let mut position = target.position().await?;
+        if self.dry_run {
+            target.check_write(&position, self.offset).await?;
+        }
         let mut next = self.offset;
         let mut lines = lines_within(std::io::stdin().lock(), LINE_MIB_MAX);
         loop {
             let batch = next_lines(&mut lines)?;
             let Some(count) = i64::try_from(batch.len()).ok().filter(|count| *count > 0) else { break };
-            position = target.write(&position, next, &batch).await?;
+            if !self.dry_run {
+                position = target.write(&position, next, &batch).await?;
+            }
             next = next.checked_add(count).context("the offset is too large")?;
         }
         let written = Written {
@@ -72,21 +80,22 @@ impl Produce {
             end: position.end,
             epoch: self.epoch,
         };
-        output.write("produced", &written, || written.text())
+        let (kind, verb) = if self.dry_run { ("producible", "would write") } else { ("produced", "wrote") };
+        output.write(kind, &written, || written.text(verb))
     }
 }
 
 impl Written {
-    fn text(&self) -> String {
+    fn text(&self, verb: &str) -> String {
         let place = format!("{}-{}", self.topic, self.partition);
         match self.records {
-            0 => format!("wrote no records to {place}, which ends at {}", self.end),
+            0 => format!("{verb} no records to {place}, which ends at {}", self.end),
             1 => format!(
-                "wrote 1 record to {place} at offset {} under epoch {}, the partition ends at {}",
+                "{verb} 1 record to {place} at offset {} under epoch {}, the partition ends at {}",
                 self.first_offset, self.epoch, self.end
             ),
             records => format!(
-                "wrote {records} records to {place} at offsets {}..={} under epoch {}, the partition ends at {}",
+                "{verb} {records} records to {place} at offsets {}..={} under epoch {}, the partition ends at {}",
                 self.first_offset,
                 self.first_offset.saturating_add(records).saturating_sub(1),
                 self.epoch,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use verbatim_admin::connect::Bootstrap;
-use verbatim_admin::stranded::{Replayed, replay};
+use verbatim_admin::stranded::{Replayed, check_replay, replay};
 
 use super::output::{Output, table};
 
@@ -13,15 +13,21 @@ pub(super) struct Replay {
     /// File with one JSON object on each line: topic, partition (a number), timestamp (a number), key, value and headers
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Only check the file, its partitions and the permission to write, and count the records
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Replay {
     pub(super) async fn run(self, bootstrap: &Bootstrap, output: Output) -> anyhow::Result<()> {
-        let replayed = replay(bootstrap, &self.file).await?;
+        let (kind, column, replayed) = match self.dry_run {
+            true => ("replayable", "WOULD WRITE", check_replay(bootstrap, &self.file).await?),
+            false => ("replayed", "RECORDS", replay(bootstrap, &self.file).await?),
+        };
         let row =
             |one: &Replayed| vec![one.topic.clone(), one.partition.to_string(), one.records.to_string()];
-        let heading = ["TOPIC", "PARTITION", "RECORDS"].map(str::to_owned).to_vec();
-        output.write_all("replayed", &replayed, || {
+        let heading = ["TOPIC", "PARTITION", column].map(str::to_owned).to_vec();
+        output.write_all(kind, &replayed, || {
             table(&Vec::from_iter([heading].into_iter().chain(replayed.iter().map(row))))
         })
     }

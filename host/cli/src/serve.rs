@@ -178,7 +178,9 @@ async fn serve(
     modules.remove_unneeded();
     modules.log_unsupported_topics(&choosing);
     let (requests, mut requested) = leave::requests();
-    let handler = operations::handler(modules, choosing, move |requester| requests.request(requester));
+    let handler = operations::handler(modules, choosing, move |dry_run, requester| {
+        requests.request(dry_run, requester)
+    });
     let control = Control::start(&data, remote, handler).await?;
     let started = Started {
         version: crate::VERSION,

@@ -51,6 +51,9 @@ pub(super) enum Topic {
     Delete {
         #[command(flatten)]
         name: Name,
+        /// Only check that the topic exists and that this user may delete it
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -81,7 +84,10 @@ impl Topic {
         match done.await {
             Err(error)
                 if attempts > 1
-                    && matches!(self, Self::Create { dry_run: false, .. } | Self::Delete { .. }) =>
+                    && matches!(
+                        self,
+                        Self::Create { dry_run: false, .. } | Self::Delete { dry_run: false, .. }
+                    ) =>
             {
                 anyhow::bail!(
                     "{error:#}; an earlier attempt of this command may have succeeded, see `verbatim topic list`"
@@ -95,11 +101,12 @@ impl Topic {
         match self {
             Self::Create { name, partitions, replication_factor, config, dry_run } => {
                 let replicas = replication_factor.unwrap_or(DEFAULT_REPLICAS);
-                create(broker, name.get(), (*partitions, replicas), config, *dry_run, output).await
+                create(broker, name.get(), *partitions, replicas, config, *dry_run, output).await
             }
             Self::Describe { name } => describe(broker, name.get(), output).await,
             Self::List => list(broker, output).await,
-            Self::Delete { name } => delete(broker, name.get(), output).await,
+            Self::Delete { name, dry_run: true } => check_deletion(broker, name.get(), output).await,
+            Self::Delete { name, dry_run: false } => delete(broker, name.get(), output).await,
         }
     }
 }
@@ -122,7 +129,8 @@ struct DescribedPartition {
 async fn create(
     broker: &Connection,
     name: &str,
-    (partitions, replicas): (i32, i16),
+    partitions: i32,
+    replicas: i16,
     config: &[(String, String)],
     dry_run: bool,
     output: Output,
@@ -170,6 +178,14 @@ async fn list(broker: &Connection, output: Output) -> anyhow::Result<()> {
         Output::Text if names.is_empty() => Ok(()),
         _ => output.write_as_is(&names, || names.clone()),
     }
+}
+
+async fn check_deletion(broker: &Connection, name: &str, output: Output) -> anyhow::Result<()> {
+    let topic = topics::check_deletion(broker, name).await?;
+    let (id, partitions) = (format_topic_id(topic.topic_id), topic.partitions.len());
+    output.write("deleted", &serde_json::json!({ "name": name, "deleted": false }), || {
+        format!("would delete topic {name}, id {id}, partitions {partitions}")
+    })
 }
 
 async fn delete(broker: &Connection, name: &str, output: Output) -> anyhow::Result<()> {

@@ -31,7 +31,7 @@ mod users;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 pub use probe::{BrokerProber, ProbeResult};
 use verbatim_net::client::{ClientConfig, Connection};
@@ -39,9 +39,9 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::tag::EpochEntry;
 pub use verbatim_protocol::topic_id::format as id_text;
 
-use crate::BoxFuture;
 use crate::exact_producer::EpochEnd;
 use crate::fetch::Formats;
+use crate::{BoxFuture, lock};
 pub use acls::{Acl, Outcome};
 pub use cache::LEFT_OUT;
 use cache::MetadataCache;
@@ -51,12 +51,12 @@ use identity::Identity;
 pub use identity::check_member;
 use link::Link;
 pub use many_groups::{GroupListing, ListedGroup};
-use metadata::Asked;
+use metadata::MetadataRequests;
 #[doc(hidden)]
 pub use mutation::Mutation;
 #[doc(hidden)]
 pub use permit::Permit;
-use tries::Tries;
+use tries::RetryState;
 pub use types::{
     At, Broker, ClusterConfig, ClusterError, ListedOffset, Partition, PartitionInfo, Producer, TopicConfig,
     TopicInfo, Topics,
@@ -66,7 +66,7 @@ pub use users::Quota;
 // The names of earlier releases.
 #[doc(hidden)]
 pub use self::{BrokerProber as Pulses, ProbeResult as Pulse};
-pub(crate) use allowance::Allowance;
+pub(crate) use allowance::FetchSizeLimit;
 pub(crate) use gap::{NO_DATA, REMOTE_WAIT_MAX};
 pub(crate) use tries::Fault;
 pub(crate) use types::is_passing;
@@ -87,13 +87,13 @@ struct Inner {
     /// The bootstrap addresses, used again when no known broker answers.
     bootstrap: Vec<Arc<Link>>,
     known: Mutex<MetadataCache>,
-    asked: Asked,
+    asked: MetadataRequests,
     identity: Identity,
     /// Selects the broker for the next request that any broker can answer.
     turn: AtomicUsize,
     /// True if the last Metadata request had a version whose leader epochs may be outdated.
     has_stale_epochs: AtomicBool,
-    allowance: Allowance,
+    allowance: FetchSizeLimit,
     formats: Formats,
 }
 
@@ -113,7 +113,7 @@ impl Cluster {
 
     fn with_formats(config: ClusterConfig, formats: Formats) -> Self {
         let bootstrap = config.bootstrap.iter().map(|address| Arc::new(Link::new(address.clone()))).collect();
-        let (known, asked, turn) = (Mutex::default(), Asked::default(), AtomicUsize::new(0));
+        let (known, asked, turn) = (Mutex::default(), MetadataRequests::default(), AtomicUsize::new(0));
         let (identity, has_stale_epochs, allowance) = Default::default();
         let inner =
             Inner { config, bootstrap, known, asked, identity, turn, has_stale_epochs, allowance, formats };
@@ -420,7 +420,7 @@ impl Cluster {
         Ok((info, link.connection(&self.inner).await?))
     }
 
-    pub(crate) fn allowance(&self) -> &Allowance {
+    pub(crate) fn allowance(&self) -> &FetchSizeLimit {
         &self.inner.allowance
     }
 
@@ -429,11 +429,11 @@ impl Cluster {
     }
 
     /// Creates the retry state of one request. `what` describes the request in errors.
-    pub(crate) fn tries(&self, what: String) -> Tries<'_> {
-        Tries::new(&self.inner.config, what)
+    pub(crate) fn tries(&self, what: String) -> RetryState<'_> {
+        RetryState::new(&self.inner.config, what)
     }
 
     fn known(&self) -> MutexGuard<'_, MetadataCache> {
-        self.inner.known.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.inner.known)
     }
 }

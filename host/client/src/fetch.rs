@@ -241,7 +241,7 @@ impl Fetcher {
         place: FetchPosition,
         leader_epoch: i32,
     ) -> PartitionStream {
-        self.start_at(partition, topic_id, (place, leader_epoch), None)
+        self.start_at(partition, topic_id, place, leader_epoch, None)
     }
 
     /// Does the same as [`Fetcher::follow_topic`], for a reader that verified that the source contains its
@@ -255,17 +255,18 @@ impl Fetcher {
         leader_epoch: i32,
         compared: Instant,
     ) -> PartitionStream {
-        self.start_at(partition, topic_id, (place, leader_epoch), Some(BrokerIncarnation::at(compared)))
+        self.start_at(partition, topic_id, place, leader_epoch, Some(BrokerIncarnation::at(compared)))
     }
 
     fn start_at(
         &self,
         partition: Partition,
         topic_id: Uuid,
-        start: (FetchPosition, i32),
+        place: FetchPosition,
+        leader_epoch: i32,
         incarnation: Option<BrokerIncarnation>,
     ) -> PartitionStream {
-        let (line, news) = self.inner.shared.follow(partition, topic_id, start, incarnation);
+        let (line, news) = self.inner.shared.follow(partition, topic_id, place, leader_epoch, incarnation);
         PartitionStream { inner: Arc::clone(&self.inner), line, news }
     }
 }

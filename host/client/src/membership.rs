@@ -76,7 +76,7 @@ pub struct Membership {
 pub struct Interest {
     membership: Membership,
     partition: Partition,
-    news: watch::Receiver<ledger::Standing>,
+    news: watch::Receiver<ledger::OwnershipState>,
 }
 
 /// The owner of a partition, as far as this member knows.

@@ -57,7 +57,7 @@ use crate::cluster::{At, Cluster, ClusterError, ListedOffset, Partition};
 use crate::fetch::{FetchedBatches, Fetcher};
 use aborted::AbortedTransactions;
 use records::Walk;
-use task::{News, Task, What};
+use task::{Task, TaskEvent, TaskEventKind};
 
 pub use aborted::visible_batches;
 pub use error::{ReadError, ReadErrorKind};
@@ -79,8 +79,8 @@ pub struct Reader {
     config: Arc<ReaderConfig>,
     partitions: BTreeMap<Partition, Assigned>,
     generation: u64,
-    news: mpsc::Receiver<News>,
-    teller: mpsc::Sender<News>,
+    news: mpsc::Receiver<TaskEvent>,
+    teller: mpsc::Sender<TaskEvent>,
     current: Option<Current>,
     /// An error that `poll` found after some records, for the next call.
     failed: Option<ReadError>,
@@ -266,17 +266,17 @@ impl Reader {
         }
     }
 
-    fn take(&mut self, news: News) {
-        let News { partition, generation, what } = news;
+    fn take(&mut self, news: TaskEvent) {
+        let TaskEvent { partition, generation, what } = news;
         let assigned = self.partitions.get_mut(partition.as_ref());
         let Some(assigned) = assigned.filter(|assigned| assigned.generation == generation) else { return };
         match what {
-            What::At(position) => assigned.position = Some(position),
-            What::Failed(kind) => {
+            TaskEventKind::At(position) => assigned.position = Some(position),
+            TaskEventKind::Failed(kind) => {
                 assigned.task = None;
                 self.failed = Some(ReadError { partition, kind });
             }
-            What::Piece(piece) => {
+            TaskEventKind::Piece(piece) => {
                 let position = assigned.position.unwrap_or(Position::new(0, None));
                 let committed = self.config.isolation == Isolation::ReadCommitted;
                 let aborted = committed.then(|| AbortedTransactions::new(&piece.aborted));

@@ -41,9 +41,9 @@ impl Backoff {
 }
 
 /// The pauses between the attempts of a run that must end.
-pub(crate) struct Patience(Instant, Backoff);
+pub(crate) struct BoundedRetries(Instant, Backoff);
 
-impl Patience {
+impl BoundedRetries {
     pub(crate) fn new() -> Self {
         Self(Instant::now() + PATIENCE, Backoff::default())
     }

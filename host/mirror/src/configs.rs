@@ -69,6 +69,13 @@ pub(crate) const MIN_INSYNC: &str = "min.insync.replicas";
 /// The name of the item for the replication factor.
 pub(crate) const REPLICATION_FACTOR: &str = "replication.factor";
 
+/// The values of a config at both sides.
+#[derive(Clone, Copy)]
+struct Values<'a> {
+    source: &'a str,
+    target: &'a str,
+}
+
 /// A topic at one side.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Topic<'a> {
@@ -121,12 +128,12 @@ pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, target: AtTarget<'_>) 
     let mut effective = effective(source.configs);
     if let Some((name, theirs, ours)) = translation::to_target(&mut effective, copy.configs) {
         let why = "the target has one limit for earlier and later timestamps";
-        found.differs(name, (&theirs.to_string(), &ours.to_string()), why);
+        found.differs(name, Values { source: &theirs.to_string(), target: &ours.to_string() }, why);
     }
     for (name, theirs) in effective.iter().filter(|(name, _)| !target.chosen.contains_key(*name)) {
         match theirs.value.as_deref() {
-            Some(value) if name == MIN_INSYNC => found.min_insync((value, theirs.is_override), copy, target),
-            Some(value) => found.setting((name, value), theirs.is_override, copy.configs, target),
+            Some(value) if name == MIN_INSYNC => found.min_insync(value, theirs.is_override, copy, target),
+            Some(value) => found.setting(name, value, theirs.is_override, copy.configs, target),
             None if theirs.is_override => {
                 let item =
                     Item::new(Kind::Setting, name, State::Different).because("the source hides its value");
@@ -139,7 +146,8 @@ pub(crate) fn compare(source: Topic<'_>, copy: Topic<'_>, target: AtTarget<'_>) 
     }
     for (name, wanted) in target.chosen {
         found.chosen(
-            (name, wanted.trim()),
+            name,
+            wanted.trim(),
             effective.get(name).and_then(|one| one.value.as_deref()),
             copy.configs,
         );
@@ -170,7 +178,8 @@ fn own_min_insync(copy: Topic<'_>, at: AtTarget<'_>) -> Option<i32> {
 impl Comparison {
     fn setting(
         &mut self,
-        (name, value): (&str, &str),
+        name: &str,
+        value: &str,
         is_override: bool,
         copy: &TopicSettings,
         at: AtTarget<'_>,
@@ -184,11 +193,11 @@ impl Comparison {
         if let Some(default) =
             default.filter(|default| !is_needed && !is_followed && !is_same(default, value))
         {
-            self.differs(name, (value, default), "each cluster has its own default");
+            self.differs(name, Values { source: value, target: default }, "each cluster has its own default");
         }
     }
 
-    fn min_insync(&mut self, (value, is_override): (&str, bool), copy: Topic<'_>, at: AtTarget<'_>) {
+    fn min_insync(&mut self, value: &str, is_override: bool, copy: Topic<'_>, at: AtTarget<'_>) {
         // Hosts of earlier releases do not report the replicas of a copy.
         let (Ok(theirs), Some(replicas)) = (value.parse::<i32>(), copy.replicas) else { return };
         let default =
@@ -199,7 +208,7 @@ impl Comparison {
         match own_min_insync(copy, at).filter(|own| *own <= replicas.into()) {
             Some(own) if own > ours => {
                 let why = "a mirror never lowers the value of a copy; delete this config at the host to follow the source";
-                return self.differs(MIN_INSYNC, (value, &own.to_string()), why);
+                return self.differs(MIN_INSYNC, Values { source: value, target: &own.to_string() }, why);
             }
             Some(own) if own < ours => {
                 self.note = Some(format!(
@@ -214,12 +223,12 @@ impl Comparison {
         let why =
             if ours < theirs { "the copy has too few replicas" } else { "the target's default is higher" };
         if ours != theirs {
-            self.differs(MIN_INSYNC, (value, &ours.to_string()), why);
+            self.differs(MIN_INSYNC, Values { source: value, target: &ours.to_string() }, why);
         }
     }
 
     /// Reports the effect of a config that the user has chosen.
-    fn chosen(&mut self, (name, wanted): (&str, &str), theirs: Option<&str>, copy: &TopicSettings) {
+    fn chosen(&mut self, name: &str, wanted: &str, theirs: Option<&str>, copy: &TopicSettings) {
         let ours = copy.value(name).unwrap_or("unknown");
         let source_value = theirs.map(str::to_owned);
         let target_value = is_same(ours, wanted).then(|| ours.to_owned());
@@ -252,7 +261,7 @@ impl Comparison {
         let [theirs, ours] = [source, copy].map(|topic| topic.value(RULES).filter(|list| !list.is_empty()));
         if let Some(theirs) = theirs.filter(|_| theirs != ours && !at.chosen.contains_key(RULES)) {
             let why = "rules are not copied; apply them with `verbatim module deploy`";
-            self.differs(RULES, (theirs, ours.unwrap_or("none")), why);
+            self.differs(RULES, Values { source: theirs, target: ours.unwrap_or("none") }, why);
         }
     }
 
@@ -269,7 +278,11 @@ impl Comparison {
         };
         let is_ignored = at.chosen_replicas.is_some_and(|chosen| chosen != ours);
         if let Some(theirs) = theirs.filter(|theirs| *theirs != ours || is_ignored) {
-            self.differs(REPLICATION_FACTOR, (&theirs.to_string(), &ours.to_string()), why);
+            self.differs(
+                REPLICATION_FACTOR,
+                Values { source: &theirs.to_string(), target: &ours.to_string() },
+                why,
+            );
         }
     }
 
@@ -279,7 +292,7 @@ impl Comparison {
         if let Some(codec) = value(COMPRESSION_TYPE).filter(|codec| *codec != "producer") {
             self.differs(
                 COMPRESSION_TYPE,
-                (codec, "producer"),
+                Values { source: codec, target: "producer" },
                 "a standalone host stores new batches as it receives them",
             );
         }
@@ -306,7 +319,7 @@ impl Comparison {
         }
     }
 
-    fn differs(&mut self, name: &str, (theirs, ours): (&str, &str), why: &str) {
+    fn differs(&mut self, name: &str, Values { source: theirs, target: ours }: Values<'_>, why: &str) {
         let item = Item {
             source_value: Some(theirs.to_owned()),
             ..Item::new(Kind::Setting, name, State::Different)

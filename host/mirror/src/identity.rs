@@ -5,7 +5,7 @@ use verbatim_client::cluster::{Cluster, ClusterError, TopicInfo, Topics};
 
 /// The evidence that both sides are one cluster.
 #[derive(Debug)]
-pub(crate) enum Same {
+pub(crate) enum SameClusterEvidence {
     /// This topic has the same id at both.
     Topic(String),
     /// Another fact, as a sentence.
@@ -17,7 +17,7 @@ pub(crate) enum Same {
 pub(crate) async fn compare(
     source: &Cluster,
     target: &Cluster,
-) -> Result<Option<Same>, (Side, ClusterError)> {
+) -> Result<Option<SameClusterEvidence>, (Side, ClusterError)> {
     let ask = async |side, cluster: &Cluster| {
         let asked = async {
             cluster.check_brokers().await?;
@@ -29,15 +29,20 @@ pub(crate) async fn compare(
     let (theirs, other_brokers, other_id) = ask(Side::Target, target).await?;
     let id = id.filter(|id| other_id.as_ref() == Some(id));
     if let Some(topic) = shared_topic(&ours, &theirs).filter(|_| id.is_some()) {
-        return Ok(Some(Same::Topic(topic.name.clone())));
+        return Ok(Some(SameClusterEvidence::Topic(topic.name.clone())));
     }
     if let Some(broker) =
         brokers.iter().find(|one| other_brokers.iter().any(|other| one.address == other.address))
     {
-        return Ok(Some(Same::Cluster(format!("both have a broker with the address {}", broker.address))));
+        return Ok(Some(SameClusterEvidence::Cluster(format!(
+            "both have a broker with the address {}",
+            broker.address
+        ))));
     }
     let has_no_ids = !ours.is_empty() && ours == theirs && ours.iter().all(|topic| topic.id.is_nil());
-    Ok(id.filter(|_| has_no_ids).map(|id| Same::Cluster(format!("both have the cluster id {id}"))))
+    Ok(id
+        .filter(|_| has_no_ids)
+        .map(|id| SameClusterEvidence::Cluster(format!("both have the cluster id {id}"))))
 }
 
 /// Returns true if one node id belongs to two processes, as with a restored backup and its original. A broker reports the same
@@ -66,7 +71,7 @@ fn shared_topic<'a>(ours: &'a [TopicInfo], theirs: &[TopicInfo]) -> Option<&'a T
     shared.min_by_key(|topic| topic.internal)
 }
 
-impl std::fmt::Display for Same {
+impl std::fmt::Display for SameClusterEvidence {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Topic(topic) => write!(out, "topic {topic} has the same id at both"),

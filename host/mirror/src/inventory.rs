@@ -72,6 +72,21 @@ pub enum State {
     Stranded,
 }
 
+/// The cause of an item's state, as far as decisions depend on it. Reports store it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum ReasonCode {
+    /// The source's topic is deleted.
+    SourceDeleted,
+    /// The source's topic has no id, and its batches are not the copied ones.
+    SourceReplaced,
+    /// The name of the copy is invalid, or belongs to another topic.
+    NameUnavailable,
+    /// A code of a later release.
+    #[serde(other)]
+    Unknown,
+}
+
 /// One requested thing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -100,6 +115,12 @@ pub struct Item {
     /// The sentence for people, if the general one does not fit.
     #[serde(skip)]
     pub(crate) text: Option<String>,
+    #[serde(skip)]
+    pub(crate) code: Option<ReasonCode>,
+    /// The topic whose offset determines the state of a group.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub offset_topic: Option<String>,
 }
 
 /// All items at one time.
@@ -180,6 +201,8 @@ impl Item {
             source_value,
             target_value: None,
             text: None,
+            code: None,
+            offset_topic: None,
         }
     }
 
@@ -210,6 +233,18 @@ impl Item {
                 .as_ref()
                 .zip(current.target_value.as_ref())
                 .is_none_or(|(then, now)| then == now)
+    }
+
+    /// Returns true if another name for the copy is among the remedies.
+    #[doc(hidden)]
+    pub fn advises_rename(&self) -> bool {
+        matches!(self.code, Some(ReasonCode::SourceReplaced | ReasonCode::NameUnavailable))
+    }
+
+    /// Returns true if a mirror has found that the topic of this partition was deleted at the source.
+    pub(crate) fn reports_deletion(&self) -> bool {
+        self.kind == Kind::Partition
+            && matches!(self.code, Some(ReasonCode::SourceDeleted | ReasonCode::SourceReplaced))
     }
 
     pub(crate) fn of(self, topic: &str) -> Self {

@@ -7,13 +7,14 @@ mod totals;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use verbatim_monitor::{Family, Kind, MetricsSource, MetricsWriter, Section};
 
 pub use self::totals::{Meter, ShownState, Totals, is_healthy};
 use crate::inventory::Inventory;
+use crate::lock;
 use crate::mirror as library;
 use crate::mirror::state::{BrokerStatus, PartitionStatus, Snapshot, State};
 
@@ -180,7 +181,7 @@ impl MirrorMetrics {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.mirrors.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.mirrors)
     }
 }
 

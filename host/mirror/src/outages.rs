@@ -19,12 +19,12 @@ pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(crate) struct Brokers {
     prober: BrokerProber,
-    heard: BTreeMap<i32, Heard>,
+    heard: BTreeMap<i32, LastResponse>,
 }
 
 /// The time of a broker's last response, and the error since then.
 #[derive(Debug)]
-pub(crate) struct Heard {
+pub(crate) struct LastResponse {
     pub(crate) address: String,
     pub(crate) last: Instant,
     at: SystemTime,
@@ -45,7 +45,7 @@ impl Brokers {
         self.heard.retain(|node, _| probes.iter().any(|probe| probe.node == *node));
         for probe in probes {
             let answered = probe.error.is_none();
-            let now = || Heard {
+            let now = || LastResponse {
                 address: probe.address.clone(),
                 last: if answered { Instant::now() } else { begun },
                 at: SystemTime::now(),
@@ -59,16 +59,16 @@ impl Brokers {
         }
     }
 
-    pub(crate) fn get(&self, node: i32) -> Option<&Heard> {
+    pub(crate) fn get(&self, node: i32) -> Option<&LastResponse> {
         self.heard.get(&node)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Heard> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &LastResponse> {
         self.heard.values()
     }
 }
 
-impl Heard {
+impl LastResponse {
     pub(crate) fn is_reachable(&self) -> bool {
         self.answered && self.last.elapsed() < SILENCE_MAX
     }
@@ -90,7 +90,7 @@ impl Heard {
 }
 
 /// Returns the broker that answered last, if the last request to each of them has failed.
-pub(crate) fn last_to_fail<'a>(brokers: impl Iterator<Item = &'a Heard>) -> Option<&'a Heard> {
+pub(crate) fn last_to_fail<'a>(brokers: impl Iterator<Item = &'a LastResponse>) -> Option<&'a LastResponse> {
     let failed: Option<Vec<_>> = brokers.map(|heard| heard.error.is_some().then_some(heard)).collect();
     failed?.into_iter().max_by_key(|heard| heard.last)
 }
@@ -107,7 +107,7 @@ pub(crate) async fn log_outages(name: &'static str, cluster: Cluster) {
         sleep(LISTEN_INTERVAL).await;
         brokers.listen().await;
         let silent: Vec<String> =
-            brokers.iter().filter(|heard| !heard.is_reachable()).map(Heard::silence).collect();
+            brokers.iter().filter(|heard| !heard.is_reachable()).map(LastResponse::silence).collect();
         match (outage, silent.is_empty()) {
             (None, false) => {
                 outage = Some(Instant::now());
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_silence_names_address_time_and_cause_once() {
-        let heard = |error| Heard {
+        let heard = |error| LastResponse {
             address: "a:1".to_owned(),
             last: Instant::now(),
             at: SystemTime::UNIX_EPOCH,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use verbatim_client::cluster::{ClusterError, Partition, TopicSettings};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, TopicSettings};
 use verbatim_net::client::{ClientError, Connection};
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::error::{ErrorCode, describe};
@@ -27,6 +27,13 @@ const TIMEOUT_MS: i32 = 30_000;
 pub(crate) const REPLICATION_MS: i32 = 20_000;
 /// The code for a partition that a response omits: REQUEST_TIMED_OUT, which leaves the result open.
 pub(crate) const NOT_ANSWERED: i16 = 7;
+
+/// A partition with the cluster that has it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PartitionAt<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) partition: &'a Partition,
+}
 /// The errors whose cause can pass, although Kafka's clients do not retry them. The controller refuses an assignment while a
 /// host with a replica accepts no partitions.
 const MAY_PASS: [ErrorCode; 3] =

@@ -256,19 +256,19 @@ impl Verifier {
         let shared = &self.shared;
         let clusters = Both { source: &shared.source, target };
         let twins = check_clusters(clusters).await?;
-        let (topics, selected) = plan::both_topics((&shared.options, &self.selection), clusters).await?;
+        let (topics, selected) = plan::both_topics(&shared.options, &self.selection, clusters).await?;
         let mut notes = left_out(Both { source: Some(&shared.source), target: Some(target) });
         notes.extend(twins);
         let names: BTreeSet<String> = selected.topics.clone();
         let mut items = self.topic_items(selected, &topics.source, &mut notes).await?;
         let copies: Vec<&str> = topics.target.values().map(|copy| copy.name.as_str()).collect();
-        let by_records = ByRecords::find((shared, target), &copies, self.by_records).await;
+        let by_records = ByRecords::find(shared, target, &copies, self.by_records).await;
         let by_records =
             Arc::new(by_records.map_err(|error| VerifyError::cluster(Side::Target, target, error))?);
         notes.extend(by_records.note.clone());
-        let partitions = self.partitions((target, &by_records), topics.clone()).await?;
+        let partitions = self.partitions(target, &by_records, topics.clone()).await?;
         items.extend(configs::compare(clusters, &topics, &by_records).await);
-        let groups = self.groups((target, &by_records), &names).await;
+        let groups = self.groups(target, &by_records, &names).await;
         notes.extend(groups.warnings.iter().cloned());
         let of_groups = groups.items();
         if groups.failures.iter().all(|item| item.name != crate::inventory::ALL) {
@@ -308,11 +308,12 @@ impl Verifier {
 
     async fn partitions(
         &self,
-        (target, by_records): (&Cluster, &Arc<ByRecords>),
+        target: &Cluster,
+        by_records: &Arc<ByRecords>,
         topics: Both<plan::TopicsByName>,
     ) -> Result<Vec<PartitionReport>, VerifyError> {
         let shared = &self.shared;
-        let plan = plan::plan(shared, (target, by_records), topics).await?;
+        let plan = plan::plan(shared, target, by_records, topics).await?;
         let entries = shared.store.take_up(plan.planned.iter());
         let entries = entries.map_err(|what| state_error(&shared.options, what))?;
         let mut partitions = plan.reports;
@@ -353,7 +354,8 @@ impl Verifier {
 
     async fn groups(
         &self,
-        (target, by_records): (&Cluster, &ByRecords),
+        target: &Cluster,
+        by_records: &ByRecords,
         topics: &BTreeSet<String>,
     ) -> groups::Compared {
         let groups = &Patterns::as_given(&self.shared.options.groups);

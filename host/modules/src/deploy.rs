@@ -208,14 +208,33 @@ impl Modules {
         topics: &dyn Topics,
         requester: &dyn Requester,
     ) -> Result<Deployed, DeployError> {
+        self.remove_or_check(name, from, false, topics, requester)
+    }
+
+    /// Works like [`Self::remove`]. A dry run only performs the checks.
+    #[doc(hidden)]
+    pub fn remove_or_check(
+        &self,
+        name: &str,
+        from: &[String],
+        dry_run: bool,
+        topics: &dyn Topics,
+        requester: &dyn Requester,
+    ) -> Result<Deployed, DeployError> {
         let _deploying = try_lock(&self.deploying, name)?;
         let users = selection::users(name, topics);
         if !from.is_empty() {
             let from: Vec<String> = from.iter().filter(|topic| users.contains(*topic)).cloned().collect();
             let selection = Selection::removing(name, &from, self, topics)?;
-            selection.apply()?;
-            selection.confirm(name, (topics, requester))?;
-            let text = format!("{name}: it no longer judges {}", first_of(&from, from.len()));
+            let named = first_of(&from, from.len());
+            let text = if dry_run {
+                selection.validate()?;
+                format!("{name}: it would no longer judge {named}; nothing was changed")
+            } else {
+                selection.apply()?;
+                selection.confirm(name, (topics, requester))?;
+                format!("{name}: it no longer judges {named}")
+            };
             return Ok(self.result(name, &from, text));
         }
         let is_distributed = is_distributed(name, topics);
@@ -237,6 +256,9 @@ impl Modules {
             true => format!("{name}: each host has the module again that it was started with"),
             false => format!("{name}: removed"),
         };
+        if dry_run {
+            return Ok(self.result(name, &[], format!("{name}: it can be removed; nothing was changed")));
+        }
         let removed = if is_distributed {
             distribute(name, Distribution::Withdraw, (topics, requester))
         } else {

@@ -8,7 +8,7 @@ use verbatim_engine::{Module, NoRollback};
 
 use super::service::{distribute, is_distributed, stored_as};
 use super::store::Outcome;
-use super::swap::suits_its_topics;
+use super::swap::{suits_its_topics, try_lock};
 use super::{Modules, Named, Requester, SwapError, Swapped, Topics};
 use crate::site::Site;
 use crate::store::described;
@@ -27,23 +27,49 @@ impl Modules {
         topics: &dyn Topics,
         requester: &dyn Requester,
     ) -> Result<Swapped, SwapError> {
+        self.roll_back_or_check(name, force, false, topics, requester)
+    }
+
+    /// Works like [`Self::roll_back`]. A dry run only performs the checks, and fails while a swap is in progress.
+    #[doc(hidden)]
+    pub fn roll_back_or_check(
+        &self,
+        name: &str,
+        force: bool,
+        dry_run: bool,
+        topics: &dyn Topics,
+        requester: &dyn Requester,
+    ) -> Result<Swapped, SwapError> {
         let named = &*self.named(name)?;
-        if named.in_progress.overtake() {
+        if !dry_run && named.in_progress.overtake() {
             requester.report("abandoning the swap in progress, which has changed nothing".to_owned());
         }
-        let _changing = named.changing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _changing = match dry_run {
+            true => try_lock(&named.changing, name)?,
+            false => named.changing.lock().unwrap_or_else(PoisonError::into_inner),
+        };
         let before = named.slot.current();
         let cluster = topics.host().filter(|host| host.is_distributed(name)).map(ModuleUsage::of_cluster);
         let topics = cluster.as_ref().map_or(topics, |cluster| cluster);
+        let checked = |module: &Module| {
+            let text = format!("{name}: {} can be restored; nothing was changed", described(module));
+            Swapped::new((name, topics), &before, None, text)
+        };
         if let Some(site) = topics.site().filter(|site| site.is_distributed(name)) {
             let (module, change) = self.before_in_cluster(named, name, site)?;
             suits_its_topics(name, &module, force, (topics, requester))?;
+            if dry_run {
+                return Ok(checked(&module));
+            }
             distribute(name, change, (topics, requester))?;
         } else {
             let module = self.before(named, name)?;
             suits_its_topics(name, &module, force, (topics, requester))?;
             // Without its file, the module would be in service only until the next start.
             stored_as(named, module.digest()).map(|sha256| self.store.bytes(&sha256)).transpose()?;
+            if dry_run {
+                return Ok(checked(&module));
+            }
             let switching = self.switching();
             if is_distributed(name, topics) {
                 return Err(SwapError::Busy { name: name.to_owned() });

@@ -205,7 +205,10 @@ impl Trial {
 
     /// Checks that neither a registration nor the topic of the hosts remains.
     pub(super) fn the_host_leaves_no_trace(&self) -> anyhow::Result<()> {
-        verbatim(&["cluster", "leave", "--data", &self.home.data().display().to_string()])?.success()?;
+        let data = self.home.data().display().to_string();
+        let checked = verbatim(&["cluster", "leave", "--data", &data, "--dry-run"])?.success()?;
+        ensure!(checked.contains("can leave") && !self.partitions("__verbatim")?.is_empty(), "{checked}");
+        verbatim(&["cluster", "leave", "--data", &data])?.success()?;
         wait_for("cluster without the host", PATIENCE, || {
             let all = self
                 .stock_broker()?

@@ -48,7 +48,8 @@ struct Watched {
 impl Direct {
     /// Returns `None` if the cluster has no direct copies that this user can see.
     pub(super) async fn find(
-        (first, bootstrap): (&Connection, &Bootstrap),
+        first: &Connection,
+        bootstrap: &Bootstrap,
         selection: &Selection,
     ) -> anyhow::Result<Option<Self>> {
         let response = connect::all_topics(first).await?;
@@ -82,7 +83,8 @@ impl Direct {
     /// Promotes the topics that have no outcome yet. Adds those whose source no mirror observes to `unobserved`.
     pub(super) async fn promote(
         &self,
-        (rules, notify): (Rules, Notify<'_>),
+        rules: Rules,
+        notify: Notify<'_>,
         outcomes: &mut BTreeMap<String, Outcome>,
         unobserved: &mut BTreeSet<String>,
     ) -> anyhow::Result<()> {

@@ -68,7 +68,8 @@ type Ended = (i32, Request, anyhow::Result<Vec<Response>>);
 impl<'a> Progress<'a> {
     /// Begins with all topics of hosts that have no outcome yet.
     pub(super) fn new(
-        (rules, notify): (Rules, Notify<'a>),
+        rules: Rules,
+        notify: Notify<'a>,
         topics: &'a BTreeMap<String, Selected>,
         outcomes: BTreeMap<String, Outcome>,
     ) -> Self {

@@ -16,6 +16,7 @@ use verbatim_protocol::messages::{InitProducerIdRequest, ProduceRequest, Produce
 use super::file::RecordFile;
 use super::line::{Data, Line};
 use crate::connect::{Bootstrap, check, connect};
+use crate::topics::may_write;
 
 /// The size up to which records share a batch, which is the default of Kafka's producer, and an allowance for each record.
 const BATCH_BYTES: usize = 16 * 1024;
@@ -39,15 +40,7 @@ pub struct Replayed {
 /// # Errors
 /// Nothing was written if the file is invalid, or a partition is missing or a copy. Other errors name the last written line.
 pub async fn replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Replayed>> {
-    let (records, mut first_lines) = (RecordFile::open(file)?, BTreeMap::new());
-    for line in records.lines()? {
-        let (number, line) = line?;
-        first_lines.entry(place(&line)).or_insert(number);
-    }
-    ensure!(!first_lines.is_empty(), "the file has no records, file=`{}`", file.display());
-    connect(bootstrap).await?;
-    let cluster = Cluster::new(bootstrap.cluster());
-    check_partitions(&cluster, &first_lines).await?;
+    let (records, cluster) = open(bootstrap, file).await?;
     let request = InitProducerIdRequest::default().with_transactional_id(None);
     let producer = cluster.call_any("InitProducerId", 0, &request, |response| response.error_code).await?;
     check(producer.error_code, None).context("the cluster assigns no producer id")?;
@@ -78,10 +71,41 @@ pub async fn replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Re
         })?;
         *sequence = sequence.saturating_add(i32::try_from(batch.len())?);
     }
-    Ok(written
-        .into_iter()
-        .map(|(Partition { topic, index }, records)| Replayed { topic, partition: index, records })
-        .collect())
+    Ok(by_partition(written))
+}
+
+/// Makes the checks of [`replay`], and returns the records that it would write.
+#[doc(hidden)]
+pub async fn check_replay(bootstrap: &Bootstrap, file: &Path) -> anyhow::Result<Vec<Replayed>> {
+    let ((records, _), mut counts) = (open(bootstrap, file).await?, BTreeMap::<Partition, i32>::new());
+    for line in records.lines()? {
+        let count = counts.entry(place(&line?.1)).or_default();
+        *count = count.saturating_add(1);
+    }
+    let broker = connect(bootstrap).await?;
+    for topic in BTreeSet::from_iter(counts.keys().map(|partition| &partition.topic)) {
+        ensure!(may_write(&broker, topic).await?, "this user lacks Write on the topic, topic=`{topic}`");
+    }
+    Ok(by_partition(counts))
+}
+
+/// Checks all lines of a file, and the partitions that they name.
+async fn open<'a>(bootstrap: &Bootstrap, file: &'a Path) -> anyhow::Result<(RecordFile<'a>, Cluster)> {
+    let (records, mut first_lines) = (RecordFile::open(file)?, BTreeMap::new());
+    for line in records.lines()? {
+        let (number, line) = line?;
+        first_lines.entry(place(&line)).or_insert(number);
+    }
+    ensure!(!first_lines.is_empty(), "the file has no records, file=`{}`", file.display());
+    connect(bootstrap).await?;
+    let cluster = Cluster::new(bootstrap.cluster());
+    check_partitions(&cluster, &first_lines).await?;
+    Ok((records, cluster))
+}
+
+fn by_partition(counts: BTreeMap<Partition, i32>) -> Vec<Replayed> {
+    let replayed = |(Partition { topic, index }, records)| Replayed { topic, partition: index, records };
+    counts.into_iter().map(replayed).collect()
 }
 
 async fn check_partitions(cluster: &Cluster, first_lines: &BTreeMap<Partition, usize>) -> anyhow::Result<()> {

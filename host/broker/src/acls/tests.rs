@@ -18,7 +18,7 @@ fn acl(
 
 fn may(acls: &[Acl], operation: Operation, name: &str) -> bool {
     let acls: Acls = acls.iter().cloned().collect();
-    acls.permit(ALICE, operation, (Resource::Topic, name), false)
+    acls.permit(ALICE, operation, Resource::Topic, name, false)
 }
 
 use Operation::*;
@@ -83,7 +83,7 @@ fn principal_and_address_must_match() {
     let mut own = acl(Allow, Read, (Resource::Topic, Literal, "orders"));
     // Java's notation of the address.
     own.entry.host = "0:0:0:0:0:0:0:1".to_owned();
-    assert!(Acls::from_iter([own]).permit(long, Read, (Resource::Topic, "orders"), false));
+    assert!(Acls::from_iter([own]).permit(long, Read, Resource::Topic, "orders", false));
 }
 
 #[test]
@@ -96,9 +96,9 @@ fn the_default_applies_only_to_resources_without_any_acl() {
         name: "a".to_owned(),
         entry: other,
     }]);
-    assert!(!acls.permit(ALICE, Read, (Resource::Topic, "a"), true));
-    assert!(acls.permit(ALICE, Read, (Resource::Topic, "b"), true));
-    assert!(acls.permit(ALICE, Read, (Resource::Group, "a"), true));
+    assert!(!acls.permit(ALICE, Read, Resource::Topic, "a", true));
+    assert!(acls.permit(ALICE, Read, Resource::Topic, "b", true));
+    assert!(acls.permit(ALICE, Read, Resource::Group, "a", true));
 }
 
 #[test]
@@ -180,7 +180,7 @@ proptest! {
         let expected = !applying.is_empty() && !applying.contains(&Deny);
         prop_assert_eq!(may(&acls, Read, &name), expected);
         let all: Acls = acls.iter().cloned().collect();
-        prop_assert_eq!(all.permit(ALICE, Write, (Resource::Topic, &name), true), applying.is_empty());
+        prop_assert_eq!(all.permit(ALICE, Write, Resource::Topic, &name, true), applying.is_empty());
         prop_assert_eq!(Acls::from_iter(all.iter()), all);
     }
 }

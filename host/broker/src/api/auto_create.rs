@@ -13,7 +13,7 @@ use crate::catalogue;
 use crate::catalogue::values::Values;
 use crate::cluster::{Cluster, create_topics};
 use crate::errors::ApiError;
-use crate::host::Host;
+use crate::host::{Caller, Host};
 use crate::topics::NewTopic;
 
 /// The maximum number of topics created per request. Clients repeat the request for the others.
@@ -56,7 +56,7 @@ pub(super) async fn create_missing(
     }
     let snapshot = host.catalogue.snapshot();
     let is_missing = |name: &str| snapshot.topic(name).is_none() && snapshot.may_be_auto_created(name);
-    for name in creatable((host, access), version, request, is_missing) {
+    for name in creatable(Caller { host, access }, version, request, is_missing) {
         let (host, new) =
             (Arc::clone(host), NewTopic { name, partitions: -1, replicas: 1, values: Values::new() });
         let name = new.name.clone();
@@ -73,13 +73,13 @@ pub(super) async fn create_missing(
 
 /// Asks the controller to create the missing topics that a request names, with the identity of the client.
 pub(super) async fn create_in_cluster(
-    (host, access): (&Host, &Access),
+    caller: Caller<'_>,
     cluster: &Cluster,
     context: &RequestContext,
     request: &MetadataRequest,
 ) {
     let image = cluster.member.image();
-    let names = creatable((host, access), context.head.version, request, |name| image.topic(name).is_none());
+    let names = creatable(caller, context.head.version, request, |name| image.topic(name).is_none());
     if !names.is_empty()
         && let Err(error) = create_topics(cluster, context, &names).await
     {
@@ -89,7 +89,7 @@ pub(super) async fn create_in_cluster(
 
 /// Returns the missing topics that a request may create.
 fn creatable(
-    (host, access): (&Host, &Access),
+    Caller { host, access }: Caller<'_>,
     version: i16,
     request: &MetadataRequest,
     is_missing: impl Fn(&str) -> bool,

@@ -7,7 +7,7 @@ use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::module_keys;
 use crate::catalogue::properties::{self, PROPERTIES, Property};
-use crate::catalogue::values::{Values, text};
+use crate::catalogue::values::{ConfigChange, Values, text};
 use crate::config::FlushPolicy;
 use crate::errors::ApiError;
 use crate::host::Host;
@@ -44,7 +44,8 @@ const STRING: i8 = 2;
 pub(super) fn check_access(
     access: &Access,
     operation: Operation,
-    (kind, name): (i8, &str),
+    kind: i8,
+    name: &str,
 ) -> Result<(), ApiError> {
     match kind {
         TOPIC => access.topic(operation, name),
@@ -63,7 +64,7 @@ pub(super) fn check_access(
 /// Returns CLUSTER_AUTHORIZATION_FAILED.
 pub(super) fn check_own(
     access: &Access,
-    (before, after): (&Values, &Values),
+    ConfigChange { before, after }: ConfigChange<'_>,
     by_mirror: bool,
 ) -> Result<(), ApiError> {
     let names = before.keys().chain(after.keys()).filter(|name| before.get(*name) != after.get(*name));

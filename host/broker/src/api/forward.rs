@@ -50,7 +50,7 @@ pub(super) fn forward_allowed(
             match request {
                 $(Request::$api(request) => {
                     let (cluster, access, context) = (Arc::clone(cluster), access.clone(), context.clone());
-                    let asker = Asker { cluster, access, version: context.head.version, context };
+                    let asker = Forwarder { cluster, access, version: context.head.version, context };
                     ControlFlow::Break(Box::pin(async move { asker.$method(request).await.map(Response::from) }))
                 })*
                 own => match groups::refuse(cluster, access, context.head.version, &own) {
@@ -109,14 +109,14 @@ macro_rules! validated_change {
 }
 
 /// Asks another broker on behalf of a client.
-struct Asker {
+struct Forwarder {
     cluster: Arc<Cluster>,
     access: Access,
     context: RequestContext,
     version: i16,
 }
 
-impl Asker {
+impl Forwarder {
     validated_change!(replace_configs, AlterConfigsRequest);
     validated_change!(alter_configs, IncrementalAlterConfigsRequest);
 
@@ -233,7 +233,7 @@ impl Asker {
             names::once(request.resources, |one| (one.resource_type, one.resource_name.clone())).collect();
         request.resources.retain(|resource: &DescribeConfigsResource| {
             let (kind, name) = (resource.resource_type, &resource.resource_name);
-            let Err(error) = configs::check_access(&self.access, Operation::DescribeConfigs, (kind, name))
+            let Err(error) = configs::check_access(&self.access, Operation::DescribeConfigs, kind, name)
             else {
                 return true;
             };

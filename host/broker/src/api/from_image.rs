@@ -23,7 +23,7 @@ use crate::acls::{Operation, Resource};
 use crate::catalogue;
 use crate::cluster::Cluster;
 use crate::errors::ApiError;
-use crate::host::Host;
+use crate::host::Caller;
 
 /// The time for which a request waits for current metadata, which arrives soon after this process was paused.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);
@@ -73,7 +73,7 @@ pub(super) fn running(image: &Image) -> Vec<MetadataResponseBroker> {
 
 /// Describes the topics of a request. `asked` is `None` for all topics.
 pub(super) fn topics(
-    (host, access): (&Host, &Access),
+    Caller { host, access }: Caller<'_>,
     image: &Image,
     asked: Option<Vec<MetadataRequestTopic>>,
     is_creating: bool,

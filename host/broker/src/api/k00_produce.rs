@@ -100,7 +100,7 @@ pub(super) async fn admit(
     let snapshot = host.catalogue.snapshot();
     let bytes = records_bytes(&request);
     let mut submissions = Vec::new();
-    let prepare = |data| prepare_topic(host, (access, &snapshot), common, data, &mut submissions);
+    let prepare = |data| prepare_topic(host, access, &snapshot, common, data, &mut submissions);
     let topics = request.topic_data.into_iter().map(prepare).collect();
     // Queued without pauses, the parts of a request wake each append thread once and share its flushes.
     for submission in submissions {
@@ -136,7 +136,8 @@ fn throttled(reply: Reply, wait_ms: i32) -> Reply {
 
 fn prepare_topic(
     host: &Host,
-    (access, snapshot): (&Access, &Snapshot),
+    access: &Access,
+    snapshot: &Snapshot,
     common: Common<'_>,
     data: TopicProduceData,
     submissions: &mut Vec<Submission>,

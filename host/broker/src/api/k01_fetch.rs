@@ -50,10 +50,10 @@ use crate::fetch::find::Finder;
 use crate::fetch::memory::{self, Reservation};
 use crate::fetch::poll::{FetchParams, FetchTarget, Parts, TopicRef, poll};
 use crate::fetch::replica::{self, Replica};
-use crate::fetch::rest::Rest;
+use crate::fetch::rest::IdlePeriod;
 use crate::fetch::sessions::{Changes, Key, Session, Turn};
 use crate::fetch::{DIVERGING_FROM, IDS_FROM, Part, PartitionFetch};
-use crate::host::Host;
+use crate::host::{Caller, Host};
 use crate::quotas::rates::Identity;
 use crate::quotas::{Meters, Verdict};
 use crate::throttle;
@@ -84,7 +84,7 @@ pub(super) fn admit(
                 "a follower may not replicate copies; if it is a broker, add its user to --super-users"
             );
         }
-        let (response, reservation) = handle(&host, &access, (context.head.version, client), &request).await;
+        let (response, reservation) = handle(&host, &access, context.head.version, client, &request).await;
         let mute = throttle::mute(response.throttle_time_ms);
         (Reply::Answer(response.into()).muted(mute), reservation)
     })
@@ -93,7 +93,8 @@ pub(super) fn admit(
 async fn handle(
     host: &Host,
     access: &Access,
-    (version, client): (i16, Option<Identity<'_>>),
+    version: i16,
+    client: Option<Identity<'_>>,
     request: &FetchRequest,
 ) -> (FetchResponse, Reservation) {
     let enough = enough(host, client, request);
@@ -101,7 +102,7 @@ async fn handle(
         // A full request ends the previous session.
         host.connections.sessions.close(request.session_id);
         let begins = request.session_epoch == FIRST_EPOCH;
-        return full(host, access, (version, client), request, (enough, begins)).await;
+        return full(host, access, version, client, request, enough, begins).await;
     }
     let changes = changes(version, request);
     let is_unchanged = changes.asked.is_empty() && changes.forgotten.is_empty();
@@ -110,7 +111,7 @@ async fn handle(
         match host.connections.sessions.next(changes, Instant::now(), |session| session.rest.take()) {
             Ok(Some(next)) => next,
             // The session has no partitions left.
-            Ok(None) => return full(host, access, (version, client), request, (enough, false)).await,
+            Ok(None) => return full(host, access, version, client, request, enough, false).await,
             Err(code) => return refused(code, 0),
         };
     let idle = replica(host, version, request).filter(|_| is_unchanged && access.replication().is_ok());
@@ -121,8 +122,8 @@ async fn handle(
             turn.with(|session| session.rest = Some(rest))?;
             return Ok((response(turn.id(), std::iter::empty()), host.connections.fetch_memory.take(0)));
         }
-        let wanted = turn.with(|session| wanted_by((host, access), version, request, session))?;
-        incremental(host, (&turn, &wanted), (client, idle), enough).await
+        let wanted = turn.with(|session| wanted_by(Caller { host, access }, version, request, session))?;
+        incremental(host, &turn, &wanted, client, idle, enough).await
     };
     let response = tokio::select! {
         response = response => response,
@@ -134,13 +135,15 @@ async fn handle(
 /// Answers a request of a session with the partitions that have changed. `idle` is the follower if its request has no changes.
 async fn incremental(
     host: &Host,
-    (turn, wanted): (&Turn, &Arc<[FetchTarget]>),
-    (client, idle): (Option<Identity<'_>>, Option<Replica>),
+    turn: &Turn,
+    wanted: &Arc<[FetchTarget]>,
+    client: Option<Identity<'_>>,
+    idle: Option<Replica>,
     enough: FetchParams<'_>,
 ) -> Result<(FetchResponse, Reservation), ErrorCode> {
     let rest = idle
         .zip(host.cluster.as_ref())
-        .map(|(replica, cluster)| Rest::begin(replica, wanted, cluster.lag_max));
+        .map(|(replica, cluster)| IdlePeriod::begin(replica, wanted, cluster.lag_max));
     let (parts, reservation, verdict) = read(host, client, wanted, enough).await;
     let Some(parts) = parts else { return Ok((throttled_response(turn.id(), verdict), reservation)) };
     let chosen = turn.choose(&parts)?;
@@ -156,9 +159,11 @@ async fn incremental(
 async fn full(
     host: &Host,
     access: &Access,
-    (version, client): (i16, Option<Identity<'_>>),
+    version: i16,
+    client: Option<Identity<'_>>,
     request: &FetchRequest,
-    (enough, begins): (FetchParams<'_>, bool),
+    enough: FetchParams<'_>,
+    begins: bool,
 ) -> (FetchResponse, Reservation) {
     let wanted: Arc<[FetchTarget]> = wanted(host, access, version, request).into();
     let (parts, reservation, verdict) = read(host, client, &wanted, enough).await;
@@ -263,7 +268,7 @@ fn wanted(host: &Host, access: &Access, version: i16, request: &FetchRequest) ->
 
 /// Returns the partitions of a session. Looks up names of ids that were unknown so far.
 fn wanted_by(
-    (host, access): (&Host, &Access),
+    Caller { host, access }: Caller<'_>,
     version: i16,
     request: &FetchRequest,
     session: &mut Session,

@@ -89,7 +89,7 @@ pub(super) async fn handle(
                     ErrorCode::InvalidRequest,
                     "a request must not name a partition more than once",
                 )),
-                Ok((topic, committed)) => find(host, version, topic, partition, (*committed, replica)).await,
+                Ok((topic, committed)) => find(host, version, topic, partition, *committed, replica).await,
                 Err(error) => Err(error.clone()),
             };
             partitions.push(answered(version, partition, found));
@@ -104,7 +104,8 @@ async fn find(
     version: i16,
     topic: &Topic,
     asked: &ListOffsetsPartition,
-    (committed, replica): (bool, i32),
+    committed: bool,
+    replica: i32,
 ) -> Result<TimestampHit, ApiError> {
     let reader = match replica {
         ANY_REPLICA => host.partitions.find_for_writing(topic, asked.partition_index)?,

@@ -29,7 +29,7 @@ use super::{auto_create, names, operations};
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
 use crate::catalogue::Topic;
-use crate::host::Host;
+use crate::host::{Caller, Host};
 
 pub(super) fn handle(
     host: &Host,
@@ -43,7 +43,7 @@ pub(super) fn handle(
     let size = &mut Size::new(host);
     let image = host.cluster.as_ref().map(|cluster| cluster.member.image());
     let topics = match (&image, asked) {
-        (Some(image), asked) => from_image::topics((host, access), image, asked, is_creating),
+        (Some(image), asked) => from_image::topics(Caller { host, access }, image, asked, is_creating),
         (None, None) => snapshot
             .visible()
             .filter(|topic| access.may(Operation::Describe, Resource::Topic, &topic.name))

@@ -29,7 +29,7 @@ use verbatim_protocol::error::ErrorCode;
 use crate::access::Access;
 use crate::acls::{Operation, Resource};
 use crate::catalogue::{PartitionId, Topic};
-use crate::groups::messages::Who;
+use crate::groups::messages::MemberIdentity;
 use crate::groups::offset_store;
 use crate::groups::offsets::{Committed, Stored};
 use crate::host::Host;
@@ -38,7 +38,7 @@ use crate::host::Host;
 pub(super) async fn admit(host: &Arc<Host>, access: &Access, request: OffsetCommitRequest) -> ReplyFuture {
     let judged = judge(host, access, &request);
     let fitting = Stored::last_of_each(judged.iter().flatten().filter_map(|one| one.clone().ok()));
-    let who = Who {
+    let who = MemberIdentity {
         member_id: &request.member_id,
         instance: request.group_instance_id.as_deref(),
         generation: request.generation_id_or_member_epoch,

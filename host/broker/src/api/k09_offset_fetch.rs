@@ -29,7 +29,7 @@ use crate::acls::{Operation, Resource};
 use crate::catalogue::PartitionId;
 use crate::groups::coordinator::check_id;
 use crate::groups::offsets::{Committed, OfGroup};
-use crate::host::Host;
+use crate::host::{Caller, Host};
 
 /// The first version in which a request names several groups.
 const BATCHED_FROM: i16 = 8;
@@ -61,14 +61,14 @@ pub(super) fn handle(
             let found = refused_partitions(asked.unwrap_or_default(), error.code);
             return Ok(OffsetFetchResponse::default().with_topics(old_topics(found)));
         }
-        let (code, found) = find((host, access), &request.group_id, asked, &mut size)?;
+        let (code, found) = find(Caller { host, access }, &request.group_id, asked, &mut size)?;
         return Ok(OffsetFetchResponse::default().with_error_code(code).with_topics(old_topics(found)));
     }
     let groups = names::once(request.groups, |group| group.group_id.clone()).map(|group| {
         let asked = group
             .topics
             .map(|topics| topics.into_iter().map(|topic| (topic.name, topic.partition_indexes)).collect());
-        let (code, found) = find((host, access), &group.group_id, asked, &mut size)?;
+        let (code, found) = find(Caller { host, access }, &group.group_id, asked, &mut size)?;
         Ok(OffsetFetchResponseGroup::default()
             .with_group_id(group.group_id)
             .with_error_code(code)
@@ -85,11 +85,12 @@ fn refused_partitions(asked: Vec<(TopicName, Vec<i32>)>, code: ErrorCode) -> Top
 }
 
 fn find(
-    (host, access): (&Host, &Access),
+    caller: Caller<'_>,
     group: &str,
     asked: Asked,
     size: &mut Size,
 ) -> Result<(i16, TopicOffsets), TooLarge> {
+    let Caller { host, access } = caller;
     if let Err(error) = access.group(Operation::Describe, group) {
         return Ok((error.code.number(), Vec::new()));
     }
@@ -100,14 +101,14 @@ fn find(
     let none = OfGroup::new();
     let of_group = offsets.group(group).unwrap_or(&none);
     let found = match asked {
-        Some(asked) => named((host, access), of_group, asked, size)?,
-        None => all((host, access), of_group, size)?,
+        Some(asked) => named(caller, of_group, asked, size)?,
+        None => all(caller, of_group, size)?,
     };
     Ok((0, found))
 }
 
 fn named(
-    (host, access): (&Host, &Access),
+    Caller { host, access }: Caller<'_>,
     of_group: &OfGroup,
     asked: Vec<(TopicName, Vec<i32>)>,
     size: &mut Size,
@@ -129,7 +130,7 @@ fn named(
 }
 
 fn all(
-    (host, access): (&Host, &Access),
+    Caller { host, access }: Caller<'_>,
     of_group: &OfGroup,
     size: &mut Size,
 ) -> Result<TopicOffsets, TooLarge> {

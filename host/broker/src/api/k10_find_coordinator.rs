@@ -37,10 +37,10 @@ pub(super) fn handle(
     let kind = request.key_type;
     if version >= BATCHED_FROM {
         let responses = names::once(request.coordinator_keys, StrBytes::clone)
-            .map(|key| coordinator(host, access, (version, kind), key));
+            .map(|key| coordinator(host, access, version, kind, key));
         return FindCoordinatorResponse::default().with_coordinators(responses.collect());
     }
-    single(coordinator(host, access, (version, kind), request.key))
+    single(coordinator(host, access, version, kind, request.key))
 }
 
 /// Returns the response of a version that names only one key.
@@ -52,7 +52,7 @@ pub(super) fn single(one: Coordinator) -> FindCoordinatorResponse {
         .with_port(one.port)
 }
 
-fn coordinator(host: &Host, access: &Access, (version, kind): (i16, i8), key: StrBytes) -> Coordinator {
+fn coordinator(host: &Host, access: &Access, version: i16, kind: i8, key: StrBytes) -> Coordinator {
     let judged = check_access(access, kind, &key).and_then(|()| judge(version, kind, &key));
     match judged {
         Ok(()) => Coordinator::default().with_key(key).with_node_id(host.node()).with_port(-1),

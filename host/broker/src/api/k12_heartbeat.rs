@@ -10,11 +10,11 @@ use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
 use super::group_fields;
 use crate::access::Access;
 use crate::acls::Operation;
-use crate::groups::messages::Who;
+use crate::groups::messages::MemberIdentity;
 use crate::host::Host;
 
 pub(super) fn handle(host: &Host, access: &Access, request: &HeartbeatRequest) -> HeartbeatResponse {
-    let who = Who {
+    let who = MemberIdentity {
         member_id: &request.member_id,
         instance: request.group_instance_id.as_deref(),
         generation: request.generation_id,

@@ -20,7 +20,7 @@ use verbatim_protocol::error::ErrorCode;
 
 use crate::access::Access;
 use crate::acls::Operation;
-use crate::groups::messages::{Response, Sync, Synced, Who};
+use crate::groups::messages::{MemberIdentity, Response, Sync, Synced};
 use crate::host::Host;
 
 /// Registers the request immediately, in the order of the requests. The response waits for the leader's
@@ -29,7 +29,7 @@ pub(super) fn admit(host: &Arc<Host>, access: &Access, request: &SyncGroupReques
     if let Err(error) = access.group(Operation::Read, &request.group_id) {
         return Box::pin(std::future::ready(Reply::Answer(response(Synced::refused(error.code)).into())));
     }
-    let who = Who {
+    let who = MemberIdentity {
         member_id: &request.member_id,
         instance: request.group_instance_id.as_deref(),
         generation: request.generation_id,

@@ -70,8 +70,7 @@ fn own_response(
     let results = request.resources.into_iter().map(|resource| {
         let again = !seen.insert((resource.resource_type, resource.resource_name.clone()));
         let name = resource.resource_name.as_str();
-        let allowed =
-            configs::check_access(access, Operation::DescribeConfigs, (resource.resource_type, name));
+        let allowed = configs::check_access(access, Operation::DescribeConfigs, resource.resource_type, name);
         let rows = match allowed {
             Ok(()) if again => Err(named_repeatedly(&resource)),
             Ok(()) => rows(host, &resource),

@@ -22,7 +22,7 @@ use super::names::Repeated;
 use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::properties;
-use crate::catalogue::values::Values;
+use crate::catalogue::values::{ConfigChange, Values};
 use crate::errors::{self, ApiError};
 use crate::host::Host;
 use crate::topics::Change;
@@ -58,8 +58,7 @@ async fn alter(
     resource: &AlterConfigsResource,
     validate_only: bool,
 ) -> Result<(), ApiError> {
-    let target = (resource.resource_type, resource.resource_name.as_str());
-    configs::check_access(access, Operation::AlterConfigs, target)?;
+    configs::check_access(access, Operation::AlterConfigs, resource.resource_type, &resource.resource_name)?;
     super::only_topics(resource.resource_type, resource.configs.iter().map(|config| config.name.as_str()))?;
     super::copies::check_held(host, &resource.resource_name)?;
     let change = Change { topic: resource.resource_name.as_str(), by_mirror: false, validate_only };
@@ -78,7 +77,7 @@ async fn alter(
             for (name, value) in values.iter().filter(|(name, _)| properties::is_own(name)) {
                 replaced.entry(name.clone()).or_insert_with(|| value.clone());
             }
-            configs::check_own(access, (values, &replaced), false)?;
+            configs::check_own(access, ConfigChange { before: values, after: &replaced }, false)?;
             *values = replaced;
             Ok(())
         })

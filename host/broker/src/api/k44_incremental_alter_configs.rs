@@ -38,9 +38,9 @@ use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::module_keys;
 use crate::catalogue::properties::{self, Kind, Property};
-use crate::catalogue::values::{Values, text};
+use crate::catalogue::values::{ConfigChange, Values, text};
 use crate::errors::{self, ApiError};
-use crate::host::Host;
+use crate::host::{Caller, Host};
 use crate::topics::Change;
 use crate::topics::promotion::Requested;
 
@@ -72,7 +72,8 @@ pub(super) async fn handle(
         let mut changes = Vec::new();
         for resource in resources {
             let marked = repeated.check(&key(resource), "resource").and_then(|()| marked.clone());
-            changes.push(async move { alter((host, access), resource, marked?, validate_only).await });
+            changes
+                .push(async move { alter(Caller { host, access }, resource, marked?, validate_only).await });
         }
         results.extend(join_all(changes).await);
     }
@@ -109,17 +110,18 @@ fn response(
 
 /// Changes a resource. A promotion in a cluster is only returned, because those of a request are begun together.
 async fn alter<'a>(
-    (host, access): (&Host, &Access),
+    Caller { host, access }: Caller<'_>,
     resource: &'a AlterConfigsResource,
     by_mirror: bool,
     validate_only: bool,
 ) -> Result<Option<Requested<'a>>, ApiError> {
-    let target = (resource.resource_type, resource.resource_name.as_str());
-    configs::check_access(access, Operation::AlterConfigs, target)?;
+    configs::check_access(access, Operation::AlterConfigs, resource.resource_type, &resource.resource_name)?;
     let removes_throttle = |config: &AlterableConfig| {
         config.config_operation == DELETE && THROTTLES.contains(&config.name.as_str())
     };
-    if host.cluster.is_some() && target.0 == configs::BROKER && resource.configs.iter().all(removes_throttle)
+    if host.cluster.is_some()
+        && resource.resource_type == configs::BROKER
+        && resource.configs.iter().all(removes_throttle)
     {
         return Ok(None);
     }
@@ -137,7 +139,7 @@ async fn alter<'a>(
         .alter(change, |values| {
             let before = values.clone();
             resource.configs.iter().try_for_each(|config| apply(host, values, config))?;
-            configs::check_own(access, (&before, values), by_mirror)
+            configs::check_own(access, ConfigChange { before: &before, after: values }, by_mirror)
         })
         .await?;
     Ok(None)

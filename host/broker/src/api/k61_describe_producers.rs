@@ -21,7 +21,7 @@ use crate::access::Access;
 use crate::acls::Operation;
 use crate::catalogue::{self, PartitionId, Snapshot};
 use crate::errors::{self, ApiError};
-use crate::host::Host;
+use crate::host::{Caller, Host};
 use crate::partition::Worker;
 
 pub(super) async fn handle(
@@ -38,7 +38,7 @@ pub(super) async fn handle(
     for (name, indices) in wanted {
         let mut partitions = Vec::with_capacity(indices.len());
         for index in indices {
-            let producers = producers((host, access), &snapshot, (&name, index), &mut size).await?;
+            let producers = producers(Caller { host, access }, &snapshot, &name, index, &mut size).await?;
             let (code, text) = errors::fields(&producers);
             let response = PartitionResponse::default().with_partition_index(index);
             partitions.push(
@@ -54,12 +54,14 @@ pub(super) async fn handle(
 }
 
 async fn producers(
-    (host, access): (&Host, &Access),
+    caller: Caller<'_>,
     snapshot: &Snapshot,
-    (name, index): (&str, i32),
+    name: &str,
+    index: i32,
     size: &mut Size,
 ) -> Result<Result<Vec<ProducerState>, ApiError>, TooLarge> {
-    let id = match find((host, access), snapshot, name, index) {
+    let Caller { host, .. } = caller;
+    let id = match find(caller, snapshot, name, index) {
         Ok(id) => id,
         Err(error) => return Ok(Err(error)),
     };
@@ -72,7 +74,7 @@ async fn producers(
 }
 
 fn find(
-    (host, access): (&Host, &Access),
+    Caller { host, access }: Caller<'_>,
     snapshot: &Snapshot,
     name: &str,
     index: i32,

@@ -23,7 +23,7 @@ use super::{auto_create, configs};
 use crate::access::Access;
 use crate::catalogue::properties;
 use crate::cluster::Cluster;
-use crate::host::Host;
+use crate::host::{Caller, Host};
 
 /// The time to wait until this host has noticed a deletion.
 const DELETION_MAX: Duration = Duration::from_secs(10);
@@ -45,7 +45,7 @@ pub(super) async fn admit(
     request: Request,
 ) -> Result<ReplyFuture, Request> {
     if let Request::Metadata(request) = &request {
-        auto_create::create_in_cluster((host, access), cluster, context, request).await;
+        auto_create::create_in_cluster(Caller { host, access }, cluster, context, request).await;
     }
     let topics = topics_of(&request);
     let copies = if topics.is_empty() { None } else { Some(Copies::learn(host, cluster, topics).await) };

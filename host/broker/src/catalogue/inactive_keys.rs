@@ -4,9 +4,9 @@
 //! writes. As soon as its module reads a key, the key protects the topic like any other.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::PoisonError;
 
 use super::{Catalogue, CatalogueError, Snapshot, Topic, module_keys, store};
+use crate::lock;
 
 impl Topic {
     /// Returns the keys that are known to be inactive. While the topic's module is not loaded, it might read any.
@@ -34,7 +34,7 @@ impl Catalogue {
         &self,
         names: &BTreeMap<String, String>,
     ) -> Result<(), CatalogueError> {
-        let _guard = self.write.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = lock(&self.write);
         let before = self.snapshot();
         let mut draft = Snapshot::clone(&before);
         for topic in before.topics.values().filter(|topic| !topic.inactive_keys.is_empty()) {

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use verbatim_engine::MAX_KEY_LEN;
 
 use super::properties::{self, Property};
-use super::values::{Values, text};
+use super::values::{ConfigChange, Values, text};
 use crate::errors::ApiError;
 
 /// The maximum length of a value in bytes. DescribeConfigs cannot return longer strings before v4.
@@ -151,7 +151,7 @@ pub(super) fn is_under(module: &str, key: &str) -> bool {
 /// asked if the change selects it or alters its keys in any way, because it may require some.
 pub(crate) fn to_validate(
     names: &BTreeMap<String, String>,
-    (before, after): (&Values, &Values),
+    ConfigChange { before, after }: ConfigChange<'_>,
 ) -> Vec<(String, Vec<(String, String)>)> {
     let keys = |values, module: &str| Some(read(values, names, names.get(module)?));
     let chosen = text(after, properties::MODULE);
@@ -173,7 +173,7 @@ pub(crate) fn to_validate(
 /// Returns INVALID_CONFIG with the names of the loaded modules, or POLICY_VIOLATION for a mirror.
 pub(crate) fn check_change(
     names: &BTreeMap<String, String>,
-    (before, after): (&Values, &Values),
+    ConfigChange { before, after }: ConfigChange<'_>,
     inactive: &BTreeSet<String>,
     by_mirror: bool,
 ) -> Result<(), ApiError> {

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::module_keys::{self, TOTAL_BYTES_MAX, VALUE_BYTES_MAX};
 use super::properties::{self, Property};
-use super::values::{Values, text};
+use super::values::{ConfigChange, Values, text};
 use crate::errors::ApiError;
 
 const SEGMENT_BYTES: &str = "segment.bytes";
@@ -111,7 +111,7 @@ impl TopicConfig {
     /// Returns INVALID_CONFIG with key, value and expectation.
     pub(crate) fn check_segment_bytes(
         &self,
-        (before, after): (&Values, &Values),
+        ConfigChange { before, after }: ConfigChange<'_>,
         least: u32,
     ) -> Result<(), ApiError> {
         let changed = text(before, SEGMENT_BYTES) != text(after, SEGMENT_BYTES);
@@ -151,7 +151,7 @@ impl TopicConfig {
 ///
 /// # Errors
 /// Returns INVALID_CONFIG with key, length and expectation.
-pub(crate) fn check_lengths((before, after): (&Values, &Values)) -> Result<(), ApiError> {
+pub(crate) fn check_lengths(ConfigChange { before, after }: ConfigChange<'_>) -> Result<(), ApiError> {
     let own = |values: &Values| {
         let own = values.iter().filter(|(name, _)| Property::find(name).is_some());
         own.map(|(name, value)| name.len().saturating_add(value.len())).fold(0, usize::saturating_add)
@@ -228,23 +228,29 @@ mod tests {
         const THROTTLED: &str = "leader.replication.throttled.replicas";
         let (none, longest) = (Values::new(), "1".repeat(VALUE_BYTES_MAX));
         let long = values(&[(THROTTLED, &format!("{longest}1"))]);
-        let error = check_lengths((&none, &long)).unwrap_err();
+        let error = check_lengths(ConfigChange { before: &none, after: &long }).unwrap_err();
         assert!(error.text.contains("at most 32767 bytes, length=`32768`"), "{}", error.text);
-        assert_eq!(check_lengths((&long, &long)), Ok(()));
+        assert_eq!(check_lengths(ConfigChange { before: &long, after: &long }), Ok(()));
         // Leading zeros count too.
         let numbers = properties::PROPERTIES.iter().filter(|property| property.type_name() == "long").take(4);
         let many: Values = numbers.map(|property| (property.name.to_owned(), longest.clone())).collect();
-        assert!(check_lengths((&none, &many)).unwrap_err().text.contains("in total"));
-        assert_eq!(check_lengths((&many, &many)), Ok(()));
+        assert!(
+            check_lengths(ConfigChange { before: &none, after: &many })
+                .unwrap_err()
+                .text
+                .contains("in total")
+        );
+        assert_eq!(check_lengths(ConfigChange { before: &many, after: &many }), Ok(()));
 
         let small = values(&[(SEGMENT_BYTES, "999")]);
         let config = TopicConfig::read(&small).unwrap();
-        let error = config.check_segment_bytes((&none, &small), 1_000).unwrap_err();
+        let error =
+            config.check_segment_bytes(ConfigChange { before: &none, after: &small }, 1_000).unwrap_err();
         assert!(error.text.contains("at least 1000") && error.text.contains("`999`"), "{}", error.text);
-        assert_eq!(config.check_segment_bytes((&small, &small), 1_000), Ok(()));
-        assert_eq!(config.check_segment_bytes((&none, &small), 999), Ok(()));
+        assert_eq!(config.check_segment_bytes(ConfigChange { before: &small, after: &small }, 1_000), Ok(()));
+        assert_eq!(config.check_segment_bytes(ConfigChange { before: &none, after: &small }, 999), Ok(()));
         let copy = TopicConfig { exact: true, ..config };
-        assert_eq!(copy.check_segment_bytes((&none, &small), 1_000), Ok(()));
+        assert_eq!(copy.check_segment_bytes(ConfigChange { before: &none, after: &small }, 1_000), Ok(()));
     }
 
     #[test]

@@ -3,6 +3,13 @@
 use super::properties::Property;
 use std::collections::BTreeMap;
 
+/// A topic's own configs before and after a change. A new topic has none before.
+#[derive(Clone, Copy)]
+pub(crate) struct ConfigChange<'a> {
+    pub(crate) before: &'a Values,
+    pub(crate) after: &'a Values,
+}
+
 /// A topic's own configs and module keys by name, as given. Missing configs have their default.
 pub(crate) type Values = BTreeMap<String, String>;
 

@@ -1,7 +1,7 @@
 //! Keeps the leader epochs of the cluster above those of the sources. `docs/design.md` explains the spare broker and the boundary.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use uuid::Uuid;
 use verbatim_metadata::rules;
@@ -12,6 +12,7 @@ use super::copy::SOURCE_EPOCH_MAX;
 use super::placement::{Placement, Reassignment, Refused, unavailable};
 use super::replicas::Place;
 use crate::errors::ApiError;
+use crate::lock;
 
 /// The highest number by which a leader epoch is raised at once. Its cancellations must fit into one request.
 pub(crate) const RAISE_MAX: i32 = 10_000;
@@ -38,7 +39,7 @@ pub(crate) struct Raise {
 
 impl Cluster {
     pub(crate) fn epochs(&self) -> MutexGuard<'_, Epochs> {
-        self.epochs.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.epochs)
     }
 
     /// Records that another broker leads a partition of this topic.

@@ -123,7 +123,8 @@ impl Follower {
     /// Fails if the leader cannot answer yet, or the response cannot be stored.
     async fn take(
         &self,
-        (leader, one): (i32, &Followed),
+        leader: i32,
+        one: &Followed,
         (asked, skipped): (Skipped, Option<Skipped>),
         data: PartitionData,
     ) -> Result<Option<Skipped>, ApiError> {

@@ -9,6 +9,7 @@ use verbatim_metadata::image::Partition;
 use verbatim_metadata::{Image, MemberError};
 use verbatim_protocol::names::first_of;
 
+use super::placement::Reassignment;
 use super::records::TOPIC;
 use super::replicas::{check_uncordoned, known, place};
 use super::{Cluster, Stage, protection};
@@ -92,11 +93,7 @@ impl Departure {
         let mut reported = (0, BTreeSet::new());
         loop {
             let image = Arc::clone(&images.borrow_and_update());
-            let promoted = image.topics().filter(|topic| cluster.stage(topic.id).is_some());
-            let promoted: Vec<&String> = promoted.map(|topic| &topic.name).collect();
-            if !promoted.is_empty() {
-                return Err(LeaveError::Promoting(first_of(&promoted, promoted.len())));
-            }
+            cluster.check_no_promotion(&image)?;
             let left = image.partitions_of(cluster.member.node()).count();
             if left == 0 {
                 // The records determine what the last host removes.
@@ -133,6 +130,23 @@ impl Departure {
 }
 
 impl Cluster {
+    /// Makes the checks of [`Departure::prepare`], and returns the number of partitions that it would move.
+    pub(crate) async fn check_departure(&self) -> Result<usize, LeaveError> {
+        let image = self.member.image();
+        self.check_no_promotion(&image)?;
+        self.plan_moves(&image).await?;
+        Ok(image.partitions_of(self.member.node()).count())
+    }
+
+    fn check_no_promotion(&self, image: &Image) -> Result<(), LeaveError> {
+        let promoted = image.topics().filter(|topic| self.stage(topic.id).is_some());
+        let promoted: Vec<&String> = promoted.map(|topic| &topic.name).collect();
+        if !promoted.is_empty() {
+            return Err(LeaveError::Promoting(first_of(&promoted, promoted.len())));
+        }
+        Ok(())
+    }
+
     /// Deletes the topic with the records and all protective ACLs, unless a host or a copy remains.
     async fn remove_records(&self) -> Result<(), ApiError> {
         self.placement.remove_spare(self.placement.spare()).await?;
@@ -180,8 +194,8 @@ impl Cluster {
         }
     }
 
-    /// Requests to move copies to their other replicas. The reconciler moves other partitions.
-    async fn move_copies(&self, image: &Image) -> Result<(), LeaveError> {
+    /// Returns the moves of copies that are not requested yet, unless one of them would lose data.
+    async fn plan_moves(&self, image: &Image) -> Result<Vec<Reassignment>, LeaveError> {
         let node = self.member.node();
         let answering = self.answering(image).await;
         let copies = || image.partitions_of(node).filter(|(topic, ..)| self.is_copy(topic.id));
@@ -203,6 +217,12 @@ impl Cluster {
         if !only.is_empty() {
             return Err(LeaveError::OnlyReplica(first_of(&only, only.len())));
         }
+        Ok(moves)
+    }
+
+    /// Requests to move copies to their other replicas. The reconciler moves other partitions.
+    async fn move_copies(&self, image: &Image) -> Result<(), LeaveError> {
+        let moves = self.plan_moves(image).await?;
         if moves.is_empty() {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::sync::OnceCell;
@@ -19,6 +19,7 @@ use verbatim_protocol::messages::describe_configs_response::DescribeConfigsResou
 use verbatim_protocol::protocol::StrBytes;
 
 use crate::errors::ApiError;
+use crate::lock;
 
 /// The time limit for the response of a certain broker.
 const RESPONSE_MAX: Duration = Duration::from_secs(2);
@@ -234,7 +235,7 @@ impl Peers {
     }
 
     fn open(&self) -> MutexGuard<'_, HashMap<i32, Peer>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.open)
     }
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
@@ -17,6 +17,7 @@ use super::Cluster;
 use super::peers::failed;
 use super::placement::{confirmed, unavailable};
 use crate::errors::ApiError;
+use crate::lock;
 use crate::partition::Partitions;
 
 /// The number of ids that the source can still assign without reaching those of new producers in this cluster.
@@ -52,7 +53,7 @@ impl Reserved {
     }
 
     fn brokers(&self) -> MutexGuard<'_, BTreeMap<i32, i64>> {
-        self.brokers.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.brokers)
     }
 }
 

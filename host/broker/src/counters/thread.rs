@@ -76,7 +76,7 @@ pub(crate) struct ThreadCounters {
     pub(crate) flushes: Histogram<Own, { TIMES.len() }>,
     pub(crate) groups: Histogram<Own, { GROUPS.len() }>,
     /// The current activity.
-    pub(crate) duty: Duty,
+    pub(crate) duty: CurrentJob,
 }
 
 /// The appended data of topics in one mode.
@@ -98,7 +98,7 @@ impl ThreadCounters {
             queue_wait: Histogram::new(&TIMES),
             flushes: Histogram::new(&TIMES),
             groups: Histogram::new(&GROUPS),
-            duty: Duty::new(started),
+            duty: CurrentJob::new(started),
         }
     }
 
@@ -187,7 +187,7 @@ pub(crate) enum Work {
 }
 
 /// The current job of a thread and its start time. Other threads can read it at any time.
-pub(crate) struct Duty {
+pub(crate) struct CurrentJob {
     started: Instant,
     /// Nanoseconds after `started`, plus 1; 0 if the thread is idle. Written last and read first.
     since: AtomicU64,
@@ -208,7 +208,7 @@ pub(crate) enum Activity {
     Ended,
 }
 
-impl Duty {
+impl CurrentJob {
     fn new(started: Instant) -> Self {
         Self {
             started,
@@ -276,7 +276,7 @@ mod tests {
     #[test]
     fn the_activity_of_a_thread_is_reported() {
         let started = Instant::now();
-        let duty = Duty::new(started);
+        let duty = CurrentJob::new(started);
         assert_eq!(duty.found(), Activity::Idle);
         let id = PartitionId { topic: Uuid::from_u128(7 << 64 | 9), index: 3 };
         for work in [Work::Produce(id), Work::Flush(id), Work::Other] {

@@ -79,15 +79,15 @@ pub(crate) fn held(reply: impl Future<Output = (Reply, Reservation)> + Send + 's
         *kept.lock().unwrap_or_else(PoisonError::into_inner) = Some(reservation);
         reply
     });
-    Box::pin(Held { reply, _reservation: reservation })
+    Box::pin(ReservedBytes { reply, _reservation: reservation })
 }
 
-struct Held {
+struct ReservedBytes {
     reply: ReplyFuture,
     _reservation: Arc<Mutex<Option<Reservation>>>,
 }
 
-impl Future for Held {
+impl Future for ReservedBytes {
     type Output = Reply;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Reply> {

@@ -267,7 +267,7 @@ fn read_blocking(
                 match ask.replica {
                     Some(replica) => {
                         let segment_bytes = sizes.of_replica(reader, replica.node);
-                        super::replica::read(reader, (replica, segment_bytes), ask, bound, first)
+                        super::replica::read(reader, replica, segment_bytes, ask, bound, first)
                     }
                     None => super::read(reader, ask, bound, first),
                 }

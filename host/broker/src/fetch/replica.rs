@@ -14,7 +14,7 @@ use verbatim_protocol::error::ErrorCode;
 
 use super::{DIVERGING_FROM, Part, PartitionFetch, ReadDecision};
 use crate::errors::ApiError;
-use crate::partition::segments::too_large;
+use crate::partition::segments::{Oversize, too_large};
 use crate::partition::{Fetched, Leadership, Reader};
 
 /// A follower that fetches.
@@ -54,7 +54,8 @@ pub(super) fn rule(
 /// Also returns 18 if the next batch is larger. A stock follower logs this and tries again.
 pub(super) fn read(
     reader: &Reader,
-    (replica, segment_bytes): (Replica, Option<usize>),
+    replica: Replica,
+    segment_bytes: Option<usize>,
     ask: PartitionFetch,
     bound: i64,
     min_one: bool,
@@ -71,7 +72,7 @@ pub(super) fn read(
         super::read(reader, PartitionFetch { max_bytes: ask.max_bytes.min(limit), ..ask }, bound, min_one)?;
     match part.records.len() {
         bytes if bytes > limit => {
-            Err(too_large(reader, ErrorCode::RecordListTooLarge, replica.node, (bytes, limit)))
+            Err(too_large(reader, ErrorCode::RecordListTooLarge, replica.node, Oversize { bytes, limit }))
         }
         _ => Ok(part),
     }

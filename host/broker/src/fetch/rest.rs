@@ -17,14 +17,14 @@ const RESTS_PER_LAG: u32 = 8;
 const LONGEST: Duration = Duration::from_secs(5);
 
 /// A time in which the partitions of a session need no visit, unless one of them changes.
-pub(crate) struct Rest {
+pub(crate) struct IdlePeriod {
     replica: Replica,
     /// Has a permit after a change.
     changed: Arc<Notify>,
     until: Instant,
 }
 
-impl Rest {
+impl IdlePeriod {
     /// Begins to watch the partitions. They must be read afterwards.
     pub(crate) fn begin(replica: Replica, wanted: &[FetchTarget], lag_max: Duration) -> Self {
         let changed = Arc::new(Notify::new());

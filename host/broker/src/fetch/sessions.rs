@@ -13,7 +13,7 @@
 mod session;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -23,6 +23,7 @@ use verbatim_protocol::error::ErrorCode;
 
 use super::PartitionFetch;
 use super::poll::Parts;
+use crate::lock;
 pub(crate) use session::{Key, Session};
 
 /// The age at which a session can be evicted (Kafka's value, which is not configurable).
@@ -266,10 +267,6 @@ impl Slot {
 fn random_id() -> i32 {
     let low = Uuid::new_v4().as_u64_pair().1 & 0x7fff_ffff;
     i32::try_from(low).unwrap_or(0)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

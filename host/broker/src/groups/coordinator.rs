@@ -6,14 +6,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use tokio::sync::Notify;
 use verbatim_protocol::error::ErrorCode;
 
 use super::generation::{Generation, Ticket};
 use super::group::{Group, Rules};
-use super::messages::{Due, Join, Joined, Leaving, Response, Sync, Synced, Token, Who};
+use super::messages::{Due, Join, Joined, Leaving, MemberIdentity, Response, Sync, Synced, Token};
+use crate::lock;
 
 /// The maximum length of a group id in bytes.
 const ID_BYTES_MAX: usize = 1_000;
@@ -121,7 +122,15 @@ impl Coordinator {
         }
     }
 
-    pub(crate) fn sync(&self, now: u64, id: &str, who: Who<'_>, sync: Sync, token: Token, due: &mut Due) {
+    pub(crate) fn sync(
+        &self,
+        now: u64,
+        id: &str,
+        who: MemberIdentity<'_>,
+        sync: Sync,
+        token: Token,
+        due: &mut Due,
+    ) {
         let bytes = sync.assignments.iter().map(|(_, bytes)| bytes.len()).fold(0, usize::saturating_add);
         let synced = self
             .with_room(bytes, || self.on(|| self.find(id), |group| group.sync(now, who, sync, token, due)));
@@ -130,7 +139,7 @@ impl Coordinator {
         }
     }
 
-    pub(crate) fn heartbeat(&self, now: u64, id: &str, who: Who<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn heartbeat(&self, now: u64, id: &str, who: MemberIdentity<'_>) -> Result<(), ErrorCode> {
         check_id(id)?;
         self.on(|| self.find(id), |group| group.heartbeat(now, who))?
     }
@@ -328,8 +337,4 @@ impl Table {
             self.unused.remove(id);
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,13 +3,16 @@
 //! Nothing in this file blocks or reads a clock. The current time is a parameter in milliseconds, and due
 //! responses are returned as [`Due`]. `rebalance` implements the transition to the next generation.
 
+mod state;
+
 use std::collections::BTreeMap;
 
 use verbatim_protocol::error::ErrorCode;
 
 use super::generation::Ticket;
 use super::member::{Member, Members};
-use super::messages::{Due, Join, Joined, Leaving, Response, Sync, Synced, Token, Who};
+use super::messages::{Due, Join, Joined, Leaving, MemberIdentity, Response, Sync, Synced, Token};
+pub(crate) use state::State;
 
 /// The limits for groups and members.
 #[derive(Clone, Copy, Debug)]
@@ -20,34 +23,6 @@ pub(crate) struct Rules {
     pub(crate) initial_delay_ms: u64,
     /// The minimum and the maximum session timeout.
     pub(crate) session_ms: (u64, u64),
-}
-
-/// The state of a group. Removed groups are not stored and are reported as `Dead`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
-    /// The group has no members, but may have committed offsets.
-    Empty,
-    /// The group waits for members to join.
-    PreparingRebalance,
-    /// The group waits for the leader's assignment.
-    CompletingRebalance,
-    /// All members have an assignment.
-    Stable,
-}
-
-impl State {
-    pub(crate) const ALL: [Self; 4] =
-        [Self::Empty, Self::PreparingRebalance, Self::CompletingRebalance, Self::Stable];
-
-    /// Returns Kafka's name of the state.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Empty => "Empty",
-            Self::PreparingRebalance => "PreparingRebalance",
-            Self::CompletingRebalance => "CompletingRebalance",
-            Self::Stable => "Stable",
-        }
-    }
 }
 
 /// The timeout for joining members.
@@ -332,7 +307,14 @@ impl Group {
     }
 
     /// Handles SyncGroup. The response is added to `due` by this call or a later one.
-    pub(crate) fn sync(&mut self, now: u64, who: Who<'_>, sync: Sync, token: Token, due: &mut Due) {
+    pub(crate) fn sync(
+        &mut self,
+        now: u64,
+        who: MemberIdentity<'_>,
+        sync: Sync,
+        token: Token,
+        due: &mut Due,
+    ) {
         let is_time = match self.state {
             State::Empty => Err(ErrorCode::UnknownMemberId),
             State::PreparingRebalance => Err(ErrorCode::RebalanceInProgress),
@@ -371,7 +353,7 @@ impl Group {
     }
 
     /// Handles Heartbeat.
-    pub(crate) fn heartbeat(&mut self, now: u64, who: Who<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn heartbeat(&mut self, now: u64, who: MemberIdentity<'_>) -> Result<(), ErrorCode> {
         self.check(who)?;
         if let Some(member) = self.members.get_mut(who.member_id) {
             member.heard(now);
@@ -414,7 +396,7 @@ impl Group {
     }
 
     /// Checks whether a client may commit offsets. A commit by a member restarts its session timeout.
-    pub(crate) fn commit(&mut self, now: u64, who: Who<'_>) -> Result<(), ErrorCode> {
+    pub(crate) fn commit(&mut self, now: u64, who: MemberIdentity<'_>) -> Result<(), ErrorCode> {
         if who.generation < 0 && self.state == State::Empty {
             return Ok(());
         }
@@ -436,7 +418,7 @@ impl Group {
     }
 
     /// Checks that the member is in the group with this instance id and generation.
-    fn check(&self, who: Who<'_>) -> Result<(), ErrorCode> {
+    fn check(&self, who: MemberIdentity<'_>) -> Result<(), ErrorCode> {
         self.known(who.member_id, who.instance)?;
         if who.generation == self.generation { Ok(()) } else { Err(ErrorCode::IllegalGeneration) }
     }

@@ -29,6 +29,7 @@ use verbatim_log::{File, Io, LogError, read_full, write_all};
 
 use self::snapshot::Snapshot;
 use super::offsets::{Change, Offsets};
+use crate::counters::wide;
 
 const SNAPSHOT: &str = "group-offsets";
 /// The size below which a journal is never replaced.
@@ -113,7 +114,7 @@ impl Journal {
     fn replay(&mut self, bytes: &[u8], offsets: &mut Offsets) -> Result<bool, LogError> {
         let Some(current) = &mut self.file else { return Ok(false) };
         let path = self.data.join(journal_name(current.number));
-        let found = records::read(&path, (bytes, 0), |change| {
+        let found = records::read(&path, bytes, 0, |change| {
             offsets.apply(serde_json::from_slice(change)?);
             Ok(())
         })?;
@@ -253,8 +254,4 @@ fn large_at(snapshot_bytes: usize) -> u64 {
 fn failed(what: &'static str, file: &Path) -> impl Fn(std::io::Error) -> LogError {
     let file = file.to_owned();
     move |source| LogError::Io { what, file: file.clone(), source }
-}
-
-fn wide(number: usize) -> u64 {
-    u64::try_from(number).unwrap_or(u64::MAX)
 }

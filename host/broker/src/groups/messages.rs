@@ -91,7 +91,7 @@ impl Joined {
 
 /// A member as identified by its requests.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Who<'a> {
+pub(crate) struct MemberIdentity<'a> {
     pub(crate) member_id: &'a str,
     pub(crate) instance: Option<&'a str>,
     pub(crate) generation: i32,
@@ -100,7 +100,7 @@ pub(crate) struct Who<'a> {
 /// The id and the instance id of a leaving member. One of them may be missing.
 pub(crate) type Leaving<'a> = (&'a str, Option<&'a str>);
 
-/// A SyncGroup request without the fields in [`Who`].
+/// A SyncGroup request without the fields in [`MemberIdentity`].
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sync {
     pub(crate) protocol_type: Option<String>,

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
@@ -11,6 +11,7 @@ use super::coordinator::{Bounds, Coordinator, Keep};
 use super::generation::Ticket;
 use super::group::Rules;
 use super::messages::{Due, Response, Token};
+use crate::lock;
 
 /// The maximum interval between two calls of `tick`.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
@@ -78,7 +79,7 @@ impl Runner {
     }
 
     fn waiting(&self) -> MutexGuard<'_, HashMap<Token, oneshot::Sender<Response>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiting)
     }
 }
 

@@ -22,7 +22,7 @@ use verbatim_protocol::error::ErrorCode;
 use super::coordinator::{Bounds, Coordinator};
 use super::generation::{Generation, Ticket};
 use super::group::{Group, Rules, State};
-use super::messages::{Due, Join, Joined, Response, Sync, Synced, Token, Who};
+use super::messages::{Due, Join, Joined, MemberIdentity, Response, Sync, Synced, Token};
 
 const RULES: Rules = Rules { members_max: 4, initial_delay_ms: 3_000, session_ms: (6_000, 60_000) };
 const BOUNDS: Bounds = Bounds { groups_max: 3, bytes_max: 20_000 };
@@ -117,7 +117,7 @@ impl World {
         self.token
     }
 
-    fn sync(&mut self, who: Who<'_>, assignments: &[(&str, &str)]) -> Token {
+    fn sync(&mut self, who: MemberIdentity<'_>, assignments: &[(&str, &str)]) -> Token {
         self.token += 1;
         let one = |(id, bytes): &(&str, &str)| ((*id).to_owned(), Bytes::copy_from_slice(bytes.as_bytes()));
         let sync = Sync { assignments: assignments.iter().map(one).collect(), ..Sync::default() };
@@ -126,11 +126,11 @@ impl World {
         self.token
     }
 
-    fn heartbeat(&mut self, who: Who<'_>) -> Result<(), ErrorCode> {
+    fn heartbeat(&mut self, who: MemberIdentity<'_>) -> Result<(), ErrorCode> {
         self.coordinator.heartbeat(self.now, "g", who)
     }
 
-    fn commit(&mut self, who: Who<'_>) -> Result<(), ErrorCode> {
+    fn commit(&mut self, who: MemberIdentity<'_>) -> Result<(), ErrorCode> {
         self.coordinator.alone(self.now, "g", |group| group.commit(self.now, who))
     }
 
@@ -198,7 +198,7 @@ impl World {
         let token = self.join(&fixed("s-1"));
         self.pass(RULES.initial_delay_ms * 3);
         let joined = self.joined(token);
-        let token = self.sync(Who { instance: Some("one"), ..who(&joined) }, &[("s-1", "mine")]);
+        let token = self.sync(MemberIdentity { instance: Some("one"), ..who(&joined) }, &[("s-1", "mine")]);
         assert_eq!(self.synced(token).assignment, "mine");
         joined
     }
@@ -226,6 +226,6 @@ fn again(joined: &Joined, join: &Join) -> Join {
     Join { member_id: joined.member_id.clone(), ..join.clone() }
 }
 
-fn who(joined: &Joined) -> Who<'_> {
-    Who { member_id: &joined.member_id, instance: None, generation: joined.generation }
+fn who(joined: &Joined) -> MemberIdentity<'_> {
+    MemberIdentity { member_id: &joined.member_id, instance: None, generation: joined.generation }
 }

@@ -1,10 +1,11 @@
 //! Records what monitoring shows about a partition: failed reads and writes, and the last write by a mirror.
 
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use super::reader::Reader;
+use crate::lock;
 
 /// The time for which a failed write is reported. Clients repeat it more often.
 const FAILURE_LASTS: Duration = Duration::from_secs(60);
@@ -97,8 +98,4 @@ impl Reader {
         let moved = Duration::from_millis(self.health.moved_ms.load(Ordering::Relaxed));
         self.health.opened.elapsed().saturating_sub(moved)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

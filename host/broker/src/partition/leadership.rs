@@ -4,9 +4,10 @@
 //! [`verbatim_metadata::rules`], which an exhaustive model has checked.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use crate::lock;
 use tokio::sync::Notify;
 use verbatim_contract::Replica;
 use verbatim_metadata::rules;
@@ -113,7 +114,7 @@ impl Leadership {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     /// Returns the state of the partition as the controller last reported it.

@@ -109,7 +109,7 @@ impl Worker {
         let outcome = match verdict {
             Ok(plan) => self.carry_out(&mut partition, id, &request, &batches, &plan),
             Err(Denial::Refused(refusal, by, records)) => {
-                self.refused(&partition, &request, refusal, (&by, records))
+                self.refused(&partition, &request, refusal, &by, records)
             }
             Err(Denial::Failed(failure, by)) => {
                 self.counters.failed(&failure);
@@ -167,7 +167,8 @@ impl Worker {
         partition: &LocalPartition,
         request: &Request,
         mut refusal: Refusal,
-        (by, mut records): (&JudgedBy, Vec<RefusedRecord>),
+        by: &JudgedBy,
+        mut records: Vec<RefusedRecord>,
     ) -> Outcome {
         self.counters.refused(refusal.reason);
         if self.setup.warned.is_first(partition, by.stamp, refusal.reason) {

@@ -1,7 +1,7 @@
 //! The state of a partition that requests read without waiting for its append thread.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
 use arc_swap::ArcSwap;
 use tokio::sync::Notify;
@@ -15,6 +15,7 @@ use super::refusals::Refusals;
 use super::role::Role;
 use crate::catalogue::{PartitionId, Topic};
 use crate::errors::ApiError;
+use crate::lock;
 
 /// A partition's state for readers.
 #[derive(Debug)]
@@ -195,7 +196,7 @@ impl Reader {
     }
 
     fn waiters(&self) -> std::sync::MutexGuard<'_, Vec<Weak<Notify>>> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.waiters)
     }
 }
 

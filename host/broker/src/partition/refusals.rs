@@ -1,6 +1,6 @@
 //! Tells a module that stops a topic from one that refuses an invalid record now and then.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use verbatim_contract::{Policy, Reason};
@@ -8,6 +8,7 @@ use verbatim_engine::Stamp;
 
 use crate::catalogue::Topic;
 use crate::catalogue::properties::DEFAULT_MODULE;
+use crate::lock;
 
 /// The number of refusals without a stored record between them that is a problem.
 const IN_A_ROW: usize = 10;
@@ -106,7 +107,7 @@ impl Refusals {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

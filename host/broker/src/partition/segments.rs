@@ -17,6 +17,13 @@ const OF_TOPICS: [&str; 2] = ["internal.segment.bytes", "segment.bytes"];
 /// The default of a broker.
 pub(crate) const OF_BROKERS: &str = "log.segment.bytes";
 
+/// The size of a batch, and the segment size that it exceeds.
+#[derive(Clone, Copy)]
+pub(crate) struct Oversize {
+    pub(crate) bytes: usize,
+    pub(crate) limit: usize,
+}
+
 /// The segment sizes of all brokers. A standalone host has no others.
 pub(crate) struct SegmentSizes {
     images: Option<watch::Receiver<Arc<Image>>>,
@@ -81,7 +88,9 @@ impl SegmentSizes {
             image.brokers.iter().filter(|(_, broker)| !broker.is_host).map(|(node, _)| limit(node)).max()
         };
         match limit.filter(|(limit, _)| bytes > *limit) {
-            Some((limit, node)) => Err(too_large(reader, ErrorCode::NotEnoughReplicas, node, (bytes, limit))),
+            Some((limit, node)) => {
+                Err(too_large(reader, ErrorCode::NotEnoughReplicas, node, Oversize { bytes, limit }))
+            }
             None => Ok(()),
         }
     }
@@ -92,7 +101,7 @@ pub(crate) fn too_large(
     reader: &Reader,
     code: ErrorCode,
     node: i32,
-    (bytes, limit): (usize, usize),
+    Oversize { bytes, limit }: Oversize,
 ) -> ApiError {
     let text = format!(
         "broker {node} cannot store a batch of {bytes} bytes, because its segments have {limit}; raise segment.bytes of the copy"

@@ -1,9 +1,9 @@
 //! Remembers the refusals that have been logged as warnings.
 
 use super::LocalPartition;
+use crate::lock;
 use std::collections::HashSet;
 use std::sync::Mutex;
-use std::sync::PoisonError;
 use verbatim_contract::Reason;
 use verbatim_engine::Stamp;
 
@@ -18,7 +18,7 @@ pub(crate) struct Warned(Mutex<HashSet<Refused>>);
 impl Warned {
     /// Returns true for the first refusal of its kind. Refusals that occur in normal operation are ignored.
     pub(crate) fn is_first(&self, partition: &LocalPartition, stamp: Option<Stamp>, reason: Reason) -> bool {
-        let mut warned = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned = lock(&self.0);
         let is_routine = matches!(reason, Reason::PositionMismatch | Reason::OutOfOrderSequence);
         let has_room = warned.len() < WARNINGS_MAX;
         !is_routine && has_room && warned.insert((partition.policy().topic_id, stamp, reason))

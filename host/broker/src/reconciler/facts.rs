@@ -25,7 +25,7 @@ pub(super) struct Facts {
     pub(super) is_registered: bool,
     /// Whether the metadata is recent. The controller does not check whether a request is based on the present state.
     pub(super) is_current: bool,
-    pub(super) standing: Standing,
+    pub(super) standing: HostIntent,
     pub(super) is_disk_full: bool,
     /// The deployed modules that this host cannot load.
     pub(super) failed_modules: BTreeSet<String>,
@@ -46,7 +46,7 @@ pub(super) struct Facts {
 
 /// The intention of this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum HostIntent {
     Serving,
     /// It shuts down, or its disk has failed.
     Stopping,
@@ -71,12 +71,12 @@ pub(super) struct Replica {
     pub(super) has_failed: bool,
     /// Whether it may lack data that other replicas have.
     pub(super) is_incomplete: bool,
-    pub(super) led: Option<Led>,
+    pub(super) led: Option<LeaderState>,
 }
 
 /// The state of a partition that the append thread leads.
 #[derive(Clone, Debug)]
-pub(super) struct Led {
+pub(super) struct LeaderState {
     pub(super) assignment: Assignment,
     /// Whether a truncation waits for the next leader epoch.
     pub(super) truncates: bool,
@@ -169,9 +169,9 @@ impl Reconciler {
             is_registered: image.brokers.get(&member.node()).is_some_and(|own| own.epoch == session.epoch),
             is_current,
             standing: match (cluster.is_leaving(), session.is_leaving()) {
-                (true, _) => Standing::Leaving,
-                (false, true) => Standing::Stopping,
-                (false, false) => Standing::Serving,
+                (true, _) => HostIntent::Leaving,
+                (false, true) => HostIntent::Stopping,
+                (false, false) => HostIntent::Serving,
             },
             is_disk_full: self.partitions.is_disk_full(),
             failed_modules: cluster.failed_modules(),
@@ -193,7 +193,7 @@ impl Reconciler {
             let Ok(reader) = self.partitions.opened(topic, index) else {
                 return Replica { is_incomplete, ..Replica::default() };
             };
-            let led = reader.leadership().map(|leadership| Led {
+            let led = reader.leadership().map(|leadership| LeaderState {
                 assignment: leadership.assignment(),
                 truncates: leadership.truncation().is_some(),
                 unverified: leadership.unverified(),

@@ -14,7 +14,7 @@ use verbatim_metadata::image::{Partition, Topic};
 
 pub(super) use self::recovery::ALONE_AFTER;
 use super::action::{Action, Step};
-use super::facts::{Facts, Replica, Standing};
+use super::facts::{Facts, HostIntent, Replica};
 use super::problem::Problem;
 use crate::cluster::configs::{CLEAN_ELECTIONS, describe_configs};
 use crate::cluster::replicas::{is_host, is_running, is_spare, min_insync, spare_of};
@@ -93,11 +93,11 @@ impl<'a> Planner<'a> {
     /// Plans the requests about a copy.
     fn maintain(&mut self, copy: &CopyRecord) {
         self.protect(copy);
-        if self.facts.standing == Standing::Leaving {
+        if self.facts.standing == HostIntent::Leaving {
             return;
         }
         self.drop_spares();
-        if self.facts.standing == Standing::Serving {
+        if self.facts.standing == HostIntent::Serving {
             self.recover(copy);
         }
         self.promote(copy);
@@ -154,7 +154,7 @@ fn cluster_steps(facts: &Facts) -> Vec<Step> {
         let mut led = partitions.zip(&stored.replicas).filter(|(one, _)| one.leader == facts.node);
         led.any(|(partition, replica)| replica.has_failed && partition.replicas.len() > 1)
     });
-    steps.extend((has_failed && facts.standing == Standing::Serving).then_some(Step::ReportFailure));
+    steps.extend((has_failed && facts.standing == HostIntent::Serving).then_some(Step::ReportFailure));
     steps.extend(facts.is_disk_full.then_some(Step::Report(Problem::DiskFull)));
     if !facts.is_current {
         return steps;

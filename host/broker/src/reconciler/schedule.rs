@@ -120,7 +120,7 @@ impl Schedule {
                 raises = raises.saturating_add(action.raises());
                 fits
             }));
-            self.begin((topic, kind), actions);
+            self.begin(topic, kind, actions);
         }
         if kind.resource == Resource::Background {
             self.background = batch.actions.iter().map(|action| action.topic).collect();
@@ -129,7 +129,7 @@ impl Schedule {
         Some(batch)
     }
 
-    fn begin(&mut self, (topic, kind): (Uuid, Kind), actions: Vec<Action>) {
+    fn begin(&mut self, topic: Uuid, kind: Kind, actions: Vec<Action>) {
         let last = self.attempts.remove(&(topic, kind));
         let longest = if kind.may_wait { SHORT_PAUSE_MAX } else { PAUSES.1 };
         let repeated = last.as_ref().filter(|last| last.actions == actions);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::modules::check_selection;
 use super::{Change, ModuleUsage, Topics};
-use crate::catalogue::values::Values;
+use crate::catalogue::values::{ConfigChange, Values};
 use crate::cluster::{CopyRecord, Distribution, Previous};
 use crate::errors::ApiError;
 
@@ -144,7 +144,7 @@ impl Topics {
         let mut values = copy.properties.clone();
         edit(&mut values)?;
         check_selection(&*self.judges, &copy.topic(id, 0)?, &values)?;
-        self.validate_keys((&copy.properties, &values)).await?;
+        self.validate_keys(ConfigChange { before: &copy.properties, after: &values }).await?;
         if change.validate_only {
             return Ok(());
         }

@@ -1,8 +1,9 @@
 //! Serializes the changes of each topic.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
+use crate::lock;
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 type Lock = Arc<tokio::sync::Mutex<()>>;
@@ -25,7 +26,7 @@ pub(crate) struct Locked<'a> {
 
 impl Locks {
     fn used(&self) -> MutexGuard<'_, BTreeMap<String, (usize, Lock)>> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.used)
     }
 
     fn enter(&self, name: &str) -> (Locked<'_>, Lock) {

@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
 
+use crate::lock;
 use crate::throttle::Client;
 
 /// The time after its last write for which a mirror is still listed for a topic.
@@ -43,7 +44,7 @@ impl Mirrors {
     /// Records that a write has waited for followers since this moment.
     pub(crate) fn waits(&self, since: Instant, now: Instant) {
         if now.duration_since(since) >= STALLS_AFTER {
-            let mut stall = self.stall.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut stall = lock(&self.stall);
             let ongoing = stall.filter(|(_, seen)| now.duration_since(*seen) < GAP_MAX);
             *stall = Some((ongoing.map_or(since, |(began, _)| began.min(since)), now));
         }
@@ -51,7 +52,7 @@ impl Mirrors {
 
     /// Returns true if a mirror that has been silent for this time may only be waiting for this host's responses.
     pub(crate) fn may_be_stalled(&self, silent: Duration, now: Instant) -> bool {
-        let stall = *self.stall.lock().unwrap_or_else(PoisonError::into_inner);
+        let stall = *lock(&self.stall);
         stall.is_some_and(|(began, seen)| {
             now.duration_since(seen) < GAP_MAX * 2 && silent <= now.duration_since(began) + GAP_MAX
         })
@@ -91,7 +92,7 @@ impl Mirrors {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Uuid, Vec<(MirrorClient, Instant)>>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.topics)
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::Topics;
 use crate::catalogue::topic_config::{self, TopicConfig};
-use crate::catalogue::values::Values;
+use crate::catalogue::values::{ConfigChange, Values};
 use crate::catalogue::{Topic, module_keys, properties};
 use crate::errors::ApiError;
 use crate::partition::Judges;
@@ -14,7 +14,7 @@ const RULES_MAX: usize = 16;
 
 impl Topics {
     /// Asks the topic's module and rules to validate their keys after a change.
-    pub(super) async fn validate_keys(&self, change: (&Values, &Values)) -> Result<(), ApiError> {
+    pub(super) async fn validate_keys(&self, change: ConfigChange<'_>) -> Result<(), ApiError> {
         let asked = module_keys::to_validate(&self.judges.names(), change);
         if asked.is_empty() {
             return Ok(());
@@ -34,7 +34,7 @@ impl Topics {
 
 /// Checks a change of a topic's modules and their keys for a host that has these modules. The modules are not asked.
 pub(super) fn check_selection(judges: &dyn Judges, topic: &Topic, values: &Values) -> Result<(), ApiError> {
-    let (names, change) = (judges.names(), (&topic.values, values));
+    let (names, change) = (judges.names(), ConfigChange { before: &topic.values, after: values });
     module_keys::check_change(&names, change, &topic.known_inactive_keys(&names), false)?;
     topic_config::check_lengths(change)?;
     check_selected(judges, &topic.config, &TopicConfig::read(values)?)

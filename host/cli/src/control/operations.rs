@@ -15,15 +15,16 @@ use super::server::Handler;
 use super::{Operation, Response};
 
 /// Returns a function that processes requests with these modules and the topics that select them. Requests to leave the cluster
-/// are passed on.
+/// are passed on, with true for a dry run.
 pub(crate) fn handler(
     modules: Arc<Modules>,
     choosing: impl Topics + Send + Sync + 'static,
-    leave: impl Fn(&dyn Requester) -> Response + Send + Sync + 'static,
+    leave: impl Fn(bool, &dyn Requester) -> Response + Send + Sync + 'static,
 ) -> Arc<Handler> {
     Arc::new(move |ask, module, requester| match ask {
-        Operation::Leave => leave(requester),
-        ask => perform(&modules, &choosing, (ask, &module), requester),
+        Operation::Leave => leave(false, requester),
+        Operation::CheckLeave => leave(true, requester),
+        ask => perform(&modules, &choosing, ask, &module, requester),
     })
 }
 
@@ -36,7 +37,7 @@ pub(crate) fn of_gateway(
         Operation::Status => done(modules.status()),
         Operation::History { name } => ended(modules.history(&name)),
         ask => match topics() {
-            Ok(topics) => perform(&modules, &*topics, (ask, &module), requester),
+            Ok(topics) => perform(&modules, &*topics, ask, &module, requester),
             Err(error) => Response::Failed(format!("{error:#}")),
         },
     })
@@ -45,14 +46,19 @@ pub(crate) fn of_gateway(
 fn perform(
     modules: &Modules,
     choosing: &dyn Topics,
-    (ask, module): (Operation, &[u8]),
+    ask: Operation,
+    module: &[u8],
     requester: &dyn Requester,
 ) -> Response {
     match ask {
-        Operation::Leave => Response::Wrong("only a host can leave a cluster".to_owned()),
+        Operation::Leave | Operation::CheckLeave => {
+            Response::Wrong("only a host can leave a cluster".to_owned())
+        }
         Operation::Status => done(modules.status()),
         Operation::History { name } => ended(modules.history(&name)),
-        Operation::Rollback { name, force } => ended(modules.roll_back(&name, force, choosing, requester)),
+        Operation::Rollback { name, force, dry_run } => {
+            ended(modules.roll_back_or_check(&name, force, dry_run, choosing, requester))
+        }
         Operation::Swap { name, kafka, shadow, dry_run, force, .. } => {
             let swap = Swap { name: &name, module, kafka, shadow: shadow.map(bound), dry_run, force };
             ended(modules.swap(&swap, choosing, requester))
@@ -70,9 +76,9 @@ fn perform(
                 modules.deploy(&deployment, choosing, requester)
             }))
         }
-        Operation::Remove { name, topics, exclude } => deployed(
+        Operation::Remove { name, topics, exclude, dry_run } => deployed(
             select(&topics, &exclude, choosing, requester)
-                .and_then(|topics| modules.remove(&name, &topics, choosing, requester)),
+                .and_then(|topics| modules.remove_or_check(&name, &topics, dry_run, choosing, requester)),
         ),
     }
 }

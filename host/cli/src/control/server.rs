@@ -46,6 +46,13 @@ const REFUSED_LINGER: Duration = Duration::from_secs(1);
 /// The minimum length of a token. The token is the only protection of the modules against access over the network.
 const TOKEN_LEN_MIN: usize = 16;
 
+/// The numbers of requests that can be read, and processed, at the same time.
+#[derive(Clone, Copy)]
+struct Capacity {
+    reading: usize,
+    processing: usize,
+}
+
 /// A TCP address, and the digest of the token that clients must send.
 #[derive(Debug)]
 pub(crate) struct Remote {
@@ -246,18 +253,18 @@ impl Requester for Connection {
 
 impl Service {
     fn local(handler: Arc<Handler>) -> Self {
-        Self::new(handler, None, REQUEST_MAX, (16, 8))
+        Self::new(handler, None, REQUEST_MAX, Capacity { reading: 16, processing: 8 })
     }
 
     fn remote(handler: Arc<Handler>, token: Digest) -> Self {
-        Self::new(handler, Some(token), REMOTE_REQUEST_MAX, (8, 4))
+        Self::new(handler, Some(token), REMOTE_REQUEST_MAX, Capacity { reading: 8, processing: 4 })
     }
 
     fn new(
         handler: Arc<Handler>,
         token: Option<Digest>,
         request_max: Duration,
-        (reading, processing): (usize, usize),
+        Capacity { reading, processing }: Capacity,
     ) -> Self {
         let [reading, processing, refused] = [reading, processing, REFUSED_MAX].map(Semaphore::new);
         Self { handler, token, request_max, reading, processing, refused }

@@ -84,7 +84,7 @@ impl Loaded {
         let mirror = mirror(Arc::clone(&self.modules));
         let Some(folder) = &self.folder else { return mirror.await };
         self.modules.remove_unneeded();
-        let handler = operations::handler(self.modules, self.admission, |_| {
+        let handler = operations::handler(self.modules, self.admission, |_, _| {
             Response::Wrong("this is a mirror, which has not joined a cluster".to_owned())
         });
         let control = Control::start(folder.path(), self.remote, handler).await?;

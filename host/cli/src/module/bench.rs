@@ -1,5 +1,6 @@
 //! `verbatim module bench`: measures the cost of judging with a module.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -17,6 +18,8 @@ use super::samples::Samples;
 
 /// The maximum number of sample records that are measured.
 const SAMPLES_MAX: usize = 1_000;
+/// The possible times of a measurement.
+const TIMES: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3_600);
 
 /// Measure the cost of judging with a module, compared with the built-in rules
 #[derive(Debug, Args)]
@@ -26,8 +29,11 @@ pub(crate) struct Bench {
     /// Number of rounds to measure, after one warm-up round
     #[arg(long, value_name = "N", default_value_t = 11, value_parser = value_parser!(u32).range(1..=1000))]
     rounds: u32,
-    /// Total time to spend judging, in seconds or with a unit; preparing the calls takes about the same time again
-    #[arg(long, value_name = "N", default_value = "4", value_parser = seconds)]
+    /// Total time to spend judging; preparing the calls takes about the same time again [default: 4s]
+    #[arg(long, value_name = "MS", value_parser = millis)]
+    time_ms: Option<Duration>,
+    /// The same in seconds
+    #[arg(long, value_name = "N", default_value = "4", value_parser = seconds, conflicts_with = "time_ms")]
     seconds: Duration,
     #[command(flatten)]
     samples: Samples,
@@ -57,8 +63,12 @@ struct Benched<'a> {
 
 fn seconds(text: &str) -> Result<Duration, &'static str> {
     let time = text.parse().map(Duration::from_secs).or_else(|_| text.parse().map(Millis::duration));
-    let allowed = Duration::from_secs(1)..=Duration::from_secs(3_600);
-    time.ok().filter(|time| allowed.contains(time)).ok_or("expected 1 to 3600 seconds, such as 30, 30s or 5m")
+    time.ok().filter(|time| TIMES.contains(time)).ok_or("expected 1 to 3600 seconds, such as 30, 30s or 5m")
+}
+
+fn millis(text: &str) -> Result<Duration, &'static str> {
+    let time = text.parse().map(Millis::duration);
+    time.ok().filter(|time| TIMES.contains(time)).ok_or("expected 1s to 1h, such as 1500, 30s or 5m")
 }
 
 impl Bench {
@@ -72,14 +82,15 @@ impl Bench {
             |sample: &Sample| !matches!(sample.fate(judge.as_mut()), Fate::Refused(_) | Fate::Failed(_));
         let samples: Option<Vec<Sample>> = samples
             .map(|all| all.iter().map(|(_, sample)| sample).filter(is_stored).take(SAMPLES_MAX).collect());
+        let total_time = self.time_ms.unwrap_or(self.seconds);
         let cases = match &samples {
-            None => harness::bench(judge.as_mut(), native.as_mut(), self.rounds, self.seconds),
+            None => harness::bench(judge.as_mut(), native.as_mut(), self.rounds, total_time),
             Some(samples) => {
                 let measured = harness::bench_samples(
                     judge.as_mut(),
                     native.as_mut(),
                     samples,
-                    (self.rounds, self.seconds),
+                    (self.rounds, total_time),
                 );
                 vec![measured.context(
                     "the module accepts none of the sample records: `verbatim module test` shows why",

@@ -53,6 +53,9 @@ pub(crate) struct Remove {
     /// Leave out the topics whose whole name matches one of these regular expressions
     #[arg(long, value_name = "PATTERN,..", requires = "topics")]
     exclude: Vec<String>,
+    /// Perform all checks, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     host: ModulesAddress,
 }
@@ -80,7 +83,8 @@ impl Deploy {
 
 impl Remove {
     pub(crate) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
-        let ask = Operation::Remove { name: self.name, topics: self.topics, exclude: self.exclude };
+        let Self { name, topics, exclude, dry_run, .. } = self;
+        let ask = Operation::Remove { name, topics, exclude, dry_run };
         let done = self.host.request(file.data.as_deref(), ask, &[], print_progress(output))?;
         output.write("removal", &done, || swapped(&done))
     }

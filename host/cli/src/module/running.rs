@@ -58,6 +58,9 @@ pub(crate) struct Rollback {
     /// --help`
     #[arg(long)]
     force: bool,
+    /// Perform all checks, and change nothing
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     host: ModulesAddress,
 }
@@ -96,12 +99,8 @@ impl Status {
 
 impl Rollback {
     pub(crate) fn run(self, file: &ServeOptions, output: Output) -> anyhow::Result<()> {
-        let done = self.host.request(
-            file.data.as_deref(),
-            Operation::Rollback { name: self.name, force: self.force },
-            &[],
-            print_progress(output),
-        )?;
+        let ask = Operation::Rollback { name: self.name, force: self.force, dry_run: self.dry_run };
+        let done = self.host.request(file.data.as_deref(), ask, &[], print_progress(output))?;
         output.write("rollback", &done, || swapped(&done))
     }
 }

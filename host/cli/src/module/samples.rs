@@ -35,10 +35,10 @@ const VALUE_CHARS_MAX: usize = 60;
 #[derive(Debug, Args)]
 pub(super) struct Samples {
     /// File with sample records, one value in each line
-    #[arg(long, value_name = "FILE", conflicts_with = "topic")]
+    #[arg(long, value_name = "FILE", conflicts_with = "topic", visible_alias = "records-file")]
     records: Option<PathBuf>,
     /// Topic of any Kafka cluster whose latest records are the samples; see --bootstrap-server
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, alias = "topics", value_name = "NAME")]
     topic: Option<String>,
     /// Number of the latest offsets to read from that topic, divided among its partitions [default: 1000]
     #[arg(long, value_name = "N", requires = "topic", value_parser = value_parser!(u32).range(1..=1_000_000))]

@@ -17,11 +17,16 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Sends the response to a request: progress messages, then a final one.
 type Responses = UnboundedSender<Response>;
 
+struct Request {
+    dry_run: bool,
+    responses: Responses,
+}
+
 /// Passes requests on to the task that runs the host.
-pub(super) struct Requests(UnboundedSender<Responses>);
+pub(super) struct Requests(UnboundedSender<Request>);
 
 /// Receives the requests.
-pub(super) struct Requested(UnboundedReceiver<Responses>);
+pub(super) struct Requested(UnboundedReceiver<Request>);
 
 pub(super) fn requests() -> (Requests, Requested) {
     let (sender, receiver) = unbounded_channel();
@@ -31,9 +36,9 @@ pub(super) fn requests() -> (Requests, Requested) {
 impl Requests {
     /// Requests to leave the cluster, and waits for the result. If the client disconnects while partitions are being moved, the
     /// host stays.
-    pub(super) fn request(&self, requester: &dyn Requester) -> Response {
+    pub(super) fn request(&self, dry_run: bool, requester: &dyn Requester) -> Response {
         let (responses, mut answered) = unbounded_channel();
-        if self.0.send(responses).is_err() {
+        if self.0.send(Request { dry_run, responses }).is_err() {
             return Response::Failed("the host is shutting down".to_owned());
         }
         while !requester.is_disconnected() {
@@ -58,7 +63,16 @@ impl Requested {
     /// Waits for requests until one succeeds in moving all partitions to other brokers.
     pub(super) async fn moved_away(&mut self, broker: &Broker) -> Leaving {
         loop {
-            let Some(responses) = self.0.recv().await else { std::future::pending().await };
+            let Some(Request { dry_run, responses }) = self.0.recv().await else {
+                std::future::pending().await
+            };
+            if dry_run {
+                let _ = responses.send(match broker.check_departure().await {
+                    Ok(count) => Response::Done(serde_json::json!({ "partitions": count, "left": false })),
+                    Err(error) => Response::Failed(error.to_string()),
+                });
+                continue;
+            }
             let report = |left: usize, awaited: &BTreeSet<i32>| {
                 let awaited: Vec<String> = awaited.iter().map(ToString::to_string).collect();
                 let text = match awaited.as_slice() {

@@ -64,7 +64,7 @@ pub(crate) struct VerifyOptions {
     #[arg(long, env = "VERBATIM_VERIFY_ALLOW_REDACTED")]
     allow_redacted: bool,
     /// Compare only the records that consumers read, as for direct copies; batches, leader epochs and producer ids may differ
-    #[arg(long, env = "VERBATIM_VERIFY_RECORDS")]
+    #[arg(long, visible_alias = "by-records", env = "VERBATIM_VERIFY_RECORDS")]
     pub(super) records: bool,
     /// Compare only this fraction of the offsets, such as 0.01 or 1%, in randomly selected windows
     #[arg(long, env = "VERBATIM_VERIFY_SAMPLE", value_name = "FRACTION")]

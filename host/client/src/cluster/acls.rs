@@ -10,6 +10,7 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::protocol::StrBytes;
 
+use super::groups::refuse;
 use super::{Cluster, ClusterError, is_passing};
 
 /// The number that matches every value in a filter.
@@ -124,7 +125,7 @@ impl Cluster {
             .with_operation(ANY)
             .with_permission_type(ANY);
         let response = self.call_any(what, 1, &request, |response| response.error_code).await?;
-        accepted(what, response.error_code)?;
+        refuse(what, response.error_code)?;
         let mut acls = BTreeSet::new();
         for resource in response.resources {
             let pattern = resource.pattern_type;
@@ -154,7 +155,7 @@ impl Cluster {
         let request = DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
         let operations = match self.call_any(what, 0, &request, |response| response.error_code).await {
             Ok(response) => {
-                accepted(what, response.error_code).map(|()| response.cluster_authorized_operations)?
+                refuse(what, response.error_code).map(|()| response.cluster_authorized_operations)?
             }
             // Kafka 2.3 to 2.7 and Redpanda 24 have the field in Metadata.
             Err(ClusterError::Unsupported(_)) => {
@@ -169,7 +170,7 @@ impl Cluster {
         if operations < 0 || operations & (1 << ALTER) != 0 {
             return Ok(());
         }
-        accepted("CreateAcls", ErrorCode::ClusterAuthorizationFailed.number())
+        refuse("CreateAcls", ErrorCode::ClusterAuthorizationFailed.number())
     }
 
     /// Creates ACLs in one request, and returns the result for each.
@@ -215,11 +216,6 @@ impl Cluster {
     }
 }
 
-/// Converts the error code of a whole request.
-pub(super) fn accepted(what: &str, code: i16) -> Result<(), ClusterError> {
-    if code == 0 { Ok(()) } else { Err(ClusterError::Refused { what: what.to_owned(), code }) }
-}
-
 /// Returns the first retriable error code, or 0.
 pub(super) fn retriable(mut codes: impl Iterator<Item = i16>) -> i16 {
     codes.find(|code| is_passing(*code)).unwrap_or(0)
@@ -237,7 +233,7 @@ pub(super) fn outcomes(
     }
     let outcome = |(code, message): (i16, Option<StrBytes>)| match message.filter(|text| !text.is_empty()) {
         _ if code == 0 || code == ErrorCode::ClusterAuthorizationFailed.number() => {
-            accepted(what, code).map(Ok)
+            refuse(what, code).map(Ok)
         }
         Some(message) => Ok(Err(message.to_string())),
         None => Ok(Err(describe(code))),

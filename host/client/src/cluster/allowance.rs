@@ -4,9 +4,10 @@
 //! send a smaller one instead (KAFKA-9677). So requests shrink if responses are discarded for some seconds, and grow again
 //! with data. Shorter pauses are normal for a client at its quota.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::lock;
 use tokio::time::Instant;
 
 /// The minimum size of a request in bytes. The first batch is returned whole in any case.
@@ -18,7 +19,7 @@ const WINDOW_SECONDS: u64 = 10;
 
 /// The maximum size of a response to Fetch.
 #[derive(Debug, Default)]
-pub(crate) struct Allowance(Mutex<State>);
+pub(crate) struct FetchSizeLimit(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -28,7 +29,7 @@ struct State {
     discarded_since: Option<Instant>,
 }
 
-impl Allowance {
+impl FetchSizeLimit {
     /// The time without data after which a quota is reported.
     pub(crate) const STARVED_AFTER: Duration = Duration::from_secs(60);
     /// The reason in that report.
@@ -55,6 +56,6 @@ impl Allowance {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }

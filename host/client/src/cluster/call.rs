@@ -214,9 +214,11 @@ impl Cluster {
     /// else to the controller.
     pub(super) async fn read_and_change<A: RequestBody, B: RequestBody>(
         &self,
-        (node, what): (Option<i32>, &str),
+        node: Option<i32>,
+        what: &str,
         read: impl Fn(i16) -> A,
-        (version_min, change): (i16, &B),
+        version_min: i16,
+        change: &B,
     ) -> Result<(A::Response, B::Response), ClusterError> {
         let read = &read;
         self.repeat(what.to_owned(), |refresh| async move {

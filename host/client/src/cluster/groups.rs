@@ -171,7 +171,7 @@ impl Cluster {
         Box::pin(async move {
             let what = format!("deletion of group {group}");
             let request = DeleteGroupsRequest::default().with_groups_names(vec![group_id(group)]);
-            let response = self.delete_offsets((node, group), &what, &request).await?;
+            let response = self.delete_offsets(node, group, &what, &request).await?;
             refuse_unless_absent(&what, response.results.first().map_or(NOT_ANSWERED, |one| one.error_code))
         })
     }
@@ -198,7 +198,7 @@ impl Cluster {
             };
             let topics = partitions.chunk_by(|one, other| one.topic == other.topic).map(topic).collect();
             let request = OffsetDeleteRequest::default().with_group_id(group_id(group)).with_topics(topics);
-            let response = self.delete_offsets((node, group), &what, &request).await?;
+            let response = self.delete_offsets(node, group, &what, &request).await?;
             let codes = response.topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.error_code);
             [response.error_code]
                 .into_iter()

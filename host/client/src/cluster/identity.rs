@@ -1,7 +1,7 @@
 //! Checks that each broker belongs to the cluster that named it. An advertised address such as `localhost:9092` can lead
 //! to a broker of any other cluster.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -10,7 +10,7 @@ use verbatim_net::client::{ClientConfig, ClientError, Connection};
 use verbatim_protocol::messages::MetadataRequest;
 
 use super::{Cluster, ClusterError, Topics};
-use crate::BoxFuture;
+use crate::{BoxFuture, lock};
 
 /// The first version of Metadata with the cluster id.
 const CLUSTER_ID_FROM: i16 = 2;
@@ -62,7 +62,7 @@ impl Identity {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<Origin>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

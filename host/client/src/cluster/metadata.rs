@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use verbatim_protocol::error::ErrorCode;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -13,7 +13,7 @@ use super::link::Link;
 use super::tries::Fault;
 use super::types::{At, ClusterError, Partition, PartitionInfo, TopicInfo, Topics};
 use super::{Cluster, ask};
-use crate::BoxFuture;
+use crate::{BoxFuture, lock};
 
 /// The first version that does not create the requested topics.
 const VERSION_MIN: i16 = 4;
@@ -22,7 +22,7 @@ const STALE_EPOCHS_MAX: i32 = 64;
 
 /// Metadata requests. Callers that arrive during a request share the next one.
 #[derive(Debug, Default)]
-pub(super) struct Asked {
+pub(super) struct MetadataRequests {
     /// The number of started requests.
     begun: AtomicU64,
     /// Topics for which callers are waiting.
@@ -180,8 +180,4 @@ impl Cluster {
             Ok(())
         })
     }
-}
-
-fn lock(wanted: &Mutex<BTreeSet<String>>) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
-    wanted.lock().unwrap_or_else(PoisonError::into_inner)
 }

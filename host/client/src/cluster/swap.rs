@@ -32,7 +32,7 @@ impl Cluster {
         Box::pin(async move {
             let read = |_| ask::describe_configs(&[topic], None);
             let (mut before, response) =
-                self.read_and_change((None, "IncrementalAlterConfigs"), read, (0, change)).await?;
+                self.read_and_change(None, "IncrementalAlterConfigs", read, 0, change).await?;
             Ok((TopicSettings::of(topic, before.results.pop()).ok(), response))
         })
     }
@@ -49,14 +49,14 @@ impl Cluster {
         changes: &'a [(i64, GroupOffset)],
     ) -> BoxFuture<'a, Result<Vec<Option<i16>>, ClusterError>> {
         Box::pin(async move {
-            let (codes, mut repairs) = self.swap_once((node, group), changes).await?;
+            let (codes, mut repairs) = self.swap_once(node, group, changes).await?;
             let results = changes.iter().zip(codes).map(|((_, ours), code)| {
                 repairs.iter().all(|(_, theirs)| theirs.partition != ours.partition).then_some(code)
             });
             let results = results.collect();
             for _ in 0..REPAIRS_MAX {
                 if !repairs.is_empty() {
-                    repairs = self.without_permit().swap_once((node, group), &repairs).await?.1;
+                    repairs = self.without_permit().swap_once(node, group, &repairs).await?.1;
                 }
             }
             Ok(results)
@@ -66,13 +66,14 @@ impl Cluster {
     /// Sends a request that deletes offsets of a group. If the permit has ended by then, they are committed again.
     pub(super) async fn delete_offsets<R: RequestBody>(
         &self,
-        (node, group): (i32, &str),
+        node: i32,
+        group: &str,
         what: &str,
         request: &R,
     ) -> Result<R::Response, ClusterError> {
         let Some(permit) = &self.permit else { return self.call_broker(node, what, 0, request, |_| 0).await };
         let (before, response) =
-            self.read_and_change((Some(node), what), |version| fetch(group, version), (0, request)).await?;
+            self.read_and_change(Some(node), what, |version| fetch(group, version), 0, request).await?;
         if let Err(error) = permit.check().await {
             let deleted = Vec::from_iter(read_offsets(before).into_iter().map(|one| (-1, one)));
             self.without_permit().swap_group_offsets((node, group), &deleted).await?;
@@ -84,14 +85,14 @@ impl Cluster {
     /// Returns the error codes, and the changes that restore the commits of others.
     async fn swap_once(
         &self,
-        (node, group): (i32, &str),
+        node: i32,
+        group: &str,
         changes: &[(i64, GroupOffset)],
     ) -> Result<(Vec<i16>, Vec<(i64, GroupOffset)>), ClusterError> {
         let read = |version| fetch(group, version);
         let what = format!("OffsetCommit of group {group}");
         let request = commit(group, &Vec::from_iter(changes.iter().map(|(_, ours)| ours.clone())));
-        let (before, response) =
-            self.read_and_change((Some(node), &what), read, (EPOCHS_FROM, &request)).await?;
+        let (before, response) = self.read_and_change(Some(node), &what, read, EPOCHS_FROM, &request).await?;
         let codes = commit_codes(&what, &response, changes.len())?;
         let mut before: BTreeMap<Partition, GroupOffset> =
             read_offsets(before).into_iter().map(|one| (one.partition.clone(), one)).collect();

@@ -57,7 +57,7 @@ impl From<ClientError> for Fault {
 
 /// The attempts of one request.
 #[derive(Debug)]
-pub(crate) struct Tries<'a> {
+pub(crate) struct RetryState<'a> {
     config: &'a ClusterConfig,
     what: String,
     failures: u32,
@@ -65,7 +65,7 @@ pub(crate) struct Tries<'a> {
     pause: Duration,
 }
 
-impl<'a> Tries<'a> {
+impl<'a> RetryState<'a> {
     pub(crate) fn new(config: &'a ClusterConfig, what: String) -> Self {
         Self { config, what, failures: 0, unknown: 0, pause: config.pause_min }
     }

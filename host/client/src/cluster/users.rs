@@ -9,7 +9,8 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::protocol::StrBytes;
 
-use super::acls::{Outcome, accepted, outcomes, retriable};
+use super::acls::{Outcome, outcomes, retriable};
+use super::groups::refuse;
 use super::{Cluster, ClusterError};
 
 /// A quota without its value.
@@ -31,12 +32,12 @@ impl Cluster {
         let what = "DescribeUserScramCredentials";
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
         let response = self.call_any(what, 0, &request, |response| response.error_code).await?;
-        accepted(what, response.error_code)?;
+        refuse(what, response.error_code)?;
         let mut users = BTreeMap::new();
         for one in
             response.results.iter().filter(|one| one.error_code != ErrorCode::ResourceNotFound.number())
         {
-            accepted(what, one.error_code)?;
+            refuse(what, one.error_code)?;
             let infos = one.credential_infos.iter();
             users.extend(infos.map(|info| ((one.user.to_string(), info.mechanism), info.iterations)));
         }
@@ -50,7 +51,7 @@ impl Cluster {
     pub async fn quotas(&self) -> Result<BTreeMap<Quota, f64>, ClusterError> {
         let (what, request) = ("DescribeClientQuotas", DescribeClientQuotasRequest::default());
         let response = self.call_any(what, 0, &request, |response| response.error_code).await?;
-        accepted(what, response.error_code)?;
+        refuse(what, response.error_code)?;
         let mut quotas = BTreeMap::new();
         for entry in response.entries.unwrap_or_default() {
             let entity = entity(entry.entity.into_iter().map(|part| (part.entity_type, part.entity_name)));

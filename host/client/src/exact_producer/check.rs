@@ -102,11 +102,11 @@ async fn sound(
     })?;
     let begun = Instant::now();
     let mut topic = topics.exact(connection, target, None).await?;
-    let mut found = probe(connection, target, (version, topic.id), timeout_ms).await;
+    let mut found = probe(connection, target, version, topic.id, timeout_ms).await;
     if topic.at < begun && matches!(found, Err(Stop::Checked(Checked::Fatal(_)))) {
         // The topic may have been deleted or re-created since.
         topic = topics.exact(connection, target, Some(topic.at)).await?;
-        found = probe(connection, target, (version, topic.id), timeout_ms).await;
+        found = probe(connection, target, version, topic.id, timeout_ms).await;
     }
     Ok(Checked::Sound { topic_id: topic.id, found: found? })
 }
@@ -114,7 +114,8 @@ async fn sound(
 async fn probe(
     connection: &Connection,
     target: &Target,
-    (version, topic_id): (i16, Uuid),
+    version: i16,
+    topic_id: Uuid,
     timeout_ms: i32,
 ) -> Result<TargetState, Stop> {
     let tag = RequestTag {

@@ -72,7 +72,7 @@ struct Link {
 type ResponseFuture = Pin<Box<dyn Future<Output = Result<ProduceResponse, ClientError>> + Send>>;
 
 /// A request in flight.
-struct Flight {
+struct InFlightRequest {
     parts: Vec<Part>,
     response: ResponseFuture,
 }
@@ -96,7 +96,7 @@ pub(super) struct Driver {
     ready: VecDeque<QueueId>,
     listed: BTreeSet<QueueId>,
     link: Option<Link>,
-    flights: VecDeque<Flight>,
+    flights: VecDeque<InFlightRequest>,
     tasks: JoinSet<Event>,
     connecting: bool,
     throttled: bool,
@@ -358,7 +358,9 @@ impl Driver {
             let waited = self.config.client.answer_max;
             let submitted = timeout(waited, connection.submit_produce(version, request)).await;
             match submitted.unwrap_or(Err(ClientError::Timeout { what: "room for a request", waited })) {
-                Ok(response) => self.flights.push_back(Flight { parts, response: Box::pin(response) }),
+                Ok(response) => {
+                    self.flights.push_back(InFlightRequest { parts, response: Box::pin(response) })
+                }
                 Err(error) => return self.lose(&error.to_string()),
             }
         }
@@ -419,7 +421,7 @@ fn by_partition(response: ProduceResponse) -> HashMap<(TopicKey, i32), Partition
 }
 
 /// Returns the response to the oldest request, or waits forever if there is none. Cancel safe.
-async fn front(flights: &mut VecDeque<Flight>) -> Result<ProduceResponse, ClientError> {
+async fn front(flights: &mut VecDeque<InFlightRequest>) -> Result<ProduceResponse, ClientError> {
     match flights.front_mut() {
         Some(flight) => flight.response.as_mut().await,
         None => pending().await,

@@ -37,7 +37,7 @@ pub(super) enum Purpose {
 }
 
 /// The pause after which the target must be checked, if a check is needed.
-pub(super) type Wish = Option<Duration>;
+pub(super) type CheckDelay = Option<Duration>;
 
 #[derive(Debug)]
 enum State {
@@ -193,7 +193,7 @@ impl PartitionQueue {
     }
 
     /// Processes a response. Ignores a response to a piece that was given up.
-    pub(super) fn response(&mut self, serial: u64, verdict: &Verdict, config: &Config) -> Wish {
+    pub(super) fn response(&mut self, serial: u64, verdict: &Verdict, config: &Config) -> CheckDelay {
         let piece = self.sent.pop_front_if(|piece| piece.serial == serial)?;
         if let State::Comparing(found) = self.state {
             return self.compared(found, verdict, config);
@@ -234,7 +234,7 @@ impl PartitionQueue {
     }
 
     /// Processes the result of a check. Returns the pause before the next one, if one is needed.
-    pub(super) fn checked(&mut self, checked: Checked, config: &Config) -> Wish {
+    pub(super) fn checked(&mut self, checked: Checked, config: &Config) -> CheckDelay {
         let recreated = |id: &Uuid| !self.topic_id.is_nil() && !id.is_nil() && *id != self.topic_id;
         let (topic_id, found) = match checked {
             Checked::Sound { topic_id, .. } if recreated(&topic_id) => {
@@ -337,7 +337,7 @@ impl PartitionQueue {
 
     /// Determines the next action after a response. Once no piece is in flight, continues from the host's
     /// position.
-    fn proceed(&mut self, config: &Config) -> Wish {
+    fn proceed(&mut self, config: &Config) -> CheckDelay {
         if self.sent.is_empty() {
             match std::mem::replace(&mut self.state, State::Running) {
                 State::Draining(Why::Position(found)) => {
@@ -373,7 +373,7 @@ impl PartitionQueue {
         self.state = State::Comparing(found);
     }
 
-    fn compared(&mut self, found: TargetState, verdict: &Verdict, config: &Config) -> Wish {
+    fn compared(&mut self, found: TargetState, verdict: &Verdict, config: &Config) -> CheckDelay {
         let diverged = verdict.tag.and_then(|tag| tag.diverged);
         match class(verdict.code, &verdict.message, diverged) {
             Class::Passing => {
@@ -452,7 +452,7 @@ impl PartitionQueue {
     }
 
     /// Starts a resumption that waited for the pieces to be settled.
-    fn after_halt(&mut self) -> Wish {
+    fn after_halt(&mut self) -> CheckDelay {
         (!self.has_work() && !self.is_checking() && self.idle()).then_some(Duration::ZERO)
     }
 

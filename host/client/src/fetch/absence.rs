@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::exchange::PartitionFetch;
 use super::settle::{Circumstances, LATER};
 use super::shared::Shared;
-use super::states::{Line, Patience, Phase, Raw};
+use super::states::{FollowedPartition, Phase, Raw, ReadWait};
 use super::{FetchPosition, Leader, Stop};
 use crate::cluster::ClusterError;
 use crate::exact_producer::EpochEnd;
@@ -23,7 +23,7 @@ enum Absence {
     /// The log has none up to its end.
     Gap,
     /// The leader may need more time.
-    Slow(Patience),
+    Slow(ReadWait),
     /// The leader had enough time, but nothing shows that there is a gap.
     Unexplained(ClusterError),
     /// The log was truncated below the position. It has this epoch instead.
@@ -51,8 +51,8 @@ impl Shared {
                 Ok(Absence::Unexplained(error)) if line.incarnation.is_some() => {
                     line.stop(Stop::Failed(error))
                 }
-                Ok(Absence::Unexplained(_)) => line.explained(ask.place, leader, (end, again), false),
-                Ok(Absence::Gap) => line.explained(ask.place, leader, (end, again), about.proves),
+                Ok(Absence::Unexplained(_)) => line.explained(ask.place, leader, end, again, false),
+                Ok(Absence::Gap) => line.explained(ask.place, leader, end, again, about.proves),
                 Ok(Absence::Truncated(end)) if end.epoch < 0 => line.stop(Stop::OutOfRange),
                 Ok(Absence::Truncated(EpochEnd { epoch, end })) => line.stop(Stop::Diverging { epoch, end }),
                 Ok(Absence::Moved) => shared.find(ask.line, ask.generation, LATER, true),
@@ -71,7 +71,7 @@ impl Shared {
         if let Some(doubt) = self.cluster.doubt_gap(&ask.partition, offset..end, about.waited).await? {
             let until = doubt.until;
             let wait = doubt.next_wait(&ask.partition, about.waited);
-            return Ok(wait.map_or_else(Absence::Unexplained, |wait| Absence::Slow(Patience { wait, until })));
+            return Ok(wait.map_or_else(Absence::Unexplained, |wait| Absence::Slow(ReadWait { wait, until })));
         }
         if !about.proves || about.notices_truncation || last_epoch < 0 {
             return Ok(Absence::Gap);
@@ -84,15 +84,9 @@ impl Shared {
     }
 }
 
-impl Line {
+impl FollowedPartition {
     /// Records that the missing data up to an end needs no further requests for some time, and tells the reader.
-    fn explained(
-        &mut self,
-        place: FetchPosition,
-        leader: Leader,
-        (end, time): (i64, Duration),
-        is_proved: bool,
-    ) {
+    fn explained(&mut self, place: FetchPosition, leader: Leader, end: i64, time: Duration, is_proved: bool) {
         self.explained = Some((end, Instant::now() + time));
         self.patience = None;
         self.phase = Phase::Full;

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use verbatim_net::client::{ClientError, Connection};
 
 use super::examine::{self, examine};
-use super::exchange::{PartitionFetch, Response, Terms, exchange};
+use super::exchange::{FetchParams, PartitionFetch, Response, exchange};
 use super::incarnation::Sent;
 use super::memory;
 use super::shared::Shared;
@@ -181,7 +181,7 @@ impl FetchConnection {
         // The response contains at least one batch in any case.
         let bytes_max = bytes.min(room.bytes()).max(1);
         let (read_committed, formats) = (self.shared.read_committed, self.shared.cluster.formats());
-        let terms = Terms { wait, bytes_min, bytes_max, read_committed, formats };
+        let terms = FetchParams { wait, bytes_min, bytes_max, read_committed, formats };
         match self.exchange(&asks, terms).await {
             Ok((sent, response)) => {
                 let read = response.bytes.saturating_add(response.other_bytes);
@@ -213,7 +213,11 @@ impl FetchConnection {
         }
     }
 
-    async fn exchange(&mut self, asks: &[PartitionFetch], terms: Terms) -> Result<(Sent, Response), Fault> {
+    async fn exchange(
+        &mut self,
+        asks: &[PartitionFetch],
+        terms: FetchParams,
+    ) -> Result<(Sent, Response), Fault> {
         let link = match self.link.take().filter(|link| !link.connection.is_closed()) {
             Some(link) => link,
             None => self.dial().await?,
@@ -222,7 +226,7 @@ impl FetchConnection {
         let response = async {
             let mut response = exchange(&link.connection, asks, terms).await?;
             let wait = terms.wait.max(examine::WAIT_MIN);
-            let terms = Terms {
+            let terms = FetchParams {
                 wait,
                 bytes_min: 1,
                 bytes_max: self.response_bytes(),

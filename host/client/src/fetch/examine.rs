@@ -18,9 +18,9 @@ use verbatim_protocol::messages::{MetadataRequest, TopicName};
 use verbatim_protocol::protocol::StrBytes;
 
 use super::FetchPosition;
-use super::exchange::{PartitionFetch, PartitionResult, Response, Terms, exchange};
+use super::exchange::{FetchParams, PartitionFetch, PartitionResult, Response, exchange};
 use super::witness::{Examined, Origin, Witness};
-use crate::cluster::Allowance;
+use crate::cluster::FetchSizeLimit;
 
 /// The minimum time that a leader gets to read a witness, which may be in remote storage.
 pub(super) const WAIT_MIN: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ pub(super) async fn examine(
     connection: &Connection,
     asks: &[PartitionFetch],
     response: &mut Response,
-    terms: Terms,
+    terms: FetchParams,
 ) -> Result<(), ClientError> {
     let all = asks.iter().zip(&response.found).enumerate();
     let news: Vec<(usize, &PartitionFetch, Witness)> = all
@@ -99,7 +99,7 @@ async fn fetch_witnesses(
     connection: &Connection,
     mut pending: Vec<(usize, Header, PartitionFetch)>,
     response: &mut Response,
-    mut terms: Terms,
+    mut terms: FetchParams,
 ) -> Result<(), ClientError> {
     let (begun, mut throttle) = (Instant::now(), response.throttle);
     while !pending.is_empty() {
@@ -110,7 +110,7 @@ async fn fetch_witnesses(
         let again = exchange(connection, &asks, terms).await?;
         response.other_bytes = response.other_bytes.saturating_add(again.bytes);
         throttle = again.throttle;
-        if again.is_withheld() && begun.elapsed() < Allowance::STARVED_AFTER {
+        if again.is_withheld() && begun.elapsed() < FetchSizeLimit::STARVED_AFTER {
             terms.bytes_max = (terms.bytes_max / 2).max(1);
             continue;
         }

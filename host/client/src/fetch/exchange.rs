@@ -45,7 +45,7 @@ pub(super) struct PartitionFetch {
 
 /// The parameters of a request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Terms {
+pub(super) struct FetchParams {
     pub(super) wait: Duration,
     pub(super) bytes_min: i32,
     pub(super) bytes_max: usize,
@@ -118,7 +118,7 @@ pub(super) enum PartitionResult {
 pub(super) async fn exchange(
     connection: &Connection,
     asks: &[PartitionFetch],
-    terms: Terms,
+    terms: FetchParams,
 ) -> Result<Response, ClientError> {
     let mut response = send(connection, asks, terms).await?;
     if terms.formats == Formats::All && response.notices_truncation {
@@ -133,7 +133,7 @@ async fn repeat_without_epochs(
     connection: &Connection,
     asks: &[PartitionFetch],
     response: &mut Response,
-    terms: Terms,
+    terms: FetchParams,
 ) -> Result<(), ClientError> {
     let (results, asks): (Vec<&mut PartitionResult>, Vec<PartitionFetch>) = (response
         .found
@@ -150,7 +150,7 @@ async fn repeat_without_epochs(
         return Ok(());
     }
     let bytes_max = terms.bytes_max.saturating_sub(response.bytes).max(1);
-    let again = send(connection, &asks, Terms { bytes_max, ..terms }).await?;
+    let again = send(connection, &asks, FetchParams { bytes_max, ..terms }).await?;
     results.into_iter().zip(again.found).for_each(|(result, found)| *result = found);
     response.bytes = response.bytes.saturating_add(again.bytes);
     response.throttle = response.throttle.max(again.throttle);
@@ -160,7 +160,7 @@ async fn repeat_without_epochs(
 async fn send(
     connection: &Connection,
     asks: &[PartitionFetch],
-    terms: Terms,
+    terms: FetchParams,
 ) -> Result<Response, ClientError> {
     let has_ids = asks.iter().all(|ask| !ask.topic_id.is_nil());
     let max = if has_ids { ApiKey::Fetch.api().max } else { IDS_FROM.saturating_sub(1) };
@@ -179,7 +179,7 @@ async fn send(
 
 /// Creates a request without a fetch session (session id 0, epoch -1). It names all its partitions, at about
 /// 50 bytes each.
-fn request(asks: &[PartitionFetch], version: i16, terms: Terms) -> FetchRequest {
+fn request(asks: &[PartitionFetch], version: i16, terms: FetchParams) -> FetchRequest {
     let mut topics: Vec<FetchTopic> = Vec::new();
     for ask in asks {
         let partition = FetchPartition::default()

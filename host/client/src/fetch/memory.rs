@@ -20,7 +20,7 @@ pub struct MemoryPermit {
 
 /// The limit for all fetched data.
 #[derive(Debug)]
-pub(super) struct Rooms {
+pub(super) struct FetchMemory {
     permits: Arc<Semaphore>,
     total: u32,
 }
@@ -29,7 +29,7 @@ pub(super) struct Rooms {
 #[derive(Debug)]
 pub(super) struct Reserved(Option<OwnedSemaphorePermit>);
 
-impl Rooms {
+impl FetchMemory {
     pub(super) fn new(bytes: usize) -> Self {
         let most = u32::try_from(Semaphore::MAX_PERMITS).unwrap_or(u32::MAX);
         let total = permits(bytes).clamp(1, most);

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 use verbatim_protocol::error::describe;
 
-use super::exchange::{PartitionFetch, PartitionResult, Terms, exchange};
+use super::exchange::{FetchParams, PartitionFetch, PartitionResult, exchange};
 use super::frames::{Unusable, first_false};
 use super::witness::Witness;
 use super::{FetchPosition, Leader, Stop};
 use crate::BoxFuture;
-use crate::cluster::{Allowance, Cluster, ClusterError, Fault, NO_DATA, Partition};
+use crate::cluster::{Cluster, ClusterError, Fault, FetchSizeLimit, NO_DATA, Partition};
 
 /// The parameters of a single fetch.
 #[derive(Debug, Clone, Copy)]
@@ -74,7 +74,7 @@ impl Cluster {
                 let fault = match found {
                     Ok(Once::Fetched(fetched)) => return Ok(fetched),
                     Ok(Once::Stop(stop)) => return Err(stop),
-                    Ok(Once::Withheld(throttle)) if begun.elapsed() < Allowance::STARVED_AFTER => {
+                    Ok(Once::Withheld(throttle)) if begun.elapsed() < FetchSizeLimit::STARVED_AFTER => {
                         sleep(throttle).await;
                         continue;
                     }
@@ -172,7 +172,7 @@ impl Cluster {
             bytes_max: how.bytes_max,
             witness: Witness::default(),
         };
-        let terms = Terms {
+        let terms = FetchParams {
             wait: how.wait,
             bytes_min: i32::from(!how.wait.is_zero()),
             bytes_max: how.bytes_max.min(self.allowance().bytes()),
@@ -251,7 +251,7 @@ fn once(found: PartitionResult, ask: &PartitionFetch, proves: bool) -> Result<On
 
 /// Creates the stop for a quota that lets no data through.
 pub(super) fn starved(partition: &Partition) -> Stop {
-    let (what, last) = (format!("Fetch of {partition}"), Allowance::STARVED.to_owned());
+    let (what, last) = (format!("Fetch of {partition}"), FetchSizeLimit::STARVED.to_owned());
     Stop::Failed(ClusterError::Unavailable { what, attempts: 1, last })
 }
 
@@ -259,7 +259,7 @@ impl ClusterError {
     /// Returns true if a leader has answered fetches for a long time without the data that it has, for example because of a
     /// quota or of remote storage.
     pub fn is_stall(&self) -> bool {
-        matches!(self, Self::Unavailable { last, .. } if last == Allowance::STARVED || last.starts_with(NO_DATA))
+        matches!(self, Self::Unavailable { last, .. } if last == FetchSizeLimit::STARVED || last.starts_with(NO_DATA))
     }
 }
 

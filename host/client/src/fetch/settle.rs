@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use verbatim_protocol::error::describe;
 
-use super::exchange::{PartitionFetch, PartitionResult, Response, Terms};
+use super::exchange::{FetchParams, PartitionFetch, PartitionResult, Response};
 use super::frames::Unusable;
 use super::incarnation::Sent;
 use super::memory::Reserved;
@@ -14,7 +14,7 @@ use super::once::{old_format, starved};
 use super::shared::Shared;
 use super::states::{ASKED_MAX, PartitionStates, Phase, Raw};
 use super::{FetchPosition, Leader, Stop};
-use crate::cluster::{Allowance, ClusterError, Fault};
+use crate::cluster::{ClusterError, Fault, FetchSizeLimit};
 
 /// The pause before the next fetch of a partition that the response omitted, or whose leader answered
 /// OFFSET_NOT_AVAILABLE.
@@ -47,7 +47,7 @@ impl Shared {
         asks: Vec<PartitionFetch>,
         response: Response,
         room: Reserved,
-        Terms { bytes_max, wait, .. }: Terms,
+        FetchParams { bytes_max, wait, .. }: FetchParams,
         is_alone: bool,
     ) {
         self.cluster.allowance().answered(bytes_max, response.bytes, response.throttle);
@@ -188,7 +188,9 @@ impl Shared {
             }
             PartitionResult::Unusable(Unusable::CutOff(length)) => return self.cut_off(states, ask, length),
             PartitionResult::Missing if is_throttled => {
-                if line.withheld_since.get_or_insert_with(Instant::now).elapsed() < Allowance::STARVED_AFTER {
+                if line.withheld_since.get_or_insert_with(Instant::now).elapsed()
+                    < FetchSizeLimit::STARVED_AFTER
+                {
                     let phase = line.patient_or(Phase::Hot);
                     return self.queue(states, id, phase, true);
                 }

@@ -1,6 +1,6 @@
 //! The state that followed partitions, brokers' tasks and the fetcher's handles share.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -11,12 +11,13 @@ use uuid::Uuid;
 
 use super::frames::first_false;
 use super::incarnation::BrokerIncarnation;
-use super::memory::Rooms;
+use super::memory::FetchMemory;
 use super::rate_limiter::RateLimiter;
-use super::states::{Line, PartitionStates, Phase, Raw};
+use super::states::{FollowedPartition, PartitionStates, Phase, Raw};
 use super::witness::Witness;
 use super::{FetchConfig, FetchPosition, FetchedBatches, Leader, Stop};
 use crate::cluster::{Cluster, Partition};
+use crate::lock;
 
 /// The state that handles own. The tasks end when the last handle is dropped.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ pub(super) struct Inner {
 
 impl Inner {
     pub(super) fn new(cluster: Cluster, config: FetchConfig, read_committed: bool) -> Self {
-        let rooms = Rooms::new(config.buffered_bytes_max);
+        let rooms = FetchMemory::new(config.buffered_bytes_max);
         let (states, ended, runtime) = (Mutex::default(), CancellationToken::new(), Handle::current());
         let pace = RateLimiter::new(config.bytes_per_second);
         let shared = Shared { cluster, config, read_committed, rooms, pace, states, ended, runtime };
@@ -46,7 +47,7 @@ pub(super) struct Shared {
     pub(super) cluster: Cluster,
     pub(super) config: FetchConfig,
     pub(super) read_committed: bool,
-    pub(super) rooms: Rooms,
+    pub(super) rooms: FetchMemory,
     pub(super) pace: RateLimiter,
     states: Mutex<PartitionStates>,
     ended: CancellationToken,
@@ -62,7 +63,7 @@ pub(super) enum Taken {
 
 impl Shared {
     pub(super) fn states(&self) -> MutexGuard<'_, PartitionStates> {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.states)
     }
 
     /// Runs a task until it or the fetcher ends.
@@ -78,11 +79,12 @@ impl Shared {
         self: &Arc<Self>,
         partition: Partition,
         topic_id: Uuid,
-        (place, leader_epoch): (FetchPosition, i32),
+        place: FetchPosition,
+        leader_epoch: i32,
         incarnation: Option<BrokerIncarnation>,
     ) -> (u64, Arc<Notify>) {
         let news = Arc::new(Notify::new());
-        let id = self.states().add(Line {
+        let id = self.states().add(FollowedPartition {
             partition,
             topic_id,
             place,
@@ -227,7 +229,7 @@ impl Shared {
     }
 }
 
-impl Line {
+impl FollowedPartition {
     /// Sets the position. Responses to earlier requests are then ignored.
     fn put(&mut self, place: FetchPosition) {
         self.generation = self.generation.saturating_add(1);

@@ -50,7 +50,7 @@ pub(super) enum Phase {
 
 /// A followed partition.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct FollowedPartition {
     pub(super) partition: Partition,
     /// Nil until it is known.
     pub(super) topic_id: Uuid,
@@ -76,7 +76,7 @@ pub(super) struct Line {
     pub(super) damaged: Option<i64>,
     /// The end below which missing data was explained, and the time at which this must be repeated.
     pub(super) explained: Option<(i64, Instant)>,
-    pub(super) patience: Option<Patience>,
+    pub(super) patience: Option<ReadWait>,
     /// The time since which a quota has withheld all responses.
     pub(super) withheld_since: Option<Instant>,
     pub(super) witness: Witness,
@@ -87,7 +87,7 @@ pub(super) struct Line {
 
 /// The time that a leader gets to read the data below an offset.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct ReadWait {
     pub(super) wait: Duration,
     pub(super) until: i64,
 }
@@ -146,7 +146,7 @@ type Entry = (u64, u64);
 /// All followed partitions and their brokers.
 #[derive(Debug, Default)]
 pub(super) struct PartitionStates {
-    pub(super) lines: HashMap<u64, Line>,
+    pub(super) lines: HashMap<u64, FollowedPartition>,
     pub(super) nodes: HashMap<i32, Node>,
     next_line: u64,
 }
@@ -161,7 +161,7 @@ pub(super) struct Picked {
 }
 
 impl PartitionStates {
-    pub(super) fn add(&mut self, line: Line) -> u64 {
+    pub(super) fn add(&mut self, line: FollowedPartition) -> u64 {
         let id = self.next_line;
         self.next_line = id.saturating_add(1);
         self.lines.insert(id, line);
@@ -169,7 +169,7 @@ impl PartitionStates {
     }
 
     /// Returns the partition unless its reader has set a new position since.
-    pub(super) fn line(&mut self, id: u64, generation: u64) -> Option<&mut Line> {
+    pub(super) fn line(&mut self, id: u64, generation: u64) -> Option<&mut FollowedPartition> {
         self.lines.get_mut(&id).filter(|line| line.generation == generation)
     }
 
@@ -298,12 +298,13 @@ impl PartitionStates {
 
     /// Returns true if no partition uses this broker.
     pub(super) fn is_unused(&self, node: i32) -> bool {
-        let at_work = |line: &Line| !matches!(line.phase, Phase::Finding | Phase::Parked | Phase::Stopped);
+        let at_work =
+            |line: &FollowedPartition| !matches!(line.phase, Phase::Finding | Phase::Parked | Phase::Stopped);
         !self.lines.values().any(|line| line.node == node && at_work(line))
     }
 }
 
-impl Line {
+impl FollowedPartition {
     /// Returns the reason why the response to this request cannot be passed to the reader, if there is one.
     pub(super) fn refusal(&mut self, sent: Sent, examined: Option<Examined>) -> Option<Stop> {
         let origin = examined.map_or(Origin::Same, |examined| examined.origin);
@@ -338,7 +339,7 @@ impl Line {
 
 /// Takes up to `count` partitions from a queue that are still in its phase, and marks them as requested.
 fn take(
-    lines: &mut HashMap<u64, Line>,
+    lines: &mut HashMap<u64, FollowedPartition>,
     queue: &mut VecDeque<Entry>,
     phase: Phase,
     bytes_max: usize,

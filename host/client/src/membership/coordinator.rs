@@ -29,7 +29,7 @@ pub(super) struct Coordinator {
 /// A connection to the coordinator with this id. A broker answers the requests of a connection in order, so heartbeats
 /// need another one than the requests that wait for a rebalance.
 #[derive(Debug, Default)]
-pub(super) struct Line(Option<(i32, Connection)>);
+pub(super) struct CoordinatorConnection(Option<(i32, Connection)>);
 
 impl Coordinator {
     pub(super) fn new(mut config: ClusterConfig, group: &str) -> Self {
@@ -66,7 +66,7 @@ impl Coordinator {
     /// another broker becomes the coordinator. Cancel safe: the connection is then closed.
     pub(super) async fn call<R: RequestBody>(
         &self,
-        line: &mut Line,
+        line: &mut CoordinatorConnection,
         patience: Duration,
         build: impl FnOnce(&Connection) -> R,
     ) -> Result<R::Response, Fault> {

@@ -16,7 +16,7 @@ const LINGER: Duration = Duration::from_secs(1);
 
 /// An [`Ownership`](super::Ownership) without its lease or error, which a number identifies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum OwnershipState {
     Owned(u64),
     #[default]
     Pending,
@@ -57,7 +57,7 @@ struct Entry {
     loans: usize,
     stage: Stage,
     is_revoked: Arc<AtomicBool>,
-    standing: watch::Sender<Standing>,
+    standing: watch::Sender<OwnershipState>,
 }
 
 #[derive(Debug, Default)]
@@ -67,7 +67,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    pub(super) fn want(&mut self, partition: &Partition) -> watch::Receiver<Standing> {
+    pub(super) fn want(&mut self, partition: &Partition) -> watch::Receiver<OwnershipState> {
         let entry = self.entries.entry(partition.clone()).or_default();
         entry.interests += 1;
         entry.publish(self.outlook);
@@ -81,8 +81,8 @@ impl Ledger {
         }
     }
 
-    pub(super) fn standing(&self, partition: &Partition) -> Standing {
-        self.entries.get(partition).map_or(Standing::Pending, |entry| *entry.standing.borrow())
+    pub(super) fn standing(&self, partition: &Partition) -> OwnershipState {
+        self.entries.get(partition).map_or(OwnershipState::Pending, |entry| *entry.standing.borrow())
     }
 
     /// Counts a new lease, and returns the flag that revokes it.
@@ -182,10 +182,10 @@ impl Entry {
 
     fn publish(&self, outlook: Outlook) {
         let standing = match (self.stage, outlook) {
-            (Stage::Owned { .. }, Outlook { term: Some(term), .. }) => Standing::Owned(term),
-            (_, Outlook { failure: Some(failure), .. }) => Standing::Failed(failure),
-            (Stage::Other, _) => Standing::Other,
-            _ => Standing::Pending,
+            (Stage::Owned { .. }, Outlook { term: Some(term), .. }) => OwnershipState::Owned(term),
+            (_, Outlook { failure: Some(failure), .. }) => OwnershipState::Failed(failure),
+            (Stage::Other, _) => OwnershipState::Other,
+            _ => OwnershipState::Pending,
         };
         self.standing.send_if_modified(|known| std::mem::replace(known, standing) != standing);
     }

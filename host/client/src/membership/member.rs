@@ -19,9 +19,9 @@ use verbatim_protocol::protocol::StrBytes;
 use verbatim_protocol::{ApiKey, ErrorCode};
 
 use super::assign::assign;
-use super::coordinator::{Coordinator, Line};
+use super::coordinator::{Coordinator, CoordinatorConnection};
 use super::payload::{Assignment, PROTOCOL, PROTOCOL_TYPE, decode, encode};
-use super::session::{Beat, MARGIN};
+use super::session::{MARGIN, SentHeartbeat};
 use super::shared::{Shared, State};
 use crate::cluster::{ClusterError, Fault};
 
@@ -51,13 +51,13 @@ struct Member {
 }
 
 /// The reason why a round of JoinGroup and SyncGroup has brought no assignment.
-enum Setback {
+enum RebalanceFailure {
     /// The protocol requires another round.
     Again,
     Fault(Fault),
 }
 
-impl From<Fault> for Setback {
+impl From<Fault> for RebalanceFailure {
     fn from(fault: Fault) -> Self {
         Self::Fault(fault)
     }
@@ -66,7 +66,7 @@ impl From<Fault> for Setback {
 /// Takes part in the group from the first wish until `leaving` is cancelled.
 pub(super) async fn run(shared: Arc<Shared>, coordinator: Coordinator, leaving: CancellationToken) {
     let member = Member { shared, coordinator, beat_now: Notify::new(), lost: Notify::new() };
-    let mut line = Line::default();
+    let mut line = CoordinatorConnection::default();
     let take_part = async {
         member.rebalance_due().await;
         tokio::join!(member.coordinator.track(), member.rebalance(), member.beat(&mut line), member.expire())
@@ -95,7 +95,7 @@ impl Member {
 
     /// Takes part in all rebalances. Never returns.
     async fn rebalance(&self) {
-        let (mut line, mut failing) = (Line::default(), None);
+        let (mut line, mut failing) = (CoordinatorConnection::default(), None);
         loop {
             self.rebalance_due().await;
             let begun = Instant::now();
@@ -104,12 +104,12 @@ impl Member {
                 () = self.lost.notified() => Err(Fault::Passing("heartbeats are not confirmed".to_owned()).into()),
             };
             let (error, pause) = match result {
-                Ok(()) | Err(Setback::Again) => {
+                Ok(()) | Err(RebalanceFailure::Again) => {
                     failing = None;
                     (None, DEBOUNCE)
                 }
-                Err(Setback::Fault(Fault::Final(error))) => (Some(error), PAUSE_AFTER_REFUSAL),
-                Err(Setback::Fault(Fault::Passing(last) | Fault::Unknown(last))) => {
+                Err(RebalanceFailure::Fault(Fault::Final(error))) => (Some(error), PAUSE_AFTER_REFUSAL),
+                Err(RebalanceFailure::Fault(Fault::Passing(last) | Fault::Unknown(last))) => {
                     let (since, attempts) = failing.get_or_insert((begun, 0_u32));
                     *attempts = attempts.saturating_add(1);
                     let error = ClusterError::Unavailable { what: self.what(), attempts: *attempts, last };
@@ -125,7 +125,7 @@ impl Member {
     }
 
     /// Joins the group, and applies the new assignment.
-    async fn round(&self, line: &mut Line) -> Result<(), Setback> {
+    async fn round(&self, line: &mut CoordinatorConnection) -> Result<(), RebalanceFailure> {
         let (joined, patience) = self.join(line).await?;
         let JoinGroupResponse { member_id, generation_id, members, .. } = joined;
         let assignments = match members.iter().map(|member| member.metadata.len()).sum::<usize>() {
@@ -159,7 +159,10 @@ impl Member {
     }
 
     /// Sends JoinGroup. Returns its response, and the time limit for the requests of a rebalance.
-    async fn join(&self, line: &mut Line) -> Result<(JoinGroupResponse, Duration), Setback> {
+    async fn join(
+        &self,
+        line: &mut CoordinatorConnection,
+    ) -> Result<(JoinGroupResponse, Duration), RebalanceFailure> {
         let (subscription, member, session_timeout, rebalance_timeout) = self.shared.update(|state| {
             let State { ledger, session, .. } = state;
             session.begin_round();
@@ -186,7 +189,7 @@ impl Member {
         self.shared.update(|state| {
             if response.error_code == ErrorCode::MemberIdRequired.number() {
                 state.session.member = response.member_id.clone();
-                return Err(Setback::Again);
+                return Err(RebalanceFailure::Again);
             }
             self.check(state, &member, response.error_code)?;
             (state.session.member, state.session.generation) =
@@ -197,7 +200,7 @@ impl Member {
     }
 
     /// Handles the error code of a response to JoinGroup or SyncGroup for this member id.
-    fn check(&self, state: &mut State, member: &StrBytes, code: i16) -> Result<(), Setback> {
+    fn check(&self, state: &mut State, member: &StrBytes, code: i16) -> Result<(), RebalanceFailure> {
         match ErrorCode::from_number(code) {
             _ if state.session.member != *member => {}
             Some(ErrorCode::None) => return Ok(()),
@@ -206,11 +209,11 @@ impl Member {
             Some(ErrorCode::InvalidSessionTimeout) if state.session.try_next_timeout() => {}
             _ => return Err(Fault::of_code(&self.what(), code).into()),
         }
-        Err(Setback::Again)
+        Err(RebalanceFailure::Again)
     }
 
     /// Sends heartbeats, also during a rebalance, so that leases continue. Never returns.
-    async fn beat(&self, line: &mut Line) {
+    async fn beat(&self, line: &mut CoordinatorConnection) {
         loop {
             drop(timeout(BEAT_EVERY, self.beat_now.notified()).await);
             let (beat, patience) =
@@ -228,7 +231,7 @@ impl Member {
     }
 
     /// Handles the response to a heartbeat. After other errors, the term ends by itself, and JoinGroup reports them.
-    fn heard(&self, state: &mut State, beat: &Beat, code: i16) {
+    fn heard(&self, state: &mut State, beat: &SentHeartbeat, code: i16) {
         match ErrorCode::from_number(code) {
             _ if state.session.member != beat.member => {}
             Some(ErrorCode::None) => state.session.heard(beat, false),
@@ -251,7 +254,7 @@ impl Member {
         }
     }
 
-    async fn leave(&self, line: &mut Line) {
+    async fn leave(&self, line: &mut CoordinatorConnection) {
         let member = self.shared.update(|state| {
             let member = state.session.member.clone();
             state.forget();

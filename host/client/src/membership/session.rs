@@ -3,9 +3,10 @@
 //! The coordinator expels a member that sends no heartbeat for the session timeout, or that does not complete a rebalance
 //! within the rebalance timeout. Both times count from when a request was sent, because it was handled later.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use crate::lock;
 use tokio::time::Instant;
 use verbatim_protocol::protocol::StrBytes;
 
@@ -29,7 +30,7 @@ impl Term {
     }
 
     fn end(&self) -> MutexGuard<'_, Instant> {
-        self.end.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.end)
     }
 
     fn extend(&self, until: Instant) {
@@ -67,7 +68,7 @@ struct Tenure {
 
 /// The circumstances in which a heartbeat was sent.
 #[derive(Debug, Clone)]
-pub(super) struct Beat {
+pub(super) struct SentHeartbeat {
     pub(super) member: StrBytes,
     pub(super) generation: i32,
     round: u64,
@@ -143,18 +144,18 @@ impl Session {
     }
 
     /// Returns the circumstances of a heartbeat that is sent now, or `None` if the member has not joined.
-    pub(super) fn beat(&self) -> Option<Beat> {
+    pub(super) fn beat(&self) -> Option<SentHeartbeat> {
         let (member, round, is_synced) = (self.member.clone(), self.round, self.is_synced);
-        Some(Beat { member, generation: self.generation?, round, is_synced, sent: Instant::now() })
+        Some(SentHeartbeat { member, generation: self.generation?, round, is_synced, sent: Instant::now() })
     }
 
     /// Returns true if a heartbeat was sent with the assignment that the member still considers the latest.
-    pub(super) fn is_current(&self, beat: &Beat) -> bool {
+    pub(super) fn is_current(&self, beat: &SentHeartbeat) -> bool {
         beat.is_synced && self.is_synced && beat.round == self.round
     }
 
     /// Extends the term after the coordinator has accepted a heartbeat.
-    pub(super) fn heard(&mut self, beat: &Beat, is_rebalancing: bool) {
+    pub(super) fn heard(&mut self, beat: &SentHeartbeat, is_rebalancing: bool) {
         let (timeout, rebalance_timeout, is_current) =
             (self.timeout(), self.rebalance_timeout(), self.is_current(beat));
         self.is_synced &= !(is_current && is_rebalancing);

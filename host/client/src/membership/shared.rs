@@ -1,13 +1,14 @@
 //! The state that a member's task shares with its interests and leases.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::{Notify, watch};
 
-use super::ledger::{Ledger, Outlook, Standing};
+use super::ledger::{Ledger, Outlook, OwnershipState};
 use super::session::{Session, Term};
 use super::{Lease, Loan, Ownership};
 use crate::cluster::{ClusterError, Partition};
+use crate::lock;
 
 #[derive(Default)]
 pub(super) struct Shared {
@@ -39,7 +40,7 @@ impl Shared {
         result
     }
 
-    pub(super) fn want(&self, partition: &Partition) -> watch::Receiver<Standing> {
+    pub(super) fn want(&self, partition: &Partition) -> watch::Receiver<OwnershipState> {
         let news = self.state().ledger.want(partition);
         self.wake.notify_one();
         news
@@ -66,16 +67,16 @@ impl Shared {
                 Some(Lease { term, is_revoked, _loan: Arc::new(loan) })
             };
             match (state.ledger.standing(partition), &state.failure) {
-                (Standing::Owned(_), _) => lease(state).map_or(Ownership::Pending, Ownership::Owned),
-                (Standing::Failed(_), Some((_, error))) => Ownership::Failed(error.clone()),
-                (Standing::Other, _) => Ownership::Other,
+                (OwnershipState::Owned(_), _) => lease(state).map_or(Ownership::Pending, Ownership::Owned),
+                (OwnershipState::Failed(_), Some((_, error))) => Ownership::Failed(error.clone()),
+                (OwnershipState::Other, _) => Ownership::Other,
                 _ => Ownership::Pending,
             }
         })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

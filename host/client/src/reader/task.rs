@@ -30,20 +30,20 @@ pub(super) struct Task {
     pub(super) config: Arc<ReaderConfig>,
     pub(super) partition: Arc<Partition>,
     pub(super) generation: u64,
-    pub(super) news: mpsc::Sender<News>,
+    pub(super) news: mpsc::Sender<TaskEvent>,
 }
 
 /// A message from a task to its reader.
 #[derive(Debug)]
-pub(super) struct News {
+pub(super) struct TaskEvent {
     pub(super) partition: Arc<Partition>,
     /// Identifies the task, because a seek starts a new one.
     pub(super) generation: u64,
-    pub(super) what: What,
+    pub(super) what: TaskEventKind,
 }
 
 #[derive(Debug)]
-pub(super) enum What {
+pub(super) enum TaskEventKind {
     /// The new position after a seek or a reset.
     At(Position),
     /// Fetched batches.
@@ -65,7 +65,7 @@ impl Task {
         let Err(end) = self.read(seek).await;
         if let End::Failed(kind) = end {
             // If the reader was dropped, the error is not needed.
-            let _ = self.tell(What::Failed(kind)).await;
+            let _ = self.tell(TaskEventKind::Failed(kind)).await;
         }
     }
 
@@ -74,7 +74,7 @@ impl Task {
         let mut leader_epoch =
             self.cluster.partition(&self.partition, false).await.map_err(ReadErrorKind::from)?.leader_epoch;
         self.agree(&mut trail, None).await?;
-        self.tell(What::At(trail.position())).await?;
+        self.tell(TaskEventKind::At(trail.position())).await?;
         let partition = Partition::clone(&self.partition);
         let mut followed = self.fetcher.follow(partition, place(&trail), leader_epoch);
         let mut stops = 0_u32;
@@ -84,7 +84,7 @@ impl Task {
                 Ok(piece) => {
                     stops = 0;
                     advance(&mut trail, &piece.batches);
-                    self.tell(What::Piece(piece)).await?;
+                    self.tell(TaskEventKind::Piece(piece)).await?;
                 }
                 Err(stop) => {
                     if stops > 0 {
@@ -97,7 +97,7 @@ impl Task {
                     let before = trail.position();
                     self.after(stop, &mut trail, stops).await?;
                     if trail.position() != before {
-                        self.tell(What::At(trail.position())).await?;
+                        self.tell(TaskEventKind::At(trail.position())).await?;
                     }
                     followed.resume(place(&trail), leader_epoch);
                 }
@@ -244,8 +244,8 @@ impl Task {
         self.config.isolation == Isolation::ReadCommitted
     }
 
-    async fn tell(&self, what: What) -> Result<(), End> {
-        let news = News { partition: Arc::clone(&self.partition), generation: self.generation, what };
+    async fn tell(&self, what: TaskEventKind) -> Result<(), End> {
+        let news = TaskEvent { partition: Arc::clone(&self.partition), generation: self.generation, what };
         self.news.send(news).await.map_err(|_| End::Unheard)
     }
 }

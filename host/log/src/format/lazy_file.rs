@@ -7,9 +7,9 @@
 use std::collections::VecDeque;
 use std::io::{Error, ErrorKind, IoSlice, Result};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 
-use crate::{File, Io};
+use crate::{File, Io, lock};
 
 /// The maximum number of open files of sealed segments, for all logs of the process.
 const OPEN_MAX: usize = 512;
@@ -83,10 +83,6 @@ impl File for LazyFile {
 
 fn sealed() -> Error {
     Error::new(ErrorKind::ReadOnlyFilesystem, "the segment is sealed")
-}
-
-fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::format::source::SourceFile;
 use crate::format::walk::SMALL_WINDOW;
 use crate::format::{aborted, snapshot};
 use crate::state::{Log, Progress};
-use crate::write::replay::replay;
+use crate::write::replay::{ReplayBounds, replay};
 use crate::write::roll::create_segment;
 use crate::write::truncate;
 use crate::{Config, Io, LogError};
@@ -217,7 +217,7 @@ fn read_aborted(io: &dyn Io, folder: &Path, segments: &[Arc<Segment>], next: i64
         return Ok(());
     }
     tracing::warn!(file = %path.display(), "a damaged transaction index is rebuilt");
-    replay(io, folder, segments, (i64::MIN, i64::MAX, i64::MAX))?;
+    replay(io, folder, segments, ReplayBounds { start: i64::MIN, last_end: i64::MAX, end: i64::MAX })?;
     let found = last.aborted().clone();
     aborted::write(io, path, &found)
 }
@@ -317,7 +317,7 @@ fn scanned_tail(
     let mut recovery = Recovery { clean: false, scanned_bytes: 0, cut_bytes: 0, end: 0, promoted: false };
     let mut end = stored.sealed_end;
     if let Some(last) = stored.segments.last().cloned() {
-        let found = scan_last((io, folder), (&last, stored.next), facts, config, &mut recovery)?;
+        let found = scan_last(io, folder, &last, stored.next, facts, config, &mut recovery)?;
         for entry in found.epochs.entries() {
             facts.shown_epoch = facts.shown_epoch.max(entry.epoch);
             if facts.epochs.last().is_none_or(|last| entry.epoch > last.epoch) {
@@ -333,15 +333,22 @@ fn scanned_tail(
         }
     }
     let end_stated = end.max(facts.end).max(facts.start);
-    let producers = replay(io, folder, &stored.segments, (facts.start, end, end_stated))?;
+    let producers = replay(
+        io,
+        folder,
+        &stored.segments,
+        ReplayBounds { start: facts.start, last_end: end, end: end_stated },
+    )?;
     Ok(Tail { producers, end, recovery })
 }
 
 /// Scans the last segment and truncates it after the last whole batch. If the log keeps digests of received
 /// batches, truncates it after the last batch with a digest.
 fn scan_last(
-    (io, folder): (&dyn Io, &Path),
-    (last, next): (&Segment, Option<i64>),
+    io: &dyn Io,
+    folder: &Path,
+    last: &Segment,
+    next: Option<i64>,
     facts: &PartitionCheckpoint,
     config: &Config,
     recovery: &mut Recovery,

@@ -7,13 +7,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::io::{ErrorKind, IoSlice, Result};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use rustix::fs::Access;
 
 use crate::format::flushed::Flushed;
 use crate::format::lazy_file::LazyFile;
-use crate::{DiskIo, File, Io, Lock, LogError, read_full};
+use crate::{DiskIo, File, Io, Lock, LogError, lock, read_full};
 
 /// A folder whose changes never reach the disk. A change still fails if this process lacks the permission for it.
 pub struct Overlay {
@@ -228,10 +228,6 @@ fn between(from: u64, to: u64) -> usize {
 fn split(path: &Path) -> Result<(&Path, &str)> {
     let name = path.file_name().and_then(|name| name.to_str());
     path.parent().zip(name).ok_or_else(|| ErrorKind::InvalidInput.into())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -304,7 +304,7 @@ fn write_batches(log: &mut Log, batches: &[Item<'_>], now_ms: Option<i64>) -> Re
     let (mut left, mut rolls) = (batches, 0_usize);
     while let Some(first) = left.first() {
         let Some(last) = log.segments.last().cloned() else { return Ok(()) };
-        let count = how_many_fit(log, &last, left, (now_ms, rolls < log.config.early_rolls_max));
+        let count = how_many_fit(log, &last, left, now_ms, rolls < log.config.early_rolls_max);
         if count == 0 {
             log.roll(first.header.base_offset)?;
             rolls = rolls.saturating_add(1);
@@ -319,12 +319,7 @@ fn write_batches(log: &mut Log, batches: &[Item<'_>], now_ms: Option<i64>) -> Re
 
 /// Returns how many of the batches fit into the last segment according to Kafka's rules for rolling. An empty
 /// segment accepts any batch whose relative offsets fit. Age and index size count only if `early` is set.
-fn how_many_fit(
-    log: &Log,
-    last: &Segment,
-    batches: &[Item<'_>],
-    (now_ms, early): (Option<i64>, bool),
-) -> usize {
+fn how_many_fit(log: &Log, last: &Segment, batches: &[Item<'_>], now_ms: Option<i64>, early: bool) -> usize {
     let limit = u64::from(log.config.segment_bytes.min(i32::MAX.unsigned_abs()));
     let longest = log.segment_ms(last.base);
     let (mut age, room) = match &*last.index() {

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::io::{ErrorKind, IoSlice, Result};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
-use crate::{File, Io, Lock, LogError};
+use crate::{File, Io, Lock, LogError, lock};
 
 /// A file system with delayed syncs. Clones share their state.
 #[derive(Clone)]
@@ -90,7 +90,7 @@ impl DeferredSync {
     }
 
     fn renames(&self) -> std::sync::MutexGuard<'_, Renames> {
-        self.0.renames.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.renames)
     }
 
     fn file(&self, file: Arc<dyn File>) -> Arc<dyn File> {

@@ -13,6 +13,14 @@ use crate::format::walk::SMALL_WINDOW;
 use crate::view::floor;
 use crate::{Io, LogError};
 
+/// The log start offset, the end of the last segment, and the log end offset.
+#[derive(Clone, Copy)]
+pub(crate) struct ReplayBounds {
+    pub(crate) start: i64,
+    pub(crate) last_end: i64,
+    pub(crate) end: i64,
+}
+
 /// Determines the producers at `end` from the nearest snapshot at or before the last segment's base offset
 /// (or `end` if there is no segment) and all batches since. Also rebuilds the last segment's aborted
 /// transactions.
@@ -24,7 +32,7 @@ pub(crate) fn replay(
     io: &dyn Io,
     folder: &Path,
     segments: &[Arc<Segment>],
-    (start, last_end, end): (i64, i64, i64),
+    ReplayBounds { start, last_end, end }: ReplayBounds,
 ) -> Result<Producers, LogError> {
     let at = segments.last().map_or(end, |last| last.base);
     // A snapshot within the last segment may be older than its batches, if the log has restarted below its end (R25).

@@ -10,7 +10,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::replay::replay;
+use super::replay::{ReplayBounds, replay};
 use crate::format::checked::{remove_file, sync_parent};
 use crate::format::checkpoint::PartitionCheckpoint;
 use crate::format::flushed::Flushed;
@@ -140,7 +140,7 @@ fn finish(log: &mut Log, to: i64, position: u64) -> Result<(), LogError> {
         reopened.find_age()?;
         log.segments.push(Arc::new(reopened));
     }
-    let bounds = (log.facts.start, end.max(log.batches_end), log.end);
+    let bounds = ReplayBounds { start: log.facts.start, last_end: end.max(log.batches_end), end: log.end };
     let mut producers = replay(&*log.io, &log.folder, &log.segments, bounds)?;
     producers.adopt_undecided(&log.producers, to);
     log.producers = producers;

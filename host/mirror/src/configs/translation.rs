@@ -29,7 +29,7 @@ pub(super) fn to_current(all: &mut Settings) {
             }
         }
     }
-    replace(all, TOMBSTONES, ("-1", ENDLESS));
+    replace(all, TOMBSTONES, "-1", ENDLESS);
 }
 
 /// Gives those of today's Kafka the names and values of a target. Returns a limit that becomes wider, with both its values.
@@ -37,7 +37,7 @@ pub(super) fn to_target(all: &mut Settings, target: &TopicSettings) -> Option<(&
     let has_negative =
         |one: &Setting| [&one.value, &one.default].iter().any(|one| one.as_deref() == Some("-1"));
     if target.all.get(TOMBSTONES).is_some_and(has_negative) {
-        replace(all, TOMBSTONES, (ENDLESS, "-1"));
+        replace(all, TOMBSTONES, ENDLESS, "-1");
     }
     let lacks = |name: &str| !target.all.is_empty() && !target.all.contains_key(name);
     let widened = if lacks(AFTER_MAX) && !lacks(DIFFERENCE_MAX) { merge_limits(all) } else { None };
@@ -60,7 +60,7 @@ fn merge_limits(all: &mut Settings) -> Option<(&'static str, i64, i64)> {
     (narrow < wide).then_some((name, narrow, wide))
 }
 
-fn replace(all: &mut Settings, name: &str, (old, new): (&str, &str)) {
+fn replace(all: &mut Settings, name: &str, old: &str, new: &str) {
     if let Some(one) = all.get_mut(name).filter(|one| one.value.as_deref() == Some(old)) {
         one.value = Some(new.to_owned());
     }

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{At, ClusterError, Partition, Permit as _, TopicInfo, Topics};
 
-use super::configuring::{Configuring, Ignored};
+use super::configuring::{Configuring, IgnoredChanges};
 use super::foreign::{self, offset};
-use super::mandate::{Mandate, Unchanged, changed};
+use super::mandate::{Mandate, StatePermit, changed};
 use super::records::{Checkpoint, Claim, CopyState, Fillers, Origin, Stage};
 use super::transactions::Coordinators;
 use super::{Copies, protection};
+use crate::requests::PartitionAt;
 use crate::{concurrently, fence};
 
 /// The number of partitions that are read at the same time.
@@ -60,7 +61,7 @@ impl Copies {
         if end <= checkpoint.end {
             Ok(None)
         } else {
-            foreign::after((cluster, partition), (&checkpoint, end), false).await
+            foreign::after(PartitionAt { cluster, partition }, &checkpoint, end, false).await
         }
     }
 
@@ -134,8 +135,8 @@ impl Copies {
             let changes = names.into_iter().map(|name| (name.clone(), overrides.get(name).cloned()));
             let changes: Vec<_> =
                 changes.filter(|(name, value)| value.as_deref() != real.value(name)).collect();
-            let ignored = Ignored::default();
-            let mut copy = Configuring::copy((claims, &ignored), &state, real);
+            let ignored = IgnoredChanges::default();
+            let mut copy = Configuring::copy(claims, &ignored, &state, real);
             let unmet = copy.apply(changes).await.map_err(|denied| kept(topic, &denied.to_string()))?;
             let configs = store.held_configs(&state.claim)?;
             if let Some(unmet) = unmet.iter().find(|one| configs.has_effect(&one.change, &copy.real)) {
@@ -144,7 +145,7 @@ impl Copies {
             if protection::added(claims, topic)?.contains(&fence::denial(topic))
                 && fence::fenced(&claims.cluster).await?.contains(topic)
             {
-                let permit = Unchanged(store.clone(), vec![Arc::clone(&state)]);
+                let permit = StatePermit(store.clone(), vec![Arc::clone(&state)]);
                 fence::set(&claims.cluster.with_permit(permit), &[topic]).await?;
                 protection::disown(claims, &fence::denial(topic)).await?;
             }

@@ -11,7 +11,7 @@ use verbatim_protocol::messages::IncrementalAlterConfigsResponse;
 
 use super::claims::Claims;
 use super::held::{is_held, is_temporary};
-use super::mandate::Unchanged;
+use super::mandate::StatePermit;
 use super::records::{CopyState, Stage};
 use crate::configs::{Change, is_same, words};
 use crate::mutant::Mutant;
@@ -45,7 +45,8 @@ impl Claims {
     /// Makes these changes atomically, unless the copy no longer has this state and therefore perhaps not the configs `known`.
     pub(crate) fn alter<'a>(
         &'a self,
-        (state, known): (&'a Arc<CopyState>, &'a TopicSettings),
+        state: &'a Arc<CopyState>,
+        known: &'a TopicSettings,
         changes: &'a [Change],
     ) -> BoxFuture<'a, Result<(), Denied>> {
         Box::pin(async move {
@@ -53,7 +54,7 @@ impl Claims {
                 return Ok(());
             }
             let (topic, permit) =
-                (&state.claim.topic, || Unchanged(self.store.clone(), vec![Arc::clone(state)]));
+                (&state.claim.topic, || StatePermit(self.store.clone(), vec![Arc::clone(state)]));
             let request = requests::alter(topic, changes);
             if Mutant::StaleConfigs.is_active() {
                 return result(self.cluster.without_permit().swap_settings(topic, &request).await?.1);

@@ -5,9 +5,10 @@ mod exchange;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use crate::lock;
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
@@ -31,7 +32,7 @@ pub(crate) const RESTAMPED: i64 = -1;
 
 /// A partition under one leader.
 #[derive(Debug, Clone)]
-pub(crate) struct Led {
+pub(crate) struct PartitionLeader {
     pub(crate) partition: Arc<Partition>,
     pub(crate) node: i32,
     pub(crate) epoch: i32,
@@ -104,7 +105,7 @@ pub(crate) trait Permit: std::fmt::Debug + Send + Sync {
 /// Requests of one kind that are sent in order, without waiting for their responses.
 #[derive(Debug)]
 struct Job {
-    led: Led,
+    leader: PartitionLeader,
     requests: Vec<Request>,
     permit: Option<Arc<dyn Permit>>,
     response: oneshot::Sender<Vec<Outcome>>,
@@ -164,9 +165,13 @@ impl Batcher {
     }
 
     /// Returns the present leader of a partition.
-    pub(crate) async fn lead(&self, partition: &Partition, refresh: bool) -> Result<Led, ClusterError> {
+    pub(crate) async fn lead(
+        &self,
+        partition: &Partition,
+        refresh: bool,
+    ) -> Result<PartitionLeader, ClusterError> {
         let info = self.cluster.partition(partition, refresh).await?;
-        Ok(Led {
+        Ok(PartitionLeader {
             partition: Arc::new(partition.clone()),
             node: info.leader,
             epoch: info.leader_epoch,
@@ -184,11 +189,11 @@ impl Batcher {
     /// Queues a request at once. It is not sent if the future is dropped before its turn.
     pub(crate) fn send(
         &self,
-        led: &Led,
+        leader: &PartitionLeader,
         request: Request,
         permit: Option<Arc<dyn Permit>>,
     ) -> impl Future<Output = Outcome> + use<> {
-        let outcomes = self.send_all(led, vec![request], permit);
+        let outcomes = self.send_all(leader, vec![request], permit);
         async { outcomes.await.pop().unwrap_or_else(abandoned) }
     }
 
@@ -196,14 +201,14 @@ impl Batcher {
     /// refused an earlier one.
     pub(crate) fn send_all(
         &self,
-        led: &Led,
+        leader: &PartitionLeader,
         requests: Vec<Request>,
         permit: Option<Arc<dyn Permit>>,
     ) -> impl Future<Output = Vec<Outcome>> + use<> {
         let (count, (response, outcomes)) = (requests.len(), oneshot::channel());
-        let job = Job { led: led.clone(), requests, permit, response };
-        let queue = self.queue(led.node, job.kind());
-        queue.jobs.lock().unwrap_or_else(PoisonError::into_inner).push_back(job);
+        let job = Job { leader: leader.clone(), requests, permit, response };
+        let queue = self.queue(leader.node, job.kind());
+        lock(&queue.jobs).push_back(job);
         queue.added.notify_one();
         async move { outcomes.await.unwrap_or_else(|_| vec![abandoned(); count]) }
     }
@@ -214,7 +219,7 @@ impl Batcher {
             Kind::Append => self.connections,
             Kind::Markers | Kind::Delete | Kind::Offsets => 1,
         };
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = lock(&self.queues);
         let (queue, workers) = queues.entry((node, kind)).or_default();
         while workers.len() < connections {
             let (cluster, round_trip) = (self.cluster.clone(), Arc::clone(&self.round_trip));
@@ -295,8 +300,7 @@ impl Queue {
             // Partitions that have just got their responses are about to add more.
             tokio::task::yield_now().await;
             let (taken, has_more) = {
-                let (mut jobs, mut bytes) =
-                    (self.jobs.lock().unwrap_or_else(PoisonError::into_inner), 0_usize);
+                let (mut jobs, mut bytes) = (lock(&self.jobs), 0_usize);
                 let fitting = jobs.iter().take_while(|job| {
                     let before = bytes;
                     bytes = bytes.saturating_add(job.bytes());

@@ -4,7 +4,7 @@
 mod steps;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -15,8 +15,9 @@ use super::claims::Claims;
 use super::held::{ROLLING, is_for_cleaning};
 use super::records::{CopyState, Fillers, HeldConfigs};
 use crate::configs::Change;
+use crate::lock;
 use crate::requests::Denied;
-pub(crate) use steps::{Cause, Unmet};
+pub(crate) use steps::{Cause, UnappliedChange};
 use steps::{Steps, detour, is_shown};
 
 /// The time in which a broker reports a change, and the time that suffices if there is reason not to expect it.
@@ -26,13 +27,13 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 
 /// The changes that a target has accepted but not made. They are tried again, with less patience.
 #[derive(Debug, Default)]
-pub(crate) struct Ignored(Mutex<BTreeSet<Change>>);
+pub(crate) struct IgnoredChanges(Mutex<BTreeSet<Change>>);
 
 /// A topic whose configs are being changed. Its methods fail only for reasons that can pass.
 #[derive(Debug)]
 pub(crate) struct Configuring<'a> {
     pub(crate) claims: &'a Claims,
-    pub(crate) ignored: &'a Ignored,
+    pub(crate) ignored: &'a IgnoredChanges,
     pub(crate) topic: String,
     /// The state in which a copy may be changed; `None` for a scratch topic.
     pub(crate) state: Option<Arc<CopyState>>,
@@ -42,7 +43,8 @@ pub(crate) struct Configuring<'a> {
 
 impl<'a> Configuring<'a> {
     pub(crate) fn copy(
-        (claims, ignored): (&'a Claims, &'a Ignored),
+        claims: &'a Claims,
+        ignored: &'a IgnoredChanges,
         state: &Arc<CopyState>,
         real: TopicSettings,
     ) -> Self {
@@ -54,7 +56,7 @@ impl<'a> Configuring<'a> {
         &mut self,
         configs: &HeldConfigs,
         fillers: &[Fillers],
-    ) -> Result<Vec<Unmet>, Denied> {
+    ) -> Result<Vec<UnappliedChange>, Denied> {
         let unmet = self.apply(configs.to_hold(&self.real, fillers)).await?;
         if !fillers.contains(&Fillers::Rolling) && self.real.value(ROLLING.0) == Some(ROLLING.1) {
             // The target refuses segments without a time limit, and each write would begin one.
@@ -75,28 +77,34 @@ impl<'a> Configuring<'a> {
     }
 
     /// Gives it the final configs. A value counts whether it is an override or the default.
-    pub(crate) async fn promote(&mut self, configs: &HeldConfigs) -> Result<Vec<Unmet>, Denied> {
+    pub(crate) async fn promote(&mut self, configs: &HeldConfigs) -> Result<Vec<UnappliedChange>, Denied> {
         let mut unmet = self.apply(configs.to_promote(&self.real)).await?;
         unmet.retain(|one| configs.has_effect(&one.change, &self.real));
         Ok(unmet)
     }
 
     /// Makes as many of these changes as the target allows, and returns the others.
-    pub(crate) fn apply(&mut self, changes: Vec<Change>) -> BoxFuture<'_, Result<Vec<Unmet>, Denied>> {
+    pub(crate) fn apply(
+        &mut self,
+        changes: Vec<Change>,
+    ) -> BoxFuture<'_, Result<Vec<UnappliedChange>, Denied>> {
         Box::pin(async move {
             let steps = Steps::of(changes, &self.real);
             let mut unmet = self.step(&steps.first).await?;
             match steps.obstacle(&unmet) {
                 None => unmet.extend(self.step(&steps.second).await?),
                 Some(name) => unmet.extend(
-                    steps.second.iter().map(|change| Unmet::new(change, Cause::Needs(name), &self.real)),
+                    steps
+                        .second
+                        .iter()
+                        .map(|change| UnappliedChange::new(change, Cause::Needs(name), &self.real)),
                 ),
             }
             Ok(unmet)
         })
     }
 
-    async fn step(&mut self, changes: &[Change]) -> Result<Vec<Unmet>, Denied> {
+    async fn step(&mut self, changes: &[Change]) -> Result<Vec<UnappliedChange>, Denied> {
         let refused = match self.send(changes).await? {
             None => Vec::new(),
             Some(denied) if denied.is_unauthorized() => {
@@ -110,7 +118,7 @@ impl<'a> Configuring<'a> {
         let ignored = accepted.into_iter().filter(|change| !is_shown(change, &self.real));
         let causes = refused.into_iter().map(|(change, denied)| (change, Cause::Refused(denied)));
         let causes = causes.chain(ignored.map(|change| (change, Cause::NotStored)));
-        Ok(causes.map(|(change, cause)| Unmet::new(change, cause, &self.real)).collect())
+        Ok(causes.map(|(change, cause)| UnappliedChange::new(change, cause, &self.real)).collect())
     }
 
     /// Sends single changes, and returns the refusals. A change may need another one first, as a minimum needs its maximum.
@@ -141,7 +149,7 @@ impl<'a> Configuring<'a> {
     /// Sends one request, and returns its refusal.
     async fn send(&self, changes: &[Change]) -> Result<Option<Denied>, Denied> {
         let sent = match &self.state {
-            Some(state) => self.claims.alter((state, &self.real), changes).await,
+            Some(state) => self.claims.alter(state, &self.real, changes).await,
             None => self.claims.alter_scratch(&self.topic, changes).await,
         };
         match sent {
@@ -159,7 +167,7 @@ impl<'a> Configuring<'a> {
                 .real_configs(&self.topic)
                 .await
                 .map_err(|error| Denied::Passing(error.explained()))?;
-            if self.ignored.is_settled(changes, (&before, &self.real), waited) {
+            if self.ignored.is_settled(changes, &before, &self.real, waited) {
                 break;
             }
             let pause = waited.clamp(PAUSE_MIN, SPREAD_MIN);
@@ -170,15 +178,16 @@ impl<'a> Configuring<'a> {
     }
 }
 
-impl Ignored {
+impl IgnoredChanges {
     /// Returns true if there is nothing more to wait for, and then remembers the changes that are missing.
     fn is_settled(
         &self,
         changes: &[&Change],
-        (before, now): (&TopicSettings, &TopicSettings),
+        before: &TopicSettings,
+        now: &TopicSettings,
         waited: Duration,
     ) -> bool {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.0);
         let (shown, missing): (Vec<&Change>, Vec<&Change>) = changes
             .iter()
             .copied()

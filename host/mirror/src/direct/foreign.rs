@@ -6,6 +6,7 @@ use verbatim_client::fetch::Stop;
 
 use super::records::Checkpoint;
 use crate::committed::Scan;
+use crate::requests::PartitionAt;
 
 /// A batch that does not belong into a copy, with its offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -20,8 +21,9 @@ pub(super) enum Unexpected {
 
 /// Returns the first such batch between a checkpoint and `end`. Only other clients count unless `counts_repeats`.
 pub(super) async fn after(
-    (cluster, partition): (&Cluster, &Partition),
-    (checkpoint, end): (&Checkpoint, i64),
+    PartitionAt { cluster, partition }: PartitionAt<'_>,
+    checkpoint: &Checkpoint,
+    end: i64,
     counts_repeats: bool,
 ) -> Result<Option<Unexpected>, ClusterError> {
     let stable = offset(cluster, partition, At::Latest, true).await?;

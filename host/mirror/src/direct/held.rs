@@ -169,7 +169,7 @@ pub(crate) fn lacking(real: &TopicSettings) -> Vec<(&'static str, &'static str)>
 
 /// A copy with the configs that its target has accepted.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct ConfiguredCopy {
     pub(crate) claim: Claim,
     /// The configs of modules.
     pub(crate) properties: Arc<BTreeMap<String, String>>,
@@ -179,7 +179,7 @@ pub(crate) struct Held {
     pub(crate) has_retention: bool,
     /// True if the cleanup policy permits DeleteRecords, and if it does so only until the promotion.
     pub(crate) may_delete: bool,
-    pub(crate) is_held: bool,
+    pub(crate) has_temporary_policy: bool,
     /// The largest batch that the topic accepts, and the largest one that the mirror builds. A replica that is added after
     /// the promotion must be able to store that.
     pub(crate) pass_max: usize,
@@ -192,7 +192,7 @@ pub(crate) struct Held {
     pub(crate) may_restamp: bool,
 }
 
-impl Held {
+impl ConfiguredCopy {
     pub(crate) fn new(claim: Claim, configs: &HeldConfigs, real: &TopicSettings) -> Self {
         let policy = real.value(CLEANUP_POLICY).unwrap_or("delete");
         let may_delete = policy.contains("delete");
@@ -208,7 +208,9 @@ impl Held {
             has_retention: may_delete
                 && RETENTION.iter().any(|name| real.value(name).is_some_and(|value| value != "-1")),
             may_delete,
-            is_held: configs.value(CLEANUP_POLICY).is_some_and(|promoted| !is_same(promoted, policy)),
+            has_temporary_policy: configs
+                .value(CLEANUP_POLICY)
+                .is_some_and(|promoted| !is_same(promoted, policy)),
             pass_max,
             merge_max: pass_max.min(promoted_max).saturating_sub(HEADER_LEN).min(MERGED_BYTES),
             segment_bytes: size(real.value(SEGMENT_BYTES)),

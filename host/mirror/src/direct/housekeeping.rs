@@ -8,7 +8,7 @@ use verbatim_protocol::messages::DescribeConfigsRequest;
 use verbatim_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use verbatim_protocol::messages::describe_configs_response::DescribeConfigsResult;
 
-use super::means::is_redpanda;
+use super::gap_method::is_redpanda;
 use crate::requests::text;
 
 pub(crate) const START_INTERVAL: &str = "log.flush.start.offset.checkpoint.interval.ms";

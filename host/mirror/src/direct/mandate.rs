@@ -87,9 +87,9 @@ impl Permit for Mandate {
 
 /// The right to change topics while they have these states.
 #[derive(Debug)]
-pub(crate) struct Unchanged(pub(crate) Store, pub(crate) Vec<Arc<CopyState>>);
+pub(crate) struct StatePermit(pub(crate) Store, pub(crate) Vec<Arc<CopyState>>);
 
-impl Permit for Unchanged {
+impl Permit for StatePermit {
     fn check(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async {
             self.0.sync().await?;

@@ -14,7 +14,7 @@ use verbatim_protocol::messages::{
 
 use super::STATE_TOPIC;
 use super::claims::Claims;
-use super::means::FORBIDDEN;
+use super::gap_method::FORBIDDEN;
 use crate::configs::Change;
 use crate::fence;
 use crate::requests::{self, Denied, text};

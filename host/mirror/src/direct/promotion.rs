@@ -23,7 +23,7 @@ use verbatim_client::membership::wanted_topics;
 use verbatim_protocol::topic_properties::REPORT;
 
 use super::claims::Claims;
-use super::configuring::Ignored;
+use super::configuring::IgnoredChanges;
 use super::mandate::{Mandate, closed};
 use super::records::{Checkpoint, Claim, CopyState, HeldConfigs, Stage};
 use super::{STATE_TOPIC, WRITE_LEASE, protection};
@@ -84,7 +84,7 @@ struct Run<'a> {
     options: &'a PromotionOptions,
     open: Vec<Open>,
     results: Promotions,
-    ignored: Ignored,
+    ignored: IgnoredChanges,
 }
 
 impl Promoter {
@@ -244,7 +244,13 @@ impl Sealed {
 
 impl<'a> Run<'a> {
     fn new(claims: &'a Claims, options: &'a PromotionOptions) -> Self {
-        Self { claims, options, open: Vec::new(), results: Promotions::new(), ignored: Ignored::default() }
+        Self {
+            claims,
+            options,
+            open: Vec::new(),
+            results: Promotions::new(),
+            ignored: IgnoredChanges::default(),
+        }
     }
 
     async fn find(&mut self, topics: &[&str]) -> Result<(), ClusterError> {

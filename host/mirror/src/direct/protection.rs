@@ -16,7 +16,7 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Acl, ClusterError};
 
 use super::claims::Claims;
-use super::mandate::Unchanged;
+use super::mandate::StatePermit;
 use super::records::{Claim, Record, Stage};
 use crate::denials::{ALL, ANY, CHANGES_MAX, EVERYONE, change, denial, lacks_authorizer, probe};
 use crate::{concurrently, fence};
@@ -37,7 +37,7 @@ impl Record for Protection {
 }
 
 /// A copy with its protection and the ACLs that apply to it.
-struct Guarded<'a> {
+struct ProtectedCopy<'a> {
     topic: &'a str,
     recorded: Protection,
     acls: Vec<&'a Acl>,
@@ -67,7 +67,7 @@ fn adjust<'a>(
 ) -> BoxFuture<'a, Result<BTreeMap<String, String>, ClusterError>> {
     Box::pin(async move {
         let states = copies.iter().map(|copy| claims.store.state(&copy.topic)).collect::<Result<_, _>>()?;
-        let (cluster, permit) = (&claims.cluster.without_permit(), Unchanged(claims.store.clone(), states));
+        let (cluster, permit) = (&claims.cluster.without_permit(), StatePermit(claims.store.clone(), states));
         let (permitted, found) = (&cluster.with_permit(permit), cluster.acls().await?);
         change(cluster, false, &probe::abandoned(&found)).await?;
         adopt_fences(claims, copies, &found).await?;
@@ -126,7 +126,7 @@ fn guarded<'a>(
     claims: &Claims,
     copies: &[&'a Claim],
     found: &'a BTreeSet<Acl>,
-) -> Result<Vec<Guarded<'a>>, ClusterError> {
+) -> Result<Vec<ProtectedCopy<'a>>, ClusterError> {
     let mut by_pattern: BTreeMap<(bool, &str), Vec<&Acl>> = BTreeMap::new();
     for acl in found.iter().filter(|acl| acl.resource == Acl::TOPIC) {
         by_pattern.entry((acl.is_prefix, &acl.name)).or_default().push(acl);
@@ -136,12 +136,12 @@ fn guarded<'a>(
         let prefixes = (0..=topic.len()).filter_map(|length| Some((true, topic.get(..length)?)));
         let patterns = prefixes.chain([(false, topic), (false, ANY)]);
         let acls = patterns.filter_map(|pattern| by_pattern.get(&pattern)).flatten().copied().collect();
-        Ok(Guarded { topic, recorded: recorded(claims, topic)?, acls })
+        Ok(ProtectedCopy { topic, recorded: recorded(claims, topic)?, acls })
     });
     guarded.collect()
 }
 
-impl Guarded<'_> {
+impl ProtectedCopy<'_> {
     /// Returns the principals of the ACLs that allow or deny Write. A denial counts only if it applies to all addresses.
     fn writers(&self, allows: bool) -> impl Iterator<Item = &str> {
         let acls = self.acls.iter().filter(move |acl| acl.allows == allows && (allows || acl.host == ANY));

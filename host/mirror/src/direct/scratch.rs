@@ -18,7 +18,7 @@ use verbatim_protocol::messages::{DeleteTopicsRequest, TopicName};
 use verbatim_protocol::names::{SCRATCH_PREFIX, is_scratch_topic};
 
 use super::claims::Claims;
-use super::configuring::{Configuring, Ignored};
+use super::configuring::{Configuring, IgnoredChanges};
 use super::{Copies, permissions};
 use crate::inventory::now_ms;
 use crate::requests::{self, Denied, NOT_ANSWERED, incomplete, text};
@@ -47,13 +47,13 @@ pub(crate) struct Template {
 #[derive(Debug)]
 pub(crate) struct Scratch<'a> {
     claims: &'a Claims,
-    ignored: &'a Ignored,
+    ignored: &'a IgnoredChanges,
     /// Those of other processes. They are deleted last, so that a process which still runs can usually finish.
     found: Vec<String>,
 }
 
 /// The result of some work, and the reason if its topic remains.
-pub(crate) type Tried<T> = (Result<T, Denied>, Option<ClusterError>);
+pub(crate) type ScratchResult<T> = (Result<T, Denied>, Option<ClusterError>);
 
 pub(crate) fn new_name() -> String {
     name_with(now_ms())
@@ -72,7 +72,7 @@ fn spared_until(name: &str) -> Option<u64> {
 
 impl<'a> Scratch<'a> {
     /// Checks that no topic would remain for good.
-    pub(crate) async fn open(claims: &'a Claims, ignored: &'a Ignored) -> Result<Self, Denied> {
+    pub(crate) async fn open(claims: &'a Claims, ignored: &'a IgnoredChanges) -> Result<Self, Denied> {
         let name = new_name();
         if !permissions::may_experiment(claims, &name).await? {
             return Err(Denied::Unsupported(format!(
@@ -89,7 +89,7 @@ impl<'a> Scratch<'a> {
         &self,
         template: &Template,
         work: impl Fn(Configuring<'a>) -> BoxFuture<'a, Result<T, Denied>>,
-    ) -> Tried<T> {
+    ) -> ScratchResult<T> {
         let (Self { claims, ignored, .. }, mut last) = (self, incomplete());
         for attempt in 0..ATTEMPTS {
             let name = name_with(now_ms().saturating_add(if attempt == 0 { 0 } else { LIFE_MS }));

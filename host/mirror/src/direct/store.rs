@@ -6,7 +6,7 @@
 mod states;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -22,6 +22,7 @@ use verbatim_client::table::{self, Position};
 use super::STATE_TOPIC;
 use super::records::{Claim, CopyState, Record};
 use crate::inventory::now_ms;
+use crate::lock;
 
 const VERSION: u32 = 1;
 /// The size from which on further records go into the next batch.
@@ -281,8 +282,4 @@ fn damaged(reason: impl std::fmt::Display) -> ClusterError {
 
 fn unavailable(last: String) -> ClusterError {
     ClusterError::Unavailable { what: format!("topic {STATE_TOPIC}"), attempts: 1, last }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

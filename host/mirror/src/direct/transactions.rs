@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
@@ -17,6 +17,7 @@ use verbatim_protocol::messages::{
 };
 
 use super::STATE_TOPIC;
+use crate::lock;
 use crate::requests::{NOT_ANSWERED, text};
 
 /// Number of connections to each coordinator. It answers those of one connection in order, each after its replication.
@@ -197,9 +198,7 @@ impl Coordinators {
 
     fn slot(&self, node: i32) -> Slot {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
-        Arc::clone(
-            self.connections.lock().unwrap_or_else(PoisonError::into_inner).entry((node, turn)).or_default(),
-        )
+        Arc::clone(lock(&self.connections).entry((node, turn)).or_default())
     }
 
     async fn connection(&self, node: i32, slot: &Slot) -> Result<Arc<Connection>, ClusterError> {

@@ -46,18 +46,18 @@ pub struct Totals {
     #[serde(skip)]
     going_bytes: Option<u64>,
     #[serde(skip)]
-    going: Going,
+    going: ActiveTotals,
 }
 
 /// The sums over the partitions that are being copied, and whose lag is known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Going {
+struct ActiveTotals {
     partitions: u64,
     source_ends: i64,
     lag: i64,
 }
 
-impl Going {
+impl ActiveTotals {
     fn add(&mut self, one: &PartitionStatus) {
         self.partitions = self.partitions.saturating_add(1);
         self.source_ends = self.source_ends.saturating_add(one.source_end);
@@ -201,13 +201,15 @@ struct Sample {
     at: Instant,
     records: u64,
     bytes: u64,
-    going: Going,
+    going: ActiveTotals,
 }
 
 impl Meter {
     /// Begins to measure at this moment.
     pub fn new(at: Instant) -> Self {
-        Self { samples: VecDeque::from([Sample { at, records: 0, bytes: 0, going: Going::default() }]) }
+        Self {
+            samples: VecDeque::from([Sample { at, records: 0, bytes: 0, going: ActiveTotals::default() }]),
+        }
     }
 
     /// Adds the rates and the remaining time to the totals.
@@ -251,7 +253,7 @@ mod tests {
                 Instant::now(),
                 Totals {
                     going_bytes: Some(1_000),
-                    going: Going { lag: 1_000, ..Going::default() },
+                    going: ActiveTotals { lag: 1_000, ..ActiveTotals::default() },
                     ..Totals::default()
                 },
             );

@@ -16,6 +16,13 @@ use super::task::Task;
 use super::tombstones::Tombstones;
 use super::{left_out, lineage};
 
+/// The offset to which the source was truncated, and the batch boundary of the copy at or below it.
+#[derive(Clone, Copy)]
+struct Truncation {
+    to: i64,
+    boundary: i64,
+}
+
 /// The position at which a copy continues.
 #[derive(Debug)]
 pub(super) struct Aligned {
@@ -80,7 +87,7 @@ pub(super) async fn align(
     source.start = left_out::start(task, copy, source).await?;
     let logs = Logs { copy, source, log_start };
     check_start(logs, task.topic.lacks_id())?;
-    let mut both = Both(task);
+    let mut both = EpochQueries(task);
     match agree(&mut both, logs.copy).await? {
         Common::Continue { .. } => resume(task, writer, logs, compared).await.map(Some),
         Common::Truncate { to } => Err(truncated(task, writer, logs, to).await),
@@ -188,7 +195,7 @@ async fn truncated(task: &Task, writer: ExactPartition, logs: Logs, to: i64) -> 
             (Some(_), OnDivergence::Stop) => says_where(task, logs.copy, to).await,
             (Some(batch), OnDivergence::Follow) => {
                 task.context.topic_sync().allow_rewind(&task.topic).await?;
-                cut(task, writer, logs, (to, batch.base_offset.min(to))).await
+                cut(task, writer, logs, Truncation { to, boundary: batch.base_offset.min(to) }).await
             }
         }
     };
@@ -212,7 +219,7 @@ async fn cut_without_data(
     // Other partitions may still need the permission, so only one at a time changes it.
     let _turn = task.topic.changing.lock().await;
     let restores = topic_sync.allow_rewind(topic).await?;
-    let done = cut(task, writer, logs, (to, to)).await;
+    let done = cut(task, writer, logs, Truncation { to, boundary: to }).await;
     if let Some(restores) = restores {
         topic_sync.set_rewind(topic, restores).await?;
     }
@@ -224,7 +231,7 @@ async fn cut(
     task: &Task,
     mut writer: ExactPartition,
     logs: Logs,
-    (to, boundary): (i64, i64),
+    Truncation { to, boundary }: Truncation,
 ) -> Result<PartitionError, PartitionError> {
     let Logs { copy, source, .. } = logs;
     // The truncated data must be older than the leader epoch of the truncation, so request the current epoch.
@@ -241,9 +248,7 @@ async fn cut(
     let truncate = Truncate { from: copy.end, to: boundary, epoch_before: left, source };
     writer.truncate(truncate).await?.await.map_err(|error| match error {
         // Another mirror has revoked the permission that it had granted.
-        ExactError::PolicyViolation { message } => {
-            PartitionError::Retriable(format!("target: {message}").into())
-        }
+        ExactError::PolicyViolation { message } => PartitionError::retriable(format!("target: {message}")),
         error => error.into(),
     })?;
     task.handle.end(boundary);
@@ -301,9 +306,9 @@ async fn history_before(task: &Task, offset: i64) -> Result<Option<EpochEntry>, 
 }
 
 /// Sends OffsetForLeaderEpoch to both sides.
-struct Both<'a>(&'a Task);
+struct EpochQueries<'a>(&'a Task);
 
-impl Histories for Both<'_> {
+impl Histories for EpochQueries<'_> {
     type Error = PartitionError;
 
     async fn source_epoch_end(&mut self, epoch: i32) -> Result<EpochEnd, PartitionError> {

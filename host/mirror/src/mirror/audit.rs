@@ -10,11 +10,12 @@ use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::offset;
 use crate::committed::{self, Batch, Cursor, Scan, Visible};
 use crate::direct::{Admission, Refusal, Remote};
+use crate::requests::PartitionAt;
 
 /// Both partitions, and the differences that they may have.
 pub(super) struct Audit<'a> {
-    pub(super) source: (&'a Cluster, &'a Partition),
-    pub(super) copy: (&'a Cluster, &'a Partition),
+    pub(super) source: PartitionAt<'a>,
+    pub(super) copy: PartitionAt<'a>,
     /// The offsets that the source has below its last stable offset.
     pub(super) stable: Range<i64>,
     pub(super) is_compacted: bool,
@@ -201,7 +202,7 @@ impl Audit<'_> {
 impl<'a> Entries<'a> {
     fn new(
         side: Side,
-        (cluster, partition): (&'a Cluster, &'a Partition),
+        PartitionAt { cluster, partition }: PartitionAt<'a>,
         range: Range<i64>,
         from: i64,
     ) -> Self {
@@ -260,8 +261,7 @@ pub(super) async fn stable(
         .list_offset(partition, At::Latest, true)
         .await
         .map_err(|error| PartitionError::of_cluster(side, &error))?;
-    let end =
-        end.ok_or_else(|| PartitionError::Retriable(format!("{partition}: no last stable offset").into()))?;
+    let end = end.ok_or_else(|| PartitionError::retriable(format!("{partition}: no last stable offset")))?;
     Ok(start..end.offset.max(start))
 }
 

@@ -68,7 +68,7 @@ async fn places(task: &Task, Copied { start, end, last }: Copied) -> Result<[i64
     if begun < tail {
         // Do not fetch data from remote storage for this comparison.
         let local = task.context.source.local_start(&task.partition).await;
-        let local = local.map_err(|error| PartitionError::of_cluster(Side::Source, &error))?;
+        let local = local.map_err(PartitionError::of_source)?;
         begun = begun.max(local).min(tail);
     }
     Ok([begun, tail, end.saturating_sub(1)])

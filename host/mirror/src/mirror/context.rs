@@ -14,6 +14,7 @@ use super::rounds::Rounds;
 use super::status::StatusRegistry;
 use super::target::{Copies, Target, TopicSync, Writers};
 use crate::direct;
+use crate::verify::Both;
 
 /// The time for which the source may wait for data.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
@@ -80,7 +81,7 @@ impl MirrorContext {
         Self {
             from,
             to,
-            admin: Target::new(&config, (&source, &target)),
+            admin: Target::new(&config, Both { source: &source, target: &target }),
             copies: Copies::default(),
             aligning: Semaphore::new(ALIGNING_MAX),
             begun: Instant::now(),

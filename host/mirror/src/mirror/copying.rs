@@ -18,11 +18,12 @@ use verbatim_net::client::ClientError;
 
 use super::aligning::{self, Aligned};
 use super::partition_error::{FatalError, PartitionError, Side};
+use super::retries::RetryState;
 use super::state::State;
 use super::task::Task;
-use super::tries::Tries;
 use super::{left_out, lineage};
-use flight::{Flight, Flights};
+use crate::mirror::peek::question;
+use flight::{InFlightWrite, InFlightWrites};
 use history::History;
 use run::{Run, Selected, Start};
 
@@ -39,7 +40,7 @@ const BEYOND_PAUSE: Duration = Duration::from_millis(10);
 /// The state of copying one partition.
 pub(super) struct Copying<'a> {
     task: &'a Task,
-    tries: &'a mut Tries,
+    retries: &'a mut RetryState,
     writer: ExactPartition,
     followed: PartitionStream,
     /// The offset of the next write, after all queued writes.
@@ -56,7 +57,7 @@ pub(super) struct Copying<'a> {
     /// The end that must be acknowledged to have caught up once.
     goal: i64,
     acknowledged: i64,
-    flights: Flights,
+    flights: InFlightWrites,
     /// The last known state of the source, the last state that was sent to the copy, and when it was sent.
     source: Option<SourcePosition>,
     /// When the source last reported its end. A rate limit or quota can delay the data and its end.
@@ -69,7 +70,7 @@ impl<'a> Copying<'a> {
     /// Requests the source's leader epochs above those of the copy, and starts to read under the current one.
     pub(super) async fn begin(
         task: &'a Task,
-        tries: &'a mut Tries,
+        retries: &'a mut RetryState,
         aligned: Aligned,
     ) -> Result<Self, PartitionError> {
         let floor = if aligned.leaves_out { aligned.source.start } else { 0 };
@@ -85,7 +86,7 @@ impl<'a> Copying<'a> {
             aligned.compared,
         );
         task.handle.enter(State::Mirroring, None);
-        tries.tombstones.begin(aligned.empty, aligned.compared.elapsed());
+        retries.tombstones.begin(aligned.empty, aligned.compared.elapsed());
         Ok(Self {
             followed,
             writer: aligned.writer,
@@ -97,14 +98,14 @@ impl<'a> Copying<'a> {
             history,
             goal: aligned.source.end,
             acknowledged: aligned.end,
-            flights: Flights::default(),
+            flights: InFlightWrites::default(),
             // The first heartbeat tells the copy how much it lacks, even if no data arrives.
             source: Some(aligned.source),
             heard_at: Instant::now(),
             reported: None,
             reported_at: Instant::now(),
             task,
-            tries,
+            retries,
         })
     }
 
@@ -124,9 +125,9 @@ impl<'a> Copying<'a> {
         loop {
             let has_caught_up = self.has_caught_up();
             if self.acknowledged >= self.goal {
-                self.tries.tombstones.caught_up();
+                self.retries.tombstones.caught_up();
             }
-            if self.tries.tombstones.is_due() {
+            if self.retries.tombstones.is_due() {
                 return Ok(());
             } else if has_caught_up && self.task.context.config.once {
                 break;
@@ -155,7 +156,7 @@ impl<'a> Copying<'a> {
         if leader.epoch != self.history.leader_epoch() {
             return self.new_epoch().await;
         }
-        self.tries.damaged = 0;
+        self.retries.damaged = 0;
         // Older versions of Fetch do not return the log start offset, so use the one from the alignment.
         let start = if leader.log_start < 0 { self.source_start } else { leader.log_start.max(self.floor) };
         let source = SourcePosition { start, end: leader.high_watermark.max(start), epoch: leader.epoch };
@@ -184,7 +185,7 @@ impl<'a> Copying<'a> {
                 .task
                 .topic
                 .tombstone_retention()
-                .is_none_or(|retention| self.tries.tombstones.may_skip(retention))
+                .is_none_or(|retention| self.retries.tombstones.may_skip(retention))
     }
 
     /// Handles a piece without new data.
@@ -199,7 +200,7 @@ impl<'a> Copying<'a> {
         if self.history.begins_at(self.end) {
             let (from, entries) = (self.end, self.history.take(self.end));
             let nothing = Write { from, batches: Default::default(), entries, end_to: None, source };
-            return self.queue(nothing, Flight::to(from)).await;
+            return self.queue(nothing, InFlightWrite::to(from)).await;
         }
         if self.reported == self.source { Ok(()) } else { self.send_heartbeat().await }
     }
@@ -222,7 +223,7 @@ impl<'a> Copying<'a> {
         }
         let write = Write { from: self.end, batches, entries, end_to: None, source };
         self.empty = false;
-        let flight = Flight { end: run.end, amount: run.amount, _room: Some(piece) };
+        let flight = InFlightWrite { end: run.end, amount: run.amount, _room: Some(piece) };
         self.queue(write, flight).await?;
         self.move_to(run.end);
         Ok(())
@@ -237,7 +238,7 @@ impl<'a> Copying<'a> {
         let entries = self.history.take(source.end);
         let (from, batches) = (self.end, Default::default());
         let write = Write { from, batches, entries, end_to: Some(source.end), source };
-        self.queue(write, Flight::to(source.end)).await?;
+        self.queue(write, InFlightWrite::to(source.end)).await?;
         self.empty = false;
         self.move_to(source.end);
         self.resume();
@@ -275,18 +276,18 @@ impl<'a> Copying<'a> {
             return Ok(());
         }
         let receipt = self.writer.declare_source(source).await?;
-        self.sent(receipt, Flight::to(self.end), source);
+        self.sent(receipt, InFlightWrite::to(self.end), source);
         Ok(())
     }
 
-    async fn queue(&mut self, write: Write, flight: Flight) -> Result<(), PartitionError> {
+    async fn queue(&mut self, write: Write, flight: InFlightWrite) -> Result<(), PartitionError> {
         let source = self.source.filter(|known| known.epoch == write.source.epoch).unwrap_or(write.source);
         let receipt = self.writer.write(Write { source, ..write }).await?;
         self.sent(receipt, flight, source);
         Ok(())
     }
 
-    fn sent(&mut self, receipt: Receipt, flight: Flight, source: SourcePosition) {
+    fn sent(&mut self, receipt: Receipt, flight: InFlightWrite, source: SourcePosition) {
         self.flights.push(receipt, flight);
         self.reported = Some(source);
         self.reported_at = Instant::now();
@@ -297,9 +298,13 @@ impl<'a> Copying<'a> {
         self.history.move_to(end);
     }
 
-    fn settle(&mut self, flight: &Flight, settled: Result<(), ExactError>) -> Result<(), PartitionError> {
+    fn settle(
+        &mut self,
+        flight: &InFlightWrite,
+        settled: Result<(), ExactError>,
+    ) -> Result<(), PartitionError> {
         settled?;
-        self.tries.progress |= flight.end > self.acknowledged;
+        self.retries.progress |= flight.end > self.acknowledged;
         self.acknowledged = flight.end;
         if flight.amount.batches > 0 {
             self.task.topic.witnesses.add(self.task.partition.index);
@@ -330,7 +335,7 @@ impl<'a> Copying<'a> {
                 let is_empty = self.empty || self.reported.is_some_and(|source| source.start >= self.end);
                 left_out::met(task, from..end.max(from.saturating_add(1)), is_empty).await
             }
-            stop => self.tries.stopped(task, stop, self.end).await,
+            stop => self.retries.stopped(task, stop, self.end).await,
         })
     }
 
@@ -369,7 +374,7 @@ impl<'a> Copying<'a> {
         // The semaphore is closed only when the whole mirror is dropped.
         let _turn = task.context.aligning.acquire().await;
         let compared = Instant::now();
-        self.tries.tombstones.compared(lineage::check(task).await?);
+        self.retries.tombstones.compared(lineage::check(task).await?);
         learn(task, &mut self.history, self.end).await?;
         let (end, epoch) = (self.end, self.history.known());
         let copy =
@@ -436,19 +441,16 @@ fn heartbeat_due(begun: Instant, reported: Instant) -> Instant {
 
 /// Returns the end of the source's current leader epoch, according to the source.
 async fn source_end(task: &Task) -> Result<i64, PartitionError> {
-    let of_source = |error| PartitionError::of_cluster(Side::Source, &error);
-    let leader_epoch =
-        task.context.source.partition(&task.partition, false).await.map_err(of_source)?.leader_epoch;
-    let ended =
-        task.context.source.epoch_end(&task.partition, leader_epoch.max(0)).await.map_err(of_source)?;
-    Ok(ended.end)
+    let (source, partition) = (&task.context.source, &task.partition);
+    let leader = question(Side::Source, source.partition(partition, false)).await?;
+    Ok(question(Side::Source, source.epoch_end(partition, leader.leader_epoch.max(0))).await?.end)
 }
 
-impl From<run::Bad> for PartitionError {
-    fn from(bad: run::Bad) -> Self {
+impl From<run::CopyObstacle> for PartitionError {
+    fn from(bad: run::CopyObstacle) -> Self {
         Self::Fatal(match bad {
-            run::Bad::Overlap { header, end } => FatalError::overlaps(&header, end),
-            run::Bad::Format(text) => FatalError::failed(text),
+            run::CopyObstacle::Overlap { header, end } => FatalError::overlaps(&header, end),
+            run::CopyObstacle::Format(text) => FatalError::failed(text),
         })
     }
 }

@@ -12,7 +12,7 @@ use crate::direct::{Copies, STATE_TOPIC};
 use crate::identity;
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Selection, unmatched};
-use crate::verify::Side;
+use crate::verify::{Both, Side};
 
 /// The beginning of a note about a pattern without a topic.
 const NO_TOPIC: &str = "no topic of the source matches";
@@ -37,13 +37,15 @@ pub(super) struct Discovered {
 pub(super) async fn discover(
     config: &MirrorConfig,
     selection: &Selection,
-    (source, target, admin): (&Cluster, &Cluster, &Target),
-    (at_source, is_known): (&Copies, impl Fn(&str) -> bool),
+    clusters: Both<&Cluster>,
+    admin: &Target,
+    at_source: &Copies,
+    is_known: impl Fn(&str) -> bool,
 ) -> Result<Discovered, MirrorError> {
-    let all = source.topics(Topics::All).await.map_err(MirrorError::Source)?;
+    let all = clusters.source.topics(Topics::All).await.map_err(MirrorError::Source)?;
     let selected = selection.select(all.iter().map(|topic| (topic.name.as_str(), topic.internal)));
     let names: BTreeSet<String> = all.iter().map(|topic| topic.name.clone()).collect();
-    let mut items = hidden(config, selection, (source, target, admin), &names).await?;
+    let mut items = hidden(config, selection, clusters, admin, &names).await?;
     items.extend(unmatched(Kind::Topic, &selected.unmatched, &items, NO_TOPIC));
     items.extend(selected.excluded.items.into_iter().filter(|item| !is_known(&item.name)));
     items.extend(selected.paused.iter().map(|name| Item::topic(name, State::Paused)));
@@ -67,7 +69,8 @@ pub(super) async fn discover(
 async fn hidden(
     config: &MirrorConfig,
     selection: &Selection,
-    (source, target, admin): (&Cluster, &Cluster, &Target),
+    Both { source, target }: Both<&Cluster>,
+    admin: &Target,
     listed: &BTreeSet<String>,
 ) -> Result<Vec<Item>, MirrorError> {
     let there = target.topics(Topics::All).await.map_err(MirrorError::Target)?;

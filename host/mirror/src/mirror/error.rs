@@ -3,7 +3,7 @@
 use verbatim_client::cluster::ClusterError;
 use verbatim_net::client::ClientError;
 
-use crate::identity::Same;
+use crate::identity::SameClusterEvidence;
 
 /// An error that prevents all mirroring.
 #[derive(Debug, thiserror::Error)]
@@ -46,10 +46,10 @@ pub enum MirrorError {
 
 impl MirrorError {
     /// Describes a target that is the source.
-    pub(super) fn same(same: Same) -> Self {
+    pub(super) fn same(same: SameClusterEvidence) -> Self {
         match same {
-            Same::Topic(topic) => Self::SameCluster { topic },
-            Same::Cluster(fact) => Self::refused(
+            SameClusterEvidence::Topic(topic) => Self::SameCluster { topic },
+            SameClusterEvidence::Cluster(fact) => Self::refused(
                 format!("source and target are the same cluster: {fact}"),
                 "mirror into another cluster, and let each broker advertise an address of its own",
             ),

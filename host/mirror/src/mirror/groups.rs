@@ -22,24 +22,25 @@ use verbatim_client::cluster::Cluster;
 use super::config::MirrorConfig;
 use super::context::MirrorContext;
 use super::state::GroupStatus;
-use crate::backoff::{Backoff, Patience};
+use crate::backoff::{Backoff, BoundedRetries};
 use crate::groups::{AtSource, AtTarget, Listing, client};
 use crate::inventory::{Item, Kind, State};
+use crate::mirror::status::NoteKind;
 use crate::selection::{Patterns, unmatched};
-pub(super) use copies::{Copies, Reach};
-use decide::{Decision, Memory};
+use crate::verify::Both;
+pub(super) use copies::{CommitLimit, Copies};
+use decide::{Decision, GroupSyncState};
 use retention::Retention;
 
 /// The interval between two rounds, and the time before the first one of a mirror without `once`.
 const INTERVAL: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// The description of this task in notes about failures.
-const CARRYING: &str = "copying committed offsets";
+
 /// The beginning of a note about a pattern without a group.
 const NO_GROUP: &str = "no consumer group of the source matches";
 
 /// The task that copies committed offsets.
-pub(super) struct Carrier {
+pub(super) struct OffsetSync {
     context: Arc<MirrorContext>,
     groups: Groups,
     /// The last responses of the source.
@@ -51,7 +52,7 @@ struct Groups {
     patterns: Patterns,
     source: Cluster,
     target: Cluster,
-    memories: BTreeMap<String, Memory>,
+    memories: BTreeMap<String, GroupSyncState>,
     retention: Retention,
     /// The patterns that no round has matched.
     never_matched: Option<Vec<String>>,
@@ -59,7 +60,7 @@ struct Groups {
     drops_epochs: bool,
 }
 
-impl Carrier {
+impl OffsetSync {
     pub(super) fn new(context: Arc<MirrorContext>) -> Self {
         Self { groups: Groups::new(&context.config), context, source: AtSource::default() }
     }
@@ -96,7 +97,7 @@ impl Carrier {
 
     /// Does the same as [`Self::read`], and repeats it after temporary errors.
     pub(super) async fn read_patiently(&mut self) {
-        let mut patience = Patience::new();
+        let mut patience = BoundedRetries::new();
         self.read().await;
         while is_incomplete(&self.source) && patience.waits().await {
             self.read().await;
@@ -118,8 +119,8 @@ impl Carrier {
         let (items, statuses) = self.groups.results(&self.source, gap, decisions, config.once);
         let unknown = items.iter().find(|item| item.state == State::Unknown);
         match unknown {
-            Some(item) => registry.fails(CARRYING, item),
-            None => registry.works(CARRYING),
+            Some(item) => registry.fails(Kind::Group, item),
+            None => registry.works(Kind::Group),
         }
         let is_known = unknown.is_none();
         self.source.warnings.iter().for_each(|warning| registry.note("", format!("--groups: {warning}")));
@@ -130,11 +131,11 @@ impl Carrier {
 
     /// Does the same as [`Self::write`], and repeats the round after temporary errors of the target.
     pub(super) async fn write_patiently(&mut self) {
-        let mut patience = Patience::new();
+        let mut patience = BoundedRetries::new();
         while !self.write().await && !is_incomplete(&self.source) && patience.waits().await {
             self.read().await;
         }
-        self.context.registry.forget_notes("", CARRYING);
+        self.context.registry.set_notes("", NoteKind::Failure(Kind::Group), None);
     }
 }
 
@@ -143,7 +144,7 @@ pub(super) async fn plan(
     config: &MirrorConfig,
     copies: &Copies,
 ) -> (Vec<Item>, Vec<GroupStatus>, Vec<String>) {
-    let (mut groups, mut patience) = (Groups::new(config), Patience::new());
+    let (mut groups, mut patience) = (Groups::new(config), BoundedRetries::new());
     if groups.patterns.is_empty() {
         return Default::default();
     }
@@ -197,14 +198,19 @@ impl Groups {
     ) -> (Vec<Decision>, Option<Item>) {
         let listing = Listing::of(&self.target).await;
         let target = AtTarget::read(&self.target, &listing, &source.groups).await;
-        self.retention.update((&self.source, &source.groups), (&self.target, &target.groups)).await;
+        self.retention
+            .update(
+                Both { source: &self.source, target: &self.target },
+                Both { source: &source.groups, target: &target.groups },
+            )
+            .await;
         let (copies, mut decisions) = (copies(), Vec::new());
         for (group, at_source) in &source.groups {
             let (Some(at_target), Some(receipts)) = (target.groups.get(group), target.receipts.get(group))
             else {
                 continue;
             };
-            let mut unknown = Memory::default();
+            let mut unknown = GroupSyncState::default();
             let memory = self.memories.get_mut(group).unwrap_or(&mut unknown);
             let is_requested = source.requested.contains(group);
             let facts = decide::Facts {

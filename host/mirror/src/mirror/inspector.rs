@@ -14,6 +14,7 @@ use super::security;
 use crate::configs;
 use crate::direct::Additions;
 use crate::inventory::{Inventory, Item, Kind, State};
+use crate::verify::Both;
 
 /// A view of both clusters with the options of a mirror.
 #[derive(Debug, Clone)]
@@ -56,26 +57,27 @@ impl Inspector {
                 )));
             }
         }
-        Ok(lacking(config, (source, target), &names).await)
+        Ok(lacking(config, Both { source, target }, &names).await)
     }
 
     /// Describes an ACL or a quota that a mirror with this configuration would add for these topics.
     pub fn lacking<'a>(config: &'a MirrorConfig, topics: &'a [&'a str]) -> BoxFuture<'a, Option<String>> {
         Box::pin(async {
             let (source, target) = config.clusters();
-            lacking(config, (&source, &target), topics).await
+            lacking(config, Both { source: &source, target: &target }, topics).await
         })
     }
 
     /// Adds these ACLs and quotas, or only checks that. Returns the state of each entry, and those that are new.
     pub fn security<'a>(
         config: &'a MirrorConfig,
-        clusters: (&'a Cluster, &'a Cluster),
+        (source, target): (&'a Cluster, &'a Cluster),
         topics: &'a [&'a str],
         only_check: bool,
     ) -> BoxFuture<'a, (Vec<Item>, Additions)> {
         Box::pin(async move {
-            let round = security::first_round(config, clusters, &unrenamed(topics), only_check).await;
+            let round =
+                security::first_round(config, Both { source, target }, &unrenamed(topics), only_check).await;
             (round.items, round.additions)
         })
     }
@@ -103,7 +105,7 @@ impl Inspector {
     }
 }
 
-async fn lacking(config: &MirrorConfig, clusters: (&Cluster, &Cluster), topics: &[&str]) -> Option<String> {
+async fn lacking(config: &MirrorConfig, clusters: Both<&Cluster>, topics: &[&str]) -> Option<String> {
     let planned = security::plan(config, clusters, &unrenamed(topics)).await;
     let acl = planned.additions.acls.first().map(|acl| format!("the target lacks the ACL {acl}"));
     let quota =

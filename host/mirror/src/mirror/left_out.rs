@@ -24,9 +24,7 @@ pub(super) async fn start(
     if task.topic.leave_out(&task.partition, reason.clone())
         && let Some(reason) = reason
     {
-        let beginning = format!("partition {}: the source has messages", task.partition.index);
-        task.context.registry.forget_notes(&task.topic.name, &beginning);
-        task.context.registry.note(&task.topic.name, format!("partition {}: {reason}", task.partition.index));
+        task.note_difference(Some(&reason));
         task.handle.skipped(Skipped { from: source.start, to: start, reason });
     }
     Ok(start)

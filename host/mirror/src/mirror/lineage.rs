@@ -16,13 +16,14 @@ use super::comparing::difference;
 use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::{batch_at, batches_from, offset, question, read};
 use super::state::SHORTER;
-use super::target::{Direct, TopicSync, count, of_target};
+use super::target::{DirectTarget, TopicSync, count, of_target};
 use super::task::Task;
 use super::topic::Topic;
 use crate::direct::Remote;
 use crate::direct::claims::Claims;
 use crate::direct::records::{Checkpoint, HeldConfigs};
-use crate::inventory::{Inventory, Kind};
+use crate::inventory::{Inventory, Item};
+use crate::requests::PartitionAt;
 
 /// The source, and the access to the copies.
 pub(super) type Sides<'a> = (&'a Cluster, &'a TopicSync<'a>);
@@ -68,7 +69,7 @@ pub(super) async fn check(task: &Task) -> Result<bool, PartitionError> {
                 let reason = format!(
                     "the source's topic may be a new one, because partition {index} has none of its copied batches"
                 );
-                Err(PartitionError::Retriable(reason.into()))
+                Err(PartitionError::retriable(reason))
             }
             _ => Ok(own == Evidence::Unmatched),
         },
@@ -87,10 +88,8 @@ pub(super) async fn check_report(
     copy: &TopicSettings,
 ) -> Result<(), PartitionError> {
     let report = copy.value(REPORT).and_then(Inventory::from_report).unwrap_or_default();
-    let mut reasons =
-        report.items.iter().filter(|item| item.kind == Kind::Partition).flat_map(|item| &item.reason);
     if topic.lacks_id()
-        && reasons.any(|reason| FatalError::is_of_deletion(reason))
+        && report.items.iter().any(Item::reports_deletion)
         && !is_recognized(sides, topic).await?
     {
         return Err(replaced(
@@ -110,12 +109,12 @@ pub(super) async fn is_recognized(sides: Sides<'_>, topic: &Topic) -> Result<boo
     let copied = topic_sync.find(topic).await?.as_ref().map_or(0, count);
     let listed = question(Side::Source, source.topics(Topics::Named(from_ref(&topic.name)))).await?;
     let Some(present) = listed.first().map(count) else {
-        return Err(PartitionError::Retriable("the source does not list the topic".to_owned().into()));
+        return Err(PartitionError::retriable("the source does not list the topic"));
     };
     let mut is_empty = true;
     for index in 0..copied {
         is_empty &= if let Some(direct) = topic_sync.admin.direct() {
-            match direct_evidence(source, direct, topic, (index, index < present)).await? {
+            match direct_evidence(source, direct, topic, index, index < present).await? {
                 Evidence::Same => return Ok(true),
                 other => other == Evidence::Empty,
             }
@@ -192,9 +191,10 @@ async fn evidence(sides: Sides<'_>, topic: &Topic, index: i32) -> Result<Evidenc
 /// Does the same for a direct copy, by the last record of its checkpoint. The source may lack the partition.
 async fn direct_evidence(
     source: &Cluster,
-    direct: &Direct,
+    direct: &DirectTarget,
     topic: &Topic,
-    (index, is_present): (i32, bool),
+    index: i32,
+    is_present: bool,
 ) -> Result<Evidence, PartitionError> {
     let (Claims { cluster: target, store, .. }, [partition, copy]) =
         (&direct.claims, partitions(topic, index));
@@ -213,8 +213,8 @@ async fn direct_evidence(
         Remote { properties: configs.properties(), is_compacted, ..Remote::new(copy.clone(), claim.copy_id) };
     let rewriting = direct.config.rewriting(remote);
     let audit = Audit {
-        source: (source, &partition),
-        copy: (target, &copy),
+        source: PartitionAt { cluster: source, partition: &partition },
+        copy: PartitionAt { cluster: target, partition: &copy },
         stable,
         is_compacted,
         rewriting,

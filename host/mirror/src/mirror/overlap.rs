@@ -10,14 +10,15 @@ use super::audit::{Audit, Audited, stable};
 use super::partition_error::{PartitionError, Side};
 use super::peek::{batch_at, offset};
 use crate::rename::Renames;
-use crate::verify::{Verdict, compare_partition};
+use crate::requests::PartitionAt;
+use crate::verify::{Both, Verdict, compare_partition};
 
 /// The number of offsets that are compared before a promotion.
 const LAST: i64 = 1_000;
 
 /// A partition of the source, and the existing one that could become its copy.
 pub(super) struct Candidate<'a> {
-    pub(super) clusters: (&'a Cluster, &'a Cluster),
+    pub(super) clusters: Both<&'a Cluster>,
     pub(super) rename: &'a Renames,
     pub(super) partition: Partition,
     pub(super) is_compacted: bool,
@@ -42,22 +43,24 @@ pub(super) struct Overlap {
 
 impl Candidate<'_> {
     pub(super) async fn compare(&self) -> Result<Overlap, PartitionError> {
-        let ((source, target), copy) = (self.clusters, self.rename.target(&self.partition));
+        let (Both { source, target }, copy) = (self.clusters, self.rename.target(&self.partition));
         let ours = stable(Side::Target, target, &copy).await?;
         let theirs = stable(Side::Source, source, &self.partition).await?;
         if offset(Side::Target, target, &copy, At::Latest).await? != ours.end {
-            return Err(PartitionError::Retriable(
-                format!("{copy} has an open transaction, or is still written to").into(),
-            ));
+            return Err(PartitionError::retriable(format!(
+                "{copy} has an open transaction, or is still written to"
+            )));
         }
         let common_end = match self.promoted_at {
             Some(end) => Some(end.clamp(ours.start, ours.end)),
-            None => self.is_exact_copy(&copy, (&ours, &theirs)).await?.then_some(ours.end),
+            None => {
+                self.is_exact_copy(&copy, Both { source: &theirs, target: &ours }).await?.then_some(ours.end)
+            }
         };
         let near = common_end.map_or(ours.start, |end| end.saturating_sub(LAST).max(ours.start));
-        let mut found = self.audit(&copy, &theirs, (near..ours.end, common_end)).await?;
+        let mut found = self.audit(&copy, &theirs, near..ours.end, common_end).await?;
         if found.difference.is_some() && near > ours.start {
-            found = self.audit(&copy, &theirs, (ours.start..ours.end, common_end)).await?;
+            found = self.audit(&copy, &theirs, ours.start..ours.end, common_end).await?;
         }
         let beyond = || (theirs.end, format!("it ends at {}, the source at {}", ours.end, theirs.end));
         let mut difference = found
@@ -89,9 +92,11 @@ impl Candidate<'_> {
         &self,
         copy: &Partition,
         theirs: &Range<i64>,
-        (range, promoted_at): (Range<i64>, Option<i64>),
+        range: Range<i64>,
+        promoted_at: Option<i64>,
     ) -> Result<Audited, PartitionError> {
-        let (source, copy) = ((self.clusters.0, &self.partition), (self.clusters.1, copy));
+        let source = PartitionAt { cluster: self.clusters.source, partition: &self.partition };
+        let copy = PartitionAt { cluster: self.clusters.target, partition: copy };
         let mut audit = Audit {
             source,
             copy,
@@ -123,9 +128,9 @@ impl Candidate<'_> {
     async fn is_exact_copy(
         &self,
         copy: &Partition,
-        (ours, theirs): (&Range<i64>, &Range<i64>),
+        Both { source: theirs, target: ours }: Both<&Range<i64>>,
     ) -> Result<bool, PartitionError> {
-        let ((source, target), last) = (self.clusters, ours.end.saturating_sub(1));
+        let (Both { source, target }, last) = (self.clusters, ours.end.saturating_sub(1));
         if !ours.contains(&last) || !theirs.contains(&last) {
             return Ok(false);
         }
@@ -146,8 +151,8 @@ impl Candidate<'_> {
     /// Returns the first record that only one side has, although no later one replaces it.
     async fn other_keys(&self, start: i64) -> Result<Option<(i64, String)>, PartitionError> {
         let undecided =
-            |why: String| PartitionError::Retriable(format!("the keys cannot be compared: {why}").into());
-        let compared = compare_partition(self.clusters, (self.rename, true), &self.partition, None).await;
+            |why: String| PartitionError::retriable(format!("the keys cannot be compared: {why}"));
+        let compared = compare_partition(self.clusters, self.rename, true, &self.partition, None).await;
         let report = compared.map_err(|error| undecided(error.cause()))?;
         match report.verdict {
             Verdict::Diverged => {

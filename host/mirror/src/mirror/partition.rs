@@ -19,15 +19,15 @@ use tokio::time::{Instant, sleep, timeout};
 use super::aligning::{self, Aligned};
 use super::comparing::compare_from;
 use super::copying::Copying;
+use super::direct_writer::{self, SessionCarryOver};
 use super::partition_error::{FatalError, PartitionError};
-use super::placing::{self, Memory};
 use super::promoted;
+use super::retries::RetryState;
 use super::state::State;
 use super::target::is_promoted;
 use super::task::Task;
 use super::tombstones::Tombstones;
 use super::topic::End;
-use super::tries::Tries;
 use crate::backoff::Backoff;
 use crate::configs::is_copy;
 
@@ -40,7 +40,7 @@ const PROMOTION_MAX: Duration = Duration::from_secs(2);
 impl Task {
     /// Runs until the mirror or the partition stops or, with `once`, until the partition has caught up.
     pub(super) async fn run(self, tombstones: Tombstones) {
-        match self.copy(Tries { progress: false, damaged: 0, again: false, tombstones }).await {
+        match self.copy(RetryState { progress: false, damaged: 0, again: false, tombstones }).await {
             Ok(()) => {}
             Err(End::Promoted) => _ = self.stop.run_until_cancelled(promoted::watch(&self)).await,
             Err(End::Halt(fatal)) => {
@@ -58,11 +58,12 @@ impl Task {
         }
     }
 
-    async fn copy(&self, mut tries: Tries) -> Result<(), End> {
-        let (mut backoff, mut has_missed_copy, mut memory) = (Backoff::default(), false, Memory::default());
+    async fn copy(&self, mut retries: RetryState) -> Result<(), End> {
+        let (mut backoff, mut has_missed_copy, mut carry_over) =
+            (Backoff::default(), false, SessionCarryOver::default());
         loop {
             let begun = Instant::now();
-            let attempt = self.attempt_checked((&mut tries, &mut memory), &mut has_missed_copy);
+            let attempt = self.attempt_checked(&mut retries, &mut carry_over, &mut has_missed_copy);
             let ended = self.context.until(self.topic.ended(), pin!(attempt)).await?;
             let partition_error = match ended {
                 Ok(()) => return Ok(()),
@@ -70,7 +71,7 @@ impl Task {
                     if fatal.may_heal && fatal.state == State::TargetNotExact =>
                 {
                     has_missed_copy = true;
-                    self.without_copy(fatal, tries.progress || backoff.failures() == 0).await
+                    self.without_copy(fatal, retries.progress || backoff.failures() == 0).await
                 }
                 Err(PartitionError::Fatal(fatal)) => self.confirmed(fatal).await,
                 Err(partition_error) => partition_error,
@@ -79,10 +80,10 @@ impl Task {
                 return Err(End::Promoted);
             }
             let is_stall = matches!(&partition_error, PartitionError::Retriable(pass) if pass.is_stall);
-            if std::mem::take(&mut tries.progress) || (begun.elapsed() > STEADY && !is_stall) {
+            if std::mem::take(&mut retries.progress) || (begun.elapsed() > STEADY && !is_stall) {
                 backoff.succeed();
             }
-            tries.again = true;
+            retries.again = true;
             let pause = self.pause(partition_error, &mut backoff).map_err(End::Halt)?;
             tokio::select! {
                 () = self.stop.cancelled() => return Ok(()),
@@ -108,7 +109,8 @@ impl Task {
     /// Checks a copy that was missing before it is written to again. It may be a new one with other configs.
     async fn attempt_checked(
         &self,
-        (tries, memory): (&mut Tries, &mut Memory),
+        retries: &mut RetryState,
+        carry_over: &mut SessionCarryOver,
         has_missed_copy: &mut bool,
     ) -> Result<(), PartitionError> {
         if *has_missed_copy {
@@ -123,25 +125,25 @@ impl Task {
             *has_missed_copy = false;
         }
         match self.context.admin.direct() {
-            Some(direct) => Box::pin(placing::attempt(self, direct, tries, memory)).await,
-            None => self.attempt(tries).await,
+            Some(direct) => Box::pin(direct_writer::attempt(self, direct, retries, carry_over)).await,
+            None => self.attempt(retries).await,
         }
     }
 
-    async fn attempt(&self, tries: &mut Tries) -> Result<(), PartitionError> {
+    async fn attempt(&self, retries: &mut RetryState) -> Result<(), PartitionError> {
         loop {
             self.handle.enter(State::Aligning, None);
             let Some(aligned) =
-                self.stop.run_until_cancelled(self.aligned(tries)).await.transpose()?.flatten()
+                self.stop.run_until_cancelled(self.aligned(retries)).await.transpose()?.flatten()
             else {
                 return Ok(());
             };
-            if tries.tombstones.is_due() {
-                self.stop.run_until_cancelled(tries.tombstones.check(self)).await.transpose()?;
+            if retries.tombstones.is_due() {
+                self.stop.run_until_cancelled(retries.tombstones.check(self)).await.transpose()?;
                 continue;
             }
-            Copying::begin(self, tries, aligned).await?.run().await?;
-            if !tries.tombstones.is_due() {
+            Copying::begin(self, retries, aligned).await?.run().await?;
+            if !retries.tombstones.is_due() {
                 return Ok(());
             }
         }
@@ -149,10 +151,10 @@ impl Task {
 
     /// Determines where the copy continues. Waits while the source has no data and no leader epoch; with
     /// `once`, returns `None` in this case, because the empty copy has caught up.
-    async fn aligned(&self, tries: &mut Tries) -> Result<Option<Aligned>, PartitionError> {
+    async fn aligned(&self, retries: &mut RetryState) -> Result<Option<Aligned>, PartitionError> {
         let mut pauses = Backoff::default();
         loop {
-            let aligned = aligning::align(self, tries.again, &mut tries.tombstones).await?;
+            let aligned = aligning::align(self, retries.again, &mut retries.tombstones).await?;
             if aligned.is_some() {
                 return Ok(aligned);
             }
@@ -161,7 +163,7 @@ impl Task {
                 return Ok(None);
             }
             self.handle.enter(State::CaughtUp, None);
-            tries.again = true;
+            retries.again = true;
             sleep(pauses.fail()).await;
         }
     }
@@ -183,7 +185,7 @@ impl Task {
         if !self.topic.doubt(true) && is_new {
             self.context.looks.request();
         }
-        PartitionError::Retriable(fatal.reason.into())
+        PartitionError::retriable(fatal.reason)
     }
 
     /// Verifies a halt because the target has other bytes than those that were sent. If they are the
@@ -191,7 +193,7 @@ impl Task {
     async fn confirmed(&self, fatal: FatalError) -> PartitionError {
         let Some(offset) = fatal.differs_at else { return PartitionError::Fatal(fatal) };
         let compared = tokio::select! {
-            () = self.stop.cancelled() => return PartitionError::Retriable(fatal.reason.into()),
+            () = self.stop.cancelled() => return PartitionError::retriable(fatal.reason),
             compared = compare_from(self, offset) => compared,
         };
         match compared {

@@ -1,27 +1,22 @@
 //! Defines all problems of partitions with their states, reasons and remedies.
 
+mod classify;
+
 use uuid::Uuid;
 use verbatim_batch::Header;
-use verbatim_client::cluster::{ClusterError, Partition, id_text};
-use verbatim_client::exact_producer::{AlignError, EpochEnd, ExactError};
-use verbatim_client::fetch::Stop;
-use verbatim_net::client::ClientError;
-use verbatim_protocol::error::ErrorCode;
+use verbatim_client::cluster::{Partition, id_text};
+use verbatim_client::exact_producer::{AlignError, EpochEnd};
 
 use super::state::{RESTORED, State};
-use crate::inventory::{self, Item};
+use crate::inventory::{self, Item, ReasonCode};
 use crate::verify::{BatchHeader, Difference};
 
-const REPLACED: &str = "the source's topic was deleted and created again";
 /// The numbers of consecutive failures, and of denials, after which a mirror with `once` gives up a partition or topic.
 const ONCE_FAILURES_MAX: u32 = 8;
 const ONCE_DENIALS_MAX: u32 = 4;
 /// The same for stalls, each of which takes at least half a minute.
 const ONCE_STALLS_MAX: u32 = 2;
-/// The error with which Kafka's brokers answer unexpected failures, for example while they shut down.
-const UNEXPECTED: i16 = ErrorCode::UnknownServerError.number();
-const UNAUTHORIZED: [ErrorCode; 2] =
-    [ErrorCode::TopicAuthorizationFailed, ErrorCode::ClusterAuthorizationFailed];
+
 const GRANT: &str = "Grant this user Read, Describe and DescribeConfigs on the topic at the source. At the target, it also needs \
     Create, Write, Alter and AlterConfigs on it, and ClusterAction on the cluster; with --direct, the dry run lists what it needs.";
 
@@ -81,6 +76,7 @@ pub(super) struct FatalError {
     pub(super) state: State,
     pub(super) reason: String,
     pub(super) remedy: &'static str,
+    pub(super) code: Option<ReasonCode>,
     /// The first offset at which the target reports other bytes than those that were sent. Another
     /// mirror may have written them, and the source may have been compacted since. This is checked before the
     /// partition stops.
@@ -100,13 +96,26 @@ pub(super) enum Side {
 
 impl FatalError {
     fn new(state: State, reason: String) -> Self {
-        Self { state, reason, remedy: remedy(state), differs_at: None, is_denied: false, may_heal: false }
+        let code = (state == State::SourceRecreated).then_some(ReasonCode::NameUnavailable);
+        Self {
+            state,
+            reason,
+            remedy: remedy(state),
+            code,
+            differs_at: None,
+            is_denied: false,
+            may_heal: false,
+        }
+    }
+
+    pub(super) fn with_code(self, code: ReasonCode) -> Self {
+        Self { code: Some(code), ..self }
     }
 
     /// Returns the item of a topic with this problem.
     pub(super) fn item(&self, topic: &str) -> Item {
         let state = if self.is_denied { inventory::State::Denied } else { inventory::State::Failed };
-        Item::topic(topic, state).because(&self.reason).remedy(self.remedy)
+        Item { code: self.code, ..Item::topic(topic, state).because(&self.reason).remedy(self.remedy) }
     }
 
     pub(super) fn data_lost(end: i64, source_start: i64) -> Self {
@@ -122,14 +131,8 @@ impl FatalError {
 
     /// Describes a topic without an id whose batches show that it is not the copied one.
     pub(super) fn replaced(finding: &str) -> Self {
-        let reason = format!("{REPLACED}, {RESTORED}: {finding}");
-        Self::new(State::SourceRecreated, reason)
-    }
-
-    /// Returns true for the reasons of [`Self::replaced`] and [`Self::deleted`]. Reports of copies contain them.
-    pub(super) fn is_of_deletion(reason: &str) -> bool {
-        reason.starts_with(REPLACED)
-            || (reason.starts_with("the source's topic") && reason.ends_with(" is deleted"))
+        let reason = format!("the source's topic was deleted and created again, {RESTORED}: {finding}");
+        Self::new(State::SourceRecreated, reason).with_code(ReasonCode::SourceReplaced)
     }
 
     pub(super) fn other_copy(copied: &str, now: &str) -> Self {
@@ -153,7 +156,7 @@ impl FatalError {
     /// Describes a copy that cannot have the configured name.
     pub(super) fn not_renamed(reason: impl Into<String>) -> Self {
         let remedy = "Correct --rename, or exclude one of the topics (--exclude).";
-        Self { remedy, ..Self::failed(reason) }
+        Self { remedy, ..Self::failed(reason) }.with_code(ReasonCode::NameUnavailable)
     }
 
     /// Describes a chosen `min.insync.replicas` with which a standalone host would refuse every write.
@@ -176,6 +179,7 @@ impl FatalError {
             the topic.";
         // A broker that has just started may not know the topic.
         Self { remedy, may_heal: true, ..Self::new(State::SourceRecreated, reason) }
+            .with_code(ReasonCode::SourceDeleted)
     }
 
     pub(super) fn truncated(to: i64, end: i64, last_epoch: i32, source: EpochEnd) -> Self {
@@ -414,83 +418,14 @@ pub(super) fn remedy_of(state: State) -> Option<String> {
 }
 
 impl PartitionError {
-    /// Classifies a failed single fetch.
-    pub(super) fn of_stop(side: Side, partition: &Partition, stop: Stop) -> Self {
-        match stop {
-            Stop::Failed(error) => Self::of_cluster(side, &error),
-            stop => Self::Realign(format!("{partition} has changed while it was read: {stop:?}")),
-        }
+    /// Creates a temporary problem without a specific remedy.
+    pub(super) fn retriable(reason: impl Into<String>) -> Self {
+        Self::Retriable(RetriableError::from(reason.into()))
     }
 
-    /// Classifies a failed request.
-    pub(super) fn of_cluster(side: Side, error: &ClusterError) -> Self {
-        let who = match side {
-            Side::Source => "source",
-            Side::Target => "target",
-        };
-        let said = format!("{who}: {}", error.cause());
-        match (error, side) {
-            // A certificate, user or permission can be renewed while the mirror runs, so do not end it.
-            (ClusterError::Denied(ClientError::Denied { problem, remedy }), _) => {
-                Self::Retriable(RetriableError {
-                    remedy: Some(remedy.clone()),
-                    ..format!("{who}: {problem}").into()
-                })
-            }
-            (ClusterError::Refused { .. }, _) if let Some(remedy) = error.remedy() => {
-                Self::Retriable(RetriableError {
-                    remedy: Some(remedy.to_owned()),
-                    is_denied: true,
-                    ..said.into()
-                })
-            }
-            _ if error.is_stall() => Self::Retriable(RetriableError { is_stall: true, ..said.into() }),
-            (ClusterError::Refused { .. }, _) if error.is_temporary() => Self::Retriable(said.into()),
-            (
-                ClusterError::Refused { code: UNEXPECTED, .. }
-                | ClusterError::Denied(_)
-                | ClusterError::Unavailable { .. },
-                _,
-            )
-            | (ClusterError::Unknown(_), Side::Source) => Self::Retriable(said.into()),
-            (ClusterError::Unknown(_), Side::Target) => Self::Fatal(FatalError::no_copy(said)),
-            _ => Self::Fatal(FatalError::failed(said)),
-        }
-    }
-}
-
-impl From<ExactError> for PartitionError {
-    /// Classifies a failed write.
-    fn from(error: ExactError) -> Self {
-        let said = error.to_string();
-        match error {
-            ExactError::Unavailable { .. }
-            | ExactError::Ended
-            | ExactError::Refused { code: UNEXPECTED, .. } => {
-                Self::Retriable(format!("target: {said}").into())
-            }
-            ExactError::Realign { .. } | ExactError::Fenced { .. } => {
-                Self::Realign(format!("target: {said}"))
-            }
-            ExactError::Diverged { offset, .. } => {
-                Self::Fatal(FatalError { differs_at: Some(offset), ..FatalError::new(State::Diverged, said) })
-            }
-            ExactError::SourceTopicIdMismatch { .. } => {
-                Self::Fatal(FatalError::new(State::SourceRecreated, said))
-            }
-            ExactError::UnknownPartition { .. } | ExactError::NotExact { .. } => {
-                Self::Fatal(FatalError::no_copy(said))
-            }
-            ExactError::PolicyViolation { .. } => Self::Fatal(FatalError::policy(said)),
-            ExactError::TooLarge { .. } => Self::Fatal(FatalError::too_large(said)),
-            // A permission may be granted while the mirror runs.
-            ExactError::Refused { code, .. } if UNAUTHORIZED.iter().any(|known| known.number() == code) => {
-                Self::Fatal(FatalError { may_heal: true, ..FatalError::failed(said) })
-            }
-            ExactError::InvalidRecord { .. }
-            | ExactError::InvalidWrite { .. }
-            | ExactError::Refused { .. } => Self::Fatal(FatalError::failed(said)),
-        }
+    /// Creates a permanent problem with the state [`State::Failed`].
+    pub(super) fn failed(reason: impl Into<String>, remedy: &'static str) -> Self {
+        Self::Fatal(FatalError { remedy, ..FatalError::failed(reason) })
     }
 }
 

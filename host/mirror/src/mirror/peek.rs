@@ -62,7 +62,7 @@ pub(super) async fn offset(
     let listed = question(side, cluster.list_offset(partition, at, false)).await?;
     listed
         .map(|listed| listed.offset)
-        .ok_or_else(|| PartitionError::Retriable(format!("{partition}: no offset {at:?}").into()))
+        .ok_or_else(|| PartitionError::retriable(format!("{partition}: no offset {at:?}")))
 }
 
 /// Waits for the response of a side, and classifies its failure.

@@ -1,6 +1,7 @@
 //! Determines the actions of a mirror without changing anything.
 
 mod direct;
+mod notes;
 mod partitions;
 mod types;
 
@@ -13,9 +14,9 @@ use verbatim_protocol::topic_properties::REPORT;
 use super::config::{MirrorConfig, OnDataLost};
 use super::discover::{Discovered, check_clusters, discover};
 use super::error::MirrorError;
-use super::groups::{self, Reach};
+use super::groups::{self, CommitLimit};
 use super::partition_error::{FatalError, PartitionError, RetriableError, Side};
-use super::promoted::{end_at_promotion, is_stranded};
+use super::promoted::{LastSeen, end_at_promotion, is_stranded};
 use super::status::StatusRegistry;
 use super::target::{Copies, Missing, Target, TopicSync, count, is_promoted};
 use super::topic::Topic;
@@ -24,9 +25,13 @@ use crate::configs;
 use crate::direct::DirectConfig;
 use crate::direct::Effort;
 use crate::direct::permissions::Operation;
-use crate::inventory::{ALL, Inventory, Item, Kind, Note, State};
-use direct::Allowed;
+use crate::inventory::{ALL, Inventory, Item, Kind, State};
+use crate::requests::PartitionAt;
+use crate::verify::Both;
+use direct::{Fillable, TargetAbilities};
 pub use direct::{Rehearsal, rehearse};
+use notes::{described, is_unlisted, of_settings_and_groups};
+use types::DirectNote;
 pub use types::{OpenTransaction, Plan, PlannedCopy, PlannedPartition, PlannedTopic, Preview, Step};
 
 /// A boxed future is not compiled again by each caller.
@@ -81,14 +86,11 @@ async fn compare(
     let (is_exact, source) =
         (exact.is_some() || config.target_config.direct().is_none(), exact.unwrap_or(source));
     check_clusters(&source, &target).await?;
-    let (admin, registry) = (Target::new(config, (&source, &target)), StatusRegistry::new().0);
-    let Discovered { wanted, paused, mut items, warnings, .. } = discover(
-        config,
-        &selection,
-        (&source, &target, &admin),
-        (&crate::direct::Copies::new(&config.source), |_| false),
-    )
-    .await?;
+    let clusters = Both { source: &source, target: &target };
+    let (admin, registry) = (Target::new(config, clusters), StatusRegistry::new().0);
+    let at_source = crate::direct::Copies::new(&config.source);
+    let Discovered { wanted, paused, mut items, warnings, .. } =
+        discover(config, &selection, clusters, &admin, &at_source, |_| false).await?;
     if let Some(why) = source.topics_left_out() {
         tracing::warn!("{why}");
     }
@@ -105,10 +107,10 @@ async fn compare(
     let cluster = admin.defaults(first.as_deref()).await.map_err(MirrorError::Target)?;
     config.log_returning_copies(cluster.as_ref());
     let allowed = match admin.direct().filter(|direct| direct.config.probes) {
-        Some(direct) => Some(Allowed::probe(direct).await),
+        Some(direct) => Some(TargetAbilities::probe(direct).await),
         None => None,
     };
-    notes.extend(allowed.iter().flatten().map(Allowed::note));
+    notes.extend(allowed.iter().flatten().map(TargetAbilities::note));
     let mut planner = Planner {
         allowed,
         is_exact,
@@ -121,6 +123,8 @@ async fn compare(
         copies: Copies::default(),
         cluster,
         items: Vec::new(),
+        direct_notes: Vec::new(),
+        caveats: BTreeMap::new(),
         reach: groups::Copies::default(),
     };
     let mut topics = Vec::new();
@@ -128,34 +132,19 @@ async fn compare(
         topics.push(planner.topic(info, sources.remove(&info.name), refused.get(&info.name)).await);
     }
     topics.sort_by(|one, other| one.topic.cmp(&other.topic));
-    let (of_groups, groups, more_warnings) = groups::plan(config, &planner.reach).await;
+    let (of_groups, groups, group_warnings) = groups::plan(config, &planner.reach).await;
     notes.extend(of_settings_and_groups(&planner.items, &of_groups));
-    notes.extend(warnings.into_iter().chain(more_warnings));
+    notes.extend(warnings.into_iter().chain(group_warnings.clone()));
     let copied = topics.iter().filter(|topic| matches!(topic.step, Step::Create | Step::GoOn));
     let names = copied.map(|topic| (topic.topic.clone(), topic.target_topic.clone())).collect();
-    let security = security::plan(config, (&source, &target), &names).await;
+    let security = security::plan(config, clusters, &names).await;
     notes.extend(described(security.items.iter().filter(|item| is_unlisted(item))));
     items.extend([planner.items, of_groups, security.items].concat());
     let (plan, inventory) =
         (Plan { topics, groups, security: security.changes, notes }, Inventory::new(items));
-    let (effort, additions) = (planner.effort, security.additions);
-    Ok((Preview { plan, inventory, filling: effort.sum(), effort, additions }, security.error))
-}
-
-fn of_settings_and_groups(of_topics: &[Item], of_groups: &[Item]) -> Vec<String> {
-    let is_notable = |item: &&Item| !matches!(item.state, State::Copied | State::Planned | State::Paused);
-    let different =
-        of_topics.iter().filter(|item| item.kind == Kind::Setting && item.state != State::Unknown);
-    described(different.chain(of_groups).filter(is_notable))
-}
-
-/// Returns true for a notable item of the security settings that no change describes. Those of changes have their own text.
-fn is_unlisted(item: &Item) -> bool {
-    item.state == State::Excluded || item.name == ALL || item.state == State::Different && item.text.is_none()
-}
-
-fn described<'a>(items: impl Iterator<Item = &'a Item>) -> Vec<String> {
-    Note::all(items).iter().map(ToString::to_string).collect()
+    let (filling, additions) = (planner.effort.sum(), security.additions);
+    let Planner { effort, caveats, .. } = planner;
+    Ok((Preview { plan, inventory, filling, effort, additions, caveats, group_warnings }, security.error))
 }
 
 /// Both clusters, the resources that a `TopicSync` needs, and the results so far.
@@ -165,7 +154,7 @@ struct Planner<'a> {
     config: &'a MirrorConfig,
     admin: Target,
     /// The abilities of a target of direct copies.
-    allowed: Option<Result<Allowed, PartitionError>>,
+    allowed: Option<Result<TargetAbilities, PartitionError>>,
     is_exact: bool,
     /// The estimated time for all gaps.
     effort: Effort,
@@ -174,6 +163,9 @@ struct Planner<'a> {
     /// The defaults of the target, if it has joined a cluster.
     cluster: Option<TopicSettings>,
     items: Vec<Item>,
+    /// The notes about the current topic, and the caveats of all topics.
+    direct_notes: Vec<DirectNote>,
+    caveats: BTreeMap<String, Vec<String>>,
     /// The ends that the copies would reach.
     reach: groups::Copies,
 }
@@ -204,6 +196,14 @@ impl Planner<'_> {
             Some(reason) => Err(PartitionError::Fatal(FatalError::not_renamed(reason))),
             None => self.look(info, &topic, configs, &mut planned).await,
         };
+        let texts = self.direct_notes.drain(..).map(|note| match note {
+            DirectNote::Filling(text) => text,
+            DirectNote::Caveat(text) => {
+                self.caveats.entry(text.clone()).or_default().push(info.name.clone());
+                text
+            }
+        });
+        planned.notes.splice(..0, texts);
         let item = match done {
             Ok(()) => return planned,
             Err(PartitionError::Fatal(fatal)) => fatal.item(&info.name),
@@ -227,7 +227,8 @@ impl Planner<'_> {
     ) -> Result<(), PartitionError> {
         let denied = match self.admin.direct().zip(self.allowed.as_ref()).filter(|_| source.is_some()) {
             Some((direct, allowed)) => {
-                allowed.as_ref().map_err(Clone::clone)?.check_topic(direct, planned).await?
+                let allowed = allowed.as_ref().map_err(Clone::clone)?;
+                allowed.check_topic(direct, planned, &mut self.direct_notes).await?
             }
             None => Vec::new(),
         };
@@ -239,12 +240,13 @@ impl Planner<'_> {
             exact: configs::is_copy(copy) && self.admin.direct().is_none(),
             partitions: found.partitions.len(),
         });
-        planned.partitions = partitions::of((self.source, self.target), info, planned).await?;
+        planned.partitions =
+            partitions::of(Both { source: self.source, target: self.target }, info, planned).await?;
         let Some(source) = source else {
             planned
                 .partitions
                 .iter()
-                .for_each(|one| self.reach.add(&place(&topic.name, one), &topic.copy, Reach::Paused));
+                .for_each(|one| self.reach.add(&place(&topic.name, one), &topic.copy, CommitLimit::Paused));
             return Ok(());
         };
         if copy.as_ref().is_some_and(|copy| is_promoted(topic, copy)) {
@@ -257,12 +259,11 @@ impl Planner<'_> {
             }
         }
         planned.step = if copy.is_some() { Step::GoOn } else { Step::Create };
-        let source = source.map_err(|error| PartitionError::of_cluster(Side::Source, &error))?;
+        let source = source.map_err(PartitionError::of_source)?;
         self.config.check_target(self.cluster.as_ref())?;
         partitions::check_readable(self.source, planned).await?;
         topic.learn(&source);
-        let is_claimed =
-            self.check_records((topic, &source), (info, found.as_ref()), planned, &denied).await?;
+        let is_claimed = self.check_records(topic, &source, info, found.as_ref(), planned, &denied).await?;
         let starts = partitions::starts(self.source, planned).await?;
         let source =
             configs::Topic { configs: &source, replicas: self.source.replication_factor(&info.name) };
@@ -289,9 +290,11 @@ impl Planner<'_> {
     /// Checks that the records of a topic can be copied. Returns false if an ordinary topic would become the copy.
     async fn check_records(
         &mut self,
-        (topic, source): (&Topic, &TopicSettings),
-        (info, found): (&TopicInfo, Option<&TopicInfo>),
-        planned: &mut PlannedTopic,
+        topic: &Topic,
+        source: &TopicSettings,
+        info: &TopicInfo,
+        found: Option<&TopicInfo>,
+        planned: &PlannedTopic,
         denied: &[Operation],
     ) -> Result<bool, PartitionError> {
         let Some(direct) = self.admin.direct().filter(|_| !self.is_exact) else {
@@ -300,14 +303,16 @@ impl Planner<'_> {
                 .map(|()| true);
         };
         let is_claimed = match found {
-            Some(found) => direct.claim(topic, (found, count(info)), true).await?.is_none(),
+            Some(found) => direct.claim(topic, found, count(info), true).await?.is_none(),
             None => true,
         };
         if let Some(Ok(allowed)) = &self.allowed {
             direct::check_spoiled(direct, planned)
                 .filter(|_| found.is_some() && is_claimed)
                 .map_or(Ok(()), Err)?;
-            self.effort.merge(allowed.check_gaps((self.source, direct), planned, (source, denied)).await?);
+            let (fillable, notes) = (Fillable::assumed(source, denied), &mut self.direct_notes);
+            self.effort
+                .merge(allowed.check_gaps(self.source, direct, planned, source, fillable, notes).await?);
         }
         Ok(is_claimed)
     }
@@ -351,10 +356,15 @@ impl Planner<'_> {
         (planned.step, planned.reason) = (Step::Pause, Some("the copy was promoted".to_owned()));
         for one in &planned.partitions {
             let (partition, copy) = (place(&planned.topic, one), place(&planned.target_topic, one));
-            let end =
-                end_at_promotion((self.source, &partition), (&self.admin, self.target, &copy), (0, -1)).await;
-            let end = end.map_err(|error| PartitionError::of_cluster(Side::Source, &error))?;
-            self.reach.add(&partition, &copy.topic, Reach::Promoted(end));
+            let end = end_at_promotion(
+                PartitionAt { cluster: self.source, partition: &partition },
+                PartitionAt { cluster: self.target, partition: &copy },
+                &self.admin,
+                LastSeen { end: 0, epoch: -1 },
+            )
+            .await;
+            let end = end.map_err(PartitionError::of_source)?;
+            self.reach.add(&partition, &copy.topic, CommitLimit::Promoted(end));
             let mut item =
                 Item::new(Kind::Partition, partition.to_string(), State::Promoted).of(&planned.topic);
             if is_stranded(end, one.source_start..one.source_end) {
@@ -434,7 +444,7 @@ impl Planner<'_> {
         self.items.push(Item::topic(&planned.topic, if is_whole { State::Copied } else { State::Planned }));
         for (one, start) in planned.partitions.iter().zip(starts) {
             let partition = place(&planned.topic, one);
-            self.reach.add(&partition, &planned.target_topic, Reach::To(one.source_end));
+            self.reach.add(&partition, &planned.target_topic, CommitLimit::To(one.source_end));
             let item = |state| Item::new(Kind::Partition, partition.to_string(), state).of(&planned.topic);
             let lag = || format!("the source ends at {}, the copy at {}", one.source_end, one.end.max(0));
             // An empty copy begins at the source's log start offset.

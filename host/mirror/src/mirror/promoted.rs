@@ -11,20 +11,28 @@ use super::partition_error::{FatalError, PartitionError, Side};
 use super::state::State;
 use super::target::Target;
 use super::task::Task;
-use crate::backoff::Patience;
+use crate::backoff::BoundedRetries;
+use crate::requests::PartitionAt;
 
 /// The interval between two checks.
 const INTERVAL: Duration = Duration::from_secs(2);
 
+/// The end of a copy and the leader epoch of its source, as a mirror saw them last. An unknown epoch is -1.
+#[derive(Clone, Copy)]
+pub(super) struct LastSeen {
+    pub(super) end: i64,
+    pub(super) epoch: i32,
+}
+
 /// Runs until this future is dropped or, with `once`, checks the source one time.
 pub(super) async fn watch(task: &Task) {
     let known = task.handle.status();
-    let (mut promoted_at, mut patience) = (None, Patience::new());
+    let (mut promoted_at, mut patience) = (None, BoundedRetries::new());
     if known.source_end >= 0 && !task.handle.is_promoted() {
         task.handle.promoted(known.end, None);
     }
     loop {
-        match check(task, (known.end, known.source_epoch), &mut promoted_at).await {
+        match check(task, LastSeen { end: known.end, epoch: known.source_epoch }, &mut promoted_at).await {
             Ok(()) => {}
             Err(_) if task.handle.is_promoted() && task.handle.state() == State::Diverged => {}
             // The old topic is deleted sooner or later.
@@ -49,9 +57,8 @@ pub(super) async fn watch(task: &Task) {
     }
 }
 
-/// Compares the end of the source with that at the promotion. `known` contains the end of the copy and the leader epoch
-/// of the source as this mirror saw them last.
-async fn check(task: &Task, known: (i64, i32), promoted_at: &mut Option<i64>) -> Result<(), ClusterError> {
+/// Compares the end of the source with that at the promotion.
+async fn check(task: &Task, known: LastSeen, promoted_at: &mut Option<i64>) -> Result<(), ClusterError> {
     let (source, target) = (&task.context.source, &task.context.target);
     let start = offset(source, &task.partition, At::Earliest).await?;
     let end = offset(source, &task.partition, At::Latest).await?;
@@ -61,8 +68,13 @@ async fn check(task: &Task, known: (i64, i32), promoted_at: &mut Option<i64>) ->
         _ if info.topic_id != task.topic.id && !task.topic.id.is_nil() => 0,
         Some(at) => at,
         None => *promoted_at.insert(
-            end_at_promotion((source, &task.partition), (&task.context.admin, target, &task.copy), known)
-                .await?,
+            end_at_promotion(
+                PartitionAt { cluster: source, partition: &task.partition },
+                PartitionAt { cluster: target, partition: &task.copy },
+                &task.context.admin,
+                known,
+            )
+            .await?,
         ),
     };
     task.handle.source(SourcePosition { start, end, epoch: info.leader_epoch });
@@ -78,9 +90,10 @@ pub(super) fn is_stranded(at: i64, source: Range<i64>) -> bool {
 
 /// Returns the offset at which the source's records end in a promoted partition. Later ones have a higher leader epoch.
 pub(super) async fn end_at_promotion(
-    (source, partition): (&Cluster, &Partition),
-    (admin, target, copy): (&Target, &Cluster, &Partition),
-    (known_end, known_epoch): (i64, i32),
+    PartitionAt { cluster: source, partition }: PartitionAt<'_>,
+    PartitionAt { cluster: target, partition: copy }: PartitionAt<'_>,
+    admin: &Target,
+    LastSeen { end: known_end, epoch: known_epoch }: LastSeen,
 ) -> Result<i64, ClusterError> {
     if let Some(direct) = admin.direct() {
         return direct.end_at_promotion(copy).await;

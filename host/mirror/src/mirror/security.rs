@@ -24,6 +24,7 @@ use crate::direct::Additions;
 use crate::direct::claims::Claims;
 use crate::inventory::{Item, Kind, State};
 use crate::selection::{Patterns, Selection};
+use crate::verify::Both;
 use report::{Failure, Findings};
 pub use report::{SecurityAction, SecurityChange};
 
@@ -47,7 +48,7 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    fn new(config: &'a MirrorConfig, (source, target): (&'a Cluster, &'a Cluster), only_check: bool) -> Self {
+    fn new(config: &'a MirrorConfig, Both { source, target }: Both<&'a Cluster>, only_check: bool) -> Self {
         Self {
             config,
             source,
@@ -82,12 +83,9 @@ pub(super) struct Planned {
 }
 
 /// Checks that ACLs can be read and changed, if they are to be copied.
-pub(super) async fn check_acls(
-    config: &MirrorConfig,
-    (source, target): (&Cluster, &Cluster),
-) -> Result<(), MirrorError> {
+pub(super) async fn check_acls(config: &MirrorConfig, clusters: Both<&Cluster>) -> Result<(), MirrorError> {
     if config.acls {
-        let round = Round::new(config, (source, target), true);
+        let round = Round::new(config, clusters, true);
         acls::copy(&round, &Names::new(), &mut BTreeSet::new(), &mut Findings::default())
             .await
             .map_err(|failure| failure.error)?;
@@ -96,20 +94,20 @@ pub(super) async fn check_acls(
 }
 
 /// Returns the changes that a new mirror would make for these topics.
-pub(super) async fn plan(config: &MirrorConfig, clusters: (&Cluster, &Cluster), topics: &Names) -> Planned {
+pub(super) async fn plan(config: &MirrorConfig, clusters: Both<&Cluster>, topics: &Names) -> Planned {
     first_round(config, clusters, topics, true).await
 }
 
 /// Makes these changes, or only checks them.
 pub(super) async fn first_round(
     config: &MirrorConfig,
-    (source, target): (&Cluster, &Cluster),
+    clusters: Both<&Cluster>,
     topics: &Names,
     only_check: bool,
 ) -> Planned {
     let claims = config.target_config.direct().map(|_| Claims::new(&config.target));
     let (round, mut planned) =
-        (Round { claims, ..Round::new(config, (source, target), only_check) }, Planned::default());
+        (Round { claims, ..Round::new(config, clusters, only_check) }, Planned::default());
     let mut own_quotas = BTreeMap::new();
     for kind in requested(config) {
         let mut findings = Findings::default();
@@ -150,7 +148,7 @@ impl Security {
     ) -> Result<(), MirrorError> {
         let MirrorContext { config, source, target, registry, .. } = context;
         let claims = context.admin.direct().map(|direct| direct.claims.clone());
-        let round = Round { claims, ..Round::new(config, (source, target), false) };
+        let round = Round { claims, ..Round::new(config, Both { source, target }, false) };
         let mut results = Vec::new();
         for kind in requested(config) {
             let mut findings = Findings::default();

@@ -6,13 +6,7 @@ mod problems;
 mod registry;
 mod sizes;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub(super) use handle::{Amount, Silence, StatusHandle};
 pub(super) use problems::Problems;
-pub(super) use registry::StatusRegistry;
+pub(super) use registry::{NoteKind, StatusRegistry};
 pub(super) use sizes::Sizes;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -10,6 +10,8 @@ use super::peek::question;
 use crate::committed::Visible;
 use crate::concurrently;
 use crate::rename::Renames;
+use crate::requests::PartitionAt;
+use crate::verify::Both;
 
 /// Number of partitions that are compared at the same time.
 const COMPARING_MAX: usize = 16;
@@ -89,7 +91,7 @@ impl Finder {
             let compared = former.partitions.iter().enumerate().map(|(place, info)| {
                 let partition = Partition { topic: former.name.clone(), index: info.index };
                 let promoted_at = promoted_at.map(|ends| ends.get(place).copied().unwrap_or(0));
-                let clusters = (&self.current, &self.former);
+                let clusters = Both { source: &self.current, target: &self.former };
                 let candidate = Candidate { clusters, rename, partition, is_compacted, promoted_at };
                 Box::pin(self.compare_one(candidate, place < current.partitions.len()))
                     as BoxFuture<'_, Result<Compared, PartitionError>>
@@ -142,7 +144,8 @@ impl Finder {
                 Err(ClusterError::Unknown(_)) => 0..0,
                 _ => stable(Side::Source, &self.current, &partition).await.map_err(reason)?,
             };
-            let (source, copy) = ((&self.current, &partition), (&self.former, &partition));
+            let source = PartitionAt { cluster: &self.current, partition: &partition };
+            let copy = PartitionAt { cluster: &self.former, partition: &partition };
             let audit = Audit { source, copy, stable, is_compacted: false, rewriting: None, producer: None };
             let mut records = 0_u64;
             let mut each = |one: Visible| {

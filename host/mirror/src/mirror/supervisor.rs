@@ -14,14 +14,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::context::MirrorContext;
 use super::error::MirrorError;
-use super::groups::Carrier;
+use super::groups::OffsetSync;
 use super::monitor;
-use crate::backoff::{Backoff, Patience};
+use crate::backoff::{Backoff, BoundedRetries};
 use crate::inventory::{ALL, Item, Kind, State};
-use look::{Failure, Looker};
+use look::{Failure, TopicRefresher};
 
-/// The description of this task in notes about failures.
-const LOOKING: &str = "checking the source for new topics and settings";
 /// Number of consecutive failed checks after which a mirror with `once` gives up. Each one repeats its requests.
 const FAILED_LOOKS_MAX: u32 = 2;
 /// The time for which such a mirror continues nevertheless if its target does not answer, for example during a restart.
@@ -47,9 +45,9 @@ pub(super) struct Supervisor {
     context: Arc<MirrorContext>,
     stop: CancellationToken,
     finish: CancellationToken,
-    looker: Looker,
+    refresher: TopicRefresher,
     /// The task that copies committed offsets periodically, once it runs, and its token.
-    groups: Option<JoinHandle<Carrier>>,
+    groups: Option<JoinHandle<OffsetSync>>,
     stop_groups: CancellationToken,
     /// The time since which all checks have failed because the target does not answer.
     outage: Option<Instant>,
@@ -75,8 +73,9 @@ impl Supervisor {
                 vec![Item::new(kind, ALL, State::Unknown).because("they have not been checked yet")],
             );
         }
-        let (looker, stop_groups) = (Looker::new(Arc::clone(&context), stop.clone()), stop.child_token());
-        Self { context, stop, finish, looker, groups: None, stop_groups, outage: None }
+        let (refresher, stop_groups) =
+            (TopicRefresher::new(Arc::clone(&context), stop.clone()), stop.child_token());
+        Self { context, stop, finish, refresher, groups: None, stop_groups, outage: None }
     }
 
     /// Runs until the mirror stops or, with `once`, until everything is copied or has failed.
@@ -90,15 +89,15 @@ impl Supervisor {
             self.context.registry.outdate(Kind::Topic, cause);
         }
         self.stop.cancel();
-        self.looker.topics.wait_for_tasks().await;
+        self.refresher.topics.wait_for_tasks().await;
         if let Some(direct) = self.context.admin.direct() {
             direct.membership.leave().await;
         }
         // The final status contains the remaining problems.
         drop(monitors);
-        self.carrier().await;
+        self.offset_sync().await;
         // A mirror with `once` has already written them, unless it was stopped.
-        let _ = timeout(LAST_REPORTS_MAX, self.looker.topics.report(false)).await;
+        let _ = timeout(LAST_REPORTS_MAX, self.refresher.topics.report(false)).await;
         self.context.registry.close();
         ended.unwrap_or(Ok(()))
     }
@@ -111,7 +110,7 @@ impl Supervisor {
                 let is_outage =
                     self.context.registry.uncopied().values().any(|status| status.state.is_outage());
                 if !is_outage
-                    && self.looker.has_reached()
+                    && self.refresher.has_reached()
                     && timeout(FINISH_MAX, self.last_look()).await.is_err()
                 {
                     let cause = Item::new(Kind::Topic, ALL, State::Unknown)
@@ -132,16 +131,17 @@ impl Supervisor {
             let begun = Instant::now();
             failed = if self.look().await? { 0 } else { failed.saturating_add(1) };
             self.context.looks.complete(begun);
-            if self.groups.is_none() && self.looker.has_reached() && !self.stop_groups.is_cancelled() {
-                self.groups =
-                    Some(tokio::spawn(Carrier::new(Arc::clone(&self.context)).run(self.stop_groups.clone())));
+            if self.groups.is_none() && self.refresher.has_reached() && !self.stop_groups.is_cancelled() {
+                self.groups = Some(tokio::spawn(
+                    OffsetSync::new(Arc::clone(&self.context)).run(self.stop_groups.clone()),
+                ));
             }
             if once {
-                self.looker.give_up(backoff.failures());
+                self.refresher.give_up(backoff.failures());
             }
             let may_return = self.outage.is_some_and(|since| since.elapsed() < OUTAGE_MAX);
-            let gives_up = once && failed >= FAILED_LOOKS_MAX && !may_return && self.looker.has_reached();
-            let is_due = !gives_up && (failed > 0 || self.looker.topics.is_pending());
+            let gives_up = once && failed >= FAILED_LOOKS_MAX && !may_return && self.refresher.has_reached();
+            let is_due = !gives_up && (failed > 0 || self.refresher.topics.is_pending());
             if !is_due {
                 backoff.succeed();
             }
@@ -156,18 +156,18 @@ impl Supervisor {
     /// Checks the source once. Returns false after a failure that may pass.
     async fn look(&mut self) -> Result<bool, MirrorError> {
         let (registry, since) = (&self.context.registry, self.outage.take().unwrap_or_else(Instant::now));
-        match self.looker.look().await {
-            Ok(()) => registry.works(LOOKING),
+        match self.refresher.look().await {
+            Ok(()) => registry.works(Kind::Topic),
             Err(Failure::Final(error)) => return Err(error),
             Err(Failure::Passing(error))
-                if !self.looker.has_reached() && !self.context.config.waits_for_clusters =>
+                if !self.refresher.has_reached() && !self.context.config.waits_for_clusters =>
             {
                 return Err(error);
             }
             Err(Failure::Passing(error)) => {
                 self.outage =
                     matches!(&error, MirrorError::Target(error) if error.is_temporary()).then_some(since);
-                registry.fails(LOOKING, &error);
+                registry.fails(Kind::Topic, &error);
                 registry.outdate(
                     Kind::Topic,
                     Item::new(Kind::Topic, ALL, State::Unknown).because(error.to_string()),
@@ -183,17 +183,17 @@ impl Supervisor {
         let next = sleep(pause.unwrap_or_default());
         tokio::pin!(next);
         let (mut reported, mut changes_due) = (Instant::now(), Instant::now() + CHANGES_INTERVAL);
-        while pause.is_some() || self.looker.topics.has_tasks() {
+        while pause.is_some() || self.refresher.topics.has_tasks() {
             tokio::select! {
-                () = self.looker.topics.next_ended() => {}
-                () = self.context.responses_again.notified(), if !self.looker.has_reached() => return true,
+                () = self.refresher.topics.next_ended() => {}
+                () = self.context.responses_again.notified(), if !self.refresher.has_reached() => return true,
                 () = self.context.looks.requested() => return true,
                 () = &mut next, if pause.is_some() => return true,
                 () = tokio::time::sleep_until(reported + REPORT_INTERVAL) => {
-                    self.looker.topics.report(false).await;
+                    self.refresher.topics.report(false).await;
                     let began = Instant::now();
                     if !self.context.config.once && began >= changes_due {
-                        if timeout(CHANGES_INTERVAL, self.looker.topics.have_changed()).await == Ok(true) {
+                        if timeout(CHANGES_INTERVAL, self.refresher.topics.have_changed()).await == Ok(true) {
                             return true;
                         }
                         changes_due = began + CHANGES_INTERVAL.max(began.elapsed().saturating_mul(CHANGES_PAUSE_FACTOR));
@@ -208,43 +208,43 @@ impl Supervisor {
     /// Copies what has changed while a mirror with `once` was running. The groups are read before the records and
     /// written after them, so that the copies reach all their offsets.
     async fn last_looks(&mut self, mut has_looked: bool) -> Result<(), MirrorError> {
-        let mut carrier = self.carrier().await;
+        let mut offset_sync = self.offset_sync().await;
         if self.has_recent_records() {
             sleep(QUIET).await;
         }
         for number in 1..=LAST_LOOKS_MAX {
-            let partitions = self.looker.topics.partitions();
+            let partitions = self.refresher.topics.partitions();
             has_looked = has_looked && self.look_until_done().await?;
-            carrier.read_patiently().await;
-            let grown = if has_looked { self.looker.topics.copy_again().await } else { Vec::new() };
-            self.looker.topics.wait_for_tasks().await;
+            offset_sync.read_patiently().await;
+            let grown = if has_looked { self.refresher.topics.copy_again().await } else { Vec::new() };
+            self.refresher.topics.wait_for_tasks().await;
             if number == LAST_LOOKS_MAX {
-                self.looker.topics.note_growth(&grown);
-            } else if grown.is_empty() && partitions == self.looker.topics.partitions() {
+                self.refresher.topics.note_growth(&grown);
+            } else if grown.is_empty() && partitions == self.refresher.topics.partitions() {
                 break;
             } else if !grown.is_empty() {
                 sleep(QUIET).await;
             }
         }
-        carrier.write_patiently().await;
-        self.looker.publish();
-        let mut patience = Patience::new();
-        while !self.looker.topics.report(true).await && patience.waits().await {}
-        self.looker.security_failure()
+        offset_sync.write_patiently().await;
+        self.refresher.publish();
+        let mut patience = BoundedRetries::new();
+        while !self.refresher.topics.report(true).await && patience.waits().await {}
+        self.refresher.security_failure()
     }
 
     /// Does the same for a mirror without `once`, whose tasks still run.
     async fn last_look(&mut self) {
-        let mut carrier = self.carrier().await;
+        let mut offset_sync = self.offset_sync().await;
         // The inventory shows a failure.
         let _ = self.look().await;
-        carrier.read().await;
+        offset_sync.read().await;
         // So do the states of partitions that are behind.
-        let _ = timeout(FINISH_RECORDS_MAX, self.looker.topics.caught_up()).await;
-        carrier.write().await;
+        let _ = timeout(FINISH_RECORDS_MAX, self.refresher.topics.caught_up()).await;
+        offset_sync.write().await;
         if self.has_recent_records() {
-            let grown = self.looker.topics.growing_within(QUIET).await;
-            self.looker.topics.note_growth(&grown);
+            let grown = self.refresher.topics.growing_within(QUIET).await;
+            self.refresher.topics.note_growth(&grown);
         }
     }
 
@@ -253,7 +253,7 @@ impl Supervisor {
     }
 
     /// Ends the periodic copying of committed offsets, and returns its state.
-    async fn carrier(&mut self) -> Carrier {
+    async fn offset_sync(&mut self) -> OffsetSync {
         self.stop_groups.cancel();
         let ended = match self.groups.take() {
             Some(task) => task
@@ -262,6 +262,6 @@ impl Supervisor {
                 .ok(),
             None => None,
         };
-        ended.unwrap_or_else(|| Carrier::new(Arc::clone(&self.context)))
+        ended.unwrap_or_else(|| OffsetSync::new(Arc::clone(&self.context)))
     }
 }

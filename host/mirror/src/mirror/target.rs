@@ -15,9 +15,10 @@ use super::config::MirrorConfig;
 use crate::configs::{self, Change};
 use crate::direct::claims::ByTopic;
 use crate::requests::{Created, Denied};
+use crate::verify::Both;
 use admin::{Admin, NewCopy};
 pub(super) use creation::{Missing, fitting};
-pub(super) use direct::{Direct, of_target};
+pub(super) use direct::{DirectTarget, of_target};
 pub(super) use topic_sync::{Copies, TopicSync, count, is_promoted};
 pub(super) use writers::Writers;
 
@@ -26,22 +27,22 @@ pub(super) use writers::Writers;
 #[derive(Debug)]
 pub(super) enum Target {
     Host(Cluster, Box<Admin>),
-    Direct(Box<Direct>),
+    Direct(Box<DirectTarget>),
 }
 
 impl Target {
     /// Creates the target in the current tokio runtime, without connecting yet.
-    pub(super) fn new(config: &MirrorConfig, (source, target): (&Cluster, &Cluster)) -> Self {
+    pub(super) fn new(config: &MirrorConfig, clusters: Both<&Cluster>) -> Self {
         if let Some(direct) = config.target_config.direct() {
-            return Self::Direct(Box::new(Direct::new(config, direct, (source, target))));
+            return Self::Direct(Box::new(DirectTarget::new(config, direct, clusters)));
         }
         // Changes may take long.
         let mut changes = config.hosts();
         changes.client.answer_max = config.target.client.answer_max;
-        Self::Host(target.clone(), Box::new(Admin::new(changes)))
+        Self::Host(clusters.target.clone(), Box::new(Admin::new(changes)))
     }
 
-    pub(super) fn direct(&self) -> Option<&Direct> {
+    pub(super) fn direct(&self) -> Option<&DirectTarget> {
         match self {
             Self::Host(..) => None,
             Self::Direct(direct) => Some(direct),

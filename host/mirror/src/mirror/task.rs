@@ -11,7 +11,7 @@ use super::config::OnDataLost;
 use super::context::MirrorContext;
 use super::partition_error::{FatalError, PartitionError, RetriableError, Side};
 use super::state::Skipped;
-use super::status::StatusHandle;
+use super::status::{NoteKind, StatusHandle};
 use super::target::Writers;
 use super::topic::Topic;
 
@@ -47,6 +47,13 @@ impl Task {
         }
     }
 
+    /// Replaces the note about a difference that does not stop the copy.
+    pub(super) fn note_difference(&self, difference: Option<&str>) {
+        let index = self.partition.index;
+        let text = difference.map(|text| format!("partition {index}: {text}"));
+        self.context.registry.set_notes(&self.topic.name, NoteKind::Difference(index), text);
+    }
+
     /// Applies the policy for a source that has deleted offsets before they were copied.
     pub(super) fn data_lost(&self, end: i64, source_start: i64) -> Result<(), PartitionError> {
         let fatal = FatalError::data_lost(end, source_start);
@@ -62,9 +69,7 @@ impl Task {
     /// Determines why the source does not know a partition: its topic was deleted or re-created, or the error
     /// is temporary. `is_confirmed` is true if the fetcher has already looked for the topic several times.
     pub(super) async fn gone(&self, said: RetriableError, is_confirmed: bool) -> PartitionError {
-        self.explain_gone(said, is_confirmed)
-            .await
-            .unwrap_or_else(|error| PartitionError::of_cluster(Side::Source, &error))
+        self.explain_gone(said, is_confirmed).await.unwrap_or_else(PartitionError::of_source)
     }
 
     async fn explain_gone(

@@ -14,7 +14,7 @@ use super::partition_error::{FatalError, PartitionError, Side};
 use super::peek::batch_at;
 use super::task::Task;
 use crate::inventory::now_ms;
-use crate::verify::{Verdict, compare_partition};
+use crate::verify::{Both, Verdict, compare_partition};
 
 /// Number of comparisons without a result after which the timestamps decide.
 const UNDECIDED_MAX: u32 = 3;
@@ -93,23 +93,25 @@ impl Tombstones {
         let context = &task.context;
         // The semaphore is closed only when the whole mirror is dropped.
         let _turn = context.comparing.acquire().await;
-        let clusters = (&context.source, &context.target);
+        let clusters = Both { source: &context.source, target: &context.target };
         let report = compare_partition(
             clusters,
-            (&context.config.rename, false),
+            &context.config.rename,
+            false,
             &task.partition,
             context.config.bytes_per_second,
         )
         .await;
         let report = report.map_err(|error| {
-            PartitionError::Retriable(format!("the keys cannot be compared: {}", error.cause()).into())
+            PartitionError::retriable(format!("the keys cannot be compared: {}", error.cause()))
         })?;
         let is_missed = match report.verdict {
             Verdict::Undecided if self.undecided < UNDECIDED_MAX => {
                 self.undecided = self.undecided.saturating_add(1);
-                return Err(PartitionError::Retriable(
-                    format!("the keys cannot be compared: {}", report.reason).into(),
-                ));
+                return Err(PartitionError::retriable(format!(
+                    "the keys cannot be compared: {}",
+                    report.reason
+                )));
             }
             Verdict::Undecided => !is_last_record_recent(task).await?,
             verdict => verdict == Verdict::Diverged,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{Mutex, watch};
@@ -12,9 +12,9 @@ use verbatim_client::cluster::{Partition, TopicSettings, id_text};
 use verbatim_protocol::topic_properties::SOURCE_TOPIC_ID;
 
 use super::partition_error::FatalError;
-use crate::configs;
-use crate::direct::held::Held;
+use crate::direct::held::ConfiguredCopy;
 use crate::inventory::{Item, Kind, State};
+use crate::{configs, lock};
 
 /// The reason why the partitions of a topic are no longer copied.
 #[derive(Debug, Clone)]
@@ -38,7 +38,7 @@ pub(super) struct Topic {
     /// Shared by the appends to a compacted direct copy that must not begin a segment.
     pub(super) appending: tokio::sync::RwLock<()>,
     /// The last known state of a direct copy, and the time at which its configs were last held, unless they are in doubt.
-    held: std::sync::Mutex<(Option<Arc<Held>>, Option<Instant>)>,
+    configured: std::sync::Mutex<(Option<Arc<ConfiguredCopy>>, Option<Instant>)>,
     /// The time for which the source keeps tombstones, in milliseconds; -1 if it is not compacted.
     tombstones_ms: AtomicI64,
     end: watch::Sender<Option<End>>,
@@ -70,16 +70,12 @@ pub(super) struct Witnesses {
 
 impl Witnesses {
     pub(super) fn add(&self, index: i32) {
-        self.indexes.lock().unwrap_or_else(PoisonError::into_inner).insert(index);
+        lock(&self.indexes).insert(index);
     }
 
     /// Removes and returns a partition other than this one.
     pub(super) fn take_other(&self, own: i32) -> Option<i32> {
-        self.indexes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .extract_if(.., |index| *index != own)
-            .next()
+        lock(&self.indexes).extract_if(.., |index| *index != own).next()
     }
 }
 
@@ -92,7 +88,7 @@ impl Topic {
             is_copy: AtomicBool::new(false),
             changing: Mutex::new(()),
             appending: tokio::sync::RwLock::new(()),
-            held: std::sync::Mutex::default(),
+            configured: std::sync::Mutex::default(),
             tombstones_ms: AtomicI64::new(-1),
             end: watch::Sender::new(None),
             is_in_cluster: AtomicBool::new(false),
@@ -107,20 +103,20 @@ impl Topic {
         }
     }
 
-    pub(super) fn held(&self) -> Option<Arc<Held>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
+    pub(super) fn configured(&self) -> Option<Arc<ConfiguredCopy>> {
+        lock(&self.configured).0.clone()
     }
 
-    pub(super) fn hold(&self, held: Arc<Held>) {
-        *self.held.lock().unwrap_or_else(PoisonError::into_inner) = (Some(held), Some(Instant::now()));
+    pub(super) fn hold(&self, configured: Arc<ConfiguredCopy>) {
+        *lock(&self.configured) = (Some(configured), Some(Instant::now()));
     }
 
     pub(super) fn doubt_held(&self) {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner).1 = None;
+        lock(&self.configured).1 = None;
     }
 
     pub(super) fn was_held_within(&self, age: Duration) -> bool {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner).1.is_some_and(|at| at.elapsed() < age)
+        lock(&self.configured).1.is_some_and(|at| at.elapsed() < age)
     }
 
     /// Returns true if this id belongs to another topic. An upgrade of the source gives a topic its first id.
@@ -155,7 +151,7 @@ impl Topic {
 
     /// Records the reason why a copy begins later than its source, if it does. Returns true if this is a change.
     pub(super) fn leave_out(&self, partition: &Partition, reason: Option<String>) -> bool {
-        let mut all = self.left_out.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.left_out);
         match reason {
             Some(reason) => all.insert(partition.clone(), reason.clone()) != Some(reason),
             None => all.remove(partition).is_some(),
@@ -167,7 +163,7 @@ impl Topic {
         let item = |(partition, reason): (&Partition, &String)| {
             Item::new(Kind::Partition, partition.to_string(), State::Different).of(&self.name).because(reason)
         };
-        self.left_out.lock().unwrap_or_else(PoisonError::into_inner).iter().map(item).collect()
+        lock(&self.left_out).iter().map(item).collect()
     }
 
     /// Returns the copy's name if it differs from the source's.
@@ -219,14 +215,14 @@ impl Topic {
 
     /// Records that the task of a partition has ended with a halt that may heal.
     pub(super) fn halted(&self, partition: i32) {
-        self.halted.lock().unwrap_or_else(PoisonError::into_inner).insert(partition);
+        lock(&self.halted).insert(partition);
     }
 
     /// Revokes a halt of the whole topic. Returns the partitions that need a new task.
     pub(super) fn heal(&self) -> BTreeSet<i32> {
         let may_heal = |end: &mut End| matches!(end, End::Halt(_)) && self.replacement().is_none();
         self.end.send_if_modified(|end| end.take_if(may_heal).is_some());
-        std::mem::take(&mut self.halted.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut lock(&self.halted))
     }
 
     pub(super) fn is_promoted(&self) -> bool {

@@ -5,7 +5,7 @@ use verbatim_client::cluster::Partition;
 use super::digest::Digest;
 use super::head::Head;
 use super::logs::{Feed as _, Logs as _, ReadError};
-use super::noted::Noted;
+use super::noted::ProgressRecorder;
 use super::options::Options;
 use super::pair::Pair;
 use super::report::{Both, Bounds, Count, PartitionReport, Range, Verdict};
@@ -62,7 +62,7 @@ async fn read(
 ) -> Result<(Digest, Count), ReadError> {
     let mut feed = Pair::alone(shared, partition).open(Side::Source, range, bounds.last_stable_offset);
     let (mut digest, mut count) = (Digest::default(), Count::default());
-    let mut noted = Noted::new(shared, partition, range, range.from);
+    let mut noted = ProgressRecorder::new(shared, partition, range, range.from);
     loop {
         feed.load().await?;
         let Some(Head { batch, .. }) = feed.head() else { return Ok((digest, count)) };

@@ -44,7 +44,7 @@ pub(super) struct Rules {
 
 /// The last known record of a key that one side lacks.
 #[derive(Debug, Clone, Copy)]
-struct Owed {
+struct MissingRecord {
     offset: i64,
     tombstone: bool,
     lacks: Side,
@@ -64,7 +64,7 @@ pub(super) struct Compaction {
     rules: Rules,
     /// The missing records of each side, once it is known to be compacted.
     lacking: Both<Option<Lacking>>,
-    owed: HashMap<u128, Owed>,
+    owed: HashMap<u128, MissingRecord>,
     /// Producers with batches of a transaction since their last marker, per side.
     pub(super) open: Both<BTreeSet<i64>>,
 }
@@ -212,7 +212,7 @@ impl Compaction {
 
     /// Returns the first owed record that is not a tombstone.
     pub(super) fn first_owed(&self) -> Option<Difference> {
-        let Owed { offset, lacks, .. } =
+        let MissingRecord { offset, lacks, .. } =
             *self.owed.values().filter(|owed| !owed.tombstone).min_by_key(|owed| owed.offset)?;
         Some(Difference::new(
             offset,
@@ -276,7 +276,7 @@ impl Compaction {
         if head.aborted {
             return Ok(());
         }
-        let owed = Owed { offset: placed.offset, tombstone: placed.record.value.is_none(), lacks };
+        let owed = MissingRecord { offset: placed.offset, tombstone: placed.record.value.is_none(), lacks };
         self.owed.insert(hash(key), owed);
         if self.owed.len() <= self.rules.keys_max {
             return Ok(());

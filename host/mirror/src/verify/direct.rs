@@ -29,7 +29,8 @@ pub(super) struct ByRecords {
 impl ByRecords {
     /// Finds the direct copies among these topics of the target.
     pub(super) async fn find(
-        (shared, target): (&Shared, &Cluster),
+        shared: &Shared,
+        target: &Cluster,
         topics: &[&str],
         is_for_all: bool,
     ) -> Result<Self, ClusterError> {

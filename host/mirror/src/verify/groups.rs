@@ -10,7 +10,7 @@ use std::time::Duration;
 use verbatim_client::cluster::{Cluster, GroupOffset, Partition};
 
 use super::report::{Both, Committed, GroupReport, Verdict};
-use crate::backoff::Patience;
+use crate::backoff::BoundedRetries;
 use crate::groups::{AtSource, AtTarget, GroupState, Listing, Receipt, client, failed};
 use crate::inventory::{Item, Kind, State};
 use crate::selection::Patterns;
@@ -61,7 +61,7 @@ pub(super) async fn compare(clusters: Both<&Cluster>, wanted: &Wanted<'_>) -> Co
     let clusters =
         &Both { source: client(clusters.source.config()), target: client(clusters.target.config()) };
     settled(|| async {
-        let mut patience = Patience::new();
+        let mut patience = BoundedRetries::new();
         loop {
             let round = ask(clusters, wanted).await;
             if round.failures.iter().all(|item| item.state != State::Unknown) || !patience.waits().await {

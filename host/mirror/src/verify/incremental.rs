@@ -8,7 +8,7 @@ use verbatim_client::cluster::{ClusterError, Partition};
 
 use super::direct::ByRecords;
 use super::error::VerifyError;
-use super::logs::Standing;
+use super::logs::LogStatus;
 use super::pair::Pair;
 use super::partition::{self, Job};
 use super::planned::Permits;
@@ -16,6 +16,7 @@ use super::report::{Both, PartitionReport, Verdict};
 use super::{Options, Verifier};
 use crate::concurrently;
 use crate::identity::Side;
+use crate::verify::plan::TopicAt;
 
 /// Number of topics whose configs are requested at the same time.
 const ASKED_MAX: usize = 32;
@@ -67,9 +68,9 @@ impl Incremental {
                     };
                     // The target is asked first, because it follows the source.
                     let stood = async {
-                        let target = Standing::of(&pair, Side::Target).await?;
+                        let target = LogStatus::of(&pair, Side::Target).await?;
                         Ok::<_, ClusterError>(Both {
-                            source: Standing::of(&pair, Side::Source).await?,
+                            source: LogStatus::of(&pair, Side::Source).await?,
                             target,
                         })
                     };
@@ -114,13 +115,18 @@ impl Incremental {
             let copy_of = |topic: &String| shared.options.rename.target_name(topic).into_owned();
             let copies: Vec<String> = self.permits.keys().chain(&new).map(copy_of).collect();
             let by_records =
-                ByRecords::find((shared, target), &Vec::from_iter(copies.iter().map(String::as_str)), false)
+                ByRecords::find(shared, target, &Vec::from_iter(copies.iter().map(String::as_str)), false)
                     .await?;
             let mut asked: Vec<BoxFuture<'_, _>> = Vec::new();
             for topic in &new {
                 let (copy, by_records) = (copy_of(topic), &by_records);
                 asked.push(Box::pin(async move {
-                    Permits::ask((&shared.source, topic), (target, &copy), by_records).await
+                    Permits::ask(
+                        TopicAt { cluster: &shared.source, topic },
+                        TopicAt { cluster: target, topic: &copy },
+                        by_records,
+                    )
+                    .await
                 }));
             }
             let permits = concurrently(ASKED_MAX, asked).await;

@@ -75,7 +75,7 @@ pub(super) trait Logs: Sync {
 
 /// The identity and the bounds of a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct LogStatus {
     /// Nil if the cluster does not support topic ids.
     pub(super) topic_id: Uuid,
     /// The leader epoch; -1 if the cluster does not report one.
@@ -83,7 +83,7 @@ pub(super) struct Standing {
     pub(super) bounds: Bounds,
 }
 
-impl Standing {
+impl LogStatus {
     /// Returns the current state of a side.
     pub(super) async fn of<L: Logs>(logs: &L, side: Side) -> Result<Self, ClusterError> {
         let PartitionInfo { topic_id, leader_epoch, .. } = logs.leader(side).await?;

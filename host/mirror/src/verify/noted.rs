@@ -15,7 +15,7 @@ use super::state::Saved;
 const NOTED_EVERY: Duration = Duration::from_millis(250);
 
 /// Records the progress of a comparison.
-pub(super) struct Noted<'a> {
+pub(super) struct ProgressRecorder<'a> {
     shared: &'a Shared,
     partition: &'a Partition,
     range: Range,
@@ -24,7 +24,7 @@ pub(super) struct Noted<'a> {
     last: Instant,
 }
 
-impl<'a> Noted<'a> {
+impl<'a> ProgressRecorder<'a> {
     pub(super) fn new(shared: &'a Shared, partition: &'a Partition, range: Range, at: i64) -> Self {
         Self { shared, partition, range, at, bytes: 0, last: Instant::now() }
     }

@@ -7,8 +7,8 @@ use super::compaction::Rules;
 use super::compare::{Comparison, Features};
 use super::decide::{Findings, compacted_text, decide, unreadable};
 use super::facts::{self, Compared, Scope};
-use super::logs::{Feed as _, Logs, ReadError, Standing};
-use super::noted::Noted;
+use super::logs::{Feed as _, LogStatus, Logs, ReadError};
+use super::noted::ProgressRecorder;
 use super::options::{Options, Sample};
 use super::planned::{Cleanup, Permits};
 use super::redaction::{REWRITE, Redaction, Rewriting};
@@ -16,7 +16,7 @@ use super::report::{Both, Bounds, Difference, PartitionReport, Range, Redacted, 
 use super::shared::Shared;
 use super::span::Span;
 use super::state::Saved;
-use super::walk::{Course, Walked, walk};
+use super::walk::{WalkRange, Walked, walk};
 use super::windows::windows;
 use crate::identity::Side;
 
@@ -29,7 +29,7 @@ const ATTEMPTS_MAX: u32 = 3;
 #[derive(Debug, Clone)]
 pub(super) struct Job {
     pub(super) partition: Partition,
-    pub(super) stood: Both<Standing>,
+    pub(super) stood: Both<LogStatus>,
     pub(super) permits: Permits,
     /// The progress of an earlier run.
     pub(super) saved: Option<Saved>,
@@ -86,9 +86,9 @@ async fn changed<L: Logs>(
     job: &Job,
     options: &Options,
     is_new: bool,
-) -> Result<(Both<Standing>, Option<String>), (Side, ClusterError)> {
-    let target = Standing::of(logs, Side::Target).await.map_err(|error| (Side::Target, error))?;
-    let source = Standing::of(logs, Side::Source).await.map_err(|error| (Side::Source, error))?;
+) -> Result<(Both<LogStatus>, Option<String>), (Side, ClusterError)> {
+    let target = LogStatus::of(logs, Side::Target).await.map_err(|error| (Side::Target, error))?;
+    let source = LogStatus::of(logs, Side::Source).await.map_err(|error| (Side::Source, error))?;
     let now = Both { source, target };
     let of_side = |side: Side| {
         let (before, now) = (job.stood.of(side), now.of(side));
@@ -366,8 +366,8 @@ impl<'a, L: Logs> Work<'a, L> {
         let continued_at = self.job.permits.continued_at.get(&self.job.partition.index).copied().unwrap_or(0);
         loop {
             comparison.position.continued_at = continued_at;
-            let course = Course { range: Range { from: at, to: range.to }, stable };
-            let mut noted = Noted::new(self.shared, &self.job.partition, *range, at);
+            let course = WalkRange { range: Range { from: at, to: range.to }, stable };
+            let mut noted = ProgressRecorder::new(self.shared, &self.job.partition, *range, at);
             let passed =
                 |comparison: &Comparison, aborted: &Aborted, at: i64| noted.passed(comparison, aborted, at);
             match walk(self.logs, comparison, aborted, course, passed).await {

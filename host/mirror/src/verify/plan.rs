@@ -11,7 +11,7 @@ use verbatim_protocol::topic_properties::{DEFAULT_MODULE, EXACT, MODULE, RULES, 
 
 use super::direct::ByRecords;
 use super::error::VerifyError;
-use super::logs::{Standing, both_bounds};
+use super::logs::{LogStatus, both_bounds};
 use super::options::Options;
 use super::pair::Pair;
 use super::planned::{Cleanup, Permits, Planned};
@@ -26,6 +26,13 @@ use crate::selection::{Selected, Selection};
 const ASKED_MAX: usize = 32;
 /// The config for compaction, and the value that enables it.
 const CLEANUP: (&str, &str) = ("cleanup.policy", "compact");
+
+/// A topic with the cluster that has it.
+#[derive(Clone, Copy)]
+pub(super) struct TopicAt<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) topic: &'a str,
+}
 
 /// The work to be done, and the results that are already known.
 #[derive(Debug, Default)]
@@ -51,7 +58,8 @@ pub(super) async fn topics(
 /// Returns the requested topics of both sides by their names at the source. For the target, these are the
 /// copies of the source's topics, and other requested topics unless a topic of this name would be renamed.
 pub(super) async fn both_topics(
-    (options, selection): (&Options, &Selection),
+    options: &Options,
+    selection: &Selection,
     clusters: Both<&Cluster>,
 ) -> Result<(Both<TopicsByName>, Selected), VerifyError> {
     let (source, there) =
@@ -84,7 +92,8 @@ async fn all(side: Side, cluster: &Cluster) -> Result<TopicsByName, VerifyError>
 /// because it follows the source.
 pub(super) async fn plan(
     shared: &Arc<Shared>,
-    (target, by_records): (&Cluster, &ByRecords),
+    target: &Cluster,
+    by_records: &ByRecords,
     topics: Both<TopicsByName>,
 ) -> Result<Plan, VerifyError> {
     let mut plan = Plan::default();
@@ -94,7 +103,12 @@ pub(super) async fn plan(
         let (source, target_topic) = (topics.source.get(name), topics.target.get(name));
         let permits = match (source, target_topic) {
             (Some(_), Some(copy)) => {
-                Permits::ask((&shared.source, name), (target, &copy.name), by_records).await
+                Permits::ask(
+                    TopicAt { cluster: &shared.source, topic: name },
+                    TopicAt { cluster: target, topic: &copy.name },
+                    by_records,
+                )
+                .await
             }
             _ => Permits::default(),
         };
@@ -122,7 +136,7 @@ pub(super) async fn plan(
     for ((partition, about, permits), bounds) in found.into_iter().zip(asked) {
         match bounds {
             Ok(bounds) => {
-                let stood = |(topic_id, leader_epoch), bounds| Standing { topic_id, leader_epoch, bounds };
+                let stood = |(topic_id, leader_epoch), bounds| LogStatus { topic_id, leader_epoch, bounds };
                 let source = stood(about.source, bounds.source);
                 let stood = Both { source, target: stood(about.target, bounds.target) };
                 plan.planned.push(Planned { partition, stood, permits });
@@ -147,8 +161,8 @@ impl Permits {
     /// Requests the configs. A topic whose configs are not available is treated as one that must not be
     /// rewritten.
     pub(super) async fn ask(
-        (source, topic): (&Cluster, &str),
-        (target, copy): (&Cluster, &str),
+        TopicAt { cluster: source, topic }: TopicAt<'_>,
+        TopicAt { cluster: target, topic: copy }: TopicAt<'_>,
         by_records: &ByRecords,
     ) -> Self {
         let of_target = async {

@@ -1,6 +1,6 @@
 //! The partitions to compare, with the differences that their topics permit.
 
-use super::logs::Standing;
+use super::logs::LogStatus;
 use super::report::Both;
 use crate::identity::Side;
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use verbatim_client::cluster::Partition;
 #[derive(Debug, Clone)]
 pub(super) struct Planned {
     pub(super) partition: Partition,
-    pub(super) stood: Both<Standing>,
+    pub(super) stood: Both<LogStatus>,
     pub(super) permits: Permits,
 }
 

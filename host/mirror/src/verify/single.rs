@@ -7,7 +7,7 @@ use verbatim_client::cluster::{Cluster, ClusterError, Partition};
 use verbatim_client::fetch::RateLimiter;
 
 use super::direct::ByRecords;
-use super::logs::Standing;
+use super::logs::LogStatus;
 use super::options::Options;
 use super::pair::Pair;
 use super::partition::{self, Job};
@@ -17,12 +17,14 @@ use super::shared::{Counters, Shared};
 use super::state::Store;
 use crate::identity::Side;
 use crate::rename::Renames;
+use crate::verify::plan::TopicAt;
 
 /// Compares a partition of the source with its copy, and accepts redacted records. Fillers are no difference.
 /// `is_ordinary` is true if the copy is an ordinary topic that a direct mirror would continue.
 pub(crate) async fn compare_partition(
-    (source, target): (&Cluster, &Cluster),
-    (rename, is_ordinary): (&Renames, bool),
+    Both { source, target }: Both<&Cluster>,
+    rename: &Renames,
+    is_ordinary: bool,
     partition: &Partition,
     bytes_per_second: Option<NonZeroU64>,
 ) -> Result<PartitionReport, ClusterError> {
@@ -37,14 +39,19 @@ pub(crate) async fn compare_partition(
         progress: Counters::default(),
     };
     let copy = rename.target_name(&partition.topic);
-    let by_records = ByRecords::find((&shared, target), &[&copy], is_ordinary).await?;
+    let by_records = ByRecords::find(&shared, target, &[&copy], is_ordinary).await?;
     let pair = Pair::new(&shared, target, partition).among(&by_records);
-    let mut permits = Permits::ask((source, &partition.topic), (target, &copy), &by_records).await;
+    let mut permits = Permits::ask(
+        TopicAt { cluster: source, topic: &partition.topic },
+        TopicAt { cluster: target, topic: &copy },
+        &by_records,
+    )
+    .await;
     if is_ordinary {
         permits.continued_at.insert(partition.index, i64::MAX);
     }
-    let of_target = Standing::of(&pair, Side::Target).await?;
-    let stood = Both { source: Standing::of(&pair, Side::Source).await?, target: of_target };
+    let of_target = LogStatus::of(&pair, Side::Target).await?;
+    let stood = Both { source: LogStatus::of(&pair, Side::Source).await?, target: of_target };
     Ok(partition::compare(
         &shared,
         &pair,

@@ -4,7 +4,7 @@ use super::report::{Both, Bounds, Difference, Range};
 use crate::identity::Side;
 
 /// The first requested offset, and that after the last one.
-type Asked = (Option<i64>, Option<i64>);
+type RequestedRange = (Option<i64>, Option<i64>);
 
 /// The common part of two logs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,7 +26,7 @@ impl Span {
     ///
     /// # Errors
     /// The reason why there is nothing to compare although a log has data.
-    pub(super) fn of(bounds: Both<Bounds>, asked: Asked) -> Result<Self, String> {
+    pub(super) fn of(bounds: Both<Bounds>, asked: RequestedRange) -> Result<Self, String> {
         let low = |offset: i64| asked.0.map_or(offset, |from| offset.max(from));
         let high = |offset: i64| asked.1.map_or(offset, |to| offset.min(to));
         let Both { source: s, target: t } = bounds;
@@ -100,7 +100,7 @@ impl Span {
     }
 }
 
-fn asked_text(asked: Asked) -> String {
+fn asked_text(asked: RequestedRange) -> String {
     let from = asked.0.map(|from| format!(", from-offset=`{from}`"));
     let to = asked.1.map(|to| format!(", to-offset=`{to}`"));
     [from, to].into_iter().flatten().collect()

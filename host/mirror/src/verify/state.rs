@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
 use verbatim_client::cluster::{Partition, id_text};
@@ -17,6 +17,7 @@ use super::options::Options;
 use super::planned::Planned;
 use super::redaction::Redaction;
 use super::report::{Both, Bounds, Count, PartitionReport, Range, Verdict};
+use crate::lock;
 
 /// The version of the file format.
 const VERSION: u32 = 3;
@@ -54,7 +55,7 @@ struct Version {
 
 /// The state of both sides of a partition at the first request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Stood {
+struct InitialStatus {
     topic_ids: Both<String>,
     /// The leader epochs of both partitions.
     leader_epochs: Both<i32>,
@@ -73,7 +74,7 @@ pub(super) struct Entry {
     partition: i32,
     /// The compared logs.
     #[serde(flatten)]
-    stood: Stood,
+    stood: InitialStatus,
     /// The progress.
     pub(super) saved: Option<Saved>,
     /// The result.
@@ -182,7 +183,7 @@ impl Store {
         for planned in partitions {
             let index = known.iter().position(|entry| entry.is_of(&planned.partition));
             let before = index.map(|index| known.swap_remove(index));
-            let entry = match before.filter(|before| before.holds(&Stood::of(planned))) {
+            let entry = match before.filter(|before| before.holds(&InitialStatus::of(planned))) {
                 Some(before) => before,
                 None => Entry::new(planned),
             };
@@ -244,11 +245,11 @@ impl Store {
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.content)
     }
 }
 
-impl Stood {
+impl InitialStatus {
     fn of(planned: &Planned) -> Self {
         let Both { source, target } = planned.stood;
         Self {
@@ -270,7 +271,7 @@ impl Stood {
 impl Entry {
     fn new(planned: &Planned) -> Self {
         let Partition { topic, index } = planned.partition.clone();
-        Self { topic, partition: index, stood: Stood::of(planned), saved: None, report: None }
+        Self { topic, partition: index, stood: InitialStatus::of(planned), saved: None, report: None }
     }
 
     /// Returns the bounds of both logs.
@@ -287,7 +288,7 @@ impl Entry {
     }
 
     /// Returns true if the progress or the result is still valid for the current state of both sides.
-    fn holds(&self, now: &Stood) -> bool {
+    fn holds(&self, now: &InitialStatus) -> bool {
         if self.decided().is_some() { self.stood == *now } else { self.stood.is_of_same_topics(now) }
     }
 

@@ -28,7 +28,7 @@ use super::logs::{Feed, Logs, ReadError};
 use super::records::Batch;
 use super::redaction::Rewriting;
 use super::report::{Both, Range};
-use super::walk::{Course, Walked, walk};
+use super::walk::{WalkRange, Walked, walk};
 use crate::identity::Side;
 use model::Log;
 
@@ -134,7 +134,7 @@ fn compared(source: Vec<Head>, target: Vec<Head>, range: Range, rules: Rules) ->
     let mut comparison = Comparison::new(rules);
     let mut aborted = Aborted::default();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let course = Course { range, stable: Both { source: range.to, target: range.to } };
+    let course = WalkRange { range, stable: Both { source: range.to, target: range.to } };
     let walked = runtime.block_on(walk(&logs, &mut comparison, &mut aborted, course, |_, _, _| {})).unwrap();
     (walked, comparison)
 }

@@ -19,7 +19,7 @@ pub(super) enum Walked {
 
 /// The range to compare, and the offset below which no transaction is open.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Course {
+pub(super) struct WalkRange {
     pub(super) range: Range,
     pub(super) stable: Both<i64>,
 }
@@ -29,10 +29,10 @@ pub(super) async fn walk<L: Logs>(
     logs: &L,
     comparison: &mut Comparison,
     aborted: &mut Aborted,
-    course: Course,
+    course: WalkRange,
     mut passed: impl FnMut(&Comparison, &Aborted, i64) + Send,
 ) -> Result<Walked, (Side, ReadError)> {
-    let Course { range, stable } = course;
+    let WalkRange { range, stable } = course;
     let mut source = logs.open(Side::Source, range, stable.source);
     let mut target = logs.open(Side::Target, range, stable.target);
     let stopped = loop {
@@ -57,7 +57,7 @@ pub(super) async fn walk<L: Logs>(
             _ => break None,
         }
     };
-    settle(logs, comparison, course, stopped, (source, target)).await
+    settle(logs, comparison, course, stopped, Both { source, target }).await
 }
 
 /// Evaluates the records that are still owed. A later record of the same key may follow after the difference
@@ -65,9 +65,9 @@ pub(super) async fn walk<L: Logs>(
 async fn settle<L: Logs>(
     logs: &L,
     comparison: &mut Comparison,
-    course: Course,
+    course: WalkRange,
     stopped: Option<Stop>,
-    (mut source, mut target): (L::Feed, L::Feed),
+    Both { mut source, mut target }: Both<L::Feed>,
 ) -> Result<Walked, (Side, ReadError)> {
     let stopped = match stopped {
         Some(Stop::Undecided(why)) => return Ok(Walked::Undecided(why)),
@@ -124,7 +124,7 @@ async fn redeem<F: Feed>(
 async fn revived<L: Logs>(
     logs: &L,
     comparison: &Comparison,
-    Course { range, stable }: Course,
+    WalkRange { range, stable }: WalkRange,
     side: Side,
 ) -> Result<Option<Difference>, (Side, ReadError)> {
     let (tombstones, last) = comparison.compaction.tombstones(side);

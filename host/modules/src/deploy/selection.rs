@@ -128,13 +128,20 @@ impl<'a> Selection<'a> {
 
     /// Validates the change of all topics, and then makes it.
     pub(super) fn apply(&self) -> Result<(), DeployError> {
+        self.validate()?;
+        self.alter(false)
+    }
+
+    pub(super) fn validate(&self) -> Result<(), DeployError> {
+        self.alter(true)
+    }
+
+    fn alter(&self, validate_only: bool) -> Result<(), DeployError> {
         let Some(site) = self.site else { return Ok(()) };
-        for validate_only in [true, false] {
-            for (place, topic) in self.topics.keys().enumerate() {
-                let (changed, edit) = (if validate_only { 0 } else { place }, Arc::clone(&self.edit));
-                let altered = site.alter(topic, edit, validate_only);
-                altered.map_err(|reason| DeployError::Topic { topic: topic.clone(), reason, changed })?;
-            }
+        for (place, topic) in self.topics.keys().enumerate() {
+            let (changed, edit) = (if validate_only { 0 } else { place }, Arc::clone(&self.edit));
+            let altered = site.alter(topic, edit, validate_only);
+            altered.map_err(|reason| DeployError::Topic { topic: topic.clone(), reason, changed })?;
         }
         Ok(())
     }

@@ -20,11 +20,17 @@ const TEMPORARY: io::ErrorKind = io::ErrorKind::ResourceBusy;
 pub(crate) struct Failure {
     pub(super) text: String,
     pub(super) is_temporary: bool,
+    /// The status, if an HTTP server has responded.
+    pub(super) status: Option<StatusCode>,
 }
 
 impl Failure {
+    pub(super) fn new(text: impl ToString, is_temporary: bool) -> Self {
+        Self { text: text.to_string(), is_temporary, status: None }
+    }
+
     pub(super) fn temporary(text: impl ToString) -> Self {
-        Self { text: text.to_string(), is_temporary: true }
+        Self::new(text, true)
     }
 
     /// Returns the failure for an HTTP status other than success.
@@ -34,7 +40,7 @@ impl Failure {
             StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_EARLY | StatusCode::TOO_MANY_REQUESTS => true,
             _ => status.is_server_error(),
         };
-        Self { text: format!("HTTP status {status}"), is_temporary }
+        Self { text: format!("HTTP status {status}"), is_temporary, status: Some(status) }
     }
 
     /// Replaces the text by a sentence that contains it.
@@ -56,7 +62,7 @@ impl Failure {
 
 impl From<String> for Failure {
     fn from(text: String) -> Self {
-        Self { text, is_temporary: false }
+        Self::new(text, false)
     }
 }
 

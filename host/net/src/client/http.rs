@@ -50,10 +50,10 @@ async fn connect_and_ask(
     match (uri.scheme_str() == Some("https"), tls) {
         (false, _) => exchange(request, stream).await,
         (true, Some(tls)) => {
-            let stream = tls.handshake(&address, stream).await.map_err(|error| Failure {
-                is_temporary: !matches!(error, ClientError::Denied { .. }),
-                text: error.to_string(),
-            });
+            let stream = tls
+                .handshake(&address, stream)
+                .await
+                .map_err(|error| Failure::new(&error, !matches!(error, ClientError::Denied { .. })));
             exchange(request, stream?).await
         }
         (true, None) => Err("https:// is not supported here".into()),
@@ -64,7 +64,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     request: Request<String>,
     stream: S,
 ) -> Result<(StatusCode, Bytes), Failure> {
-    let text = |error: hyper::Error| Failure { is_temporary: !error.is_parse(), text: error.to_string() };
+    let text = |error: hyper::Error| Failure::new(&error, !error.is_parse());
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
     let connection = tokio::spawn(connection);

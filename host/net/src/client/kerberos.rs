@@ -201,6 +201,10 @@ fn code(status: &Status) -> u32 {
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
-        Self { is_temporary: TEMPORARY.contains(&code(&status)), text: super::quoted::short(&status.text) }
+        Self {
+            is_temporary: TEMPORARY.contains(&code(&status)),
+            text: super::quoted::short(&status.text),
+            status: None,
+        }
     }
 }

@@ -60,7 +60,7 @@ enum Credentials {
 
 /// The credentials for one authentication.
 #[derive(Clone, Default, PartialEq)]
-struct Shown {
+struct PresentedCredentials {
     /// Empty if the secret already identifies the user.
     user: String,
     secret: Secret,
@@ -195,7 +195,7 @@ impl Sasl {
         &self,
         connection: &mut dyn Channel,
         kerberos: &Arc<Kerberos>,
-        shown: &Shown,
+        shown: &PresentedCredentials,
     ) -> Result<Option<Duration>, ClientError> {
         let address = &connection.address().to_owned();
         let failed = |failure| self.failed(address, &shown.user, failure);
@@ -217,7 +217,7 @@ impl Sasl {
     async fn say(
         &self,
         connection: &mut dyn Channel,
-        shown: &Shown,
+        shown: &PresentedCredentials,
         message: Bytes,
     ) -> Result<(Bytes, Option<Duration>), ClientError> {
         let request = SaslAuthenticateRequest::default().with_auth_bytes(message);
@@ -228,7 +228,7 @@ impl Sasl {
             let is_temporary = ErrorCode::from_number(response.error_code)
                 .is_some_and(ErrorCode::is_retriable)
                 || text.to_ascii_lowercase().contains(TOO_MANY_CONNECTS);
-            return Err(self.failed(connection.address(), &shown.user, Failure { text, is_temporary }));
+            return Err(self.failed(connection.address(), &shown.user, Failure::new(text, is_temporary)));
         }
         let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
         Ok((response.auth_bytes, lifetime.map(Duration::from_millis)))
@@ -248,23 +248,32 @@ impl Sasl {
     }
 
     /// Returns the current user and password, or a valid token.
-    async fn shown(&self, address: &str) -> Result<Shown, ClientError> {
+    async fn shown(&self, address: &str) -> Result<PresentedCredentials, ClientError> {
         let properties = match &self.credentials {
             Credentials::Token(issuer, extensions) => {
-                return Ok(Shown {
+                return Ok(PresentedCredentials {
                     secret: issuer.token().await?,
                     extensions: extensions.clone(),
-                    ..Shown::default()
+                    ..PresentedCredentials::default()
                 });
             }
             Credentials::Kerberos(kerberos) => {
-                return Ok(Shown { user: kerberos.principal().to_owned(), ..Shown::default() });
+                return Ok(PresentedCredentials {
+                    user: kerberos.principal().to_owned(),
+                    ..PresentedCredentials::default()
+                });
             }
             Credentials::Aws(aws) => {
-                return Ok(Shown { secret: aws.message(address).await?, ..Shown::default() });
+                return Ok(PresentedCredentials {
+                    secret: aws.message(address).await?,
+                    ..PresentedCredentials::default()
+                });
             }
             Credentials::Presented(message) => {
-                return Ok(Shown { secret: message.clone(), ..Shown::default() });
+                return Ok(PresentedCredentials {
+                    secret: message.clone(),
+                    ..PresentedCredentials::default()
+                });
             }
             Credentials::Password(properties) => properties,
         };
@@ -302,7 +311,7 @@ impl Sasl {
         })
     }
 
-    fn session(&self, shown: Shown) -> Result<Session, String> {
+    fn session(&self, shown: PresentedCredentials) -> Result<Session, String> {
         let config = SASLConfig::builder().with_default_mechanisms().with_callback(shown);
         let client = SASLClient::new(config.map_err(|error| error.to_string())?);
         let name = Mechname::parse(self.mechanism.as_bytes()).map_err(|error| error.to_string())?;
@@ -346,7 +355,7 @@ fn check_handler(properties: &Properties) -> Result<(), PropertyError> {
     }
 }
 
-fn password(properties: &Properties) -> Result<Shown, PropertyError> {
+fn password(properties: &Properties) -> Result<PresentedCredentials, PropertyError> {
     let of = |property: &'static str, option| -> Result<Secret, PropertyError> {
         let given = properties.secret(&[property]);
         let given = given.map_or_else(|| properties.login(option), |given| Ok(Some(given)))?;
@@ -361,10 +370,10 @@ fn password(properties: &Properties) -> Result<Shown, PropertyError> {
         return Err(PropertyError::hidden(&format!("tokenauth in {JAAS}"), expected));
     }
     let (user, secret) = (of("sasl.username", "username")?.0, of("sasl.password", "password")?);
-    Ok(Shown { user, secret, ..Shown::default() })
+    Ok(PresentedCredentials { user, secret, ..PresentedCredentials::default() })
 }
 
-impl SessionCallback for Shown {
+impl SessionCallback for PresentedCredentials {
     fn callback(&self, _: &SessionData, _: &Context, request: &mut Request<'_>) -> Result<(), SessionError> {
         let extensions: Vec<_> =
             self.extensions.iter().map(|(key, value)| (key.as_str(), value.0.as_str())).collect();

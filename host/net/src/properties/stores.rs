@@ -1,8 +1,8 @@
 //! The files and texts that hold certificates and keys. Their format is detected from their contents, because Java also reads a
 //! store whose `ssl.truststore.type` is wrong.
 
+mod contents;
 mod encryption;
-mod held;
 mod jks;
 mod pem;
 mod pkcs12;
@@ -15,8 +15,8 @@ use std::time::SystemTime;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 
-pub(crate) use self::held::{Held, Key};
-use self::held::{Passwords, Unreadable};
+pub(crate) use self::contents::{Key, StoreContents};
+use self::contents::{Passwords, Unreadable};
 use super::{FORMER_READING, Properties, PropertyError, Secret};
 
 /// The maximum size of a file. Lists of revoked certificates are the largest ones.
@@ -99,8 +99,8 @@ impl Store {
         stamps.reduce(|all, one| (all.0.max(one.0), all.1.wrapping_add(one.1)))
     }
 
-    pub(crate) fn read(&self) -> Result<Held, PropertyError> {
-        let opened = |held: &Result<Held, _>| {
+    pub(crate) fn read(&self) -> Result<StoreContents, PropertyError> {
+        let opened = |held: &Result<StoreContents, _>| {
             held.as_ref().ok().map(|held| held.keys.iter().filter(|key| key.der.is_ok()).count())
         };
         let held = self.open();
@@ -114,7 +114,7 @@ impl Store {
         held
     }
 
-    fn open(&self) -> Result<Held, PropertyError> {
+    fn open(&self) -> Result<StoreContents, PropertyError> {
         let held = match &self.source {
             Source::Text(text) => contents(text.0.as_bytes(), &self.passwords),
             Source::File(file) if file.to_string_lossy().contains("-----BEGIN ") => {
@@ -126,7 +126,7 @@ impl Store {
         held.map_err(|unreadable| self.error(&unreadable))
     }
 
-    fn file(&self, file: &Path) -> Result<Held, Unreadable> {
+    fn file(&self, file: &Path) -> Result<StoreContents, Unreadable> {
         let mut bytes = Vec::new();
         let mut limited = std::fs::File::open(file).map_err(Unreadable::because)?.take(FILE_BYTES_MAX);
         limited.read_to_end(&mut bytes).map_err(Unreadable::because)?;
@@ -136,11 +136,11 @@ impl Store {
         contents(&bytes, &self.passwords)
     }
 
-    fn folder(&self, folder: &Path) -> Result<Held, Unreadable> {
+    fn folder(&self, folder: &Path) -> Result<StoreContents, Unreadable> {
         if ![CA_LOCATION, "ssl.truststore.location"].contains(&self.property) {
             return Err(Unreadable::because("it is a folder; name a file in it"));
         }
-        let mut held = Held::default();
+        let mut held = StoreContents::default();
         for file in hashed_files(folder).map_err(Unreadable::because)? {
             let name = file.file_name().unwrap_or_default().display();
             let named = |problem| Unreadable::because(format!("{name}: {problem}"));
@@ -203,7 +203,7 @@ fn hashed_files(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
 }
 
 /// Reads contents in any format, also in Base64, as in a secret of Kubernetes.
-fn contents(bytes: &[u8], passwords: &Passwords) -> Result<Held, Unreadable> {
+fn contents(bytes: &[u8], passwords: &Passwords) -> Result<StoreContents, Unreadable> {
     if let Some(held) = detected(bytes, passwords) {
         return held;
     }
@@ -221,7 +221,7 @@ fn contents(bytes: &[u8], passwords: &Passwords) -> Result<Held, Unreadable> {
 }
 
 /// Reads contents, or returns `None` if their format is unknown.
-fn detected(bytes: &[u8], passwords: &Passwords) -> Option<Result<Held, Unreadable>> {
+fn detected(bytes: &[u8], passwords: &Passwords) -> Option<Result<StoreContents, Unreadable>> {
     jks::read(bytes, passwords)
         .or_else(|| pkcs12::read(bytes, passwords))
         .or_else(|| pem::read_der(bytes, passwords).map(Ok))

@@ -15,7 +15,7 @@ use x509_parser::certificate::X509Certificate;
 use super::algorithms::{self, KEYS};
 use super::certificate::{check_period, names_issuer, parse};
 use crate::properties::PropertyError;
-use crate::properties::stores::{Held, Key, Store};
+use crate::properties::stores::{Key, Store, StoreContents};
 
 /// The largest RSA key with which ring signs.
 const RSA_BITS_MAX: usize = 4096;
@@ -26,7 +26,7 @@ pub(crate) struct Identities(Vec<Arc<CertifiedKey>>);
 
 impl Identities {
     pub(crate) fn read(stores: &[Store]) -> Result<Self, PropertyError> {
-        let held = stores.iter().map(Store::read).collect::<Result<Vec<Held>, _>>()?;
+        let held = stores.iter().map(Store::read).collect::<Result<Vec<StoreContents>, _>>()?;
         let loose = held.iter().flat_map(|held| held.unmarked.iter().chain(&held.certificates));
         let loose: Vec<&CertificateDer<'_>> = loose.collect();
         let keys =

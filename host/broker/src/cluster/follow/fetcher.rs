@@ -175,7 +175,7 @@ impl Fetcher {
                 self.schedule.begin((asked.one.id, asked.one.leader_epoch), bytes);
                 self.applying.spawn(async move {
                     let positions = (asked.position(), asked.progress.skipped);
-                    let result = follower.take((leader, &asked.one), positions, data).await;
+                    let result = follower.take(leader, &asked.one, positions, data).await;
                     (asked.one, result)
                 });
             }

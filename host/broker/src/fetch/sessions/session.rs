@@ -7,7 +7,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::errors::ApiError;
 use crate::fetch::poll::{Parts, TopicRef};
-use crate::fetch::rest::Rest;
+use crate::fetch::rest::IdlePeriod;
 use crate::fetch::{Part, PartitionFetch};
 
 /// Marks a position that has not been sent yet or must be sent again.
@@ -45,7 +45,7 @@ pub(crate) struct Session {
     /// Cancels the previous request if it is still waiting.
     overtaken: CancellationToken,
     /// Set between two requests if the previous one found no changes.
-    pub(crate) rest: Option<Rest>,
+    pub(crate) rest: Option<IdlePeriod>,
 }
 
 impl Session {

@@ -43,7 +43,8 @@ pub(super) struct FileContent {
 /// Returns the error of `take` for a record with a valid checksum.
 pub(super) fn read(
     file: &Path,
-    (bytes, from): (&[u8], usize),
+    bytes: &[u8],
+    from: usize,
     mut take: impl FnMut(&[u8]) -> serde_json::Result<()>,
 ) -> Result<FileContent, LogError> {
     let mut found = FileContent { is_damaged: false, end: bytes.len() };

@@ -51,7 +51,7 @@ pub(super) fn read(io: &dyn Io, path: &Path) -> Result<Option<Snapshot>, LogErro
     let error = match read_checked(io, path, KIND, FORMAT) {
         Ok(None) => return Ok(None),
         Ok(Some((1, content))) => return old(path, &content).map(Some),
-        Ok(Some((_, content))) => return records_of(path, (&content, 0)).map(Some),
+        Ok(Some((_, content))) => return records_of(path, &content, 0).map(Some),
         Err(error) => error,
     };
     let is_damaged = match error {
@@ -67,7 +67,7 @@ pub(super) fn read(io: &dyn Io, path: &Path) -> Result<Option<Snapshot>, LogErro
     let content = bytes.iter().position(|byte| *byte == b'\n').map_or(0, |end| end.saturating_add(1));
     let behind_line = bytes.get(content..).unwrap_or_default();
     let from = if records::begins(behind_line) { content } else { 0 };
-    let snapshot = records_of(path, (&bytes, from))?;
+    let snapshot = records_of(path, &bytes, from)?;
     if snapshot.journal.is_none() && behind_line.starts_with(NAMES_JOURNAL) {
         let detail = "the file is damaged, and its old format does not allow a partial recovery; restore the file, or move it away \
                       to start without the offsets in it";
@@ -88,9 +88,9 @@ fn old(path: &Path, content: &[u8]) -> Result<Snapshot, LogError> {
     Ok(Snapshot { journal: Some(old.journal), offsets, length: 0, damaged: None })
 }
 
-fn records_of(path: &Path, bytes: (&[u8], usize)) -> Result<Snapshot, LogError> {
-    let mut snapshot = Snapshot { length: bytes.0.len(), ..Snapshot::default() };
-    records::read(path, bytes, |content| {
+fn records_of(path: &Path, bytes: &[u8], from: usize) -> Result<Snapshot, LogError> {
+    let mut snapshot = Snapshot { length: bytes.len(), ..Snapshot::default() };
+    records::read(path, bytes, from, |content| {
         if content.starts_with(NAMES_JOURNAL) {
             snapshot.journal = Some(serde_json::from_slice::<Journal>(content)?.journal);
         } else {

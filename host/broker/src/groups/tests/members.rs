@@ -109,10 +109,10 @@ fn a_returning_static_member_fences_its_previous_id() {
     let second = world.joined(token);
     assert_eq!((second.error, second.generation), (ErrorCode::None, first.generation));
     assert_ne!(second.leader, second.member_id, "it must not send another assignment");
-    let now = Who { instance: Some("one"), ..who(&second) };
+    let now = MemberIdentity { instance: Some("one"), ..who(&second) };
     let token = world.sync(now, &[]);
     assert_eq!(world.synced(token).assignment, "mine");
-    let before = Who { instance: Some("one"), ..who(&first) };
+    let before = MemberIdentity { instance: Some("one"), ..who(&first) };
     assert_eq!(world.heartbeat(before), Err(ErrorCode::FencedInstanceId));
     assert_eq!(world.commit(before), Err(ErrorCode::FencedInstanceId));
     assert_eq!(world.leave("s-1", Some("one")), Err(ErrorCode::FencedInstanceId));
@@ -160,8 +160,8 @@ fn a_second_request_of_a_member_replaces_the_first() {
 #[test]
 fn only_members_can_commit_to_a_group_with_members() {
     let mut world = World::new();
-    let outsider = Who { member_id: "", instance: None, generation: -1 };
-    let stale = Who { member_id: "a-id", instance: None, generation: 7 };
+    let outsider = MemberIdentity { member_id: "", instance: None, generation: -1 };
+    let stale = MemberIdentity { member_id: "a-id", instance: None, generation: 7 };
     assert_eq!(world.commit(outsider), Ok(()));
     assert_eq!(world.commit(stale), Err(ErrorCode::IllegalGeneration));
     let joined = world.stable(&["a"]).remove(0);
@@ -305,7 +305,7 @@ fn the_size_of_a_generation_is_limited() {
     // The first generation waits a second time because members joined during the delay.
     (1..=2).for_each(|times| group.tick(times * rules.initial_delay_ms, &rules, &mut due));
     assert_eq!(group.state(), State::CompletingRebalance);
-    let leader = Who { member_id: "0-id", instance: None, generation: 1 };
+    let leader = MemberIdentity { member_id: "0-id", instance: None, generation: 1 };
     for (bytes, expected) in [(2 << 20, Some(ErrorCode::GroupMaxSizeReached)), (1 << 19, None)] {
         due.clear();
         let sync =

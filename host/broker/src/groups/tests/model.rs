@@ -218,7 +218,8 @@ impl Model {
         let client = &self.clients[index];
         let instance = client.join.instance.clone();
         let id = client.id.clone();
-        let who = Who { member_id: &id, instance: instance.as_deref(), generation: client.generation };
+        let who =
+            MemberIdentity { member_id: &id, instance: instance.as_deref(), generation: client.generation };
         let outcome = self.world.heartbeat(who);
         self.clients[index].heard = self.world.now;
         match outcome {
@@ -283,7 +284,7 @@ impl Model {
             joined.members.iter().filter(|_| leads).map(|(id, _, _)| (id.as_str(), text(id))).collect();
         let parts: Vec<(&str, &str)> = parts.iter().map(|(id, part)| (*id, part.as_str())).collect();
         let instance = self.clients[index].join.instance.clone();
-        let who = Who { instance: instance.as_deref(), ..who(joined) };
+        let who = MemberIdentity { instance: instance.as_deref(), ..who(joined) };
         self.clients[index].waits = Waits::Sync(self.world.sync(who, &parts));
     }
 

@@ -16,7 +16,7 @@ fn members_continue_in_their_generation_with_a_full_session() {
         let token = world.sync(who(one), &[]);
         assert_eq!(world.synced(token).assignment, "part");
     }
-    let stale = Who { generation: 2, ..who(&joined[0]) };
+    let stale = MemberIdentity { generation: 2, ..who(&joined[0]) };
     assert_eq!(world.commit(stale), Err(ErrorCode::IllegalGeneration));
     // If a follower joins again, as if it had not received its assignment, nothing changes.
     let follows = joined.iter().find(|one| one.leader != one.member_id).unwrap();
@@ -70,8 +70,8 @@ fn a_static_member_keeps_its_new_id_after_a_restart() {
     let second = world.joined(token);
     assert_eq!((second.error, second.generation), (ErrorCode::None, first.generation));
     world.restart();
-    let before = Who { instance: Some("one"), ..who(&first) };
-    let now = Who { instance: Some("one"), ..who(&second) };
+    let before = MemberIdentity { instance: Some("one"), ..who(&first) };
+    let now = MemberIdentity { instance: Some("one"), ..who(&second) };
     assert_eq!(world.heartbeat(before), Err(ErrorCode::FencedInstanceId));
     assert_eq!(world.heartbeat(now), Ok(()));
     assert_eq!(world.leave("", Some("one")), Ok(()));

@@ -13,14 +13,14 @@ use verbatim_protocol::error::ErrorCode;
 use verbatim_test_disk::SimDisk;
 
 use super::super::Groups;
-use super::super::messages::Who;
+use super::super::messages::MemberIdentity;
 use super::super::offset_store::{self, TOGETHER_MAX};
 use super::super::offsets::{Committed, Stored};
 use super::member;
 use crate::catalogue::PartitionId;
 use crate::config::Config;
 
-const OUTSIDER: Who<'_> = Who { member_id: "", instance: None, generation: -1 };
+const OUTSIDER: MemberIdentity<'_> = MemberIdentity { member_id: "", instance: None, generation: -1 };
 
 fn start(disk: &SimDisk) -> (Groups, JoinHandle<()>) {
     let config = Config::new(PathBuf::from("/data"), SocketAddr::from(([127, 0, 0, 1], 0)));

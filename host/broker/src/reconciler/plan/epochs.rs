@@ -9,7 +9,7 @@ use super::Planner;
 use crate::cluster::replicas::{cordoned, is_active, is_host, is_running, is_settled, spare_in};
 use crate::cluster::{CopyRecord, PROMOTION_MARGIN, RAISE_MAX};
 use crate::reconciler::action::{Action, Step};
-use crate::reconciler::facts::{Facts, Standing};
+use crate::reconciler::facts::{Facts, HostIntent};
 use crate::reconciler::problem::Problem;
 use crate::reconciler::schedule::RAISES_MAX;
 
@@ -80,7 +80,7 @@ impl Planner<'_> {
     /// Raises the leader epochs of a healthy copy as far as its promotion will need, which producers would otherwise wait for.
     pub(super) fn raise_ahead(&mut self, copy: &CopyRecord) {
         let image = &*self.facts.image;
-        if copy.promotion.is_some() || self.facts.standing != Standing::Serving {
+        if copy.promotion.is_some() || self.facts.standing != HostIntent::Serving {
             return;
         }
         for (index, partition) in self.partitions().filter(|(_, one)| one.leader_epoch < ahead(copy)) {

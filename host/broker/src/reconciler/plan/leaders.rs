@@ -9,7 +9,7 @@ use crate::cluster::CopyRecord;
 use crate::cluster::replicas::{is_active, is_host, is_running, spare_in, split};
 use crate::partition::Assignment;
 use crate::reconciler::action::Step;
-use crate::reconciler::facts::Standing;
+use crate::reconciler::facts::HostIntent;
 
 impl Planner<'_> {
     /// Tells the append threads which partitions this host leads.
@@ -53,7 +53,7 @@ impl Planner<'_> {
     /// is missing. If several hosts have a copy, the first one in sync leads its partition 0, and then all others.
     pub(super) fn choose_leader(&mut self, copy: &CopyRecord) {
         let (node, image) = (self.facts.node, &*self.facts.image);
-        if self.facts.standing != Standing::Serving || !is_active(image, node) {
+        if self.facts.standing != HostIntent::Serving || !is_active(image, node) {
             return;
         }
         let chief =

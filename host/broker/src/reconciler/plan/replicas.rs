@@ -6,7 +6,7 @@ use super::Planner;
 use crate::cluster::replicas::{active_hosts, id_of, is_host, is_running, known, spare_in, spare_of, split};
 use crate::cluster::{CopyRecord, has_configs_of_copies, spread};
 use crate::reconciler::action::Step;
-use crate::reconciler::facts::Standing;
+use crate::reconciler::facts::HostIntent;
 use crate::reconciler::problem::Problem;
 
 /// The number of hosts that have a replica of each copy, if so many are running. The second one takes over when the first one fails, so
@@ -55,7 +55,7 @@ impl Planner<'_> {
     /// Adds this host to a copy that has too few hosts.
     pub(super) fn stand_by(&mut self, copy: &CopyRecord) {
         let (node, image) = (self.facts.node, &*self.facts.image);
-        if self.facts.standing != Standing::Serving || self.facts.is_disk_full {
+        if self.facts.standing != HostIntent::Serving || self.facts.is_disk_full {
             return;
         }
         let running: Vec<i32> = active_hosts(image).collect();

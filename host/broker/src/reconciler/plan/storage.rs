@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::Planner;
 use crate::cluster::{CopyRecord, Stage};
 use crate::reconciler::action::{Action, Step};
-use crate::reconciler::facts::{Facts, Standing};
+use crate::reconciler::facts::{Facts, HostIntent};
 
 impl Planner<'_> {
     pub(super) fn store(&mut self, copy: Option<&CopyRecord>) {
@@ -25,7 +25,7 @@ impl Planner<'_> {
         }
         if !is_assigned() {
             // A host that leaves keeps its data, in case the other brokers lose theirs.
-            if facts.standing != Standing::Leaving {
+            if facts.standing != HostIntent::Leaving {
                 self.push(0, Step::Remove("it was moved to other brokers"));
             }
             return;

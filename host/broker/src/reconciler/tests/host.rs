@@ -17,7 +17,7 @@ use crate::cluster::{CopyRecord, Epochs, Records, configs};
 use crate::errors::Failures;
 use crate::partition::Assignment;
 use crate::reconciler::action::{Action, Resource, Step};
-use crate::reconciler::facts::{Ends, Facts, Led, Replica, Standing, Stored};
+use crate::reconciler::facts::{Ends, Facts, HostIntent, LeaderState, Replica, Stored};
 use crate::reconciler::plan::plan;
 use crate::reconciler::schedule::{Batch, Schedule, still_due};
 
@@ -124,7 +124,11 @@ impl Host {
             led: self.led.get(&id).map(|assignment| {
                 let stopped =
                     assignment.replicas.iter().copied().filter(|node| !is_running(&self.image, *node));
-                Led { assignment: assignment.clone(), truncates: false, unverified: stopped.collect() }
+                LeaderState {
+                    assignment: assignment.clone(),
+                    truncates: false,
+                    unverified: stopped.collect(),
+                }
             }),
         };
         let stored = self.folder.topics.values().map(|topic| {
@@ -137,7 +141,7 @@ impl Host {
             as_of: self.as_of,
             is_registered: self.image.brokers[&self.node].epoch == self.epoch,
             is_current: shared.controller.now - self.as_of < Duration::from_secs(2),
-            standing: Standing::Serving,
+            standing: HostIntent::Serving,
             is_disk_full: self.folder.is_full,
             failed_modules: BTreeSet::new(),
             min_insync: 1,

@@ -3,7 +3,7 @@
 //! A step that must wait returns the reason for its topic, and the reconciler runs it again.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -15,6 +15,7 @@ use super::plan::running_replicas;
 use crate::cluster::replicas::id_of;
 use crate::cluster::{Cluster, CopyRecord, Stage, protection};
 use crate::errors::{ApiError, Failures};
+use crate::lock;
 use crate::topics::Topics;
 
 /// The maximum number of topics in a request about configs. The controller accepts 10,000 changes.
@@ -31,7 +32,7 @@ pub(crate) struct Progress(Mutex<BTreeMap<Uuid, String>>);
 
 impl Progress {
     fn reasons(&self) -> MutexGuard<'_, BTreeMap<Uuid, String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 
     pub(crate) fn set(&self, topic: Uuid, reason: &str) {

@@ -5,7 +5,7 @@
 //! Errors are not shared, and a check that detects an outdated response sends a new request.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use uuid::Uuid;
@@ -20,6 +20,7 @@ use verbatim_protocol::topic_properties::EXACT;
 
 use super::{Stop, call, missing, name, not_exact, refused};
 use crate::exact_producer::write::Target;
+use crate::lock;
 
 /// The time for which partitions of a topic share a response.
 const SHARED_FOR: Duration = Duration::from_secs(1);
@@ -80,7 +81,7 @@ impl Topics {
     }
 
     fn slot(&self, topic: &str) -> Slot {
-        let mut topics = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = lock(&self.0);
         Arc::clone(topics.entry(topic.to_owned()).or_default())
     }
 }

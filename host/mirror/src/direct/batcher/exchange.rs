@@ -15,22 +15,22 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::protocol::StrBytes;
 
-use super::{Failure, Job, Kind, Led, Outcome, Request};
+use super::{Failure, Job, Kind, Outcome, PartitionLeader, Request};
 use crate::requests::{self, NOT_ANSWERED, REPLICATION_MS, by_topic, text};
 
 /// The first version of ListOffsets with an isolation level.
 const LIST_OFFSETS_FROM: i16 = 2;
-const START: Question = (-2, 0);
-const END: Question = (-1, 0);
-const STABLE: Question = (-1, 1);
+const START: OffsetQuery = (-2, 0);
+const END: OffsetQuery = (-1, 0);
+const STABLE: OffsetQuery = (-1, 1);
 
 /// A timestamp and an isolation level of ListOffsets.
-type Question = (i64, i8);
+type OffsetQuery = (i64, i8);
 
 /// The results by question, topic and index.
 #[derive(Default)]
 struct Responses {
-    results: HashMap<(Question, StrBytes, i32), Result<i64, Failure>>,
+    results: HashMap<(OffsetQuery, StrBytes, i32), Result<i64, Failure>>,
 }
 
 impl Responses {
@@ -52,8 +52,9 @@ impl Responses {
     /// Adds a result, unless the partition already has an error.
     fn add(
         &mut self,
-        question: Question,
-        (topic, index): (&TopicName, i32),
+        question: OffsetQuery,
+        topic: &TopicName,
+        index: i32,
         result: Result<i64, (i16, Option<StrBytes>)>,
     ) {
         let result = result.map_err(|(code, message)| Failure::Refused {
@@ -63,10 +64,10 @@ impl Responses {
         self.results.entry((question, topic.0.clone(), index)).or_insert(result);
     }
 
-    fn listed(&mut self, question: Question, response: &ListOffsetsResponse) {
+    fn listed(&mut self, question: OffsetQuery, response: &ListOffsetsResponse) {
         for topic in &response.topics {
             for one in &topic.partitions {
-                self.add(question, (&topic.name, one.partition_index), unless(one.error_code, one.offset));
+                self.add(question, &topic.name, one.partition_index, unless(one.error_code, one.offset));
             }
         }
     }
@@ -88,15 +89,15 @@ pub(super) async fn exchange(
         job.requests
             .iter()
             .zip(&mut rounds)
-            .map(|(request, round)| round.take(&job.led.partition, request))
+            .map(|(request, round)| round.take(&job.leader.partition, request))
             .collect()
     });
     Ok(outcomes.collect())
 }
 
 /// Returns the requests that have this position in their jobs.
-fn round(jobs: &[Job], position: usize) -> impl Iterator<Item = (&Led, &Request)> {
-    jobs.iter().filter_map(move |job| Some((&job.led, job.requests.get(position)?)))
+fn round(jobs: &[Job], position: usize) -> impl Iterator<Item = (&PartitionLeader, &Request)> {
+    jobs.iter().filter_map(move |job| Some((&job.leader, job.requests.get(position)?)))
 }
 
 async fn append_all(connection: &Connection, jobs: &[Job]) -> Result<Vec<Responses>, ClientError> {
@@ -126,13 +127,13 @@ async fn append(
     position: usize,
     timeout_ms: i32,
 ) -> Result<impl Future<Output = Result<Responses, ClientError>> + use<>, ClientError> {
-    let batches = round(jobs, position).filter_map(|(led, request)| match request {
-        Request::Append(batch) | Request::Fill(batch) => Some((&*led.partition, batch.clone())),
+    let batches = round(jobs, position).filter_map(|(leader, request)| match request {
+        Request::Append(batch) | Request::Fill(batch) => Some((&*leader.partition, batch.clone())),
         _ => None,
     });
     // With its id, a write that comes late cannot reach a later topic of the same name.
     let ids: HashMap<&str, _> =
-        jobs.iter().map(|job| (job.led.partition.topic.as_str(), job.led.topic_id)).collect();
+        jobs.iter().map(|job| (job.leader.partition.topic.as_str(), job.leader.topic_id)).collect();
     let version = match ids.values().any(Uuid::is_nil) {
         true => requests::produce_version(connection)?,
         false => connection.version_of(ApiKey::Produce)?,
@@ -157,7 +158,7 @@ fn appended(response: ProduceResponse, names: &HashMap<Uuid, TopicName>) -> Resp
                 0 => Ok(one.base_offset),
                 code => Err((code, message.or(one.error_message))),
             };
-            responses.add(END, (name, one.index), result);
+            responses.add(END, name, one.index, result);
         }
     }
     responses
@@ -167,12 +168,12 @@ fn appended(response: ProduceResponse, names: &HashMap<Uuid, TopicName>) -> Resp
 async fn markers(connection: &Connection, jobs: &[Job]) -> Result<Responses, ClientError> {
     // A broker appends to all partitions of an entry at once.
     let mut entries: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (led, request) in round(jobs, 0) {
+    for (leader, request) in round(jobs, 0) {
         if let Request::Markers { producer, generation, count } = *request {
             entries
                 .entry((producer, generation, count))
                 .or_default()
-                .push((&*led.partition, led.partition.index));
+                .push((&*leader.partition, leader.partition.index));
         }
     }
     let markers = entries.into_iter().flat_map(|((producer, generation, count), partitions)| {
@@ -192,7 +193,7 @@ async fn markers(connection: &Connection, jobs: &[Job]) -> Result<Responses, Cli
     let mut responses = Responses::default();
     for topic in written.await?.markers.into_iter().flat_map(|marker| marker.topics) {
         for one in topic.partitions.iter().filter(|one| one.error_code != 0) {
-            responses.add(END, (&topic.name, one.partition_index), Err((one.error_code, None)));
+            responses.add(END, &topic.name, one.partition_index, Err((one.error_code, None)));
         }
     }
     responses.listed(END, &listed.await?);
@@ -214,9 +215,9 @@ async fn offsets(connection: &Connection, jobs: &[Job]) -> Result<Responses, Cli
 
 async fn delete(connection: &Connection, jobs: &[Job]) -> Result<Responses, ClientError> {
     let mut responses = Responses::default();
-    let parts = round(jobs, 0).filter_map(|(led, request)| {
+    let parts = round(jobs, 0).filter_map(|(leader, request)| {
         let Request::Delete(offset) = *request else { return None };
-        let partition = &*led.partition;
+        let partition = &*leader.partition;
         Some((
             partition,
             DeleteRecordsPartition::default().with_partition_index(partition.index).with_offset(offset),
@@ -228,7 +229,7 @@ async fn delete(connection: &Connection, jobs: &[Job]) -> Result<Responses, Clie
         DeleteRecordsRequest::default().with_timeout_ms(REPLICATION_MS).with_topics(topics.collect());
     for topic in connection.call(&request).await?.topics {
         for one in topic.partitions {
-            responses.add(END, (&topic.name, one.partition_index), unless(one.error_code, one.low_watermark));
+            responses.add(END, &topic.name, one.partition_index, unless(one.error_code, one.low_watermark));
         }
     }
     Ok(responses)
@@ -237,17 +238,18 @@ async fn delete(connection: &Connection, jobs: &[Job]) -> Result<Responses, Clie
 async fn list(
     connection: &Connection,
     jobs: &[Job],
-    asked: Question,
+    asked: OffsetQuery,
 ) -> Result<impl Future<Output = Result<ListOffsetsResponse, ClientError>> + use<>, ClientError> {
     let version = connection.versions().highest(
         ApiKey::ListOffsets,
         LIST_OFFSETS_FROM,
         ApiKey::ListOffsets.api().max,
     )?;
-    let parts = round(jobs, 0).filter(|(_, request)| question(request) == asked).map(|(led, _)| {
-        let part =
-            ListOffsetsPartition::default().with_partition_index(led.partition.index).with_timestamp(asked.0);
-        (&*led.partition, part.with_current_leader_epoch(led.epoch))
+    let parts = round(jobs, 0).filter(|(_, request)| question(request) == asked).map(|(leader, _)| {
+        let part = ListOffsetsPartition::default()
+            .with_partition_index(leader.partition.index)
+            .with_timestamp(asked.0);
+        (&*leader.partition, part.with_current_leader_epoch(leader.epoch))
     });
     let topics = by_topic(parts)
         .map(|(name, parts)| ListOffsetsTopic::default().with_name(name).with_partitions(parts));
@@ -255,7 +257,7 @@ async fn list(
     connection.submit(version, &request.with_topics(topics.collect())).await
 }
 
-fn question(request: &Request) -> Question {
+fn question(request: &Request) -> OffsetQuery {
     match request {
         Request::Start => START,
         Request::Stable => STABLE,

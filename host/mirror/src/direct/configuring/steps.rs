@@ -32,7 +32,7 @@ impl Steps {
     }
 
     /// Returns the config because of which the second step must not follow.
-    pub(super) fn obstacle(&self, unmet: &[Unmet]) -> Option<&'static str> {
+    pub(super) fn obstacle(&self, unmet: &[UnappliedChange]) -> Option<&'static str> {
         self.needed
             .iter()
             .copied()
@@ -55,7 +55,7 @@ pub(super) fn is_shown((name, value): &Change, real: &TopicSettings) -> bool {
 
 /// A change that a topic has not got.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Unmet {
+pub(crate) struct UnappliedChange {
     pub(crate) change: Change,
     pub(crate) cause: Cause,
     /// The value that the topic has instead.
@@ -71,7 +71,7 @@ pub(crate) enum Cause {
     Needs(&'static str),
 }
 
-impl Unmet {
+impl UnappliedChange {
     pub(crate) fn new(change: &Change, cause: Cause, real: &TopicSettings) -> Self {
         Self { change: change.clone(), cause, shown: real.value(&change.0).map(str::to_owned) }
     }
@@ -130,7 +130,7 @@ impl Unmet {
     }
 }
 
-impl std::fmt::Display for Unmet {
+impl std::fmt::Display for UnappliedChange {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (change, reason) = (&self.change, self.reason());
         match change.1 {
@@ -158,8 +158,9 @@ mod tests {
                 changes.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into(),
                 &real,
             );
-            let unmet =
-                Vec::from_iter(steps.first.iter().map(|change| Unmet::new(change, Cause::NotStored, &real)));
+            let unmet = Vec::from_iter(
+                steps.first.iter().map(|change| UnappliedChange::new(change, Cause::NotStored, &real)),
+            );
             assert_eq!(steps.obstacle(&[]), None);
             (words(&steps.second), steps.obstacle(&unmet))
         };

@@ -17,6 +17,7 @@ use crate::direct::foreign::{self, offset};
 use crate::direct::held::is_held;
 use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 use crate::inventory::{Inventory, Note};
+use crate::requests::PartitionAt;
 
 const ALLOW_MISSING: &str = "--allow-missing-records or --force";
 const ALLOW_WRONG: &str = "--allow-wrong-records or --force";
@@ -128,7 +129,7 @@ impl Run<'_> {
         let found = partitions.iter().zip(ends).map(|((claim, partition), end)| {
             Box::pin(async move {
                 let (start, end) = synced.clone().and(end)?;
-                Ok((end, reasons(claims, (claim, partition), start..end).await?))
+                Ok((end, reasons(claims, claim, partition, start..end).await?))
             }) as BoxFuture<'_, Result<_, ClusterError>>
         });
         let mut found = concurrently(ASKED_MAX, found.collect()).await.into_iter();
@@ -234,7 +235,8 @@ async fn end(
 /// Returns the reasons against the promotion of a partition with these offsets.
 async fn reasons(
     claims: &Claims,
-    (claim, partition): (&Claim, &Partition),
+    claim: &Claim,
+    partition: &Partition,
     Range { start, end }: Range<i64>,
 ) -> Result<Reasons, ClusterError> {
     let (index, mut found) = (partition.index, Reasons::new());
@@ -257,7 +259,8 @@ async fn reasons(
         return Ok(found);
     };
     if has_start_fillers(
-        (&claims.cluster, partition),
+        &claims.cluster,
+        partition,
         start..end.min(checkpoint.fillers_end(claim)),
         &checkpoint,
     )
@@ -287,7 +290,7 @@ async fn reasons(
     }
     let wrong = match &checkpoint.spoiled {
         None if end > checkpoint.end => {
-            foreign::after((&claims.cluster, partition), (&checkpoint, end), true)
+            foreign::after(PartitionAt { cluster: &claims.cluster, partition }, &checkpoint, end, true)
                 .await?
                 .map(|found| found.to_string())
         }
@@ -301,7 +304,8 @@ async fn reasons(
 
 /// Returns true if these offsets before the first record have fillers, and not the markers of a user who may not delete.
 async fn has_start_fillers(
-    (cluster, partition): (&Cluster, &Partition),
+    cluster: &Cluster,
+    partition: &Partition,
     offsets: Range<i64>,
     checkpoint: &Checkpoint,
 ) -> Result<bool, ClusterError> {

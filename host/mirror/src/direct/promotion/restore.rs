@@ -11,7 +11,7 @@ use super::{ASKED_MAX, NotPromoted, Open, Run};
 use crate::concurrently;
 use crate::configs::{Change, words};
 use crate::direct::claims::Claims;
-use crate::direct::configuring::{Cause, Configuring, Unmet};
+use crate::direct::configuring::{Cause, Configuring, UnappliedChange};
 use crate::direct::held::is_temporary;
 use crate::direct::protection;
 use crate::direct::records::{HeldConfigs, Stage};
@@ -72,7 +72,7 @@ impl Run<'_> {
             let (is_last, found) = (Instant::now() >= deadline, self.read_configs().await);
             let attempts = self.open.iter().zip(found).map(|(open, found)| {
                 Box::pin(self.restore_one(open, found, is_last))
-                    as BoxFuture<'_, Result<Option<Vec<Unmet>>, NotPromoted>>
+                    as BoxFuture<'_, Result<Option<Vec<UnappliedChange>>, NotPromoted>>
             });
             let (results, mut is_done) = (concurrently(ASKED_MAX, attempts.collect()).await, true);
             for (open, result) in self.open.iter_mut().zip(&results) {
@@ -99,18 +99,20 @@ impl Run<'_> {
         Open { state, .. }: &Open,
         found: Found,
         is_last: bool,
-    ) -> Result<Option<Vec<Unmet>>, NotPromoted> {
+    ) -> Result<Option<Vec<UnappliedChange>>, NotPromoted> {
         let topic = &state.claim.topic;
         let (configs, real) = match found {
             Err(error) if error.is_temporary() && !is_last => return Ok(None),
             found => found.map_err(|error| unreadable(topic, &error))?,
         };
-        let mut copy = Configuring::copy((self.claims, &self.ignored), state, real);
+        let mut copy = Configuring::copy(self.claims, &self.ignored, state, real);
         Ok(match copy.promote(&configs).await {
             Ok(unmet) => Some(unmet),
             // A service may also refuse with an error that usually passes.
             Err(denied) => is_last.then(|| {
-                let unmet = |change: &Change| Unmet::new(change, Cause::Refused(denied.clone()), &copy.real);
+                let unmet = |change: &Change| {
+                    UnappliedChange::new(change, Cause::Refused(denied.clone()), &copy.real)
+                };
                 configs.to_promote(&copy.real).iter().map(unmet).collect()
             }),
         })
@@ -164,13 +166,14 @@ impl Run<'_> {
 }
 
 /// Returns true if a broker may have yet to learn of a change.
-fn may_be_late(unmet: &Unmet) -> bool {
+fn may_be_late(unmet: &UnappliedChange) -> bool {
     unmet.cause == Cause::NotStored
         && unmet.shown.as_ref().is_some_and(|shown| is_temporary(&unmet.change.0, shown))
 }
 
-fn describe(claims: &Claims, topic: &str, unmet: &[Unmet]) -> Option<String> {
-    let reasons = unmet.iter().map(Unmet::to_string).reduce(|all, one| format!("{all}, and {one}"))?;
+fn describe(claims: &Claims, topic: &str, unmet: &[UnappliedChange]) -> Option<String> {
+    let reasons =
+        unmet.iter().map(UnappliedChange::to_string).reduce(|all, one| format!("{all}, and {one}"))?;
     // A target that ignores the first step of such a pair would delete records after the second one.
     let sent = unmet.iter().filter(|one| !matches!(one.cause, Cause::Needs(_)));
     let command =

@@ -11,7 +11,7 @@ use verbatim_client::cluster::{Acl, ClusterError};
 use super::{Protection, owner, put};
 use crate::denials::{CHANGES_MAX, EVERYONE, change, denial, lacks_authorizer, probe};
 use crate::direct::claims::Claims;
-use crate::direct::mandate::Unchanged;
+use crate::direct::mandate::StatePermit;
 use crate::direct::records::{CopyState, Stage};
 use crate::{concurrently, fence};
 
@@ -49,7 +49,7 @@ pub(crate) async fn remove(claims: &Claims, states: &[Arc<CopyState>]) -> Result
 }
 
 async fn delete(claims: &Claims, states: &[Arc<CopyState>], acls: &[Acl]) -> Result<(), ClusterError> {
-    let permit = Unchanged(claims.store.clone(), states.to_vec());
+    let permit = StatePermit(claims.store.clone(), states.to_vec());
     let Err(error) = change(&claims.cluster.with_permit(permit), false, acls).await else { return Ok(()) };
     // An operator may have deleted them, or the authorizer.
     match claims.cluster.acls().await {

@@ -18,7 +18,7 @@ fn decided(
     own: &[&str],
     is_unwritable: bool,
 ) -> (BTreeSet<String>, Protection) {
-    let mut one = Guarded { topic: "t", recorded, acls: acls.iter().collect() };
+    let mut one = ProtectedCopy { topic: "t", recorded, acls: acls.iter().collect() };
     let (denied, _) = one.extend(one.candidates(is_unwritable), &names(own));
     (denied, one.recorded)
 }
@@ -42,7 +42,7 @@ fn another_user_denies_the_other_writers_and_never_records_a_denial_of_the_opera
     assert_eq!(denied, recorded.denied);
     assert_eq!(decided(&acls, recorded.clone(), &own, false), (denied, recorded.clone()), "after a kill");
     acls.push(denial("t", "User:a"));
-    let done = Guarded { topic: "t", recorded, acls: acls.iter().collect() };
+    let done = ProtectedCopy { topic: "t", recorded, acls: acls.iter().collect() };
     assert_eq!((done.candidates(false), done.gap(true)), (names(&[]), None));
 }
 

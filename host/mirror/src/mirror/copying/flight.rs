@@ -12,7 +12,7 @@ use crate::mirror::status::Amount;
 
 /// An unacknowledged write.
 #[derive(Debug)]
-pub(super) struct Flight {
+pub(super) struct InFlightWrite {
     /// The end of the copy after this write.
     pub(super) end: i64,
     pub(super) amount: Amount,
@@ -20,7 +20,7 @@ pub(super) struct Flight {
     pub(super) _room: Option<FetchedBatches>,
 }
 
-impl Flight {
+impl InFlightWrite {
     /// Creates a write without data.
     pub(super) fn to(end: i64) -> Self {
         Self { end, amount: Amount::default(), _room: None }
@@ -29,12 +29,12 @@ impl Flight {
 
 /// All unacknowledged writes of a partition.
 #[derive(Debug, Default)]
-pub(super) struct Flights {
-    queue: VecDeque<(Receipt, Flight)>,
+pub(super) struct InFlightWrites {
+    queue: VecDeque<(Receipt, InFlightWrite)>,
 }
 
-impl Flights {
-    pub(super) fn push(&mut self, receipt: Receipt, flight: Flight) {
+impl InFlightWrites {
+    pub(super) fn push(&mut self, receipt: Receipt, flight: InFlightWrite) {
         self.queue.push_back((receipt, flight));
     }
 
@@ -43,7 +43,7 @@ impl Flights {
     }
 
     /// Waits for the result of the oldest write, or forever if there is none. Cancel safe.
-    pub(super) async fn settled(&mut self) -> (Flight, Result<(), ExactError>) {
+    pub(super) async fn settled(&mut self) -> (InFlightWrite, Result<(), ExactError>) {
         let settled = poll_fn(|context| {
             let Some((receipt, _)) = self.queue.front_mut() else { return std::task::Poll::Pending };
             let settled = ready!(Pin::new(receipt).poll(context));

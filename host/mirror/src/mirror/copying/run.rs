@@ -37,7 +37,7 @@ pub(super) struct Selected {
 
 /// The reason why a piece cannot be copied.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Bad {
+pub(super) enum CopyObstacle {
     /// A batch overlaps the copy's end, and the copy has data below its end.
     Overlap { header: Box<Header>, end: i64 },
     /// The data is malformed, as described by the text.
@@ -45,13 +45,13 @@ pub(super) enum Bad {
 }
 
 /// Selects the batches that end above the copy's end and below the source's high watermark.
-pub(super) fn select(piece: &[u8], start: Start, high_watermark: i64) -> Result<Selected, Bad> {
+pub(super) fn select(piece: &[u8], start: Start, high_watermark: i64) -> Result<Selected, CopyObstacle> {
     let (mut run, mut leaves_some): (Option<Run>, _) = (None, false);
     let mut all = frames(piece);
     for frame in all.by_ref() {
         let prefix = frame.prefix();
         if prefix.magic != 2 {
-            return Err(Bad::Format(format!(
+            return Err(CopyObstacle::Format(format!(
                 "the source's batch at offset {} is of an old message format, magic={}, expected 2",
                 prefix.base_offset, prefix.magic
             )));
@@ -59,7 +59,7 @@ pub(super) fn select(piece: &[u8], start: Start, high_watermark: i64) -> Result<
         let header = frame.header();
         let next = header.and_then(|header| header.next_offset());
         let (Some(header), Some(next)) = (header, next) else {
-            return Err(Bad::Format(format!(
+            return Err(CopyObstacle::Format(format!(
                 "the source's batch at offset {} has no last offset",
                 prefix.base_offset
             )));
@@ -73,7 +73,7 @@ pub(super) fn select(piece: &[u8], start: Start, high_watermark: i64) -> Result<
         }
         let end = run.as_ref().map_or(start.end, |run| run.end);
         if header.base_offset < end && !(run.is_none() && start.empty) {
-            return Err(Bad::Overlap { header: Box::new(header), end });
+            return Err(CopyObstacle::Overlap { header: Box::new(header), end });
         }
         let run = run.get_or_insert(Run { bytes: frame.range(), end, amount: Amount::default() });
         run.bytes.end = frame.range().end;
@@ -82,7 +82,7 @@ pub(super) fn select(piece: &[u8], start: Start, high_watermark: i64) -> Result<
     }
     match all.end() {
         None | Some(FramesEnd::Complete) => Ok(Selected { run, leaves_some }),
-        Some(end) => Err(Bad::Format(format!("the source's data ends with {end:?}"))),
+        Some(end) => Err(CopyObstacle::Format(format!("the source's data ends with {end:?}"))),
     }
 }
 
@@ -117,7 +117,12 @@ mod tests {
         builder.build().unwrap()
     }
 
-    fn selected(piece: &[u8], end: i64, empty: bool, high_watermark: i64) -> Result<Option<Run>, Bad> {
+    fn selected(
+        piece: &[u8],
+        end: i64,
+        empty: bool,
+        high_watermark: i64,
+    ) -> Result<Option<Run>, CopyObstacle> {
         select(piece, Start { end, empty }, high_watermark).map(|selected| selected.run)
     }
 
@@ -143,10 +148,10 @@ mod tests {
     #[test]
     fn a_batch_that_overlaps_the_end_is_refused_unless_the_copy_is_empty() {
         let piece = batch(0, 5);
-        assert!(matches!(selected(&piece, 3, false, 5), Err(Bad::Overlap { end: 3, .. })));
+        assert!(matches!(selected(&piece, 3, false, 5), Err(CopyObstacle::Overlap { end: 3, .. })));
         assert_eq!(selected(&piece, 3, true, 5).unwrap().unwrap().end, 5);
         let twice = [batch(0, 5), batch(4, 1)].concat();
-        assert!(matches!(selected(&twice, 3, true, 5), Err(Bad::Overlap { end: 5, .. })));
+        assert!(matches!(selected(&twice, 3, true, 5), Err(CopyObstacle::Overlap { end: 5, .. })));
     }
 
     #[test]
@@ -156,7 +161,9 @@ mod tests {
         for (piece, text) in
             [(old.as_slice(), "magic=1"), (batch(0, 1).get(..40).unwrap_or_default(), "TailCut")]
         {
-            let Err(Bad::Format(said)) = selected(piece, 0, false, 99) else { unreachable!("{text}") };
+            let Err(CopyObstacle::Format(said)) = selected(piece, 0, false, 99) else {
+                unreachable!("{text}")
+            };
             assert!(said.contains(text), "{said}");
         }
     }

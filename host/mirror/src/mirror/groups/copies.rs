@@ -10,7 +10,7 @@ use crate::mirror::status::StatusRegistry;
 
 /// The offsets that may be committed for the copy of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::mirror) enum Reach {
+pub(in crate::mirror) enum CommitLimit {
     /// The copy has the source's records up to this end.
     To(i64),
     /// The same holds for a promoted copy, whose offsets only move forward.
@@ -25,7 +25,7 @@ pub(in crate::mirror) enum Reach {
 #[derive(Debug, Clone, Default)]
 pub(in crate::mirror) struct Copies {
     /// The name of the copy and the reach of its partitions, by source topic.
-    topics: HashMap<String, (String, HashMap<i32, Reach>)>,
+    topics: HashMap<String, (String, HashMap<i32, CommitLimit>)>,
     /// The source topics by the names of their copies.
     sources: HashMap<String, String>,
     /// The ids of the source topics.
@@ -38,30 +38,30 @@ impl Copies {
         for (partition, handle) in registry.cells() {
             let status = handle.status();
             let reach = match handle.verified_end() {
-                Some(end) if handle.is_promoted() => Reach::Promoted(end),
-                Some(end) => Reach::To(end),
-                None if status.state == State::Paused => Reach::Paused,
-                None => Reach::Unknown,
+                Some(end) if handle.is_promoted() => CommitLimit::Promoted(end),
+                Some(end) => CommitLimit::To(end),
+                None if status.state == State::Paused => CommitLimit::Paused,
+                None => CommitLimit::Unknown,
             };
             copies.add(&partition, &status.target_topic, reach);
         }
         copies
     }
 
-    pub(in crate::mirror) fn add(&mut self, partition: &Partition, copy: &str, reach: Reach) {
+    pub(in crate::mirror) fn add(&mut self, partition: &Partition, copy: &str, reach: CommitLimit) {
         let topic =
             self.topics.entry(partition.topic.clone()).or_insert_with(|| (copy.to_owned(), HashMap::new()));
         topic.1.insert(partition.index, reach);
         // Topics that would get the same name are not copied.
-        if reach != Reach::Unknown || !self.sources.contains_key(copy) {
+        if reach != CommitLimit::Unknown || !self.sources.contains_key(copy) {
             self.sources.insert(copy.to_owned(), partition.topic.clone());
         }
     }
 
     /// Returns the copy of a partition if its topic is mirrored.
-    pub(super) fn of(&self, source: &Partition) -> Option<(Partition, Reach)> {
+    pub(super) fn of(&self, source: &Partition) -> Option<(Partition, CommitLimit)> {
         let (topic, partitions) = self.topics.get(&source.topic)?;
-        let reach = partitions.get(&source.index).copied().unwrap_or(Reach::Unknown);
+        let reach = partitions.get(&source.index).copied().unwrap_or(CommitLimit::Unknown);
         Some((Partition { topic: topic.clone(), index: source.index }, reach))
     }
 

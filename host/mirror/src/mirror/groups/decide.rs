@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use verbatim_client::cluster::{ClusterError, GroupOffset, Partition};
 use verbatim_protocol::names::RECEIPT_PREFIX;
 
-use super::copies::{Copies, Reach};
+use super::copies::{CommitLimit, Copies};
 use super::history::History;
 use crate::groups::{GroupState, Receipt, failed};
 use crate::inventory::{ALL, Item, Kind, State};
@@ -28,7 +28,7 @@ const DECIDE: &str = "If the group has moved, remove it from --groups. Otherwise
 
 /// The memory of a running mirror for one group.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct GroupSyncState {
     pub(super) history: History,
     /// The receipts that the target has not stored, by partition of the copy.
     pub(super) unstored: BTreeMap<Partition, Receipt>,
@@ -87,9 +87,9 @@ pub(super) enum Action {
 }
 
 /// The facts about one offset.
-struct Place<'a> {
+struct OffsetFacts<'a> {
     copy: Partition,
-    reach: Reach,
+    reach: CommitLimit,
     /// The current commit of the source, and the newest one that the copy has reached. Both name the copy.
     current: Option<GroupOffset>,
     reached: Option<GroupOffset>,
@@ -99,7 +99,7 @@ struct Place<'a> {
 
 /// The facts about the group that each offset depends on.
 #[derive(Clone, Copy)]
-struct Standing {
+struct GroupFacts {
     has_members: bool,
     is_used: bool,
     /// False if the source or the receipts cannot be read now.
@@ -113,7 +113,7 @@ type Verdict = (State, Option<String>, Option<&'static str>, Option<Action>);
 impl Facts<'_> {
     /// Returns the decision, or `None` if the group is none of the source. `renewal` is the interval at which unchanged
     /// offsets are committed again.
-    pub(super) fn decide(&self, memory: &mut Memory, renewal: Duration) -> Option<Decision> {
+    pub(super) fn decide(&self, memory: &mut GroupSyncState, renewal: Duration) -> Option<Decision> {
         let stored = self.receipts.iter().flat_map(|found| &found.offsets);
         let mut receipts: BTreeMap<Partition, Receipt> =
             stored.map(|(copy, one)| (copy.clone(), Receipt::read(one))).collect();
@@ -164,9 +164,9 @@ impl Facts<'_> {
         for partition in partitions {
             let (copy, reach) = self.copies.of(&partition).unzip();
             let end = match reach {
-                Some(Reach::To(end) | Reach::Promoted(end)) => end,
-                Some(Reach::Unknown) => -1,
-                Some(Reach::Paused) | None => i64::MAX,
+                Some(CommitLimit::To(end) | CommitLimit::Promoted(end)) => end,
+                Some(CommitLimit::Unknown) => -1,
+                Some(CommitLimit::Paused) | None => i64::MAX,
             };
             let named = |commit: GroupOffset| GroupOffset {
                 partition: copy.clone().unwrap_or(commit.partition),
@@ -177,7 +177,7 @@ impl Facts<'_> {
                 history.current(&partition).cloned().map(named),
             );
             let source_offset = current.as_ref().map_or(-1, |current| current.offset);
-            let place = copy.zip(reach).map(|(copy, reach)| Place {
+            let place = copy.zip(reach).map(|(copy, reach)| OffsetFacts {
                 found: target.offsets.get(&copy),
                 receipt: receipts.get(&copy).copied(),
                 copy,
@@ -188,10 +188,10 @@ impl Facts<'_> {
             places.push((partition, source_offset, place));
         }
         let is_hidden = self.receipts.as_ref().is_err_and(ClusterError::is_temporary);
-        let standing = Standing {
+        let standing = GroupFacts {
             has_members: target.has_members(),
             is_used: target.had_members()
-                || places.iter().flat_map(|(.., place)| place).any(Place::is_changed),
+                || places.iter().flat_map(|(.., place)| place).any(OffsetFacts::is_changed),
             is_current: self.source.is_ok() && !is_hidden,
             has_receipts: self.receipts.is_ok(),
             renews: decision.renews && !decision.is_share_group,
@@ -216,7 +216,7 @@ impl Facts<'_> {
     }
 }
 
-impl Place<'_> {
+impl OffsetFacts<'_> {
     /// Returns true if someone else has committed the target's offset.
     fn is_changed(&self) -> bool {
         let is_foreign =
@@ -230,7 +230,7 @@ impl Place<'_> {
     }
 
     /// Returns the verdict, or `None` if the offset is none of the source.
-    fn judge(&self, standing: Standing) -> Option<Verdict> {
+    fn judge(&self, standing: GroupFacts) -> Option<Verdict> {
         let held = |state, reason: &str, remedy| Some((state, Some(reason.to_owned()), remedy, None));
         let found = self.found.map_or(-1, |found| found.offset);
         let Some(current) = &self.current else { return self.judge_deleted(standing) };
@@ -238,7 +238,7 @@ impl Place<'_> {
             _ if self.found == Some(current) => {
                 return Some((State::Copied, None, None, self.keep(current, standing)));
             }
-            Reach::Paused => {
+            CommitLimit::Paused => {
                 return held(State::Paused, "the partition is currently not being mirrored", None);
             }
             _ if found > current.offset && standing.is_used && standing.is_current && self.is_mirrors() => {
@@ -249,7 +249,7 @@ impl Place<'_> {
             }
             _ if found >= current.offset
                 && (standing.is_used
-                    || matches!(self.reach, Reach::Promoted(_)) && self.receipt.is_none()) =>
+                    || matches!(self.reach, CommitLimit::Promoted(_)) && self.receipt.is_none()) =>
             {
                 return held(
                     State::Moved,
@@ -258,10 +258,10 @@ impl Place<'_> {
                 );
             }
             _ if standing.has_members => return held(State::Pending, HAS_MEMBERS, Some(STOP_MEMBERS)),
-            Reach::Unknown => {
+            CommitLimit::Unknown => {
                 return held(State::Pending, "the partition is currently not being mirrored", None);
             }
-            Reach::To(end) | Reach::Promoted(end) => end,
+            CommitLimit::To(end) | CommitLimit::Promoted(end) => end,
         };
         if found > current.offset && !standing.is_current {
             return held(State::Unknown, &format!("the target's offset is larger: {found}"), None);
@@ -281,18 +281,18 @@ impl Place<'_> {
         if current.offset <= end {
             return Some((State::Copied, None, None, commit));
         }
-        let remedy = Some(WAIT).filter(|_| !matches!(self.reach, Reach::Promoted(_)));
+        let remedy = Some(WAIT).filter(|_| !matches!(self.reach, CommitLimit::Promoted(_)));
         Some((State::Pending, Some(format!("the copy ends before it, at {end}")), remedy, commit))
     }
 
     /// Judges an offset that only the target has.
-    fn judge_deleted(&self, standing: Standing) -> Option<Verdict> {
+    fn judge_deleted(&self, standing: GroupFacts) -> Option<Verdict> {
         let held = |state, reason: &str, remedy| Some((state, Some(reason.to_owned()), remedy, None));
         match self.reach {
-            Reach::Paused => None,
+            CommitLimit::Paused => None,
             _ if self.receipt.is_none() && (standing.has_receipts || standing.is_used) => None,
             _ if standing.is_used => held(State::Moved, "only the target has an offset", None),
-            Reach::Promoted(_) => {
+            CommitLimit::Promoted(_) => {
                 held(State::Different, "a promoted topic keeps an offset that the source has deleted", None)
             }
             _ if !standing.is_current => held(State::Unknown, "only the target has an offset", None),
@@ -301,22 +301,24 @@ impl Place<'_> {
                 "only the target has an offset, and no receipt shows who has committed it",
                 Some(DECIDE),
             ),
-            Reach::To(_) => Some((State::Copied, None, None, Some(Action::Delete(self.copy.clone())))),
+            CommitLimit::To(_) => Some((State::Copied, None, None, Some(Action::Delete(self.copy.clone())))),
             _ => held(State::Pending, "the partition is currently not being mirrored", None),
         }
     }
 
     /// Returns the action for an offset that both sides have.
-    fn keep(&self, current: &GroupOffset, standing: Standing) -> Option<Action> {
+    fn keep(&self, current: &GroupOffset, standing: GroupFacts) -> Option<Action> {
         let is_recorded = self.receipt.is_some_and(|receipt| {
             receipt.offset == current.offset && receipt.before.is_none_or(|before| before == current.offset)
         });
         match self.reach {
             _ if standing.has_members || !standing.is_current => None,
-            Reach::To(_) | Reach::Promoted(_) if standing.renews && !standing.is_used => {
+            CommitLimit::To(_) | CommitLimit::Promoted(_) if standing.renews && !standing.is_used => {
                 Some(Action::Commit(current.clone()))
             }
-            Reach::To(_) | Reach::Promoted(_) if !is_recorded => Some(Action::Adopt(self.copy.clone())),
+            CommitLimit::To(_) | CommitLimit::Promoted(_) if !is_recorded => {
+                Some(Action::Adopt(self.copy.clone()))
+            }
             _ => None,
         }
     }
@@ -365,6 +367,7 @@ impl Decision {
                 let mut item = item(*state);
                 item.reason = status.reason.as_ref().map(|reason| format!("{}-{}: {reason}", status.topic, status.partition));
                 item.remedy = remedy.map(str::to_owned);
+                item.offset_topic = item.reason.is_some().then(|| status.topic.clone());
                 item
             }
             _ if !self.rows.is_empty() => item(State::Excluded).because("it only reads topics that are not mirrored"),

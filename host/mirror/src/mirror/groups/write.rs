@@ -9,7 +9,7 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Cluster, ClusterError, GroupOffset, Partition};
 use verbatim_protocol::error::{ErrorCode, describe};
 
-use super::decide::{Action, Decision, HAS_MEMBERS, Memory, Row};
+use super::decide::{Action, Decision, GroupSyncState, HAS_MEMBERS, Row};
 use crate::concurrently;
 use crate::groups::{Receipt, failed, receipt_group};
 use crate::inventory::State;
@@ -28,7 +28,7 @@ type Unstored = BTreeMap<Partition, Receipt>;
 pub(super) async fn write(
     target: &Cluster,
     decisions: &mut [Decision],
-    memories: &mut BTreeMap<String, Memory>,
+    memories: &mut BTreeMap<String, GroupSyncState>,
 ) {
     let has_work = |decision: &Decision| decision.rows.iter().any(|row| row.action.is_some());
     let count = decisions.iter().filter(|decision| has_work(decision)).count();
@@ -40,7 +40,7 @@ pub(super) async fn write(
     for decision in decisions.iter().filter(|decision| has_work(decision)) {
         memories.entry(decision.group.clone()).or_default();
     }
-    let mut memories: BTreeMap<&String, &mut Memory> = memories.iter_mut().collect();
+    let mut memories: BTreeMap<&String, &mut GroupSyncState> = memories.iter_mut().collect();
     let mut by_node: BTreeMap<i32, Vec<BoxFuture<'_, ()>>> = BTreeMap::new();
     for (decision, client) in
         decisions.iter_mut().filter(|decision| has_work(decision)).zip(clients.iter().cycle())
@@ -59,7 +59,7 @@ pub(super) async fn write(
 async fn group(
     target: &Cluster,
     decision: &mut Decision,
-    memory: &mut Memory,
+    memory: &mut GroupSyncState,
     lost: &OnceLock<ClusterError>,
 ) {
     let written = match lost.get() {

@@ -9,7 +9,7 @@ use crate::direct::batcher::Batcher;
 use crate::direct::claims::Claims;
 use crate::direct::permissions::{self, Operation};
 use crate::direct::transactions::Coordinators;
-use crate::direct::{STATE_TOPIC, held, means};
+use crate::direct::{STATE_TOPIC, gap_method, held};
 use crate::inventory::{Item, State};
 use crate::mirror::config::MirrorConfig;
 use crate::requests::{Denied, text};
@@ -58,7 +58,9 @@ async fn of_cluster(claims: &Claims, groups: &[String]) -> Result<Vec<Finding>, 
     }
     let (batcher, coordinators) =
         (Batcher::new(claims.cluster.clone(), 1), Coordinators::new(claims.cluster.clone()));
-    if let Err(reasons) = means::probe((&claims.cluster, &batcher, &coordinators), true).await? {
+    let clients =
+        gap_method::Clients { cluster: &claims.cluster, batcher: &batcher, coordinators: &coordinators };
+    if let Err(reasons) = gap_method::probe(clients, true).await? {
         found.push((
             State::Different,
             format!("it stops at the first transaction, because the cluster cannot fill gaps: {reasons}"),

@@ -16,7 +16,7 @@ use crate::mirror::context::MirrorContext;
 use crate::mirror::partition_error::remedy_of;
 use crate::mirror::state::{BrokerStatus, State};
 use crate::mirror::status::Silence;
-use crate::outages::{Brokers, Heard, LISTEN_INTERVAL, SILENCE_MAX, last_to_fail, time};
+use crate::outages::{Brokers, LISTEN_INTERVAL, LastResponse, SILENCE_MAX, last_to_fail, time};
 
 /// The brokers of one cluster.
 struct SideBrokers<'a> {
@@ -104,7 +104,7 @@ impl<'a> SideBrokers<'a> {
         Some(self.outage(reason, since))
     }
 
-    fn silence_of(&self, heard: &Heard) -> Silence {
+    fn silence_of(&self, heard: &LastResponse) -> Silence {
         let since = heard.last;
         if let Some(ClientError::Denied { problem, remedy }) = &heard.error {
             // The broker is running, so do not report the source as unreachable.

@@ -17,7 +17,7 @@ const ASK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Requests sizes from both clusters while partitions are behind, until this future is dropped.
 pub(super) async fn watch(context: Arc<MirrorContext>) {
-    let (mut target, mut source) = (Asked::default(), Asked::default());
+    let (mut target, mut source) = (LastSizeRequest::default(), LastSizeRequest::default());
     loop {
         sleep(LOOK_INTERVAL).await;
         let cells = context.registry.cells();
@@ -36,7 +36,7 @@ pub(super) async fn watch(context: Arc<MirrorContext>) {
 
 /// The last request for sizes to a cluster.
 #[derive(Default)]
-struct Asked {
+struct LastSizeRequest {
     at: Option<Instant>,
     /// Number of partitions without a size at that time.
     lacking: usize,
@@ -44,7 +44,7 @@ struct Asked {
     refused: bool,
 }
 
-impl Asked {
+impl LastSizeRequest {
     /// Requests the sizes of these partitions if the interval has elapsed, or if there are new partitions
     /// without a size.
     async fn ask(

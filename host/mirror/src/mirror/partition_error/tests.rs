@@ -1,6 +1,7 @@
 //! Tests of the states and remedies of problems.
 
-use verbatim_client::exact_producer::TargetState;
+use verbatim_client::cluster::ClusterError;
+use verbatim_client::exact_producer::{ExactError, TargetState};
 
 use super::*;
 

@@ -5,29 +5,30 @@ mod rehearsal;
 
 use verbatim_client::cluster::Topics;
 
-use super::types::{PlannedTopic, Step};
+use super::types::{DirectNote, PlannedTopic, Step};
 use crate::configs::Change;
-use crate::direct::configuring::{Cause, Unmet};
-use crate::direct::means::Means;
+use crate::direct::configuring::{Cause, UnappliedChange};
+use crate::direct::gap_method::{GapMethod, MethodRefusal};
 use crate::direct::permissions::{self, Operation};
 use crate::direct::records::Checkpoint;
 use crate::direct::{STATE_TOPIC, held};
 use crate::mirror::partition_error::{FatalError, PartitionError};
-use crate::mirror::target::{Direct, of_target};
+use crate::mirror::target::{DirectTarget, of_target};
 use crate::requests::Denied;
+pub(super) use gaps::Fillable;
 pub use rehearsal::{Rehearsal, rehearse};
 
 /// The abilities of the target that apply to all topics.
-pub(super) struct Allowed {
-    means: Result<Means, String>,
+pub(super) struct TargetAbilities {
+    gap_method: Result<GapMethod, MethodRefusal>,
     /// The missing permissions without which nothing is copied.
     missing: Vec<String>,
     /// Another reason why the state topic is not usable.
     refusal: Option<String>,
 }
 
-impl Allowed {
-    pub(super) async fn probe(direct: &Direct) -> Result<Self, PartitionError> {
+impl TargetAbilities {
+    pub(super) async fn probe(direct: &DirectTarget) -> Result<Self, PartitionError> {
         let claims = &direct.claims;
         let is_new = claims
             .cluster
@@ -40,13 +41,13 @@ impl Allowed {
         let is_denied = permissions::is_group_denied(claims).await.map_err(of_target)?;
         missing.extend(is_denied.then(|| format!("Read on the group {STATE_TOPIC}")));
         let refusal = claims.prepare_state_topic(true).await.err().map(|denied| denied.to_string());
-        Ok(Self { means: direct.means(true).await?, missing, refusal })
+        Ok(Self { gap_method: direct.gap_method(true).await?, missing, refusal })
     }
 
     pub(super) fn note(&self) -> String {
-        match &self.means {
-            Ok(Means::Markers) => "the target lets this user fill gaps with markers".to_owned(),
-            Ok(Means::Transactions) => {
+        match &self.gap_method {
+            Ok(GapMethod::Markers) => "the target lets this user fill gaps with markers".to_owned(),
+            Ok(GapMethod::Transactions) => {
                 "the target lets this user fill gaps with empty transactions; markers are faster, but need Alter on the cluster; a dry run cannot measure whether each transaction takes one offset".to_owned()
             }
             Err(reasons) => format!("the target does not let this user fill gaps: {reasons}"),
@@ -56,8 +57,9 @@ impl Allowed {
     /// Checks the permissions on a copy, and returns the operations that it can do without.
     pub(super) async fn check_topic(
         &self,
-        direct: &Direct,
-        planned: &mut PlannedTopic,
+        direct: &DirectTarget,
+        planned: &PlannedTopic,
+        notes: &mut Vec<DirectNote>,
     ) -> Result<Vec<Operation>, PartitionError> {
         let (claims, name) = (&direct.claims, &planned.target_topic);
         let is_new = claims
@@ -70,7 +72,9 @@ impl Allowed {
             .await
             .map_err(of_target)?;
         for (operation, consequence) in denied.iter().filter_map(|one| Some((one, one.consequence()?))) {
-            planned.notes.push(format!("the target denies {operation:?} on the copy, so {consequence}"));
+            notes.push(DirectNote::Caveat(format!(
+                "the target denies {operation:?} on the copy, so {consequence}"
+            )));
         }
         let missing: Vec<String> = required(&denied, name).into_iter().chain(self.missing.clone()).collect();
         if !missing.is_empty() {
@@ -88,20 +92,17 @@ impl Allowed {
 }
 
 /// Returns the halt of a copy that has a spoiled partition.
-pub(super) fn check_spoiled(direct: &Direct, planned: &PlannedTopic) -> Option<PartitionError> {
+pub(super) fn check_spoiled(direct: &DirectTarget, planned: &PlannedTopic) -> Option<PartitionError> {
     let store = &direct.claims.store;
     let checkpoints = store.all::<Checkpoint>(&store.state(&planned.target_topic).ok()?.claim).ok()?;
     let (index, reason) = checkpoints.into_iter().find_map(|(index, one)| Some((index, one.spoiled?)))?;
     let remedy = "Save the records of other clients, which exist only there. Then delete the copy, so that the mirror creates it again.";
-    Some(PartitionError::Fatal(FatalError {
-        remedy,
-        ..FatalError::failed(format!("partition {index} has stopped for good: {reason}"))
-    }))
+    Some(PartitionError::failed(format!("partition {index} has stopped for good: {reason}"), remedy))
 }
 
 /// Returns the reason why a copy would not get a config.
 pub(super) async fn refusal(
-    direct: &Direct,
+    direct: &DirectTarget,
     planned: &PlannedTopic,
     change: &Change,
     denied: &[Operation],
@@ -111,16 +112,16 @@ pub(super) async fn refusal(
         let (real, changes) = (claims.real_configs(topic).await.ok()?, std::slice::from_ref(change));
         let denied = claims.validate_steps(topic, &real, changes).await.err();
         let cause = Cause::Refused(denied.filter(|denied| !matches!(denied, Denied::Passing(_)))?);
-        if Unmet::new(change, cause.clone(), &real).is_same_value() {
+        if UnappliedChange::new(change, cause.clone(), &real).is_same_value() {
             return None;
         }
         let finals = claims.configs(&[topic]).await.ok().and_then(|mut all| all.remove(topic)?.ok());
-        Unmet::new(change, cause, &finals.unwrap_or(real))
+        UnappliedChange::new(change, cause, &finals.unwrap_or(real))
     } else {
         match direct.not_created(topic, &change.0) {
             // A limit of timestamps is created with its held value, which the target may shorten.
             Some(unmet) if unmet.change == *change || unmet.cause != Cause::NotStored => {
-                Unmet { change: change.clone(), ..unmet }
+                UnappliedChange { change: change.clone(), ..unmet }
             }
             _ if held::is_about_timestamps(&change.0) => {
                 return denied

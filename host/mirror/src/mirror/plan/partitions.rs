@@ -8,6 +8,7 @@ use verbatim_client::fetch::{FetchOnce, FetchPosition, Stop};
 
 use super::types::{OpenTransaction, PlannedPartition, PlannedTopic};
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
+use crate::verify::Both;
 use crate::{concurrently, old_formats};
 
 /// Number of partitions that are queried at the same time.
@@ -15,7 +16,7 @@ const ASKING_MAX: usize = 64;
 
 /// Returns the current state of all partitions of a topic.
 pub(super) async fn of(
-    (source, target): (&Cluster, &Cluster),
+    Both { source, target }: Both<&Cluster>,
     info: &TopicInfo,
     planned: &PlannedTopic,
 ) -> Result<Vec<PlannedPartition>, PartitionError> {
@@ -25,7 +26,7 @@ pub(super) async fn of(
         let partition = Partition { topic: info.name.clone(), index };
         let target =
             (place < copied).then(|| (target, Partition { topic: planned.target_topic.clone(), index }));
-        asking.push(Box::pin(look((source, partition), target)));
+        asking.push(Box::pin(look(source, partition, target)));
     }
     concurrently(ASKING_MAX, asking).await.into_iter().collect()
 }
@@ -35,10 +36,7 @@ pub(super) async fn check_readable(source: &Cluster, planned: &PlannedTopic) -> 
     let Some(first) = planned.partitions.first() else { return Ok(()) };
     let partition = Partition { topic: planned.topic.clone(), index: first.partition };
     let how = FetchOnce { wait: Duration::ZERO, bytes_max: 1, read_committed: false };
-    let info = source
-        .partition(&partition, false)
-        .await
-        .map_err(|error| PartitionError::of_cluster(Side::Source, &error))?;
+    let info = source.partition(&partition, false).await.map_err(PartitionError::of_source)?;
     match source
         .fetch_once(
             &partition,
@@ -64,17 +62,17 @@ pub(super) async fn check_epochs(
 ) -> Result<(), PartitionError> {
     let Some(first) = planned.partitions.first() else { return Ok(()) };
     let partition = Partition { topic: planned.topic.clone(), index: first.partition };
-    let of_source = |error| PartitionError::of_cluster(Side::Source, &error);
-    let mut epoch = source.partition(&partition, false).await.map_err(of_source)?.leader_epoch;
+    let mut epoch =
+        source.partition(&partition, false).await.map_err(PartitionError::of_source)?.leader_epoch;
     if epoch < 0 {
-        epoch = source.partition(&partition, true).await.map_err(of_source)?.leader_epoch;
+        epoch = source.partition(&partition, true).await.map_err(PartitionError::of_source)?.leader_epoch;
     }
     if epoch < 0 && !is_copy {
         return Err(PartitionError::Fatal(FatalError::no_epochs()));
     }
     match source.epoch_end(&partition, epoch.max(0)).await {
         Err(ClusterError::Unsupported(_)) => Err(PartitionError::Fatal(FatalError::no_epoch_ends())),
-        ended => ended.map(drop).map_err(of_source),
+        ended => ended.map(drop).map_err(PartitionError::of_source),
     }
 }
 
@@ -95,19 +93,19 @@ pub(super) async fn starts(source: &Cluster, planned: &PlannedTopic) -> Result<V
 }
 
 async fn look(
-    (source, partition): (&Cluster, Partition),
+    source: &Cluster,
+    partition: Partition,
     target: Option<(&Cluster, Partition)>,
 ) -> Result<PlannedPartition, PartitionError> {
-    let of_source = |error| PartitionError::of_cluster(Side::Source, &error);
-    let source_start = offset(source, &partition, At::Earliest).await.map_err(of_source)?;
-    let source_end = offset(source, &partition, At::Latest).await.map_err(of_source)?;
+    let source_start = offset(source, &partition, At::Earliest).await.map_err(PartitionError::of_source)?;
+    let source_end = offset(source, &partition, At::Latest).await.map_err(PartitionError::of_source)?;
     let end = match target {
         Some((target, copy)) => offset(target, &copy, At::Latest)
             .await
             .map_err(|error| PartitionError::of_cluster(Side::Target, &error))?,
         None => -1,
     };
-    let open_transactions = open(source, &partition, source_end).await.map_err(of_source)?;
+    let open_transactions = open(source, &partition, source_end).await.map_err(PartitionError::of_source)?;
     Ok(PlannedPartition { partition: partition.index, source_start, source_end, end, open_transactions })
 }
 

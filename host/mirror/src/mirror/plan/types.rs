@@ -39,6 +39,21 @@ pub struct Preview {
     pub effort: crate::direct::Effort,
     /// The ACLs and quotas that would be created.
     pub additions: Additions,
+    /// The notes of topics about what consumers can notice and about missing permissions, each with its topics.
+    #[doc(hidden)]
+    pub caveats: BTreeMap<String, Vec<String>>,
+    /// The notes about patterns for groups.
+    #[doc(hidden)]
+    pub group_warnings: Vec<String>,
+}
+
+/// A note about a direct copy.
+#[derive(Debug)]
+pub(super) enum DirectNote {
+    /// How gaps are filled, and what that costs.
+    Filling(String),
+    /// A difference that consumers can notice, or a permission that the copy can do without.
+    Caveat(String),
 }
 
 /// The first action for a topic.

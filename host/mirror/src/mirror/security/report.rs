@@ -130,11 +130,10 @@ pub(super) fn publish(
     if result.is_ok() || !items.is_empty() {
         registry.set_items(kind, items);
     }
-    let what = format!("mirroring {}s", if kind == Kind::Acl { "ACL" } else { kind.name() });
     match &result {
-        Ok(()) => registry.works(&what),
+        Ok(()) => registry.works(kind),
         Err(failure) => {
-            registry.fails(&what, &failure.error);
+            registry.fails(kind, &failure.error);
             registry.outdate(kind, failure.item(kind));
         }
     }

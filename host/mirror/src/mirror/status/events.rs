@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use tokio::sync::broadcast;
 
-use super::lock;
+use crate::lock;
 use crate::mirror::state::Event;
 
 /// Number of buffered events. A slower receiver loses the oldest ones.

@@ -9,9 +9,9 @@ use verbatim_client::cluster::Partition;
 use verbatim_client::exact_producer::SourcePosition;
 
 use super::events::Events;
-use super::lock;
 use super::sizes::{Offsets, Sizes};
-use crate::inventory::{self, Item, Kind, now_ms};
+use crate::inventory::{self, Item, Kind, ReasonCode, now_ms};
+use crate::lock;
 use crate::mirror::partition_error::{FatalError, RetriableError, remedy_of};
 use crate::mirror::state::{Event, PartitionStatus, Skipped, State};
 
@@ -61,6 +61,8 @@ struct Inner {
     is_promoted: bool,
     /// True if the partition waits or has stopped because of a permission.
     is_denied: bool,
+    /// The code of the last permanent problem.
+    code: Option<ReasonCode>,
     /// True if the partition waits for data that its leader withholds. Further attempts do not hide this.
     is_stalled: bool,
     /// A difference between a direct copy and its source that does not stop it.
@@ -93,6 +95,7 @@ impl StatusHandle {
             is_complete: false,
             is_promoted: false,
             is_denied: false,
+            code: None,
             is_stalled: false,
             difference: None,
             confirmed_ms: None,
@@ -123,6 +126,7 @@ impl StatusHandle {
             .of(&status.topic);
         (item.reason, item.remedy, item.confirmed_ms) =
             (status.reason.or(skipped), status.remedy, inner.confirmed_ms);
+        item.code = inner.code.filter(|_| state == inventory::State::Failed);
         item
     }
 
@@ -228,6 +232,7 @@ impl StatusHandle {
 
     pub(in crate::mirror) fn fatal(&self, fatal: FatalError) {
         lock(&self.inner).is_denied = fatal.is_denied;
+        lock(&self.inner).code = fatal.code;
         self.change(fatal.state, Some(fatal.reason), Some(fatal.remedy.to_owned()));
     }
 

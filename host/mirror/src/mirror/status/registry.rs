@@ -10,8 +10,8 @@ use verbatim_client::cluster::Partition;
 
 use super::events::Events;
 use super::handle::{Silence, StatusHandle};
-use super::lock;
 use crate::inventory::{self, Inventory, Item, Kind, Note, now_ms};
+use crate::lock;
 use crate::mirror::state::{BrokerStatus, Event, GroupStatus, PartitionStatus, Snapshot, State, TopicNote};
 
 /// The maximum number of failed groups and ACLs in the reports of copies.
@@ -25,7 +25,7 @@ pub(in crate::mirror) struct StatusRegistry {
     sections: Mutex<BTreeMap<Kind, Section>>,
     /// The ids of the mirrored topics at the source.
     topic_ids: Mutex<HashMap<String, Uuid>>,
-    notes: Mutex<Vec<TopicNote>>,
+    notes: Mutex<Vec<(NoteKind, TopicNote)>>,
     groups: Mutex<Vec<GroupStatus>>,
     brokers: Mutex<Vec<BrokerStatus>>,
     events: Arc<Events>,
@@ -33,6 +33,23 @@ pub(in crate::mirror) struct StatusRegistry {
 
 /// A part of the inventory that is replaced as a whole: its items, and the notes about them.
 type Section = (Vec<Item>, Vec<TopicNote>);
+
+/// The subject of a note, by which later ones replace it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::mirror) enum NoteKind {
+    /// A fact that remains true while the mirror runs.
+    Lasting,
+    /// The source has topics with names that Kafka does not allow.
+    InvalidNames,
+    /// A pattern for topics may not select what was meant.
+    Pattern,
+    /// Other clients can write to direct copies.
+    Unprotected,
+    /// The copy of the partition with this index differs from its source, but continues.
+    Difference(i32),
+    /// The work for the items of this kind fails, and is retried.
+    Failure(Kind),
+}
 
 impl StatusRegistry {
     /// Creates an empty registry and a receiver of all events.
@@ -131,35 +148,35 @@ impl StatusRegistry {
 
     /// Adds a note about a topic unless it already exists.
     pub(in crate::mirror) fn note(&self, topic: &str, text: impl Into<String>) {
-        let note = TopicNote { topic: topic.to_owned(), text: text.into(), is_failure: false };
+        self.add_note(topic, NoteKind::Lasting, text.into());
+    }
+
+    fn add_note(&self, topic: &str, kind: NoteKind, text: String) {
+        let note = TopicNote { topic: topic.to_owned(), text, is_failure: false };
         let mut notes = lock(&self.notes);
-        if !notes.contains(&note) {
-            notes.push(note.clone());
+        if notes.iter().all(|(_, known)| *known != note) {
+            notes.push((kind, note.clone()));
             self.events.send(Event::Note(note));
         }
     }
 
-    /// Adds a note about all topics, and removes earlier notes with the same beginning.
-    pub(in crate::mirror) fn replace_note(&self, beginning: &str, text: Option<String>) {
-        let is_known = |note: &TopicNote| note.topic.is_empty() && Some(&note.text) == text.as_ref();
-        if !lock(&self.notes).iter().any(is_known) {
-            self.forget_notes("", beginning);
-            text.into_iter().for_each(|text| self.note("", text));
-        }
-    }
-
-    /// Adds these notes about all topics, and removes earlier notes with the same beginning.
-    pub(in crate::mirror) fn note_all(&self, beginning: &str, texts: Vec<String>) {
-        let stays = |note: &TopicNote| {
-            !note.topic.is_empty() || !note.text.starts_with(beginning) || texts.contains(&note.text)
-        };
-        lock(&self.notes).retain(stays);
-        texts.into_iter().for_each(|text| self.note("", text));
+    /// Replaces the notes of one kind about a topic or, without a name, about all topics. Only new ones cause an event.
+    pub(in crate::mirror) fn set_notes(
+        &self,
+        topic: &str,
+        kind: NoteKind,
+        texts: impl IntoIterator<Item = String>,
+    ) {
+        let texts = Vec::from_iter(texts);
+        lock(&self.notes)
+            .retain(|(its, note)| *its != kind || note.topic != topic || texts.contains(&note.text));
+        texts.into_iter().for_each(|text| self.add_note(topic, kind, text));
     }
 
     /// Adds a note about an action that fails and is retried, unless there is an outage, which is already
     /// reported. An existing note is updated without an event.
-    pub(in crate::mirror) fn fails(&self, what: &str, why: &dyn std::fmt::Display) {
+    pub(in crate::mirror) fn fails(&self, section: Kind, why: &dyn std::fmt::Display) {
+        let (what, kind) = (action(section), NoteKind::Failure(section));
         tracing::debug!(what, %why, "there will be another attempt");
         let is_outage = lock(&self.partitions).values().any(|handle| handle.state().is_outage());
         if is_outage {
@@ -167,27 +184,23 @@ impl StatusRegistry {
         }
         let text = format!("{what} fails: {why}; there will be another attempt");
         let mut notes = lock(&self.notes);
-        match notes.iter_mut().find(|note| note.is_failure && note.text.starts_with(what)) {
-            Some(note) => note.text = text,
+        match notes.iter_mut().find(|(its, _)| *its == kind) {
+            Some((_, note)) => note.text = text,
             None => {
                 let note = TopicNote { topic: String::new(), text, is_failure: true };
-                notes.push(note.clone());
+                notes.push((kind, note.clone()));
                 self.events.send(Event::Note(note));
             }
         }
     }
 
     /// Removes the note about a failed action once it succeeds.
-    pub(in crate::mirror) fn works(&self, what: &str) {
-        if lock(&self.notes).iter().any(|note| note.text.starts_with(what)) {
-            self.forget_notes("", what);
-            self.done("", format!("{what} works again"));
+    pub(in crate::mirror) fn works(&self, section: Kind) {
+        let kind = NoteKind::Failure(section);
+        if lock(&self.notes).iter().any(|(its, _)| *its == kind) {
+            self.set_notes("", kind, None);
+            self.done("", format!("{} works again", action(section)));
         }
-    }
-
-    /// Removes the notes about a topic that begin with this text.
-    pub(in crate::mirror) fn forget_notes(&self, topic: &str, beginning: &str) {
-        lock(&self.notes).retain(|note| note.topic != topic || !note.text.starts_with(beginning));
     }
 
     /// Sends an event about a change to a topic.
@@ -201,7 +214,7 @@ impl StatusRegistry {
 
     pub(in crate::mirror) fn snapshot(&self) -> Snapshot {
         let partitions = lock(&self.partitions).values().map(|handle| handle.status()).collect();
-        let mut notes = lock(&self.notes).clone();
+        let mut notes = Vec::from_iter(lock(&self.notes).iter().map(|(_, note)| note.clone()));
         notes.extend(lock(&self.sections).values().flat_map(|(_, notes)| notes.clone()));
         notes.sort_by(|a, b| a.topic.cmp(&b.topic));
         Snapshot {
@@ -259,5 +272,42 @@ impl StatusRegistry {
     /// Ends the events.
     pub(in crate::mirror) fn close(&self) {
         self.events.close();
+    }
+}
+
+/// Describes the work for a section of the inventory.
+const fn action(section: Kind) -> &'static str {
+    match section {
+        Kind::Topic | Kind::Partition | Kind::Setting => "checking the source for new topics and settings",
+        Kind::Group => "copying committed offsets",
+        Kind::Acl => "mirroring ACLs",
+        Kind::Quota => "mirroring quotas",
+        Kind::User => "mirroring users",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_note_replaces_only_those_of_its_kind_and_topic() {
+        let (registry, events) = StatusRegistry::new();
+        let set = |topic, index, text: &str| {
+            registry.set_notes(topic, NoteKind::Difference(index), [text.to_owned()])
+        };
+        registry.note("a", "the loss");
+        set("a", 0, "the old one");
+        set("a", 1, "the neighbour");
+        set("b", 0, "the other topic");
+        set("a", 0, "the new one");
+        set("a", 0, "the new one");
+        assert_eq!(events.len(), 5);
+        registry.fails(Kind::Group, &"no coordinator");
+        registry.works(Kind::Acl);
+        assert!(registry.snapshot().notes.iter().any(|note| note.is_failure));
+        registry.works(Kind::Group);
+        let texts = Vec::from_iter(registry.snapshot().notes.into_iter().map(|note| note.text));
+        assert_eq!(texts, ["the loss", "the neighbour", "the new one", "the other topic"]);
     }
 }

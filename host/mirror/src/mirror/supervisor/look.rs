@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
-use verbatim_client::cluster::{LEFT_OUT, TopicInfo};
+use verbatim_client::cluster::TopicInfo;
 use verbatim_protocol::names::first_of;
 
 use super::topics::{Facts, Topics};
@@ -15,13 +15,11 @@ use crate::mirror::context::MirrorContext;
 use crate::mirror::discover::{Discovered, check_clusters, discover};
 use crate::mirror::error::MirrorError;
 use crate::mirror::security::{self, Security};
+use crate::mirror::status::NoteKind;
 use crate::selection::Selection;
+use crate::verify::Both;
 
-/// The beginning of all warnings about patterns for topics.
-const WARNING: &str = "warning: ";
-
-/// The beginning of the notes about direct copies without protection, and the number of topics that each one names.
-const UNPROTECTED: &str = "other clients can write to the copies";
+/// The number of topics that a note about copies without protection names.
 const NAMED_MAX: usize = 3;
 
 /// The reason why a check has failed.
@@ -41,7 +39,7 @@ impl From<MirrorError> for Failure {
 }
 
 /// The state that a mirror keeps between checks.
-pub(super) struct Looker {
+pub(super) struct TopicRefresher {
     context: Arc<MirrorContext>,
     selection: Selection,
     pub(super) topics: Topics,
@@ -56,7 +54,7 @@ pub(super) struct Looker {
     is_current: bool,
 }
 
-impl Looker {
+impl TopicRefresher {
     pub(super) fn new(context: Arc<MirrorContext>, stop: CancellationToken) -> Self {
         Self {
             selection: context.config.selection(),
@@ -80,16 +78,13 @@ impl Looker {
         self.check_clusters().await?;
         let context = Arc::clone(&self.context);
         let MirrorContext { config, source, target, admin, registry, at_source, .. } = &*context;
-        let found = discover(
-            config,
-            &self.selection,
-            (source, target, admin),
-            (at_source, |name| self.topics.knows(name)),
-        )
+        let found = discover(config, &self.selection, Both { source, target }, admin, at_source, |name| {
+            self.topics.knows(name)
+        })
         .await?;
         let Discovered { wanted, paused, names, items, warnings } = found;
-        registry.replace_note(LEFT_OUT, source.topics_left_out());
-        registry.note_all(WARNING, warnings);
+        registry.set_notes("", NoteKind::InvalidNames, source.topics_left_out());
+        registry.set_notes("", NoteKind::Pattern, warnings);
         let is_hidden = items.iter().any(|item| item.state > crate::inventory::State::Unmatched);
         if config.once && wanted.is_empty() && self.topics.partitions() == 0 && !is_hidden {
             return Err(MirrorError::NoTopic { patterns: self.selection.patterns() }.into());
@@ -111,7 +106,7 @@ impl Looker {
             check_clusters(source, target).await?;
             if !config.waits_for_clusters {
                 // No records may be copied without their ACLs, so find missing permissions before anything is changed.
-                security::check_acls(config, (source, target)).await?;
+                security::check_acls(config, Both { source, target }).await?;
             }
         }
         let id = target.id().await.map_err(MirrorError::Target)?;
@@ -170,17 +165,21 @@ impl Looker {
     /// Denies other clients to write to direct copies, and notes where this is not possible.
     async fn protect(&self) {
         let Some(direct) = self.context.admin.direct() else { return };
-        let claims: Vec<_> =
-            self.topics.checked().iter().filter_map(|topic| Some(topic.held()?.claim.clone())).collect();
+        let claims: Vec<_> = self
+            .topics
+            .checked()
+            .iter()
+            .filter_map(|topic| Some(topic.configured()?.claim.clone()))
+            .collect();
         let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (topic, reason) in protection::protect(&direct.claims, &claims).await {
             by_reason.entry(reason).or_default().push(topic);
         }
         let notes = by_reason.into_iter().map(|(reason, topics)| {
             let named = first_of(topics.get(..NAMED_MAX).unwrap_or(&topics), topics.len());
-            format!("{UNPROTECTED} {named}, which would spoil them: {reason}")
+            format!("other clients can write to the copies {named}, which would spoil them: {reason}")
         });
-        self.context.registry.note_all(UNPROTECTED, notes.collect());
+        self.context.registry.set_notes("", NoteKind::Unprotected, notes);
     }
 
     /// Returns the error of the last copying of security settings.

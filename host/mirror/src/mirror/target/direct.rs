@@ -6,7 +6,7 @@ mod holding;
 mod trials;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tokio::sync::{OnceCell, Semaphore};
 use verbatim_client::BoxFuture;
@@ -19,20 +19,22 @@ use verbatim_protocol::topic_properties::{MODULE, PREFIX};
 use crate::configs::Change;
 use crate::direct::batcher::Batcher;
 use crate::direct::claims::{ByTopic, Claims};
-use crate::direct::configuring::{Configuring, Ignored};
+use crate::direct::configuring::{Configuring, IgnoredChanges};
 use crate::direct::expirations::Expirations;
+use crate::direct::gap_method::{self, Clients, FORBIDDEN, GapMethod, MethodRefusal};
 use crate::direct::held;
 use crate::direct::housekeeping::Housekeeping;
-use crate::direct::means::{self, FORBIDDEN, Means};
 use crate::direct::records::{Claim, CopyState, Fillers, HeldConfigs, Stage};
 
 use crate::direct::transactions::Coordinators;
 use crate::direct::{Copies, DirectConfig, STATE_TOPIC};
+use crate::lock;
 use crate::mirror::config::{MirrorConfig, OnDataLost};
-use crate::mirror::partition_error::{FatalError, PartitionError, RetriableError, Side};
+use crate::mirror::partition_error::{PartitionError, RetriableError, Side};
 use crate::mirror::topic::Topic;
 use crate::rename::Renames;
 use crate::requests::Denied;
+use crate::verify::Both;
 
 /// The remedy for a missing permission at the target.
 const GRANT: &str = "grant this user All on the copies and on the topic __verbatim_direct, Read on the group __verbatim_direct, \
@@ -45,7 +47,7 @@ type Unclaimed = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The target of direct copies.
 #[derive(Debug)]
-pub(in crate::mirror) struct Direct {
+pub(in crate::mirror) struct DirectTarget {
     pub(in crate::mirror) config: DirectConfig,
     pub(in crate::mirror) claims: Claims,
     /// The requests to the leaders of the target, and to those of the source.
@@ -70,20 +72,20 @@ pub(in crate::mirror) struct Direct {
     /// The topics that this mirror has created and not seen claimed, with their configs. An abort at that moment removes their intents.
     unclaimed: Mutex<Unclaimed>,
     validated: Mutex<creation::Validated>,
-    ignored: Ignored,
-    watched: Mutex<holding::Watched>,
+    ignored: IgnoredChanges,
+    watched: Mutex<holding::ConfigWatch>,
     trials: tokio::sync::Mutex<trials::Trials>,
     has_state_topic: OnceCell<()>,
     producers: OnceCell<(i64, i64)>,
-    means: OnceCell<Means>,
+    gap_method: OnceCell<GapMethod>,
     housekeeping: OnceCell<Housekeeping>,
 }
 
-impl Direct {
+impl DirectTarget {
     pub(super) fn new(
         mirror: &MirrorConfig,
         config: &DirectConfig,
-        (source, target): (&Cluster, &Cluster),
+        Both { source, target }: Both<&Cluster>,
     ) -> Self {
         Self {
             config: config.clone(),
@@ -107,12 +109,12 @@ impl Direct {
             on_data_lost: mirror.on_data_lost,
             unclaimed: Mutex::default(),
             validated: Mutex::default(),
-            ignored: Ignored::default(),
+            ignored: IgnoredChanges::default(),
             watched: Mutex::default(),
             trials: tokio::sync::Mutex::default(),
             has_state_topic: OnceCell::new(),
             producers: OnceCell::new(),
-            means: OnceCell::new(),
+            gap_method: OnceCell::new(),
             housekeeping: OnceCell::new(),
         }
     }
@@ -157,26 +159,29 @@ impl Direct {
         both.copied().map_err(of_target)
     }
 
-    /// Returns the fastest means to fill gaps, or the reasons why there is none. A dry run does not write.
-    pub(in crate::mirror) fn means(
+    pub(in crate::mirror) fn clients(&self) -> Clients<'_> {
+        Clients { cluster: &self.claims.cluster, batcher: &self.batcher, coordinators: &self.coordinators }
+    }
+
+    /// Returns the fastest method to fill gaps, or the reasons why there is none. A dry run does not write.
+    pub(in crate::mirror) fn gap_method(
         &self,
         is_dry: bool,
-    ) -> BoxFuture<'_, Result<Result<Means, String>, PartitionError>> {
+    ) -> BoxFuture<'_, Result<Result<GapMethod, MethodRefusal>, PartitionError>> {
         Box::pin(async move {
             let probe = async || {
-                let found =
-                    means::probe((&self.claims.cluster, &self.batcher, &self.coordinators), is_dry).await;
+                let found = gap_method::probe(self.clients(), is_dry).await;
                 found.map_err(Err)?.map_err(Ok)
             };
-            match self.means.get_or_try_init(probe).await {
-                Ok(means) => Ok(Ok(*means)),
+            match self.gap_method.get_or_try_init(probe).await {
+                Ok(gap_method) => Ok(Ok(*gap_method)),
                 Err(reasons) => reasons.map(Err).map_err(of_target),
             }
         })
     }
 
     pub(in crate::mirror) fn filling(&self, leader: i32) -> Arc<Semaphore> {
-        let mut all = self.filling.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = lock(&self.filling);
         Arc::clone(all.entry(leader).or_insert_with(|| Arc::new(Semaphore::new(FILLING_MAX))))
     }
 
@@ -212,8 +217,8 @@ impl Direct {
             if !later.is_empty() || !at_once.is_empty() {
                 self.config.mandate().check().await?;
                 let real = claims.real_configs(topic).await?;
-                self.check_finals((&state.claim, &configs, &real), later).await?;
-                let mut copy = Configuring::copy((claims, &self.ignored), &state, real);
+                self.check_finals(&state.claim, &configs, &real, later).await?;
+                let mut copy = Configuring::copy(claims, &self.ignored, &state, real);
                 if let Some(unmet) = copy.apply(at_once).await?.first() {
                     return Err(Denied::Unsupported(unmet.explained()));
                 }
@@ -230,11 +235,11 @@ impl Direct {
 
     async fn state_of(&self, topic: &Topic) -> Result<Arc<CopyState>, PartitionError> {
         let state = self.claims.states(&[&topic.copy]).await.map_err(of_target)?.remove(&topic.copy);
-        state.ok_or_else(|| PartitionError::Retriable(format!("target: {} is no copy", topic.copy).into()))
+        state.ok_or_else(|| PartitionError::retriable(format!("target: {} is no copy", topic.copy)))
     }
 
     fn unclaimed(&self) -> MutexGuard<'_, Unclaimed> {
-        self.unclaimed.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.unclaimed)
     }
 
     fn stored(&self, claim: &Claim) -> Result<(HeldConfigs, Vec<Fillers>), ClusterError> {
@@ -252,12 +257,12 @@ impl Direct {
             (None, None) => Ok(()),
         };
         let remedy = "Correct --target-config, or add the module to the mirror.";
-        checked.map_err(|reason| PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }))
+        checked.map_err(|reason| PartitionError::failed(reason, remedy))
     }
 }
 
 fn retriable(denied: Denied) -> PartitionError {
-    PartitionError::Retriable(format!("target: {denied}").into())
+    PartitionError::retriable(format!("target: {denied}"))
 }
 
 /// Classifies a failed request to the target of direct copies.
@@ -272,7 +277,7 @@ pub(in crate::mirror) fn of_target(error: ClusterError) -> PartitionError {
         }
         // The next attempt finds the new coordinator, or a broker that knows the new topic.
         ClusterError::Refused { .. } | ClusterError::Unknown(_) => {
-            PartitionError::Retriable(format!("target: {error}").into())
+            PartitionError::retriable(format!("target: {error}"))
         }
         _ => PartitionError::of_cluster(Side::Target, &error),
     }

@@ -61,7 +61,7 @@ impl TopicSync<'_> {
         let Some(direct) = self.admin.direct() else { return Ok(()) };
         topic.doubt_held();
         let found = self.find(topic).await?.ok_or_else(|| absent(topic))?;
-        if direct.claim(topic, (&found, partitions), false).await? == Some(true) {
+        if direct.claim(topic, &found, partitions, false).await? == Some(true) {
             self.registry.done(&topic.name, "the existing topic is a prefix of the source, and is continued");
         }
         Ok(())
@@ -138,7 +138,7 @@ impl TopicSync<'_> {
         match self.admin.alter(&topic.copy, changes).await {
             Ok(()) => self.registry.done(&topic.name, format!("settings: {}", words(changes))),
             Err(Denied::Passing(text)) => {
-                return Err(PartitionError::Retriable(format!("target: {text}").into()));
+                return Err(PartitionError::retriable(format!("target: {text}")));
             }
             Err(denied) => return Ok(Some(denied)),
         }
@@ -276,7 +276,7 @@ fn satisfies(key: &str, found: Option<&str>, wanted: &str) -> bool {
 }
 
 fn absent(topic: &Topic) -> PartitionError {
-    PartitionError::Retriable(format!("target: there is no topic {}", topic.copy).into())
+    PartitionError::retriable(format!("target: there is no topic {}", topic.copy))
 }
 
 /// Returns true if a topic with these configs was the copy of this source topic until its promotion.
@@ -302,7 +302,7 @@ pub(in crate::mirror) fn count(topic: &TopicInfo) -> i32 {
 pub(super) fn refused(what: &str, denied: &Denied) -> PartitionError {
     let text = format!("target: {what}: {denied}");
     match denied {
-        Denied::Passing(_) => PartitionError::Retriable(text.into()),
+        Denied::Passing(_) => PartitionError::retriable(text),
         Denied::Refused { .. } => PartitionError::Fatal(FatalError::failed(text)),
         Denied::Unsupported(_) => PartitionError::Fatal(FatalError::not_exact(text)),
     }

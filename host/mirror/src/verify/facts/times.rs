@@ -30,7 +30,7 @@ impl Compared {
             Err(failed) => return self.failed("offsets by time", failed),
         };
         for (time, listed) in listed {
-            let Some(unlike) = Unlike::of(time, listed, scope) else { continue };
+            let Some(unlike) = TimeMismatch::of(time, listed, scope) else { continue };
             match unlike.wrong_side(logs, scope).await {
                 Ok(Some(Side::Source)) => self.notes.push(format!(
                     "{}; according to the source's own records, the target's response is correct",
@@ -51,12 +51,12 @@ impl Compared {
 
 /// Two different responses.
 #[derive(Debug, Clone, Copy)]
-struct Unlike {
+struct TimeMismatch {
     time: i64,
     listed: Both<Option<ListedOffset>>,
 }
 
-impl Unlike {
+impl TimeMismatch {
     /// Compares the offsets for a timestamp, limited to the compared range.
     fn of(time: i64, listed: Both<Option<ListedOffset>>, scope: &Scope) -> Option<Self> {
         // The cleaner may have removed the records that made Kafka select a segment.
@@ -102,7 +102,7 @@ impl Unlike {
         }
         let is_source = self.listed.source.is_some_and(|listed| listed.offset == offset);
         let first = if is_source { Side::Source } else { Side::Target };
-        let has = |side| has_record(logs, side, (offset, self.time), true, scope);
+        let has = |side| has_record(logs, side, offset, self.time, true, scope);
         Ok(match (has(first).await?, has(first.other()).await?) {
             (true, true) => Some(first.other()),
             (false, false) => Some(first),
@@ -126,7 +126,8 @@ impl Unlike {
 pub(super) async fn has_record<L: Logs>(
     logs: &L,
     side: Side,
-    (offset, time): (i64, i64),
+    offset: i64,
+    time: i64,
     counts_markers: bool,
     scope: &Scope,
 ) -> Result<bool, (Side, ReadError)> {
@@ -152,7 +153,7 @@ mod tests {
     fn offsets_by_time_are_compared_where_both_can_know_them() {
         let at = |offset, timestamp| Some(ListedOffset { offset, timestamp, leader_epoch: 3 });
         let scope = scope(10, 100, true);
-        let differs = |source, target| Unlike::of(5, Both { source, target }, &scope).is_some();
+        let differs = |source, target| TimeMismatch::of(5, Both { source, target }, &scope).is_some();
         assert!(!differs(at(50, 5), at(50, 5)));
         assert!(differs(at(50, 5), at(51, 5)));
         assert!(differs(at(50, 5), at(50, 6)));
@@ -162,7 +163,7 @@ mod tests {
         let describe = |leader_epoch| Some(ListedOffset { offset: 50, timestamp: 5, leader_epoch });
         assert!(differs(describe(2), describe(3)) && !differs(describe(-1), describe(3)), "an old version");
         let cleaned = Scope { may_compact: true, ..scope };
-        let differs = |source, target| Unlike::of(5, Both { source, target }, &cleaned).is_some();
+        let differs = |source, target| TimeMismatch::of(5, Both { source, target }, &cleaned).is_some();
         assert!(!differs(None, at(50, 5)), "the cleaner took the record that Kafka's index knows");
         assert!(differs(at(50, 5), at(51, 5)));
     }

@@ -17,7 +17,7 @@ use verbatim_protocol::tag::EpochEntry;
 use verbatim_sim::Random;
 
 use super::super::aborted::AbortedTransaction;
-use super::super::logs::{Feed, Logs, ReadError, Standing};
+use super::super::logs::{Feed, LogStatus, Logs, ReadError};
 use super::super::options::Options;
 use super::super::partition::{Job, compare};
 use super::super::records::Batch;
@@ -365,8 +365,8 @@ fn verified(state: State) -> PartitionReport {
     let logs = Moving(Arc::new(Mutex::new(state)));
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
-        let target = Standing::of(&logs, Side::Target).await.unwrap();
-        let source = Standing::of(&logs, Side::Source).await.unwrap();
+        let target = LogStatus::of(&logs, Side::Target).await.unwrap();
+        let source = LogStatus::of(&logs, Side::Source).await.unwrap();
         let partition = Partition { topic: "t".to_owned(), index: 0 };
         let job = Job { partition, stood: Both { source, target }, permits, saved: None, from: None };
         compare(&shared, &logs, job).await

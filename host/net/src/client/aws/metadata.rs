@@ -61,11 +61,11 @@ pub(super) async fn of_instance(environment: &Environment) -> Result<Credentials
     let server = format!("{}/latest", server.trim_end_matches('/'));
     let none = |failure: Failure| {
         // Without any response, the credentials are far more likely missing than delayed.
-        let is_temporary = failure.is_temporary && failure.text.contains("HTTP status");
+        let is_temporary = failure.is_temporary && failure.status.is_some();
         let text = format!(
             "neither variables nor profiles contain any, and this is not an EC2 instance ({failure})"
         );
-        Failure { text, is_temporary }
+        Failure { text, is_temporary, ..failure }
     };
     let lifetime = ("x-aws-ec2-metadata-token-ttl-seconds", "60");
     let token = ask(Method::PUT, &format!("{server}/api/token"), Some(lifetime), None).await.map_err(none);

@@ -16,7 +16,7 @@ use rc2::Rc2;
 use rustls_pki_types::PrivateKeyDer;
 use sha1::{Digest, Sha1};
 
-use super::held::{Passwords, Unreadable};
+use super::contents::{Passwords, Unreadable};
 
 /// The maximum number of rounds of a derivation, and of bytes for scrypt. A damaged file could demand hours or terabytes.
 const ROUNDS_MAX: u32 = 10_000_000;

@@ -7,8 +7,8 @@ use bytes::Buf as _;
 use rustls_pki_types::CertificateDer;
 use sha1::{Digest as _, Sha1};
 
+use super::contents::{Key, Passwords, StoreContents, Unreadable};
 use super::encryption;
-use super::held::{Held, Key, Passwords, Unreadable};
 
 const JKS: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
 const JCEKS: [u8; 4] = [0xce; 4];
@@ -20,7 +20,7 @@ const TRUSTED_CERTIFICATE: u32 = 2;
 const SECRET_KEY: u32 = 3;
 
 /// Reads a store, or returns `None` for another format. As in Java, only a password allows the checksum to be verified.
-pub(super) fn read(bytes: &[u8], passwords: &Passwords) -> Option<Result<Held, Unreadable>> {
+pub(super) fn read(bytes: &[u8], passwords: &Passwords) -> Option<Result<StoreContents, Unreadable>> {
     let rest = bytes.strip_prefix(&JKS).or_else(|| bytes.strip_prefix(&JCEKS))?;
     let mut reader = Reader { rest, names_types: true };
     let damaged = || {
@@ -43,9 +43,9 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// Reads all entries, or returns `None` if they are damaged.
-    fn entries(&mut self, passwords: &Passwords) -> Option<Result<Held, Unreadable>> {
+    fn entries(&mut self, passwords: &Passwords) -> Option<Result<StoreContents, Unreadable>> {
         self.names_types = self.number().filter(|version| matches!(version, 1 | 2))? == 2;
-        let mut held = Held::default();
+        let mut held = StoreContents::default();
         for _ in 0..self.number()? {
             let (kind, _alias, _created) = (self.number()?, self.text()?, self.take(size_of::<u64>())?);
             match kind {

@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rustls_pki_types::PrivateKeyDer;
 
+use super::contents::{Key, Passwords, StoreContents, Unreadable};
 use super::encryption;
-use super::held::{Held, Key, Passwords, Unreadable};
 
 /// Returns the ASCII text in UTF-8, UTF-16 or Latin-1. Other characters, such as byte order marks, and escaped line breaks become
 /// white space.
@@ -18,14 +18,14 @@ pub(super) fn ascii(bytes: &[u8]) -> String {
 }
 
 /// Reads PEM, or returns `None` for another format.
-pub(super) fn read(bytes: &[u8], passwords: &Passwords) -> Option<Result<Held, Unreadable>> {
+pub(super) fn read(bytes: &[u8], passwords: &Passwords) -> Option<Result<StoreContents, Unreadable>> {
     let text = ascii(bytes);
     let lines = text.split(['\n', '\r']).filter(|line| !line.trim_start().starts_with('#'));
     text.contains("--BEGIN").then(|| sections(&lines.collect::<Vec<_>>().join("\n"), passwords))
 }
 
-fn sections(text: &str, passwords: &Passwords) -> Result<Held, Unreadable> {
-    let (mut held, mut other) = (Held::default(), None);
+fn sections(text: &str, passwords: &Passwords) -> Result<StoreContents, Unreadable> {
+    let (mut held, mut other) = (StoreContents::default(), None);
     let parts = text.split("--").map(|part| part.trim_matches('-')).filter(|part| !part.is_empty());
     let mut parts = parts.map(|part| part.split_whitespace().collect::<Vec<_>>());
     while let Some(part) = parts.next() {
@@ -81,8 +81,8 @@ fn of_other(label: &str) -> &'static str {
 }
 
 /// Reads certificates, a key or a list of revoked certificates in DER, or returns `None` for another format.
-pub(super) fn read_der(bytes: &[u8], passwords: &Passwords) -> Option<Held> {
-    let (mut held, mut rest) = (Held::default(), bytes);
+pub(super) fn read_der(bytes: &[u8], passwords: &Passwords) -> Option<StoreContents> {
+    let (mut held, mut rest) = (StoreContents::default(), bytes);
     while let Ok((after, certificate)) = x509_parser::parse_x509_certificate(rest) {
         held.certificates.push(certificate.as_raw().to_vec().into());
         rest = after;

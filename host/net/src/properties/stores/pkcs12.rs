@@ -6,14 +6,14 @@ use p12_keystore::error::Error;
 use p12_keystore::{CertificateBag, Pkcs12Archive};
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
-use super::held::{Held, Key, Passwords, Unreadable};
+use super::contents::{Key, Passwords, StoreContents, Unreadable};
 
 /// The first field of a store.
 const VERSION: [u8; 3] = [2, 1, 3];
 const CONVERT: &str = "save it again with `keytool -importkeystore -deststoretype PKCS12`";
 
 /// Reads a store, or returns `None` for another format.
-pub(super) fn read(bytes: &[u8], passwords: &Passwords) -> Option<Result<Held, Unreadable>> {
+pub(super) fn read(bytes: &[u8], passwords: &Passwords) -> Option<Result<StoreContents, Unreadable>> {
     let [0x30, len @ 0x80..=0x84, rest @ ..] = bytes else { return None };
     rest.get(usize::from(len & 0x7f)..)?.strip_prefix(&VERSION)?;
     let password = passwords.store.as_ref().or(passwords.key.as_ref()).map_or("", |password| &password.0);
@@ -34,7 +34,7 @@ pub(super) fn read(bytes: &[u8], passwords: &Passwords) -> Option<Result<Held, U
     Some(archive.map(|archive| contents(&archive)))
 }
 
-fn contents(archive: &Pkcs12Archive) -> Held {
+fn contents(archive: &Pkcs12Archive) -> StoreContents {
     let der = |bag: &CertificateBag| CertificateDer::from(bag.cert.as_der().to_vec());
     let marked = |trusted| archive.certs.iter().filter(|bag| bag.trusted == trusted).map(der).collect();
     let keys = archive.keys.iter().map(|key| {
@@ -43,7 +43,7 @@ fn contents(archive: &Pkcs12Archive) -> Held {
         let der_of_key = PrivatePkcs8KeyDer::from(key.key.as_der().to_vec());
         Key { der: Ok(der_of_key.into()), chain: own.map(der).into_iter().collect() }
     });
-    Held {
+    StoreContents {
         certificates: marked(true),
         unmarked: marked(false),
         keys: keys.collect(),

@@ -27,9 +27,9 @@ fn listed(found: GroupState, protocol: &str, has_members: bool) -> GroupState {
 }
 
 /// Returns the state of a group and its changes, given its commits at the source in each round. -1 is a deletion.
-fn decide(rounds: &[&[i64]], target: GroupState, receipts: &[i64], reach: Reach) -> (State, Vec<i64>) {
+fn decide(rounds: &[&[i64]], target: GroupState, receipts: &[i64], reach: CommitLimit) -> (State, Vec<i64>) {
     let (mut copies, mut memory) =
-        (Copies::default(), Memory { renewed: Some(Instant::now()), ..Memory::default() });
+        (Copies::default(), GroupSyncState { renewed: Some(Instant::now()), ..GroupSyncState::default() });
     (0..2).for_each(|index| copies.add(&Partition { topic: "t".to_owned(), index }, "copy", reach));
     rounds.iter().for_each(|offsets| memory.history.observe(&found("t", offsets).offsets));
     let (source, target, receipts) =
@@ -44,7 +44,7 @@ fn decide(rounds: &[&[i64]], target: GroupState, receipts: &[i64], reach: Reach)
     (decision.item().state, decision.rows.iter().filter_map(change).collect())
 }
 
-const END: Reach = Reach::To(100);
+const END: CommitLimit = CommitLimit::To(100);
 
 #[test]
 fn a_copy_gets_the_newest_commit_that_it_has_reached() {
@@ -53,10 +53,10 @@ fn a_copy_gets_the_newest_commit_that_it_has_reached() {
     assert_eq!(decide(&[&[101]], at(-1), &[], END), (State::Pending, vec![]));
     assert_eq!(decide(&[&[60], &[90], &[120], &[150]], at(10), &[10], END), (State::Pending, vec![90]));
     assert_eq!(decide(&[&[90], &[120]], at(95), &[95], END), (State::Pending, vec![]));
-    assert_eq!(decide(&[&[50]], at(-1), &[], Reach::Unknown), (State::Pending, vec![]));
-    assert_eq!(decide(&[&[50]], at(-1), &[], Reach::Paused), (State::Paused, vec![]));
+    assert_eq!(decide(&[&[50]], at(-1), &[], CommitLimit::Unknown), (State::Pending, vec![]));
+    assert_eq!(decide(&[&[50]], at(-1), &[], CommitLimit::Paused), (State::Paused, vec![]));
     assert_eq!(decide(&[&[50]], listed(at(10), "consumer", true), &[10], END), (State::Pending, vec![]));
-    assert_eq!(decide(&[&[50]], at(10), &[10], Reach::Promoted(100)), (State::Copied, vec![50]));
+    assert_eq!(decide(&[&[50]], at(10), &[10], CommitLimit::Promoted(100)), (State::Copied, vec![50]));
 }
 
 #[test]
@@ -70,7 +70,10 @@ fn resets_and_deletions_are_followed_unless_the_group_has_been_used() {
         decide(&[&[20, -1]], listed(unused(), "consumer", false), &[90, 40], END),
         (State::Failed, vec![])
     );
-    assert_eq!(decide(&[&[20, -1]], unused(), &[90, 40], Reach::Promoted(100)), (State::Different, vec![20]));
+    assert_eq!(
+        decide(&[&[20, -1]], unused(), &[90, 40], CommitLimit::Promoted(100)),
+        (State::Different, vec![20])
+    );
     assert_eq!(decide(&[&[90, 40]], found("copy", &[5, 40]), &[90, 40], END), (State::Moved, vec![]));
 }
 

@@ -10,18 +10,19 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Cluster, Partition, TopicSettings};
 use verbatim_client::fetch::Stop;
 
+use super::super::types::DirectNote::{self, Caveat, Filling};
 use super::super::types::{PlannedPartition, PlannedTopic, Step};
-use super::Allowed;
+use super::TargetAbilities;
 use crate::committed::Scan;
+use crate::direct::gap_method::{Cost, GapMethod, Gaps, scaled};
 use crate::direct::held::CLEANUP_POLICY;
 use crate::direct::housekeeping::{Cleaner, WAIT_MAX};
-use crate::direct::means::{Cost, Gaps, Means, is_denial, scaled};
 use crate::direct::permissions::Operation;
 use crate::direct::records::Stage;
 use crate::direct::{Effort, PartitionEffort};
+use crate::mirror::gap_scan::{CLEANING, GapScan, prefers_fillers};
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
-use crate::mirror::survey::{CLEANING, Survey, prefers_fillers};
-use crate::mirror::target::Direct;
+use crate::mirror::target::DirectTarget;
 use crate::{concurrently, configs};
 
 /// Number of places at which a log is read, and the bytes at each one.
@@ -64,8 +65,14 @@ struct Total {
 }
 
 impl Total {
-    fn add(&mut self, partition: Partition, one: &Estimate, means: Option<Means>, round_trip: Duration) {
-        let mark = |gaps| means.map(|means| means.cost(gaps, round_trip)).unwrap_or_default();
+    fn add(
+        &mut self,
+        partition: Partition,
+        one: &Estimate,
+        gap_method: Option<GapMethod>,
+        round_trip: Duration,
+    ) {
+        let mark = |gaps| gap_method.map(|gap_method| gap_method.cost(gaps, round_trip)).unwrap_or_default();
         let start = Cost::of_fillers(one.before_start, false, round_trip);
         let (filled, marked) = (Cost::of_fillers(one.filled.offsets, true, round_trip), mark(one.marked));
         let effort = PartitionEffort {
@@ -76,7 +83,7 @@ impl Total {
             per_offset: scaled(mark(one.latest.0).time, 1, one.latest.1),
         };
         self.effort.partitions.insert(partition, effort);
-        self.effort.lacks_markers |= one.marked.offsets > 0 && means == Some(Means::Transactions);
+        self.effort.lacks_markers |= one.marked.offsets > 0 && gap_method == Some(GapMethod::Transactions);
         (self.start, self.filled, self.marked) =
             (self.start.beside(start), self.filled.beside(filled), self.marked.beside(marked));
         self.gaps.before_start = self.gaps.before_start.saturating_add(one.before_start);
@@ -88,14 +95,14 @@ impl Total {
 
 /// The places at which a target removes the fillers of a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Fillable {
+pub(in crate::mirror::plan) struct Fillable {
     pub(super) start: bool,
     pub(super) gaps: bool,
 }
 
 impl Fillable {
     /// Returns what the permissions allow. Only a rehearsal shows the policies of the target.
-    pub(super) fn assumed(topic: &TopicSettings, denied: &[Operation]) -> Self {
+    pub(in crate::mirror::plan) fn assumed(topic: &TopicSettings, denied: &[Operation]) -> Self {
         let (is_compacted, may_change) =
             (configs::is_compacted(topic), !denied.contains(&Operation::AlterConfigs));
         let has_delete = topic.value(CLEANUP_POLICY).is_none_or(|policy| policy.contains("delete"));
@@ -106,59 +113,51 @@ impl Fillable {
     }
 }
 
-impl Allowed {
+impl TargetAbilities {
     /// Notes the cost of a topic's gaps and returns their time, or the reason why they cannot be filled.
     pub(in crate::mirror::plan) async fn check_gaps(
         &self,
-        clusters: (&Cluster, &Direct),
-        planned: &mut PlannedTopic,
-        (topic, denied): (&TopicSettings, &[Operation]),
-    ) -> Result<Effort, PartitionError> {
-        self.check_gaps_with(clusters, planned, (topic, Fillable::assumed(topic, denied))).await
-    }
-
-    /// Does the same for known abilities of the target.
-    pub(super) async fn check_gaps_with(
-        &self,
-        (source, direct): (&Cluster, &Direct),
-        planned: &mut PlannedTopic,
-        (topic, fillable): (&TopicSettings, Fillable),
+        source: &Cluster,
+        direct: &DirectTarget,
+        planned: &PlannedTopic,
+        topic: &TopicSettings,
+        fillable: Fillable,
+        notes: &mut Vec<DirectNote>,
     ) -> Result<Effort, PartitionError> {
         let is_compacted = configs::is_compacted(topic);
-        let total = self.estimate((source, direct), planned, fillable).await?;
+        let total = self.estimate(source, direct, planned, fillable).await?;
         let Estimate { before_start, filled, marked, has_transactions, .. } = total.gaps;
-        let (mut notes, mut effort) = (Vec::new(), total.effort);
+        let (has_fillers, mut effort) = (before_start > 0 || filled.offsets > 0, total.effort);
         if before_start > 0 {
             let (cost, interval) = (total.start, direct.housekeeping().await?.start_interval);
             effort.storing = interval.unwrap_or_default();
-            notes.push(format!(
+            notes.push(Filling(format!(
                 "{before_start} offsets before the start get fillers, which are deleted at once: {cost}"
-            ));
+            )));
             notes.extend(interval.map(|interval| {
-                format!("at the copy, the log start offset is safe from a crash only after {}, so the copy takes at least that long", humantime::format_duration(interval))
+                Caveat(format!("at the copy, the log start offset is safe from a crash only after {}, so the copy takes at least that long", humantime::format_duration(interval)))
             }));
         }
         if filled.offsets > 0 {
             let is_timed = direct.housekeeping().await?.cleaner == Cleaner::Timed;
-            notes.extend(is_timed.then(|| TIMED.to_owned()));
+            notes.extend(is_timed.then(|| Caveat(TIMED.to_owned())));
             effort.cleaning = if is_timed { WAIT_MAX } else { CLEANING };
             let cost = Cost { time: total.filled.time.saturating_add(effort.cleaning), ..total.filled };
-            notes.push(format!(
+            notes.push(Filling(format!(
                 "about {} offsets in gaps get fillers, which the target's cleaner removes: {cost}",
                 filled.offsets
-            ));
+            )));
         }
-        if is_compacted && !notes.is_empty() && planned.step == Step::Create {
-            notes.push("these fillers need a change of cleanup.policy, which a policy of the target may still refuse".to_owned());
+        if is_compacted && has_fillers && planned.step == Step::Create {
+            notes.push(Filling("these fillers need a change of cleanup.policy, which a policy of the target may still refuse".to_owned()));
         }
-        planned.notes.append(&mut notes);
         if marked.offsets > 0 {
             let what = format!("about {} offsets in gaps", marked.offsets);
-            let means = FatalError::check_gaps(&what, marked, self.means.clone(), direct)
+            let gap_method = FatalError::check_gaps(&what, marked, self.gap_method.clone(), direct)
                 .map_err(PartitionError::Fatal)?;
-            planned.notes.push(format!("{what} are filled with {}: {}", means.name(), total.marked));
-        } else if before_start == 0 && filled.offsets == 0 {
-            planned.notes.push("no gaps were found".to_owned());
+            notes.push(Filling(format!("{what} are filled with {}: {}", gap_method.name(), total.marked)));
+        } else if !has_fillers {
+            notes.push(Filling("no gaps were found".to_owned()));
         }
         let is_earlier = planned.step != Step::Create
             && direct
@@ -168,7 +167,7 @@ impl Allowed {
                 .is_ok_and(|state| state.stage == Stage::Copy && state.claim.producers.is_none());
         let differences = [
             (is_earlier, EARLIER),
-            (self.means.as_ref().is_err_and(|reasons| is_denial(reasons)), SAMPLED),
+            (self.gap_method.as_ref().is_err_and(|reasons| reasons.is_denial), SAMPLED),
             (has_transactions, TRANSACTIONS),
             (!has_transactions && marked.offsets > 0, MARKERS),
             (
@@ -176,15 +175,16 @@ impl Allowed {
                 SEGMENTS,
             ),
         ];
-        planned
-            .notes
-            .extend(differences.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()));
+        notes.extend(
+            differences.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| Caveat(note.to_owned())),
+        );
         Ok(effort)
     }
 
     async fn estimate(
         &self,
-        (source, direct): (&Cluster, &Direct),
+        source: &Cluster,
+        direct: &DirectTarget,
         planned: &PlannedTopic,
         Fillable { start: may_delete, gaps: may_clean }: Fillable,
     ) -> Result<Total, PartitionError> {
@@ -192,26 +192,26 @@ impl Allowed {
             true => direct.housekeeping().await?.cleaner,
             false => Cleaner::Disabled,
         };
-        let sampled = planned.partitions.iter().map(|one| match &self.means {
-            Err(reasons) if !is_denial(reasons) => {
+        let sampled = planned.partitions.iter().map(|one| match &self.gap_method {
+            Err(reasons) if !reasons.is_denial => {
                 let target = whole::Target { reasons, may_delete, cleaner };
-                Box::pin(whole::read((source, &direct.pace), &planned.topic, one, target)) as BoxFuture<'_, _>
+                Box::pin(whole::read(source, &direct.pace, &planned.topic, one, target)) as BoxFuture<'_, _>
             }
             // A permission can still be granted during the copy.
             _ => Box::pin(sample(source, &planned.topic, one, cleaner)),
         });
         let sampled = concurrently(READING_MAX, sampled.collect()).await;
-        let (mut all, means) = (Total::default(), self.means.clone().ok());
+        let (mut all, gap_method) = (Total::default(), self.gap_method.clone().ok());
         for (of, one) in planned.partitions.iter().zip(sampled) {
             let mut one: Estimate = one?;
             if !may_delete {
                 one.marked.add(take(&mut one.before_start));
             }
-            if !prefers_fillers(one.filled, means, cleaner, direct) {
+            if !prefers_fillers(one.filled, gap_method, cleaner, direct) {
                 one.marked.merge(take(&mut one.filled), 1);
             }
             let partition = Partition { topic: planned.topic.clone(), index: of.partition };
-            all.add(partition, &one, means, direct.batcher.round_trip());
+            all.add(partition, &one, gap_method, direct.batcher.round_trip());
         }
         Ok(all)
     }
@@ -234,7 +234,7 @@ async fn sample(
     let mut from = planned.end.max(planned.source_start);
     let stride = (end.saturating_sub(from) / SAMPLES).max(1);
     while from < end {
-        let (read_to, survey) = match read(source, &partition, from..end).await {
+        let (read_to, gap_scan) = match read(source, &partition, from..end).await {
             // The source has deleted these offsets meanwhile.
             Err(Stop::OutOfRange) => {
                 from = from.saturating_add(stride);
@@ -244,19 +244,23 @@ async fn sample(
         };
         let read = read_to.saturating_sub(from).max(1);
         let times = (stride.min(end.saturating_sub(from)) / read).max(1);
-        let gaps = survey.gaps_until(read_to);
-        let filled = match survey.has_transactions {
-            _ if read_to >= end => survey.fillable(cleaner).gaps,
-            true => survey.cleaned().gaps,
+        let gaps = gap_scan.gaps_until(read_to);
+        let filled = match gap_scan.has_transactions {
+            _ if read_to >= end => gap_scan.fillable(cleaner).gaps,
+            true => gap_scan.cleaned().gaps,
             false => gaps,
         };
         found.filled.merge(filled, times.unsigned_abs());
         found.marked.merge(gaps.without(filled), times.unsigned_abs());
-        found.has_transactions |= survey.has_transactions;
+        found.has_transactions |= gap_scan.has_transactions;
         // The rest after the last whole sample is too short to tell.
         if read_to < end || found.latest.1 == 0 {
             found.latest = (
-                if survey.has_transactions { gaps.without(survey.cleaned().gaps) } else { Gaps::default() },
+                if gap_scan.has_transactions {
+                    gaps.without(gap_scan.cleaned().gaps)
+                } else {
+                    Gaps::default()
+                },
                 read.unsigned_abs(),
             );
         }
@@ -266,14 +270,14 @@ async fn sample(
 }
 
 /// Reads the beginning of a range. Returns the offset after it, and its gaps.
-async fn read(source: &Cluster, partition: &Partition, range: Range<i64>) -> Result<(i64, Survey), Stop> {
+async fn read(source: &Cluster, partition: &Partition, range: Range<i64>) -> Result<(i64, GapScan), Stop> {
     // Whatever precedes these records is taken to be older.
-    let mut survey = Survey::new(range.start, (range.start > 0).then_some(0));
+    let mut gap_scan = GapScan::new(range.start, (range.start > 0).then_some(0));
     let (mut scan, mut bytes) = (Scan::new(source, partition, range.clone()), 0_usize);
     while bytes < SAMPLE_BYTES {
-        let Some(batch) = scan.next().await? else { return Ok((range.end, survey)) };
+        let Some(batch) = scan.next().await? else { return Ok((range.end, gap_scan)) };
         bytes = bytes.saturating_add(batch.header.total_len().unwrap_or(0));
-        survey.add(&batch);
+        gap_scan.add(&batch);
     }
-    Ok((survey.end, survey))
+    Ok((gap_scan.end, gap_scan))
 }

@@ -13,20 +13,21 @@ use verbatim_client::cluster::{At, Cluster, Partition};
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::names::{STATE_TOPIC, first_of};
 
-use super::Allowed;
+use super::TargetAbilities;
 use super::gaps::Fillable;
 use crate::committed::Scan;
 use crate::concurrently;
 use crate::direct::permissions;
 use crate::mirror::config::MirrorConfig;
-use crate::mirror::partition_error::{FatalError, PartitionError, Side};
+use crate::mirror::partition_error::{PartitionError, Side};
 use crate::mirror::peek::question;
 use crate::mirror::plan::partitions;
 use crate::mirror::plan::types::PlannedTopic;
-use crate::mirror::target::{Direct, Target, of_target};
+use crate::mirror::target::{DirectTarget, Target, of_target};
 use crate::requests::Denied;
-use needs::Selected;
-use play::{Findings, Player};
+use crate::verify::Both;
+use needs::{Selected, TopicNames};
+use play::{Findings, Rehearser};
 
 /// The number of scratch topics that exist at the same time.
 const PLAYING_MAX: usize = 16;
@@ -52,7 +53,7 @@ pub struct Rehearsal {
 
 /// Sentences, each with the topics to which it applies.
 #[derive(Default)]
-struct Sentences(BTreeMap<String, BTreeSet<String>>);
+struct TopicMessages(BTreeMap<String, BTreeSet<String>>);
 
 /// Rehearses the direct copies of these topics. The target's topics with `existing` names are continued, and others replaced.
 #[inline(never)]
@@ -63,10 +64,11 @@ pub fn rehearse<'a>(
 ) -> BoxFuture<'a, Rehearsal> {
     Box::pin(async move {
         let (source, target) = config.clusters();
-        let admin = Target::new(config, (&source, &target));
+        let admin = Target::new(config, Both { source: &source, target: &target });
         let mut rehearsal = Rehearsal { is_complete: true, ..Rehearsal::default() };
         if let Some(direct) = admin.direct().filter(|_| !new.is_empty() || !existing.is_empty())
-            && let Err(denied) = rehearsal.run(Player { config, direct }, &source, (new, existing)).await
+            && let Err(denied) =
+                rehearsal.run(Rehearser { config, direct }, &source, TopicNames { new, existing }).await
         {
             rehearsal.is_complete = false;
             rehearsal.notes.push(format!(
@@ -80,20 +82,20 @@ pub fn rehearse<'a>(
 impl Rehearsal {
     async fn run(
         &mut self,
-        player: Player<'_>,
+        rehearser: Rehearser<'_>,
         source: &Cluster,
-        topics: (&[&str], &[&str]),
+        topics: TopicNames<'_>,
     ) -> Result<(), Denied> {
-        let Player { config, direct } = player;
+        let Rehearser { config, direct } = rehearser;
         self.problems.extend(check_coordinator(&direct.claims.cluster).await.err());
         let scratch = direct.scratch().await?;
-        let groups = needs::group(config, (source, direct), topics).await?;
-        let playing = groups.iter().map(|(need, _)| player.play(&scratch, need)).collect();
+        let groups = needs::group(config, source, direct, topics).await?;
+        let playing = groups.iter().map(|(need, _)| rehearser.play(&scratch, need)).collect();
         let (results, mut kept): (Vec<_>, Vec<_>) =
             concurrently(PLAYING_MAX, playing).await.into_iter().unzip();
         kept.push(scratch.close(0).await.err());
         let (mut notes, mut problems, mut steps) =
-            (Sentences::default(), Sentences::default(), BTreeSet::new());
+            (TopicMessages::default(), TopicMessages::default(), BTreeSet::new());
         for ((_, topics), result) in groups.iter().zip(results) {
             for topic in topics {
                 let checked = match &result {
@@ -105,13 +107,13 @@ impl Rehearsal {
                             notes.add(topic, &[format!("the copy cannot pass a record of more than {limit} bytes, which the source allows; only its first records were checked")]);
                         }
                         problems.add(topic, &found.problems);
-                        check_records((source, direct), topic, found).await
+                        check_records(source, direct, topic, found).await
                     }
-                    Err(Denied::Passing(text)) => Err(PartitionError::Fatal(FatalError {
-                        remedy: "Remove the cause at the target, and repeat the command.",
-                        ..FatalError::failed(format!("a step has failed on a scratch topic: {text}"))
-                    })),
-                    Err(denied) => Err(PartitionError::Retriable(denied.to_string().into())),
+                    Err(Denied::Passing(text)) => Err(PartitionError::failed(
+                        format!("a step has failed on a scratch topic: {text}"),
+                        "Remove the cause at the target, and repeat the command.",
+                    )),
+                    Err(denied) => Err(PartitionError::retriable(denied.to_string())),
                 };
                 match checked {
                     Ok(()) => {}
@@ -139,7 +141,7 @@ impl Rehearsal {
     }
 }
 
-impl Sentences {
+impl TopicMessages {
     fn add(&mut self, topic: &Selected, texts: &[String]) {
         for text in texts {
             self.0.entry(text.clone()).or_default().insert(topic.info.name.clone());
@@ -168,7 +170,8 @@ async fn check_coordinator(target: &Cluster) -> Result<(), String> {
 
 /// Repeats the checks of the dry run for the records of a topic, if the target can do less than they have assumed.
 async fn check_records(
-    (source, direct): (&Cluster, &Direct),
+    source: &Cluster,
+    direct: &DirectTarget,
     topic: &Selected,
     found: &Findings,
 ) -> Result<(), PartitionError> {
@@ -176,7 +179,7 @@ async fn check_records(
         start: assumed.start && found.fillable.start,
         gaps: assumed.gaps && found.fillable.gaps,
     };
-    let is_as_assumed = |assumed: Fillable| !found.lacks_means && within(assumed) == assumed;
+    let is_as_assumed = |assumed: Fillable| !found.lacks_gap_method && within(assumed) == assumed;
     let oldest = now_ms().saturating_sub(found.age_max_ms);
     if oldest <= 0
         && !may_be_too_large(topic, found)
@@ -186,12 +189,13 @@ async fn check_records(
         return Ok(());
     }
     let mut planned = topic.planned();
-    planned.partitions = partitions::of((source, &direct.claims.cluster), &topic.info, &planned).await?;
+    planned.partitions =
+        partitions::of(Both { source, target: &direct.claims.cluster }, &topic.info, &planned).await?;
     let needs_start = planned.partitions.iter().any(|one| one.source_start > one.end.max(0));
     if let Some(fatal) = found.no_start.clone().filter(|_| needs_start) {
         return Err(PartitionError::Fatal(fatal));
     } else if oldest > 0 {
-        check_age(source, &planned, (oldest, found.age_max_ms)).await?;
+        check_age(source, &planned, oldest, found).await?;
     }
     if may_be_too_large(topic, found) {
         check_sizes(source, &planned, found.bytes_max).await?;
@@ -200,8 +204,11 @@ async fn check_records(
         permissions::denied(&direct.claims, &planned.target_topic, false).await.map_err(of_target)?;
     let assumed = Fillable::assumed(&topic.configs, &denied);
     if !is_as_assumed(assumed) {
-        let allowed = Allowed { means: found.means.clone(), missing: Vec::new(), refusal: None };
-        allowed.check_gaps_with((source, direct), &mut planned, (&topic.configs, within(assumed))).await?;
+        let allowed =
+            TargetAbilities { gap_method: found.gap_method.clone(), missing: Vec::new(), refusal: None };
+        allowed
+            .check_gaps(source, direct, &planned, &topic.configs, within(assumed), &mut Vec::new())
+            .await?;
     }
     Ok(())
 }
@@ -232,7 +239,7 @@ async fn check_sizes(source: &Cluster, planned: &PlannedTopic, limit: usize) -> 
                     "the batch at offset {offset} of {partition} has a record above the copy's limit of {limit} bytes"
                 );
                 let remedy = "Choose a higher max.message.bytes if the target allows one, or leave the topic out with --exclude.";
-                return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }));
+                return Err(PartitionError::failed(reason, remedy));
             }
             read = read.saturating_add(bytes);
         }
@@ -244,16 +251,18 @@ async fn check_sizes(source: &Cluster, planned: &PlannedTopic, limit: usize) -> 
 async fn check_age(
     source: &Cluster,
     planned: &PlannedTopic,
-    (oldest, limit): (i64, i64),
+    oldest: i64,
+    found: &Findings,
 ) -> Result<(), PartitionError> {
     for one in &planned.partitions {
         let partition = Partition { topic: planned.topic.clone(), index: one.partition };
         let first = question(Side::Source, source.list_offset(&partition, At::Time(0), false)).await?;
         if first.is_some_and(|first| first.offset >= one.end && (0..oldest).contains(&first.timestamp)) {
+            let limit = found.age_max_ms;
             let reason =
                 format!("the target refuses records that are older than {limit} ms, and the source has some");
             let remedy = "Let the target allow a higher message.timestamp.before.max.ms, or leave the topic out with --exclude.";
-            return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) }));
+            return Err(PartitionError::failed(reason, remedy));
         }
     }
     Ok(())

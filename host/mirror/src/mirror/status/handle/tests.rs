@@ -3,7 +3,7 @@
 
 use tokio::sync::broadcast;
 
-use super::super::StatusRegistry;
+use super::super::{NoteKind, StatusRegistry};
 use super::*;
 
 fn place() -> (StatusRegistry, broadcast::Receiver<Event>, Arc<StatusHandle>) {
@@ -137,7 +137,7 @@ fn a_note_is_made_once_and_taken_back() {
     registry.note("t", "setting a");
     registry.note("t", "setting a");
     registry.note("u", "setting a");
-    registry.forget_notes("t", "setting ");
+    registry.set_notes("t", NoteKind::Lasting, None);
     assert_eq!(registry.snapshot().notes.len(), 1);
     registry.close();
     assert_eq!(std::iter::from_fn(|| events.try_recv().ok()).count(), 2);

@@ -37,7 +37,7 @@ pub(super) struct Check<'a> {
 
 /// The knowledge that a check has gained, even if it has failed.
 #[derive(Default)]
-pub(super) struct Learned {
+pub(super) struct CheckFindings {
     /// The hash of the source's configs.
     pub(super) source_digest: Option<u64>,
     /// The configs of a copy that belongs to the topic.
@@ -55,9 +55,7 @@ impl Check<'_> {
         let source =
             self.facts.source.as_ref().map_err(|error| PartitionError::of_cluster(Side::Source, error))?;
         if configs::is_protected(source) {
-            return Err(PartitionError::Retriable(
-                "source: the topic is a copy, and no host leads it".to_owned().into(),
-            ));
+            return Err(PartitionError::retriable("source: the topic is a copy, and no host leads it"));
         }
         Ok(source)
     }
@@ -80,7 +78,7 @@ impl Check<'_> {
     pub(super) async fn run(
         &self,
         context: &MirrorContext,
-        learned: &mut Learned,
+        learned: &mut CheckFindings,
     ) -> Result<(), PartitionError> {
         let (topic_sync, topic, Facts { info, cluster, .. }) =
             (context.topic_sync(), &self.topic, &self.facts);
@@ -110,7 +108,7 @@ impl Check<'_> {
         if !is_copy(&copy) {
             // The tasks of the partitions decide whether this is permanent.
             let reason = format!("target: the topic {} is currently no copy", topic.copy);
-            return Err(PartitionError::Retriable(reason.into()));
+            return Err(PartitionError::retriable(reason));
         }
         topic_sync.check_wanted(topic, &copy)?;
         topic.learn_copy(&copy);

@@ -6,7 +6,7 @@ use futures_util::stream::{self, StreamExt as _};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterError, TopicInfo};
 
-use super::follow::{Check, Facts, Learned};
+use super::follow::{Check, CheckFindings, Facts};
 use super::{AT_ONCE_MAX, Known, Report, Stage, Topics};
 use crate::mirror::context::MirrorContext;
 use crate::mirror::partition_error::{FatalError, PartitionError};
@@ -17,7 +17,7 @@ use crate::mirror::topic::Topic;
 const PARTITIONS_MAX: i32 = 100_000;
 
 /// A check that has ended.
-type Checked<'a> = (Check<'a>, Learned, Result<(), PartitionError>);
+type Checked<'a> = (Check<'a>, CheckFindings, Result<(), PartitionError>);
 
 impl Topics {
     /// Manages these topics.
@@ -163,7 +163,7 @@ fn run<'a>(
     created: Result<(), PartitionError>,
 ) -> BoxFuture<'a, Checked<'a>> {
     Box::pin(async move {
-        let mut learned = Learned::default();
+        let mut learned = CheckFindings::default();
         let result = if created.is_ok() { check.run(context, &mut learned).await } else { created };
         let is_waiting = matches!(result, Err(PartitionError::Retriable(_)))
             && check.may_create(context)

@@ -5,13 +5,14 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{At, Partition, Permit as _, TopicInfo, TopicSettings, Topics};
 use verbatim_protocol::topic_properties::REWRITE;
 
-use super::{Direct, of_target};
+use super::{DirectTarget, of_target};
 use crate::concurrently;
 use crate::configs::{is_copy, is_same, overrides};
 use crate::direct::held::{is_about_timestamps, is_held};
 use crate::direct::mandate::changed;
 use crate::direct::records::{Checkpoint, Claim, CopyState, HeldConfigs, Origin, Stage, Unstored};
 use crate::direct::{Copies, Described};
+use crate::inventory::ReasonCode;
 use crate::mirror::config::OnDataLost;
 use crate::mirror::overlap::{Candidate, Overlap};
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
@@ -19,6 +20,7 @@ use crate::mirror::peek::{offset, question};
 use crate::mirror::state::State;
 use crate::mirror::target::topic_sync::{count, refused};
 use crate::mirror::topic::Topic;
+use crate::verify::Both;
 
 /// Number of partitions whose ends are requested at the same time, and of those that are compared completely.
 const ASKING_MAX: usize = 64;
@@ -27,13 +29,14 @@ const COMPARING_MAX: usize = 8;
 /// An existing topic with the checkpoint of each partition.
 type Continued = (Origin, Vec<Checkpoint>);
 
-impl Direct {
+impl DirectTarget {
     /// Claims the topic `found` for a source with this number of partitions, unless it is claimed. Returns whether it
     /// existed before any mirror, if it was not claimed. A dry run only checks.
     pub(in crate::mirror) fn claim<'a>(
         &'a self,
         topic: &'a Topic,
-        (found, partitions): (&'a TopicInfo, i32),
+        found: &'a TopicInfo,
+        partitions: i32,
         is_dry: bool,
     ) -> BoxFuture<'a, Result<Option<bool>, PartitionError>> {
         Box::pin(async move {
@@ -49,7 +52,7 @@ impl Direct {
             let is_new = is_ours && self.is_empty(found).await?;
             let continued = match is_new {
                 true => Ok(None),
-                false => self.prefixes(topic, (found, &real), partitions).await.map(Some),
+                false => self.prefixes(topic, found, &real, partitions).await.map(Some),
             };
             // Another mirror may have claimed it meanwhile, and written to it.
             if self.is_claimed(topic, found).await? {
@@ -58,7 +61,7 @@ impl Direct {
             let continued = continued?;
             self.check_properties(&self.own_properties(&real))?;
             if !is_dry {
-                self.store_claim(topic, (found, &state), &real, continued).await?;
+                self.store_claim(topic, found, &state, &real, continued).await?;
             }
             Ok(Some(!is_new))
         })
@@ -103,7 +106,7 @@ impl Direct {
             concurrently(ASKING_MAX, asked).await.into_iter().collect();
         // The brokers learn of a new topic one after the other.
         let ends = ends.map_err(|partition_error| match partition_error {
-            PartitionError::Fatal(fatal) => PartitionError::Retriable(fatal.reason.into()),
+            PartitionError::Fatal(fatal) => PartitionError::retriable(fatal.reason),
             partition_error => partition_error,
         });
         Ok(ends?.iter().all(|end| *end == 0))
@@ -113,7 +116,8 @@ impl Direct {
     async fn prefixes(
         &self,
         topic: &Topic,
-        (found, real): (&TopicInfo, &TopicSettings),
+        found: &TopicInfo,
+        real: &TopicSettings,
         theirs: i32,
     ) -> Result<Continued, PartitionError> {
         if is_copy(real) {
@@ -126,17 +130,15 @@ impl Direct {
             let remedy = "If it is empty or has the source's first records, add --continue-existing. Otherwise, give the copy \
                 another name (--rename), or delete the topic once its records are saved.";
             let reason = format!("the target already has a topic {}, which is not a direct copy", topic.copy);
-            return Err(PartitionError::Fatal(FatalError { remedy, ..FatalError::not_exact(reason) }));
+            let code = Some(ReasonCode::NameUnavailable);
+            return Err(PartitionError::Fatal(FatalError { remedy, code, ..FatalError::not_exact(reason) }));
         }
         if topic.is_copy() {
             let reason = format!(
                 "the source's topic {} is a copy itself, so continuing {} could close a loop of mirrors",
                 topic.name, topic.copy
             );
-            return Err(PartitionError::Fatal(FatalError {
-                remedy: "Promote the source's topic first.",
-                ..FatalError::failed(reason)
-            }));
+            return Err(PartitionError::failed(reason, "Promote the source's topic first."));
         } else if count(found) > theirs {
             return Err(no_prefix(
                 &topic.copy,
@@ -147,7 +149,7 @@ impl Direct {
         let ends = successor.as_ref().and_then(|source| source.promoted_at.as_deref());
         let compared = found.partitions.iter().enumerate().map(|(place, info)| {
             let candidate = Candidate {
-                clusters: (&self.source, &self.claims.cluster),
+                clusters: Both { source: &self.source, target: &self.claims.cluster },
                 rename: &self.rename,
                 partition: Partition { topic: topic.name.clone(), index: info.index },
                 is_compacted: topic.tombstone_retention().is_some(),
@@ -220,7 +222,8 @@ impl Direct {
     async fn store_claim(
         &self,
         topic: &Topic,
-        (found, state): (&TopicInfo, &CopyState),
+        found: &TopicInfo,
+        state: &CopyState,
         real: &TopicSettings,
         continued: Option<Continued>,
     ) -> Result<(), PartitionError> {
@@ -279,5 +282,6 @@ impl Direct {
 fn no_prefix(name: &str, why: &str) -> PartitionError {
     let remedy = "Give the copy another name (--rename), or delete the topic once its records are saved. The topic was not changed.";
     let reason = format!("the target's {name} is not a prefix of the source: {why}");
-    PartitionError::Fatal(FatalError { state: State::Diverged, remedy, ..FatalError::failed(reason) })
+    let code = Some(ReasonCode::NameUnavailable);
+    PartitionError::Fatal(FatalError { state: State::Diverged, remedy, code, ..FatalError::failed(reason) })
 }

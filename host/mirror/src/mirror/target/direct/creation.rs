@@ -1,7 +1,7 @@
 //! Creates the topics of direct copies. They get their final configs at once, because some targets never change any.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
@@ -9,10 +9,9 @@ use verbatim_client::cluster::{ClusterError, Permit as _, Setting, TopicSettings
 use verbatim_protocol::messages::create_topics_request::CreatableTopic;
 use verbatim_protocol::topic_properties::PREFIX;
 
-use super::Direct;
-use crate::concurrently;
+use super::DirectTarget;
 use crate::configs::{self, AtTarget, is_same, shapes_records};
-use crate::direct::configuring::{Cause, Unmet};
+use crate::direct::configuring::{Cause, UnappliedChange};
 use crate::direct::records::Stage;
 use crate::direct::scratch::{self, Template};
 use crate::direct::{Copies, held};
@@ -20,6 +19,7 @@ use crate::mirror::config::MirrorConfig;
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::target::admin::NewCopy;
 use crate::requests::{self, Created, Denied, incomplete};
+use crate::{concurrently, lock};
 
 /// Number of topics whose configs are validated at the same time.
 const CHECKING_MAX: usize = 32;
@@ -32,7 +32,7 @@ struct Planned<'a> {
     defaults: TopicSettings,
     overrides: BTreeMap<String, String>,
     /// The configs that it would not get.
-    unmet: Vec<Unmet>,
+    unmet: Vec<UnappliedChange>,
 }
 
 /// The results of a dry run's validations.
@@ -40,10 +40,10 @@ struct Planned<'a> {
 pub(super) struct Validated {
     /// The most partitions that the target has accepted for a topic.
     partitions: i32,
-    unmet: BTreeMap<String, Vec<Unmet>>,
+    unmet: BTreeMap<String, Vec<UnappliedChange>>,
 }
 
-impl Direct {
+impl DirectTarget {
     pub(in crate::mirror::target) fn create_topics<'a>(
         &'a self,
         new: &'a [NewCopy<'a>],
@@ -78,7 +78,7 @@ impl Direct {
     }
 
     /// Returns the reason why the copy in a dry run would be created without a config.
-    pub(in crate::mirror) fn not_created(&self, topic: &str, config: &str) -> Option<Unmet> {
+    pub(in crate::mirror) fn not_created(&self, topic: &str, config: &str) -> Option<UnappliedChange> {
         self.validated().unmet.get(topic)?.iter().find(|one| one.change.0 == config).cloned()
     }
 
@@ -171,7 +171,7 @@ impl Direct {
             copied.partition(|(name, _)| defaults.all.is_empty() || defaults.all.contains_key(name));
         let unmet = unknown
             .into_iter()
-            .map(|(name, value)| Unmet::new(&(name, Some(value)), Cause::NotStored, &defaults));
+            .map(|(name, value)| UnappliedChange::new(&(name, Some(value)), Cause::NotStored, &defaults));
         let chosen = self.wanted.clone().into_iter().filter(|(name, _)| !is_own(name, &defaults));
         let mut planned = Planned {
             new,
@@ -213,7 +213,9 @@ impl Direct {
         for (name, value) in configs::overrides(&shown) {
             let asked = planned.overrides.get(&name).filter(|asked| !is_same(asked, &value));
             planned.unmet.extend(
-                asked.map(|asked| Unmet::new(&(name, Some(asked.clone())), Cause::NotStored, &shown)),
+                asked.map(|asked| {
+                    UnappliedChange::new(&(name, Some(asked.clone())), Cause::NotStored, &shown)
+                }),
             );
         }
         Ok(planned)
@@ -234,7 +236,11 @@ impl Direct {
             match self.validate(planned.creatable(1)).await {
                 Err(denied @ Denied::Refused { .. }) => {
                     let value = planned.overrides.remove(&name);
-                    planned.unmet.push(Unmet::new(&(name, value), Cause::Refused(denied), &planned.defaults));
+                    planned.unmet.push(UnappliedChange::new(
+                        &(name, value),
+                        Cause::Refused(denied),
+                        &planned.defaults,
+                    ));
                 }
                 checked => shown = checked?,
             }
@@ -257,7 +263,7 @@ impl Direct {
     }
 
     fn validated(&self) -> MutexGuard<'_, Validated> {
-        self.validated.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.validated)
     }
 
     /// Returns the chosen configs that a topic with these configs cannot store.

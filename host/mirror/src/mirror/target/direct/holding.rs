@@ -1,20 +1,21 @@
 //! Gives copies the configs that they need until their promotion, also after someone else has changed them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterError, Permit as _};
 
-use super::{Direct, of_target, retriable};
+use super::{DirectTarget, of_target, retriable};
 use crate::configs::overrides;
 use crate::direct::configuring::{Cause, Configuring};
-use crate::direct::held::{Held, TIMESTAMP_TYPE, restamps};
+use crate::direct::held::{ConfiguredCopy, TIMESTAMP_TYPE, restamps};
 use crate::direct::housekeeping::Cleaner;
 use crate::direct::records::{Fillers, Stage};
-use crate::mirror::partition_error::{FatalError, PartitionError};
+use crate::lock;
+use crate::mirror::partition_error::PartitionError;
 use crate::mirror::topic::Topic;
 
 /// The time within which a broker's logs apply a config that it reports.
@@ -24,14 +25,14 @@ const RESTORED_MAX: usize = 3;
 
 /// The knowledge by which a mirror notices the changes of others.
 #[derive(Debug, Default)]
-pub(super) struct Watched {
+pub(super) struct ConfigWatch {
     /// The overrides of the copies that have not changed since this mirror held them.
     overrides: BTreeMap<String, BTreeMap<String, String>>,
     /// The last time at which a copy had `LogAppendTime`.
     restamping: Option<Instant>,
 }
 
-impl Direct {
+impl DirectTarget {
     /// Gives a topic the configs of a copy, as far as the target allows, and tells its partitions the result.
     pub(in crate::mirror) fn hold<'a>(
         &'a self,
@@ -53,7 +54,7 @@ impl Direct {
             let was_restamping = restamps(&real);
             let note_restamping = || was_restamping.then(|| self.watched().restamping = Some(Instant::now()));
             note_restamping();
-            let mut copy = Configuring::copy((claims, &self.ignored), &state, real);
+            let mut copy = Configuring::copy(claims, &self.ignored, &state, real);
             let unmet = copy.hold(&configs, &fillers).await.map_err(retriable)?;
             note_restamping();
             unmet
@@ -65,7 +66,7 @@ impl Direct {
                     .any(|one| one.change.0 == TIMESTAMP_TYPE && matches!(one.cause, Cause::Refused(_)));
                 return Err(restamping(topic, is_refused));
             }
-            let held = Held::new(state.claim.clone(), &configs, &copy.real);
+            let held = ConfiguredCopy::new(state.claim.clone(), &configs, &copy.real);
             self.check_properties(&held.properties)?;
             self.config.admission().inspect(|admission| admission.follow(&topic.copy, &held.properties));
             self.watched().overrides.insert(topic.copy.clone(), overrides(&copy.real));
@@ -80,7 +81,7 @@ impl Direct {
         topic: &Topic,
         leader: i32,
     ) -> Result<(), PartitionError> {
-        if topic.held().is_none_or(|held| !held.may_restamp) {
+        if topic.configured().is_none_or(|held| !held.may_restamp) {
             return Ok(());
         }
         for _ in 0..RESTORED_MAX {
@@ -121,18 +122,16 @@ impl Direct {
         self.watched().overrides.contains_key(topic)
     }
 
-    fn watched(&self) -> MutexGuard<'_, Watched> {
-        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+    fn watched(&self) -> MutexGuard<'_, ConfigWatch> {
+        lock(&self.watched)
     }
 }
 
 fn restamping(topic: &Topic, is_refused: bool) -> PartitionError {
     let reason = format!("the target's topic {} would replace the timestamps of records", topic.copy);
     if !is_refused {
-        return PartitionError::Retriable(
-            format!("{reason}: it does not keep {TIMESTAMP_TYPE}=CreateTime").into(),
-        );
+        return PartitionError::retriable(format!("{reason}: it does not keep {TIMESTAMP_TYPE}=CreateTime"));
     }
     let remedy = "Set message.timestamp.type=CreateTime on it, or grant this user AlterConfigs on it.";
-    PartitionError::Fatal(FatalError { remedy, ..FatalError::failed(reason) })
+    PartitionError::failed(reason, remedy)
 }

@@ -9,9 +9,9 @@ use uuid::Uuid;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Partition, TopicSettings};
 
-use super::{Direct, of_target, retriable};
+use super::{DirectTarget, of_target, retriable};
 use crate::configs::{Change, is_same, overrides};
-use crate::direct::configuring::{Cause, Configuring, Unmet};
+use crate::direct::configuring::{Cause, Configuring, UnappliedChange};
 use crate::direct::held::{CLEANUP_POLICY, is_for_cleaning};
 use crate::direct::mandate::changed;
 use crate::direct::records::{Claim, CopyState, Fillers, HeldConfigs, Stage, Unstored};
@@ -29,22 +29,24 @@ type Question = (Vec<Change>, Option<String>);
 /// The results so far. Locked during a trial.
 #[derive(Debug, Default)]
 pub(super) struct Trials {
-    finals: BTreeMap<Question, Option<Unmet>>,
+    finals: BTreeMap<Question, Option<UnappliedChange>>,
     cleaning: BTreeMap<Question, bool>,
     cleaning_by_copy: BTreeMap<Uuid, bool>,
 }
 
-impl Direct {
+impl DirectTarget {
     /// Checks that a copy with the configs `real` can get these values at its promotion.
     pub(super) async fn check_finals(
         &self,
-        (claim, configs, real): (&Claim, &HeldConfigs, &TopicSettings),
+        claim: &Claim,
+        configs: &HeldConfigs,
+        real: &TopicSettings,
         mut changes: Vec<Change>,
     ) -> Result<(), Denied> {
         // The copy keeps the final value that it has, not the held one.
         let refusal = |change: &Change, cause| {
             let shown = configs.value(&change.0).map(str::to_owned);
-            Err(Denied::Unsupported(Unmet { change: change.clone(), cause, shown }.explained()))
+            Err(Denied::Unsupported(UnappliedChange { change: change.clone(), cause, shown }.explained()))
         };
         changes.retain(|change| configs.has_effect(change, real));
         match (self.claims.validate_steps(&claim.topic, real, &changes).await, changes.as_slice()) {
@@ -65,7 +67,7 @@ impl Direct {
                 .as_deref()
                 .is_some_and(|value| !configs.value(name).is_some_and(|known| is_same(known, value)))
         });
-        match self.try_finals((&claim.topic, real), changes).await {
+        match self.try_finals(&claim.topic, real, changes).await {
             Some(unmet) => {
                 let kept = configs.value(&unmet.change.0);
                 Err(Denied::Unsupported(unmet.keeping(kept).explained()))
@@ -75,17 +77,22 @@ impl Direct {
     }
 
     /// Returns a change that a scratch topic does not get. Without one, only the promotion can find out.
-    async fn try_finals(&self, copy: (&str, &TopicSettings), changes: Vec<Change>) -> Option<Unmet> {
+    async fn try_finals(
+        &self,
+        copy: &str,
+        real: &TopicSettings,
+        changes: Vec<Change>,
+    ) -> Option<UnappliedChange> {
         if changes.is_empty() {
             return None;
         }
-        let (mut trials, question) = (self.trials.lock().await, question(changes, copy.1));
+        let (mut trials, question) = (self.trials.lock().await, question(changes, real));
         if let Some(known) = trials.finals.get(&question) {
             return known.clone();
         }
         let changes = &question.0;
         let unmet = self
-            .on_scratch(copy, |mut topic| Box::pin(async move { topic.apply(changes.clone()).await }))
+            .on_scratch(copy, real, |mut topic| Box::pin(async move { topic.apply(changes.clone()).await }))
             .await?;
         trials.finals.entry(question).or_insert(unmet.into_iter().find(|one| !one.is_same_value())).clone()
     }
@@ -115,7 +122,7 @@ impl Direct {
                 (Err(_), _) => false,
                 (Ok(()), Some(known)) => known,
                 (Ok(()), None) => {
-                    let found = self.try_cleaning((topic, &state), &configs, real).await?;
+                    let found = self.try_cleaning(topic, &state, &configs, real).await?;
                     *trials.cleaning.entry(question).or_insert(found)
                 }
             };
@@ -126,11 +133,12 @@ impl Direct {
     /// Tries them on a scratch topic, or else on the copy, where other partitions may begin needless segments meanwhile.
     async fn try_cleaning(
         &self,
-        (topic, state): (&Topic, &Arc<CopyState>),
+        topic: &Topic,
+        state: &Arc<CopyState>,
         configs: &HeldConfigs,
         real: TopicSettings,
     ) -> Result<bool, PartitionError> {
-        let tried = self.on_scratch((&topic.copy, &real), |mut scratch| {
+        let tried = self.on_scratch(&topic.copy, &real, |mut scratch| {
             Box::pin(async move { self.try_fillers(&mut scratch, configs).await })
         });
         let result = match tried.await {
@@ -139,8 +147,7 @@ impl Direct {
             None => {
                 let turn = topic.changing.lock().await;
                 topic.doubt_held();
-                let tried =
-                    Configuring::copy((&self.claims, &self.ignored), state, real).clean(configs).await;
+                let tried = Configuring::copy(&self.claims, &self.ignored, state, real).clean(configs).await;
                 drop(turn);
                 self.hold(topic).await?;
                 sleep(SPREADING).await;
@@ -170,7 +177,8 @@ impl Direct {
     /// Does some work on a scratch topic that is like this copy, if there can be one.
     async fn on_scratch<'a, T>(
         &'a self,
-        (copy, real): (&str, &TopicSettings),
+        copy: &str,
+        real: &TopicSettings,
         work: impl Fn(Configuring<'a>) -> BoxFuture<'a, Result<T, Denied>>,
     ) -> Option<T> {
         let log = |denied: &Denied| tracing::debug!(topic = copy, %denied, "configs are not tried on a scratch topic");

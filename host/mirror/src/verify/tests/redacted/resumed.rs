@@ -9,7 +9,7 @@ use verbatim_sim::Random;
 
 use super::super::super::aborted::Aborted;
 use super::super::super::compare::{Comparison, Step};
-use super::super::super::logs::Standing;
+use super::super::super::logs::LogStatus;
 use super::super::super::options::Options;
 use super::super::super::report::{Both, Bounds, PartitionReport, Verdict};
 use super::super::super::state::{Saved, Store};
@@ -51,7 +51,7 @@ fn options(state: &Path, allow_redacted: bool) -> Options {
 
 fn planned(rewriting_by: Option<&str>) -> Planned {
     let bounds = Bounds { start: 0, end: 9, last_stable_offset: 9 };
-    let standing = Standing { topic_id: uuid::Uuid::nil(), leader_epoch: 0, bounds };
+    let standing = LogStatus { topic_id: uuid::Uuid::nil(), leader_epoch: 0, bounds };
     Planned {
         partition: Partition { topic: "t".to_owned(), index: 0 },
         stood: Both { source: standing, target: standing },

@@ -8,11 +8,11 @@ use verbatim_client::fetch::{RateLimiter, Stop};
 use super::super::super::types::PlannedPartition;
 use super::Estimate;
 use crate::committed::{Batch, Scan};
+use crate::direct::gap_method::{Gaps, MethodRefusal};
 use crate::direct::housekeeping::Cleaner;
-use crate::direct::means::Gaps;
 use crate::mirror::audit::stable;
+use crate::mirror::gap_scan::{EXCLUDE, GapScan};
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
-use crate::mirror::survey::{EXCLUDE, Survey};
 
 /// The number of offsets whose reading takes a noticeable time.
 const ANNOUNCED_FROM: i64 = 1_000_000;
@@ -20,10 +20,10 @@ const WITHOUT_TRANSACTIONS: &str = "No permission changes this. Exclude the topi
 const MORE_RECORDS: &str =
     "Produce two records with new keys to this partition, or exclude the topic (--exclude).";
 
-/// The fillers that a target can remove from a topic, and the reasons why it has no other means.
+/// The fillers that a target can remove from a topic, and the reasons why it has no other method.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Target<'a> {
-    pub(super) reasons: &'a str,
+    pub(super) reasons: &'a MethodRefusal,
     pub(super) may_delete: bool,
     pub(super) cleaner: Cleaner,
 }
@@ -40,7 +40,8 @@ enum Obstacle {
 
 /// Returns the gaps in the part of a partition that remains to be copied. Fails at the first one that cannot get fillers.
 pub(super) async fn read(
-    (source, pace): (&Cluster, &RateLimiter),
+    source: &Cluster,
+    pace: &RateLimiter,
     topic: &str,
     planned: &PlannedPartition,
     target: Target<'_>,
@@ -58,11 +59,11 @@ pub(super) async fn read(
         } else if log.start > copied && !target.may_delete {
             break Err(Obstacle::Start(log.start));
         }
-        let stop =
-            match scan((source, pace), &partition, copied.max(log.start)..log.end, target.cleaner).await {
-                Ok(found) => break found,
-                Err(stop) => stop,
-            };
+        let stop = match scan(source, pace, &partition, copied.max(log.start)..log.end, target.cleaner).await
+        {
+            Ok(found) => break found,
+            Err(stop) => stop,
+        };
         // The source may have deleted these offsets meanwhile.
         let earlier = std::mem::replace(&mut log, stable(Side::Source, source, &partition).await?);
         if log.start <= earlier.start {
@@ -77,40 +78,41 @@ pub(super) async fn read(
 }
 
 async fn scan(
-    (source, pace): (&Cluster, &RateLimiter),
+    source: &Cluster,
+    pace: &RateLimiter,
     partition: &Partition,
     range: Range<i64>,
     cleaner: Cleaner,
 ) -> Result<Result<Gaps, Obstacle>, Stop> {
-    let mut survey = Survey::new(range.start, (range.start > 0).then_some(0));
+    let mut gap_scan = GapScan::new(range.start, (range.start > 0).then_some(0));
     let mut scan = Scan::new(source, partition, range.clone());
     while let Some(batch) = scan.next().await? {
         pace.pay(batch.header.total_len().unwrap_or(0)).await;
-        if let Err(obstacle) = add(&mut survey, &batch, cleaner) {
+        if let Err(obstacle) = add(&mut gap_scan, &batch, cleaner) {
             return Ok(Err(obstacle));
         }
     }
-    let gaps = survey.gaps_until(range.end);
+    let gaps = gap_scan.gaps_until(range.end);
     Ok(match cleaner {
-        _ if gaps.offsets == survey.fillable(cleaner).gaps.offsets => Ok(gaps),
+        _ if gaps.offsets == gap_scan.fillable(cleaner).gaps.offsets => Ok(gaps),
         Cleaner::Disabled => Err(Obstacle::Gap(range.end)),
         _ => Err(Obstacle::LastGap),
     })
 }
 
-fn add(survey: &mut Survey, batch: &Batch, cleaner: Cleaner) -> Result<(), Obstacle> {
-    survey.add(batch);
-    if survey.has_transactions {
+fn add(gap_scan: &mut GapScan, batch: &Batch, cleaner: Cleaner) -> Result<(), Obstacle> {
+    gap_scan.add(batch);
+    if gap_scan.has_transactions {
         Err(Obstacle::Transaction(batch.header.base_offset))
-    } else if cleaner == Cleaner::Disabled && survey.cleaned().gaps.offsets > 0 {
-        Err(Obstacle::Gap(survey.cleaned().end.saturating_sub(1)))
+    } else if cleaner == Cleaner::Disabled && gap_scan.cleaned().gaps.offsets > 0 {
+        Err(Obstacle::Gap(gap_scan.cleaned().end.saturating_sub(1)))
     } else {
         Ok(())
     }
 }
 
 impl Obstacle {
-    fn error(self, index: i32, reasons: &str) -> PartitionError {
+    fn error(self, index: i32, reasons: &MethodRefusal) -> PartitionError {
         let (what, remedy) = match self {
             Self::Start(start) => (
                 format!(

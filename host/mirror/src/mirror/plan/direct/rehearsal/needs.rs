@@ -10,11 +10,18 @@ use crate::direct::held::is_held;
 use crate::direct::scratch::Template;
 use crate::mirror::config::MirrorConfig;
 use crate::mirror::plan::types::{PlannedCopy, PlannedTopic, Step};
-use crate::mirror::target::Direct;
+use crate::mirror::target::DirectTarget;
+
+/// The topics of a rehearsal: those that get a new copy, and those whose copy is continued.
+#[derive(Clone, Copy)]
+pub(super) struct TopicNames<'a> {
+    pub(super) new: &'a [&'a str],
+    pub(super) existing: &'a [&'a str],
+}
 
 /// All that decides the steps of a copy.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Need {
+pub(super) enum CopyProfile {
     /// A copy of a source with these configs and replicas.
     New(TopicSettings, Option<i16>),
     Existing {
@@ -36,15 +43,16 @@ pub(super) struct Selected {
 /// Reads both clusters, and returns each need with its topics.
 pub(super) async fn group(
     config: &MirrorConfig,
-    (source, direct): (&Cluster, &Direct),
-    (new, existing): (&[&str], &[&str]),
-) -> Result<Vec<(Need, Vec<Selected>)>, ClusterError> {
+    source: &Cluster,
+    direct: &DirectTarget,
+    TopicNames { new, existing }: TopicNames<'_>,
+) -> Result<Vec<(CopyProfile, Vec<Selected>)>, ClusterError> {
     let (all, target) = ([new, existing].concat(), &direct.claims.cluster);
     let (infos, mut sources) = (listed(source, &all).await?, configs::read(source, &all).await?);
     let (copies, mut real) = (listed(target, existing).await?, target.settings(None, existing).await?);
     let mut described =
         if copies.is_empty() { ByTopic::new() } else { direct.claims.configs(existing).await? };
-    let mut groups: Vec<(Need, Vec<Selected>)> = Vec::new();
+    let mut groups: Vec<(CopyProfile, Vec<Selected>)> = Vec::new();
     for (name, info) in infos {
         let take = |all: &mut ByTopic| {
             all.remove(&name).unwrap_or_else(|| Err(ClusterError::Unknown(format!("topic {name}"))))
@@ -57,13 +65,13 @@ pub(super) async fn group(
             let (described, replicas) = (take(&mut described)?, target.replication_factor(&name));
             let mut finals = TopicSettings::default();
             finals.all.extend(described.all.clone().into_iter().filter(|(name, _)| is_held(name)));
-            Need::Existing {
+            CopyProfile::Existing {
                 present: Template { replicas, overrides: overrides(&take(&mut real)?) },
                 finals,
-                changes: changes(config, &configs, (&described, replicas)),
+                changes: changes(config, &configs, configs::Topic { configs: &described, replicas }),
             }
         } else {
-            Need::New(configs.clone(), source.replication_factor(&name))
+            CopyProfile::New(configs.clone(), source.replication_factor(&name))
         };
         let topic = Selected { info, configs, copy };
         match groups.iter_mut().find(|(other, _)| *other == need) {
@@ -78,10 +86,10 @@ pub(super) async fn group(
 pub(super) fn changes(
     config: &MirrorConfig,
     source: &TopicSettings,
-    (copy, replicas): (&TopicSettings, Option<i16>),
+    copy: configs::Topic<'_>,
 ) -> Vec<Change> {
     let source = configs::Topic { configs: source, replicas: None };
-    configs::compare(source, configs::Topic { configs: copy, replicas }, config.target(Some(copy))).changes
+    configs::compare(source, copy, config.target(Some(copy.configs))).changes
 }
 
 async fn listed(cluster: &Cluster, names: &[&str]) -> Result<BTreeMap<String, TopicInfo>, ClusterError> {

@@ -3,17 +3,17 @@
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{Partition, TopicSettings};
 
-use super::needs::{self, Need};
-use crate::configs::{Change, is_essential, is_same, overrides};
-use crate::direct::configuring::{Cause, Configuring, Unmet};
-use crate::direct::held::{Held, is_held, restamps};
-use crate::direct::means::Means;
+use super::needs::{self, CopyProfile};
+use crate::configs::{self, Change, is_essential, is_same, overrides};
+use crate::direct::configuring::{Cause, Configuring, UnappliedChange};
+use crate::direct::gap_method::{GapMethod, MethodRefusal};
+use crate::direct::held::{ConfiguredCopy, is_held, restamps};
 use crate::direct::records::{Claim, HeldConfigs};
-use crate::direct::scratch::{Scratch, Tried};
+use crate::direct::scratch::{Scratch, ScratchResult};
 use crate::mirror::config::MirrorConfig;
 use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::plan::direct::gaps::Fillable;
-use crate::mirror::target::Direct;
+use crate::mirror::target::DirectTarget;
 use crate::requests::Denied;
 
 const RESTAMPS: &str =
@@ -40,9 +40,9 @@ pub(super) struct Findings {
     pub(super) steps: Vec<Step>,
     pub(super) notes: Vec<String>,
     pub(super) problems: Vec<String>,
-    pub(super) means: Result<Means, String>,
+    pub(super) gap_method: Result<GapMethod, MethodRefusal>,
     /// True if there are none, although a dry run finds some.
-    pub(super) lacks_means: bool,
+    pub(super) lacks_gap_method: bool,
     pub(super) fillable: Fillable,
     /// The reason why no copy can begin above offset 0.
     pub(super) no_start: Option<FatalError>,
@@ -53,9 +53,9 @@ pub(super) struct Findings {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Player<'a> {
+pub(super) struct Rehearser<'a> {
     pub(super) config: &'a MirrorConfig,
-    pub(super) direct: &'a Direct,
+    pub(super) direct: &'a DirectTarget,
 }
 
 impl Step {
@@ -64,20 +64,24 @@ impl Step {
             Self::Creation => "the creation",
             Self::Holding => "temporary configs",
             Self::Start => "the log start",
-            Self::Markers => Means::Markers.name(),
-            Self::Transactions => Means::Transactions.name(),
+            Self::Markers => GapMethod::Markers.name(),
+            Self::Transactions => GapMethod::Transactions.name(),
             Self::Fillers => "fillers",
             Self::Promotion => "final configs",
         }
     }
 }
 
-impl<'a> Player<'a> {
-    pub(super) fn play(self, scratch: &'a Scratch<'a>, need: &'a Need) -> BoxFuture<'a, Tried<Findings>> {
+impl<'a> Rehearser<'a> {
+    pub(super) fn play(
+        self,
+        scratch: &'a Scratch<'a>,
+        need: &'a CopyProfile,
+    ) -> BoxFuture<'a, ScratchResult<Findings>> {
         Box::pin(async move {
             let template = match need {
-                Need::Existing { present, .. } => present.clone(),
-                Need::New(source, replicas) => {
+                CopyProfile::Existing { present, .. } => present.clone(),
+                CopyProfile::New(source, replicas) => {
                     match self.direct.template(self.config, source, *replicas).await {
                         Ok(template) => template,
                         Err(denied) => return (Err(Denied::Unsupported(denied.to_string())), None),
@@ -92,13 +96,15 @@ impl<'a> Player<'a> {
     async fn steps(
         self,
         mut topic: Configuring<'a>,
-        need: &Need,
+        need: &CopyProfile,
         replicas: Option<i16>,
     ) -> Result<Findings, Denied> {
         let mut configs = self.direct.configs_of(&topic.real, true);
         let changes = match need {
-            Need::New(source, _) => needs::changes(self.config, source, (&topic.real, replicas)),
-            Need::Existing { finals, changes, .. } => {
+            CopyProfile::New(source, _) => {
+                needs::changes(self.config, source, configs::Topic { configs: &topic.real, replicas })
+            }
+            CopyProfile::Existing { finals, changes, .. } => {
                 configs.overrides = overrides(finals);
                 changes.clone()
             }
@@ -110,7 +116,7 @@ impl<'a> Player<'a> {
         topic.hold(&configs, &[]).await?;
         let mut found = self.fill(&mut topic, &configs).await?;
         unmet.extend(topic.promote(&configs).await?);
-        if let Need::Existing { finals, .. } = need {
+        if let CopyProfile::Existing { finals, .. } = need {
             // With --target-config, an existing copy keeps the value that it has.
             for one in
                 unmet.iter_mut().filter(|one| is_essential(&one.change.0) && later.contains(&one.change))
@@ -119,7 +125,7 @@ impl<'a> Player<'a> {
             }
         }
         unmet.iter().for_each(|one| found.judge(one, &changes));
-        if matches!(need, Need::New(..)) {
+        if matches!(need, CopyProfile::New(..)) {
             let ignored = self
                 .ignored_choices(&topic.real)
                 .filter(|one| unmet.iter().all(|other| other.change != one.change));
@@ -132,27 +138,27 @@ impl<'a> Player<'a> {
     /// Uses each method for gaps on a topic with the held configs.
     async fn fill(self, topic: &mut Configuring<'a>, configs: &HeldConfigs) -> Result<Findings, Denied> {
         let (direct, partition) = (self.direct, Partition { topic: topic.topic.clone(), index: 0 });
-        let held = Held::new(Claim::owner(topic.topic.clone()), configs, &topic.real);
-        let means = direct.probe_marks(&partition).await?;
+        let configured = ConfiguredCopy::new(Claim::owner(topic.topic.clone()), configs, &topic.real);
+        let gap_method = direct.probe_marks(&partition).await?;
         let mut found = Findings {
             steps: vec![Step::Creation],
-            notes: Vec::from_iter(held.has_retention.then(|| RETENTION.to_owned())),
+            notes: Vec::from_iter(configured.has_retention.then(|| RETENTION.to_owned())),
             problems: Vec::new(),
-            lacks_means: means.is_err() && direct.means(true).await?.is_ok(),
-            means: means.clone(),
+            lacks_gap_method: gap_method.is_err() && direct.gap_method(true).await?.is_ok(),
+            gap_method: gap_method.clone(),
             fillable: Fillable { start: true, gaps: true },
             no_start: None,
-            age_max_ms: held.age_max_ms,
-            bytes_max: held.pass_max,
+            age_max_ms: configured.age_max_ms,
+            bytes_max: configured.pass_max,
         };
         if restamps(&topic.real) {
             found.problems.push(RESTAMPS.to_owned());
             return Ok(found);
         }
         found.steps.push(Step::Holding);
-        let step = if means == Ok(Means::Markers) { Step::Markers } else { Step::Transactions };
-        found.note(step, means.map(drop), "the copy stops at a gap that needs transaction markers");
-        let start = match held.may_delete {
+        let step = if gap_method == Ok(GapMethod::Markers) { Step::Markers } else { Step::Transactions };
+        found.note(step, gap_method.map(drop), "the copy stops at a gap that needs transaction markers");
+        let start = match configured.may_delete {
             true => direct.probe_start(&partition).await,
             false => Ok(Err("the target keeps cleanup.policy=compact".to_owned())),
         };
@@ -173,19 +179,20 @@ impl<'a> Player<'a> {
     }
 
     /// Returns the values of `--target-config` that a promoted topic does not have.
-    fn ignored_choices(self, real: &TopicSettings) -> impl Iterator<Item = Unmet> {
+    fn ignored_choices(self, real: &TopicSettings) -> impl Iterator<Item = UnappliedChange> {
         self.config.target_config.iter().filter_map(|(name, value)| {
             let (value, shown) = (value.trim(), real.value(name)?);
             let is_stored = is_same(&value.to_lowercase(), &shown.to_lowercase());
-            (!is_stored)
-                .then(|| Unmet::new(&(name.to_owned(), Some(value.to_owned())), Cause::NotStored, real))
+            (!is_stored).then(|| {
+                UnappliedChange::new(&(name.to_owned(), Some(value.to_owned())), Cause::NotStored, real)
+            })
         })
     }
 }
 
 impl Findings {
     /// Records a step that a copy may not need, and returns true if it has worked.
-    fn note(&mut self, step: Step, result: Result<(), String>, consequence: &str) -> bool {
+    fn note(&mut self, step: Step, result: Result<(), impl std::fmt::Display>, consequence: &str) -> bool {
         match &result {
             Ok(()) => self.steps.push(step),
             Err(reason) => self.notes.push(format!("{consequence}: {reason}")),
@@ -194,7 +201,7 @@ impl Findings {
     }
 
     /// Records a final config that the topic lacks. A mirror leaves out those of the source's `changes` that are not essential.
-    fn judge(&mut self, unmet: &Unmet, changes: &[Change]) {
+    fn judge(&mut self, unmet: &UnappliedChange, changes: &[Change]) {
         if unmet.is_same_value() || matches!(unmet.cause, Cause::Needs(_)) {
             return;
         }

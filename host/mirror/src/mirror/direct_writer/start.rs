@@ -5,12 +5,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 use verbatim_client::cluster::At;
 
-use super::Break;
-use super::shape::Append;
+use super::SessionEnd;
+use super::rebatch::Append;
 use super::writer::{Writer, now};
 use crate::committed::Scan;
+use crate::direct::gap_method::{Cost, rounded, scaled};
 use crate::direct::housekeeping::{START_INTERVAL, WAIT_MAX};
-use crate::direct::means::{Cost, rounded, scaled};
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
 use crate::mirror::config::OnDataLost;
@@ -29,7 +29,7 @@ const SHOWN_FROM: Duration = Duration::from_secs(5);
 
 impl Writer<'_> {
     /// Moves the end of the copy to the source's log start offset, if it is below.
-    pub(super) async fn reach(&mut self, start: i64) -> Result<(), Break> {
+    pub(super) async fn reach(&mut self, start: i64) -> Result<(), SessionEnd> {
         if self.at.end < start {
             if self.at.has_begun {
                 self.task.data_lost(self.at.end, start)?;
@@ -47,22 +47,22 @@ impl Writer<'_> {
     }
 
     /// Records that the source has the end of the copy. Until then, its start may move on while the copy follows.
-    pub(super) async fn begin(&mut self) -> Result<(), Break> {
+    pub(super) async fn begin(&mut self) -> Result<(), SessionEnd> {
         if std::mem::replace(&mut self.at.has_begun, true) { Ok(()) } else { self.save().await }
     }
 
-    async fn fill_start(&mut self, start: i64) -> Result<(), Break> {
+    async fn fill_start(&mut self, start: i64) -> Result<(), SessionEnd> {
         self.set_fillers(Some(Fillers::Start)).await?;
         let offsets = start.abs_diff(self.at.end);
         let cost = Cost::of_fillers(offsets, false, self.direct.batcher.round_trip());
         let (turns, timestamp) =
-            (self.direct.filling(self.led.node), Box::pin(self.filler_time(start, cost)).await);
+            (self.direct.filling(self.leader.node), Box::pin(self.filler_time(start, cost)).await);
         let (begun, mut shown) = (Instant::now(), Instant::now());
         self.show_filling(start, cost.time);
         while self.at.end < start {
             // The semaphore is never closed.
             let turn = turns.acquire().await;
-            let bytes_max = self.memory.bytes_max.unwrap_or(self.held.merge_max);
+            let bytes_max = self.carry_over.bytes_max.unwrap_or(self.configured.merge_max);
             self.append(
                 &Append::before_start(start.abs_diff(self.at.end), bytes_max, timestamp)
                     .map_err(unreadable)?,
@@ -90,10 +90,11 @@ impl Writer<'_> {
     /// Chooses the timestamp of fillers. Searches by time and retention go by the largest one in a segment, even if it is deleted.
     /// Fillers therefore share segment and time with the first record. If they cannot, they are as old as possible.
     async fn filler_time(&self, start: i64, cost: Cost) -> i64 {
-        let (task, age_max) = (self.task, self.held.age_max_ms);
+        let (task, age_max) = (self.task, self.configured.age_max_ms);
         let oldest = now().saturating_sub(age_max.saturating_sub(age_max / 10)).max(0);
         // A compacted copy does not begin segments by time, and after old fillers any record can begin one when it must.
-        if task.topic.tombstone_retention().is_some() || cost.bytes > self.held.segment_bytes as u64 / 4 {
+        if task.topic.tombstone_retention().is_some() || cost.bytes > self.configured.segment_bytes as u64 / 4
+        {
             return oldest;
         }
         let mut scan = Scan::new(&task.context.source, &task.partition, start..self.at.source_end);
@@ -108,15 +109,15 @@ impl Writer<'_> {
         }
     }
 
-    async fn hide_fillers(&mut self) -> Result<(), Break> {
-        (self.at.is_start_pending, self.memory.deleted_at) = (true, None);
+    async fn hide_fillers(&mut self) -> Result<(), SessionEnd> {
+        (self.at.is_start_pending, self.carry_over.deleted_at) = (true, None);
         self.task.handle.enter(State::Aligning, None);
         self.save().await?;
         self.delete_fillers(self.at.filled_start.min(self.at.end)).await
     }
 
     /// Deletes the fillers again if the target has brought them back, and records when they are gone for good.
-    pub(super) async fn settle_start(&mut self) -> Result<(), Break> {
+    pub(super) async fn settle_start(&mut self) -> Result<(), SessionEnd> {
         if self.start < self.at.filled_start.min(self.at.end) {
             self.hide_fillers().await?;
         }
@@ -124,7 +125,7 @@ impl Writer<'_> {
             return Ok(());
         }
 
-        let age = self.memory.deleted_at.get_or_insert_with(Instant::now).elapsed();
+        let age = self.carry_over.deleted_at.get_or_insert_with(Instant::now).elapsed();
         let interval = self.direct.housekeeping().await?.start_interval;
         let reason = match interval.filter(|_| !Mutant::UnstoredStart.is_active()) {
             Some(interval) if age < interval + interval / 20 + STORING => format!(
@@ -156,23 +157,23 @@ impl Writer<'_> {
                 .is_some())
     }
 
-    async fn delete_fillers(&mut self, to: i64) -> Result<(), Break> {
+    async fn delete_fillers(&mut self, to: i64) -> Result<(), SessionEnd> {
         let refused = |reason| {
-            PartitionError::Retriable(
-                format!("target: the fillers before the start cannot be deleted: {reason}").into(),
-            )
+            PartitionError::retriable(format!(
+                "target: the fillers before the start cannot be deleted: {reason}"
+            ))
         };
         Ok(self.delete(to).await?.map_err(refused)?)
     }
 
     /// Deletes what the source has deleted, given its start. Returns the difference that remains.
-    pub(super) async fn follow_start(&mut self, theirs: i64) -> Result<Option<String>, Break> {
+    pub(super) async fn follow_start(&mut self, theirs: i64) -> Result<Option<String>, SessionEnd> {
         let ours = self.start;
         if ours > theirs {
             let reason =
                 format!("the target has deleted the offsets {theirs} to {ours}, which the source still has");
             let is_accepted = self.task.context.config.on_data_lost == OnDataLost::Skip;
-            if ours <= self.at.source_start || self.held.has_retention || is_accepted {
+            if ours <= self.at.source_start || self.configured.has_retention || is_accepted {
                 return Ok(Some(reason));
             }
             let remedy = "Delete the copy and start the mirror again. To accept the loss, start it with --on-data-lost skip.";

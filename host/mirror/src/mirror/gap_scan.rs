@@ -8,10 +8,10 @@ use std::time::Duration;
 use verbatim_protocol::clock::now_ms;
 
 use super::partition_error::FatalError;
-use super::target::Direct;
+use super::target::DirectTarget;
 use crate::committed::Batch;
+use crate::direct::gap_method::{GapMethod, Gaps, MethodRefusal};
 use crate::direct::housekeeping::Cleaner;
-use crate::direct::means::{Gaps, Means, is_denial};
 
 /// The time that it usually takes until a cleaner has run. It sleeps for 15 seconds by default.
 pub(super) const CLEANING: Duration = Duration::from_secs(20);
@@ -21,7 +21,7 @@ pub(super) const EXCLUDE: &str = "No permission changes this. Exclude the topic 
 
 /// The gaps of the batches that were added.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Survey {
+pub(super) struct GapScan {
     /// The offset after the last batch, and after the last visible record.
     pub(super) end: i64,
     records_end: i64,
@@ -56,7 +56,7 @@ pub(super) const fn is_later(timestamp: i64, segment_ms: i64) -> bool {
     segment_ms < 0 || timestamp > segment_ms.saturating_add(1)
 }
 
-impl Survey {
+impl GapScan {
     pub(super) fn new(start: i64, segment_ms: Option<i64>) -> Self {
         // The configs for a new segment take longer than this to apply.
         let marker_ms = now_ms().saturating_add(100);
@@ -132,22 +132,27 @@ impl Survey {
     }
 }
 
-/// Returns true if the gaps of a compacted topic get fillers instead of this means. Fillers leave no trace, but need the cleaner.
-pub(super) fn prefers_fillers(gaps: Gaps, means: Option<Means>, cleaner: Cleaner, direct: &Direct) -> bool {
-    let is_slow = |means: Means| means.cost(gaps, direct.batcher.round_trip()).time > CLEANING;
+/// Returns true if the gaps of a compacted topic get fillers instead of this method. Fillers leave no trace, but need the cleaner.
+pub(super) fn prefers_fillers(
+    gaps: Gaps,
+    gap_method: Option<GapMethod>,
+    cleaner: Cleaner,
+    direct: &DirectTarget,
+) -> bool {
+    let is_slow = |gap_method: GapMethod| gap_method.cost(gaps, direct.batcher.round_trip()).time > CLEANING;
     match cleaner {
         Cleaner::Prompt => true,
         Cleaner::Slow | Cleaner::Timed => {
-            gaps.largest > direct.config.markers_max || means.is_none_or(is_slow)
+            gaps.largest > direct.config.markers_max || gap_method.is_none_or(is_slow)
         }
         Cleaner::Disabled => false,
     }
 }
 
 impl FatalError {
-    /// Describes gaps at a target that has no means for these reasons. The remedy applies unless a permission helps.
-    pub(super) fn unfillable(what: &str, reasons: &str, remedy: &'static str) -> Self {
-        let is_denied = is_denial(reasons);
+    /// Describes gaps at a target that has no method for these reasons. The remedy applies unless a permission helps.
+    pub(super) fn unfillable(what: &str, reasons: &MethodRefusal, remedy: &'static str) -> Self {
+        let is_denied = reasons.is_denial;
         Self {
             remedy: if is_denied { GRANT } else { remedy },
             is_denied,
@@ -155,21 +160,21 @@ impl FatalError {
         }
     }
 
-    /// Returns the means for gaps, unless the target allows none or one gap is too large. `what` names the gaps.
+    /// Returns the method for gaps, unless the target allows none or one gap is too large. `what` names the gaps.
     pub(super) fn check_gaps(
         what: &str,
         gaps: Gaps,
-        means: Result<Means, String>,
-        direct: &Direct,
-    ) -> Result<Means, Self> {
-        let means = means.map_err(|reasons| Self::unfillable(what, &reasons, EXCLUDE))?;
-        let (cost, limit) = (means.cost(gaps, direct.batcher.round_trip()), direct.config.markers_max);
+        gap_method: Result<GapMethod, MethodRefusal>,
+        direct: &DirectTarget,
+    ) -> Result<GapMethod, Self> {
+        let gap_method = gap_method.map_err(|reasons| Self::unfillable(what, &reasons, EXCLUDE))?;
+        let (cost, limit) = (gap_method.cost(gaps, direct.batcher.round_trip()), direct.config.markers_max);
         if gaps.largest <= limit {
-            return Ok(means);
+            return Ok(gap_method);
         }
         let reason = format!(
             "filling {what} with {} takes {cost}, and a gap has more than {limit} offsets",
-            means.name()
+            gap_method.name()
         );
         Err(Self {
             remedy: "Raise --markers-max to accept this cost, or exclude the topic (--exclude).",

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::Break;
-use super::shape::Step;
+use super::SessionEnd;
+use super::rebatch::Step;
 use super::writer::{Writer, now};
 use crate::direct::held::ROLLING;
 use crate::direct::records::Fillers;
@@ -25,7 +25,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 impl Writer<'_> {
     /// Writes the beginning of a step into a new segment. The next session [completes](Self::complete_roll) this.
-    pub(super) async fn roll(&mut self, step: &Step) -> Result<(), Break> {
+    pub(super) async fn roll(&mut self, step: &Step) -> Result<(), SessionEnd> {
         if !self.check_replicas().await? {
             return Ok(());
         }
@@ -58,9 +58,9 @@ impl Writer<'_> {
     }
 
     /// Returns true if all replicas are in sync. Otherwise the copy waits.
-    pub(super) async fn check_replicas(&mut self) -> Result<bool, Break> {
+    pub(super) async fn check_replicas(&mut self) -> Result<bool, SessionEnd> {
         let absent = self.replicas().await?.into_iter().find(|one| !one.is_in_sync).map(|one| one.node);
-        self.memory.cleaning.lacks_replica = absent.is_some();
+        self.carry_over.cleaning.lacks_replica = absent.is_some();
         if let Some(node) = absent {
             self.show_waiting(format!(
                 "waiting until broker {node} of the target is in sync, so that it can remove the fillers"
@@ -70,7 +70,7 @@ impl Writer<'_> {
     }
 
     /// Waits until all replicas know the config. Returns true if one has lacked it.
-    async fn spread_config(&self) -> Result<bool, Break> {
+    async fn spread_config(&self) -> Result<bool, SessionEnd> {
         let (begun, mut has_lacked) = (Instant::now(), false);
         for replica in self.replicas().await? {
             while !self.has_config(replica.node, ROLLING).await? {
@@ -79,7 +79,7 @@ impl Writer<'_> {
                         "target: broker {} does not report segment.ms=1, without which the fillers remain",
                         replica.node
                     );
-                    return Err(PartitionError::Retriable(reason.into()).into());
+                    return Err(PartitionError::retriable(reason).into());
                 }
                 has_lacked = true;
                 self.pause().await?;
@@ -90,12 +90,12 @@ impl Writer<'_> {
     }
 
     /// Restores the config, once the write has reached all replicas or is known to be lost.
-    pub(super) async fn complete_roll(&mut self) -> Result<(), Break> {
+    pub(super) async fn complete_roll(&mut self) -> Result<(), SessionEnd> {
         if self.fillers != Some(Fillers::Rolling) {
             return Ok(());
         }
         let Some((offset, timestamp)) = self.at.roll.filter(|(offset, _)| *offset < self.at.end) else {
-            self.memory.roll_seen = Some(Instant::now());
+            self.carry_over.roll_seen = Some(Instant::now());
             return self.enter(Some(Fillers::Writing)).await;
         };
         let begun = Instant::now();
@@ -107,8 +107,8 @@ impl Writer<'_> {
             }
         }
         self.at.segment_ms = Some(timestamp);
-        self.memory.roll_seen = Some(Instant::now());
-        let cleaning = &mut self.memory.cleaning;
+        self.carry_over.roll_seen = Some(Instant::now());
+        let cleaning = &mut self.carry_over.cleaning;
         (cleaning.since, cleaning.is_kept_new) = (None, false);
         cleaning.rolls = cleaning.rolls.saturating_add(1);
         self.save().await?;
@@ -116,18 +116,23 @@ impl Writer<'_> {
     }
 
     /// Waits while another partition begins a segment. Each write would begin one here as well.
-    pub(super) async fn wait_for_rolls(&mut self) -> Result<(), Break> {
+    pub(super) async fn wait_for_rolls(&mut self) -> Result<(), SessionEnd> {
         let (store, mut known, mut since) = (&self.direct.claims.store, Vec::new(), Instant::now());
         if self.fillers.is_some() {
             // The other partition may belong to another mirror.
-            self.task.stop.run_until_cancelled(store.sync()).await.ok_or(Break::Done)?.map_err(of_target)?;
+            self.task
+                .stop
+                .run_until_cancelled(store.sync())
+                .await
+                .ok_or(SessionEnd::Done)?
+                .map_err(of_target)?;
         }
         loop {
-            let mut stages = store.all::<Fillers>(&self.held.claim).map_err(of_target)?;
+            let mut stages = store.all::<Fillers>(&self.configured.claim).map_err(of_target)?;
             stages.retain(|_, stage| *stage == Fillers::Rolling);
             if !stages.is_empty() {
-                self.memory.roll_seen = Some(Instant::now());
-            } else if self.memory.roll_seen.is_none_or(|seen| seen.elapsed() >= SPREADING) {
+                self.carry_over.roll_seen = Some(Instant::now());
+            } else if self.carry_over.roll_seen.is_none_or(|seen| seen.elapsed() >= SPREADING) {
                 return Ok(());
             }
             if !stages.keys().eq(&known) {
@@ -135,7 +140,7 @@ impl Writer<'_> {
             } else if since.elapsed() > ABANDONED {
                 for index in &known {
                     store
-                        .put(&self.held.claim, Some(*index), Some(&Fillers::Writing))
+                        .put(&self.configured.claim, Some(*index), Some(&Fillers::Writing))
                         .await
                         .map_err(of_target)?;
                 }
@@ -145,7 +150,7 @@ impl Writer<'_> {
         }
     }
 
-    async fn pause(&self) -> Result<(), Break> {
+    async fn pause(&self) -> Result<(), SessionEnd> {
         sleep(PAUSE).await;
         self.ready().await
     }

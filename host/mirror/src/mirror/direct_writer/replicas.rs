@@ -6,7 +6,7 @@ use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{FetchRequest, MetadataRequest, TopicName};
 
-use super::Break;
+use super::SessionEnd;
 use super::writer::Writer;
 use crate::committed::{self, Batch};
 use crate::mirror::partition_error::PartitionError;
@@ -34,17 +34,18 @@ pub(super) async fn of(target: &Cluster, copy: &Partition) -> Result<Vec<Replica
     let response = target.call_any("Metadata", METADATA_FROM, &request, |_| 0).await.map_err(of_target)?;
     let mut partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     let found = partitions.find(|one| one.partition_index == copy.index && !one.replica_nodes.is_empty());
-    let found = found.ok_or_else(|| {
-        PartitionError::Retriable(format!("target: the replicas of {copy} are unknown").into())
-    })?;
+    let found = found
+        .ok_or_else(|| PartitionError::retriable(format!("target: the replicas of {copy} are unknown")))?;
     let all = found.replica_nodes.iter();
     Ok(all.map(|node| Replica { node: node.0, is_in_sync: found.isr_nodes.contains(node) }).collect())
 }
 
 /// Returns a replica's first batch from this offset on, or else the error code of its response, which may be 0.
 pub(super) async fn fetch(
-    (target, node): (&Cluster, i32),
-    (copy, topic_id): (&Partition, Uuid),
+    target: &Cluster,
+    node: i32,
+    copy: &Partition,
+    topic_id: Uuid,
     offset: i64,
 ) -> Result<Result<Batch, i16>, ClusterError> {
     let partition = FetchPartition::default()
@@ -68,19 +69,23 @@ impl Writer<'_> {
     }
 
     /// Returns the first batch from this offset on, if a replica answers and has one.
-    pub(super) async fn batch_at(&self, node: i32, offset: i64) -> Result<Option<Batch>, Break> {
+    pub(super) async fn batch_at(&self, node: i32, offset: i64) -> Result<Option<Batch>, SessionEnd> {
         let asked =
-            fetch((&self.task.context.target, node), (&self.task.copy, self.held.claim.topic_id), offset);
+            fetch(&self.task.context.target, node, &self.task.copy, self.configured.claim.topic_id, offset);
         Ok(self.answer(asked).await?.and_then(Result::ok))
     }
 
     /// Returns true if a broker answers, and knows this config of the topic.
-    pub(super) async fn has_config(&self, node: i32, (name, value): (&str, &str)) -> Result<bool, Break> {
+    pub(super) async fn has_config(
+        &self,
+        node: i32,
+        (name, value): (&str, &str),
+    ) -> Result<bool, SessionEnd> {
         Ok(self.config_at(node, name).await?.as_deref() == Some(value))
     }
 
     /// Returns a config of the topic, if a broker answers.
-    pub(super) async fn config_at(&self, node: i32, name: &str) -> Result<Option<String>, Break> {
+    pub(super) async fn config_at(&self, node: i32, name: &str) -> Result<Option<String>, SessionEnd> {
         let topics = [self.task.copy.topic.as_str()];
         let all = self.answer(self.task.context.target.settings(Some(node), &topics)).await?;
         Ok(all
@@ -94,8 +99,8 @@ impl Writer<'_> {
     async fn answer<T>(
         &self,
         asked: impl Future<Output = Result<T, ClusterError>>,
-    ) -> Result<Option<T>, Break> {
-        match self.task.stop.run_until_cancelled(asked).await.ok_or(Break::Done)? {
+    ) -> Result<Option<T>, SessionEnd> {
+        match self.task.stop.run_until_cancelled(asked).await.ok_or(SessionEnd::Done)? {
             Err(error) if error.is_temporary() => Ok(None),
             response => Ok(Some(response.map_err(of_target)?)),
         }

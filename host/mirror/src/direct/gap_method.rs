@@ -8,7 +8,7 @@ use verbatim_protocol::ApiKey;
 use verbatim_protocol::error::ErrorCode;
 
 use super::STATE_TOPIC;
-use super::batcher::{Batcher, Failure, Led, Request};
+use super::batcher::{Batcher, Failure, PartitionLeader, Request};
 use super::transactions::Coordinators;
 use crate::committed::{self, Scan};
 use crate::mutant::Mutant;
@@ -16,6 +16,11 @@ use crate::mutant::Mutant;
 /// The errors that tell a user that it may not, or that the target cannot: INVALID_REQUEST, POLICY_VIOLATION, and those for
 /// versions, topics, clusters and transactional ids.
 pub(crate) const FORBIDDEN: [i16; 6] = [42, 44, 35, 29, 31, 53];
+const UNAUTHORIZED: [ErrorCode; 3] = [
+    ErrorCode::TopicAuthorizationFailed,
+    ErrorCode::ClusterAuthorizationFailed,
+    ErrorCode::TransactionalIdAuthorizationFailed,
+];
 /// The size of a marker in a log.
 const MARKER_BYTES: u64 = 78;
 /// Number of attempts of a probe, which a restart can disturb.
@@ -26,15 +31,39 @@ const ROUND_TRIP_MIN: Duration = Duration::from_millis(1);
 const REDPANDA: &str = "Redpanda's transactions take 2 offsets instead of 1";
 
 /// The clients of a target.
-type Clients<'a> = (&'a Cluster, &'a Batcher, &'a Coordinators);
+#[derive(Clone, Copy)]
+pub(crate) struct Clients<'a> {
+    pub(crate) cluster: &'a Cluster,
+    pub(crate) batcher: &'a Batcher,
+    pub(crate) coordinators: &'a Coordinators,
+}
 
 /// A way to use up an offset without a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Means {
+pub(crate) enum GapMethod {
     /// WriteTxnMarkers.
     Markers,
     /// Empty transactions.
     Transactions,
+}
+
+/// The reason why a target does not allow a method, or any.
+#[derive(Debug, Clone, Default, PartialEq, Eq, thiserror::Error)]
+#[error("{text}")]
+pub(crate) struct MethodRefusal {
+    text: String,
+    /// True if a permission would remove it.
+    pub(crate) is_denial: bool,
+}
+
+impl MethodRefusal {
+    fn new(text: impl ToString) -> Self {
+        Self { text: text.to_string(), is_denial: false }
+    }
+
+    fn of_code(code: i16, text: impl ToString) -> Self {
+        Self { text: text.to_string(), is_denial: UNAUTHORIZED.iter().any(|known| known.number() == code) }
+    }
 }
 
 /// The offsets without records in a part of a log.
@@ -76,7 +105,7 @@ impl Gaps {
     }
 }
 
-impl Means {
+impl GapMethod {
     /// Returns how many of a gap's remaining offsets the next round of requests fills. A coordinator may write each of its markers
     /// twice, so these leave room for that. Only the last one cannot.
     pub(crate) fn next_round(self, remaining: u64) -> usize {
@@ -158,20 +187,20 @@ pub(crate) fn scaled(time: Duration, count: u64, per: u64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
-/// Returns the fastest means, or the reasons why there is none. Writes a marker to the state topic, unless `only_ask`.
+/// Returns the fastest method, or the reasons why there is none. Writes a marker to the state topic, unless `only_ask`.
 pub(crate) async fn probe(
     clients: Clients<'_>,
     only_ask: bool,
-) -> Result<Result<Means, String>, ClusterError> {
+) -> Result<Result<GapMethod, MethodRefusal>, ClusterError> {
     let scratch = Partition { topic: STATE_TOPIC.to_owned(), index: 1 };
     probe_at(clients, (!only_ask).then_some(&scratch)).await
 }
 
-/// Does the same with another partition. Without one, a means that the target allows is assumed to take one offset.
+/// Does the same with another partition. Without one, a method that the target allows is assumed to take one offset.
 pub(crate) async fn probe_at(
-    clients @ (cluster, batcher, coordinators): Clients<'_>,
+    clients @ Clients { cluster, batcher, .. }: Clients<'_>,
     scratch: Option<&Partition>,
-) -> Result<Result<Means, String>, ClusterError> {
+) -> Result<Result<GapMethod, MethodRefusal>, ClusterError> {
     let node = match scratch {
         None => cluster.brokers().await?.first().map_or(-1, |broker| broker.id),
         Some(scratch) => cluster.partition(scratch, true).await?.leader,
@@ -180,21 +209,17 @@ pub(crate) async fn probe_at(
         (Ok(()), Some(scratch)) => write_marker(clients, scratch).await?,
         (allowed, _) => allowed,
     };
-    let Err(no_markers) = markers else { return Ok(Ok(Means::Markers)) };
+    let Err(no_markers) = markers else { return Ok(Ok(GapMethod::Markers)) };
     let transactions = match is_redpanda(cluster, node).await? {
-        true => Err(REDPANDA.to_owned()),
-        false => probe_transactions((cluster, coordinators), (scratch, node)).await?,
+        true => Err(MethodRefusal::new(REDPANDA)),
+        false => probe_transactions(clients, scratch, node).await?,
     };
-    Ok(transactions.map(|()| Means::Transactions).map_err(|no_transactions| {
-        format!(
+    Ok(transactions.map(|()| GapMethod::Transactions).map_err(|no_transactions| MethodRefusal {
+        text: format!(
             "it refuses markers (WriteTxnMarkers: {no_markers}) and empty transactions ({no_transactions})"
-        )
+        ),
+        is_denial: no_markers.is_denial || no_transactions.is_denial,
     }))
-}
-
-/// Returns true if a permission would remove one of the reasons that a probe has returned.
-pub(crate) fn is_denial(reasons: &str) -> bool {
-    reasons.contains("_AUTHORIZATION_FAILED")
 }
 
 /// Recognizes Redpanda by its cluster id or, in case a proxy has replaced that, by the APIs of a broker.
@@ -213,19 +238,19 @@ pub(super) async fn is_redpanda(cluster: &Cluster, node: i32) -> Result<bool, Cl
 
 /// Returns the reason if a marker takes no offset. A broker may offer the request only to end hanging transactions.
 async fn write_marker(
-    (cluster, batcher, coordinators): Clients<'_>,
+    Clients { cluster, batcher, coordinators }: Clients<'_>,
     scratch: &Partition,
-) -> Result<Result<(), String>, ClusterError> {
+) -> Result<Result<(), MethodRefusal>, ClusterError> {
     let marker = Request::Markers { producer: coordinators.new_producer().await?, generation: 0, count: 1 };
     let before = end(cluster, scratch).await?;
     match batcher.send(&batcher.lead(scratch, false).await?, marker, None).await {
         // Other mirrors may write at the same time.
         Ok(after) if after > before => Ok(Ok(())),
-        Ok(_) => Ok(Err("a marker without a transaction takes no offset".to_owned())),
+        Ok(_) => Ok(Err(MethodRefusal::new("a marker without a transaction takes no offset"))),
         Err(refusal @ Failure::Refused { code, .. })
             if FORBIDDEN.contains(&code) || code == ErrorCode::InvalidTxnState.number() =>
         {
-            Ok(Err(refusal.to_string()))
+            Ok(Err(MethodRefusal::of_code(code, refusal)))
         }
         Err(failure) => Err(ClusterError::Unavailable {
             what: "WriteTxnMarkers".to_owned(),
@@ -237,15 +262,18 @@ async fn write_marker(
 
 /// Returns the reason if an empty transaction does not take one offset.
 async fn probe_transactions(
-    clients: (&Cluster, &Coordinators),
-    place: (Option<&Partition>, i32),
-) -> Result<Result<(), String>, ClusterError> {
-    let mut reason = String::new();
+    clients: Clients<'_>,
+    scratch: Option<&Partition>,
+    node: i32,
+) -> Result<Result<(), MethodRefusal>, ClusterError> {
+    let mut reason = MethodRefusal::default();
     for _ in 0..ATTEMPTS {
-        reason = match measure(clients, place).await {
+        reason = match measure(clients, scratch, node).await {
             Ok(1) => return Ok(Ok(())),
-            Ok(offsets) => format!("a transaction takes {offsets} offsets instead of 1"),
-            Err(error @ ClusterError::Refused { code, .. }) if FORBIDDEN.contains(&code) => error.to_string(),
+            Ok(offsets) => MethodRefusal::new(format!("a transaction takes {offsets} offsets instead of 1")),
+            Err(error @ ClusterError::Refused { code, .. }) if FORBIDDEN.contains(&code) => {
+                MethodRefusal::of_code(code, error)
+            }
             Err(error) => return Err(error),
         };
     }
@@ -253,14 +281,14 @@ async fn probe_transactions(
 }
 
 /// Returns the reason if a broker refuses markers. It checks the permission before it finds that there is no such partition.
-async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), String>, ClusterError> {
-    let nowhere = Led {
+async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), MethodRefusal>, ClusterError> {
+    let nowhere = PartitionLeader {
         partition: Arc::new(Partition { topic: STATE_TOPIC.to_owned(), index: i32::MAX }),
         node,
         epoch: -1,
         topic_id: uuid::Uuid::nil(),
     };
-    let mut reason = String::new();
+    let mut reason = MethodRefusal::default();
     for _ in 0..ATTEMPTS {
         reason = match batcher
             .send(&nowhere, Request::Markers { producer: 0, generation: 0, count: 1 }, None)
@@ -268,16 +296,15 @@ async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), String
         {
             Err(Failure::Refused { code, .. }) if is_missing(code) => return Ok(Ok(())),
             Err(refusal @ Failure::Refused { code, .. }) if FORBIDDEN.contains(&code) => {
-                return Ok(Err(refusal.to_string()));
+                return Ok(Err(MethodRefusal::of_code(code, refusal)));
             }
             Err(Failure::NotSent(ClusterError::Unsupported(_))) => {
-                return Ok(Err("not supported".to_owned()));
+                return Ok(Err(MethodRefusal::new("not supported")));
             }
             Err(Failure::NotSent(error)) => return Err(error),
             // A broker may close the connection instead of refusing, but also because it restarts.
-            other => {
-                other.map_or_else(|failure| failure.to_string(), |_| "an unexpected response".to_owned())
-            }
+            Err(failure) => MethodRefusal::new(failure),
+            Ok(_) => MethodRefusal::new("an unexpected response"),
         };
         tokio::time::sleep(PAUSE).await;
     }
@@ -286,8 +313,9 @@ async fn probe_markers(batcher: &Batcher, node: i32) -> Result<Result<(), String
 
 /// Returns the number of offsets that an empty transaction takes.
 async fn measure(
-    (cluster, coordinators): (&Cluster, &Coordinators),
-    (scratch, node): (Option<&Partition>, i32),
+    Clients { cluster, coordinators, .. }: Clients<'_>,
+    scratch: Option<&Partition>,
+    node: i32,
 ) -> Result<i64, ClusterError> {
     coordinators.check(node).await?;
     let Some(scratch) = scratch else { return Ok(1) };

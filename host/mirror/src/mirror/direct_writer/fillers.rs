@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::writer::Writer;
-use super::{Break, Cleaning};
+use super::{CleanerProgress, SessionEnd};
 use crate::committed::{Batch, Scan};
 use crate::direct::housekeeping::Cleaner;
 use crate::direct::records::Fillers;
@@ -25,7 +25,7 @@ const TIMED: &str = "; it must first begin a segment, which takes log_segment_ms
 
 impl Writer<'_> {
     /// Enters a stage, and gives the topic its configs.
-    pub(super) async fn enter(&mut self, fillers: Option<Fillers>) -> Result<(), Break> {
+    pub(super) async fn enter(&mut self, fillers: Option<Fillers>) -> Result<(), SessionEnd> {
         if fillers == Some(Fillers::Writing) {
             self.show_waiting("filling the gaps of a compacted topic".to_owned());
         }
@@ -40,32 +40,32 @@ impl Writer<'_> {
     }
 
     /// Gives the topic the configs for the stages of its partitions. After a failure, the next session repeats this.
-    pub(super) async fn hold(&mut self) -> Result<(), Break> {
-        self.memory.doubts_configs = true;
+    pub(super) async fn hold(&mut self) -> Result<(), SessionEnd> {
+        self.carry_over.doubts_configs = true;
         self.direct.hold(&self.task.topic).await?;
-        self.memory.doubts_configs = false;
+        self.carry_over.doubts_configs = false;
         Ok(())
     }
 
     /// Returns true if a write after the fillers must begin a segment.
     pub(super) fn needs_roll(&mut self) -> bool {
-        let interval = if self.memory.cleaning.rolls < ROLLS_MAX { CLEANING_MAX } else { ROLL_AGAIN };
+        let interval = if self.carry_over.cleaning.rolls < ROLLS_MAX { CLEANING_MAX } else { ROLL_AGAIN };
         self.fillers.is_some() && self.cleaning_time().is_none_or(|time| time >= interval)
     }
 
     /// Returns true if nothing is written because the cleaner is about to run.
     pub(super) fn waits_for_cleaner(&mut self) -> bool {
-        self.fillers.is_some() && (self.memory.cleaning.lacks_replica || !self.needs_roll())
+        self.fillers.is_some() && (self.carry_over.cleaning.lacks_replica || !self.needs_roll())
     }
 
     fn cleaning_time(&mut self) -> Option<Duration> {
-        let Cleaning { since, is_kept_new, .. } = &mut self.memory.cleaning;
+        let CleanerProgress { since, is_kept_new, .. } = &mut self.carry_over.cleaning;
         let is_cleaning = self.fillers == Some(Fillers::Cleaning) && !*is_kept_new;
         is_cleaning.then(|| since.get_or_insert_with(Instant::now).elapsed())
     }
 
     /// Ends the stages if no replica has a filler.
-    pub(super) async fn check_cleaned(&mut self) -> Result<(), Break> {
+    pub(super) async fn check_cleaned(&mut self) -> Result<(), SessionEnd> {
         while let Some(last) = self.at.last_filler.filter(|last| *last >= self.start) {
             for replica in self.replicas().await? {
                 match self.batch_at(replica.node, last).await? {
@@ -90,18 +90,18 @@ impl Writer<'_> {
             self.at.last_filler = self.find_filler(last).await?;
             self.at.last_filler.into_iter().for_each(|kept| self.note_kept(kept));
         }
-        self.memory.cleaning = Cleaning::default();
+        self.carry_over.cleaning = CleanerProgress::default();
         self.enter(None).await
     }
 
     /// Takes note of a filler whose record the source had replaced before it was copied. Only its successor can remove it.
     fn note_kept(&mut self, offset: i64) {
-        let cleaning = &mut self.memory.cleaning;
+        let cleaning = &mut self.carry_over.cleaning;
         cleaning.is_kept_new |= cleaning.kept.replace(offset) != Some(offset);
     }
 
     /// Returns the last filler below an offset at the leader.
-    async fn find_filler(&self, below: i64) -> Result<Option<i64>, Break> {
+    async fn find_filler(&self, below: i64) -> Result<Option<i64>, SessionEnd> {
         let copy = &self.task.copy;
         let (mut scan, mut found) = (Scan::new(&self.task.context.target, copy, self.start..below), None);
         while let Some(batch) =
@@ -109,7 +109,7 @@ impl Writer<'_> {
         {
             found = last_filler(&batch)?.or(found);
             if self.task.stop.is_cancelled() {
-                return Err(Break::Done);
+                return Err(SessionEnd::Done);
             }
         }
         Ok(found)

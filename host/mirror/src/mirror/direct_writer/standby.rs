@@ -10,12 +10,12 @@ use verbatim_client::membership::{Interest, Lease, Ownership};
 use super::writer::check_not_promoted;
 use super::{open_transaction, show_difference, spoiled};
 use crate::direct::WRITE_LEASE;
-use crate::direct::batcher::{Batcher, Led, Request};
+use crate::direct::batcher::{Batcher, PartitionLeader, Request};
 use crate::direct::records::{Checkpoint, Fillers};
 use crate::mirror::partition_error::PartitionError;
 use crate::mirror::state::State;
 use crate::mirror::status::Amount;
-use crate::mirror::target::{Direct, of_target};
+use crate::mirror::target::{DirectTarget, of_target};
 use crate::mirror::task::Task;
 
 /// The interval between two looks at the other mirror's progress.
@@ -24,7 +24,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Returns the lease, or `None` if another mirror has copied everything that a mirror with `once` needs.
 pub(super) async fn until_owned(
     task: &Task,
-    direct: &Direct,
+    direct: &DirectTarget,
     interest: &mut Interest,
 ) -> Result<Option<Lease>, PartitionError> {
     let mut goal = None;
@@ -59,17 +59,19 @@ pub(super) async fn until_owned(
 }
 
 /// Shows the owner's last checkpoint. Returns its end and that of the source, unless the copy is not usable or not known to be.
-async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, PartitionError> {
+async fn observe(task: &Task, direct: &DirectTarget) -> Result<Option<(i64, i64)>, PartitionError> {
     let (store, index) = (&direct.claims.store, Some(task.copy.index));
-    let Some(held) = task.topic.held().filter(|_| store.is_newer_than(WRITE_LEASE)) else { return Ok(None) };
-    check_not_promoted(store, &held.claim)?;
-    let Some(checkpoint) = store.get::<Checkpoint>(&held.claim, index).map_err(of_target)? else {
+    let Some(configured) = task.topic.configured().filter(|_| store.is_newer_than(WRITE_LEASE)) else {
+        return Ok(None);
+    };
+    check_not_promoted(store, &configured.claim)?;
+    let Some(checkpoint) = store.get::<Checkpoint>(&configured.claim, index).map_err(of_target)? else {
         return Ok(None);
     };
     if let Some(reason) = &checkpoint.spoiled {
         return Err(spoiled(reason, checkpoint.end));
     } else if checkpoint.is_start_pending
-        || store.get::<Fillers>(&held.claim, index).map_err(of_target)?.is_some()
+        || store.get::<Fillers>(&configured.claim, index).map_err(of_target)?.is_some()
     {
         return Ok(None);
     }
@@ -102,8 +104,8 @@ async fn observe(task: &Task, direct: &Direct) -> Result<Option<(i64, i64)>, Par
 /// Returns an offset, asking for the leader again if necessary. The monitor reports brokers that do not answer.
 async fn ask(batcher: &Batcher, partition: &Partition, request: Request) -> Option<i64> {
     for refresh in [false, true] {
-        let led = Led { epoch: -1, ..batcher.lead(partition, refresh).await.ok()? };
-        if let Ok(offset) = batcher.send(&led, request.clone(), None).await {
+        let leader = PartitionLeader { epoch: -1, ..batcher.lead(partition, refresh).await.ok()? };
+        if let Ok(offset) = batcher.send(&leader, request.clone(), None).await {
             return Some(offset);
         }
     }

@@ -7,7 +7,7 @@ use verbatim_batch::{ControlType, crc_matches};
 use super::*;
 use crate::committed::{self, Visible};
 use crate::direct::housekeeping::Cleaner;
-use crate::mirror::survey::Survey;
+use crate::mirror::gap_scan::GapScan;
 
 /// The offsets before a batch, its kind, its codec, and for each record the offsets before it and its size.
 type Described = (i64, u8, usize, Vec<(i32, usize)>);
@@ -75,12 +75,12 @@ proptest! {
         described in described(), start in 0..12_i64, has_fillers: bool, sizes in (0..900_usize, 400..3_000_usize, 400..3_000_usize),
     ) {
         let (source, aborted, source_end) = log(&described);
-        let mut survey = Survey::new(start, None);
-        committed::batches(&source, &aborted).iter().for_each(|batch| survey.add(batch));
-        let fillers_until = if has_fillers { survey.fillable(Cleaner::Prompt).end } else { 0 };
+        let mut gap_scan = GapScan::new(start, None);
+        committed::batches(&source, &aborted).iter().for_each(|batch| gap_scan.add(batch));
+        let fillers_until = if has_fillers { gap_scan.fillable(Cleaner::Prompt).end } else { 0 };
         let limits = Limits { pass_min: sizes.0, pass_max: sizes.1, merge_max: sizes.2, fillers_until, ..WIDE };
-        let (mut shaper, mut end, mut copy) = (Shaper::new(committed::batches(&source, &aborted), source_end), start, Vec::new());
-        while let Some(step) = shaper.next(end, Limits { is_single: end == start, ..limits }).unwrap() {
+        let (mut rebatcher, mut end, mut copy) = (Rebatcher::new(committed::batches(&source, &aborted), source_end), start, Vec::new());
+        while let Some(step) = rebatcher.next(end, Limits { is_single: end == start, ..limits }).unwrap() {
             match step {
                 Step::Gap(to) => {
                     prop_assert!(to > end && to >= fillers_until);
@@ -121,8 +121,8 @@ fn large_batches_keep_their_bytes_and_small_ones_are_merged() {
     let (source, _, end) = log(&[small.clone(), small.clone(), large, small]);
     let (batches, mut at, mut steps) = (committed::batches(&source, &[]), 0, Vec::new());
 
-    let mut shaper = Shaper::new(batches.clone(), end);
-    while let Some(Step::Append(append)) = shaper.next(at, WIDE).unwrap() {
+    let mut rebatcher = Rebatcher::new(batches.clone(), end);
+    while let Some(Step::Append(append)) = rebatcher.next(at, WIDE).unwrap() {
         at += i64::from(append.count);
         steps.push((
             append.count,
@@ -165,9 +165,9 @@ fn timed(batches: &[&[(i32, i64)]]) -> VecDeque<Batch> {
 #[test]
 fn a_gap_gets_fillers_if_a_later_record_can_begin_a_segment() {
     let filled = |batches: &[&[(i32, i64)]]| {
-        let mut survey = Survey::new(0, None);
-        timed(batches).iter().for_each(|batch| survey.add(batch));
-        (survey.fillable(Cleaner::Prompt).end, survey.fillable(Cleaner::Prompt).gaps.offsets)
+        let mut gap_scan = GapScan::new(0, None);
+        timed(batches).iter().for_each(|batch| gap_scan.add(batch));
+        (gap_scan.fillable(Cleaner::Prompt).end, gap_scan.fillable(Cleaner::Prompt).gaps.offsets)
     };
     assert_eq!(filled(&[&[(0, 50)], &[(4, 99), (5, 10), (6, 52)]]), (5, 3));
     assert_eq!(filled(&[&[(2, 50), (3, 50)]]), (3, 2), "the first filler has the time 0");
@@ -177,10 +177,10 @@ fn a_gap_gets_fillers_if_a_later_record_can_begin_a_segment() {
 
 #[test]
 fn a_broker_that_begins_segments_by_its_clock_needs_no_later_record() {
-    let mut survey = Survey::new(0, None);
-    timed(&[&[(0, 50), (9, 50)]]).iter().for_each(|batch| survey.add(batch));
+    let mut gap_scan = GapScan::new(0, None);
+    timed(&[&[(0, 50), (9, 50)]]).iter().for_each(|batch| gap_scan.add(batch));
     assert_eq!(
-        [Cleaner::Prompt, Cleaner::Timed].map(|cleaner| survey.fillable(cleaner).gaps.offsets),
+        [Cleaner::Prompt, Cleaner::Timed].map(|cleaner| gap_scan.fillable(cleaner).gaps.offsets),
         [0, 8]
     );
 }
@@ -188,8 +188,8 @@ fn a_broker_that_begins_segments_by_its_clock_needs_no_later_record() {
 #[test]
 fn batches_end_where_segments_should() {
     let first = |limits| {
-        let mut shaper = Shaper::new(timed(&[&[(0, 50)], &[(1, 40), (2, 60), (3, 0)], &[(4, 900)]]), 5);
-        let Some(Step::Append(append)) = shaper.next(0, limits).unwrap() else { return 0 };
+        let mut rebatcher = Rebatcher::new(timed(&[&[(0, 50)], &[(1, 40), (2, 60), (3, 0)], &[(4, 900)]]), 5);
+        let Some(Step::Append(append)) = rebatcher.next(0, limits).unwrap() else { return 0 };
         append.count
     };
     assert_eq!(first(WIDE), 5);

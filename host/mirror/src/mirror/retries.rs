@@ -10,7 +10,7 @@ use super::tombstones::Tombstones;
 const DAMAGED_MAX: u32 = 3;
 
 #[derive(Debug)]
-pub(super) struct Tries {
+pub(super) struct RetryState {
     /// The copy's end has moved in this attempt.
     pub(super) progress: bool,
     /// Number of consecutive damaged batches.
@@ -20,7 +20,7 @@ pub(super) struct Tries {
     pub(super) tombstones: Tombstones,
 }
 
-impl Tries {
+impl RetryState {
     /// Classifies the reason why the source is not read from `offset` on.
     pub(super) async fn stopped(&mut self, task: &Task, stop: Stop, offset: i64) -> PartitionError {
         match stop {
@@ -33,9 +33,9 @@ impl Tries {
                 self.damaged = self.damaged.saturating_add(1);
                 match self.damaged >= DAMAGED_MAX {
                     true => PartitionError::Fatal(FatalError::corrupt(&task.partition, offset)),
-                    false => PartitionError::Retriable(
-                        format!("the source sent a damaged batch at or after offset {offset}").into(),
-                    ),
+                    false => PartitionError::retriable(format!(
+                        "the source sent a damaged batch at or after offset {offset}"
+                    )),
                 }
             }
             Stop::Failed(error) => match PartitionError::of_cluster(Side::Source, &error) {

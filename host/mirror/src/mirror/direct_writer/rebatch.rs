@@ -13,7 +13,7 @@ use verbatim_batch::{
 use verbatim_compression::deflate;
 
 use crate::committed::{Batch, Cursor, FILLER, Placed};
-use crate::mirror::survey::is_later;
+use crate::mirror::gap_scan::is_later;
 
 /// Number of fillers in a batch before the start of a log, and the most bytes that each has before it is compressed.
 const START_FILLERS: usize = 100_000;
@@ -69,7 +69,7 @@ pub(super) struct Append {
 
 /// The batches of one fetch response that remain to be written.
 #[derive(Debug, Default)]
-pub(super) struct Shaper {
+pub(super) struct Rebatcher {
     batches: VecDeque<Batch>,
     /// The batch whose records are being merged.
     open: Option<(Cursor, Codec)>,
@@ -93,7 +93,7 @@ struct Merged {
     last_filler: Option<i64>,
 }
 
-impl Shaper {
+impl Rebatcher {
     pub(super) fn new(batches: VecDeque<Batch>, end: i64) -> Self {
         Self { batches, open: None, end, newest: -1 }
     }
@@ -214,7 +214,7 @@ impl Merged {
             let offset = placed.offset;
             if let Some(key) =
                 placed.record.key.filter(|_| offset > self.end() && offset < limits.fillers_until)
-                && !self.fill(key, (&placed, codec), limits)?
+                && !self.fill(key, &placed, codec, limits)?
             {
                 return Ok(Taken::Until(offset));
             }
@@ -245,12 +245,7 @@ impl Merged {
 
     /// Adds tombstones before a record with this key. The cleaner removes them, because the record replaces them. Returns true
     /// if the record may share their batch.
-    fn fill(
-        &mut self,
-        key: &[u8],
-        (next, codec): (&Placed<'_>, Codec),
-        limits: Limits,
-    ) -> Result<bool, String> {
+    fn fill(&mut self, key: &[u8], next: &Placed<'_>, codec: Codec, limits: Limits) -> Result<bool, String> {
         let model = encoded(NewRecord::new(0, 0).key(key).header(FILLER, None))?;
         let Some(Ok(filler)) = Records::new(&model, 1).next() else { return Ok(false) };
         // Many fillers are worth a batch of their own, which can be compressed.

@@ -7,15 +7,15 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_protocol::error::{ErrorCode, describe};
 
+use super::rebatch::Append;
 use super::replicas;
-use super::shape::Append;
 use super::writer::{POLICY_DELAY, failed, now};
-use crate::direct::batcher::{Failure, Led, Request};
-use crate::direct::means::{self, FORBIDDEN, Means};
+use crate::direct::batcher::{Failure, PartitionLeader, Request};
+use crate::direct::gap_method::{self, FORBIDDEN, GapMethod, MethodRefusal};
 use crate::mirror::audit::unreadable;
+use crate::mirror::gap_scan::EXCLUDE;
 use crate::mirror::partition_error::{FatalError, PartitionError};
-use crate::mirror::survey::EXCLUDE;
-use crate::mirror::target::{Direct, of_target};
+use crate::mirror::target::{DirectTarget, of_target};
 
 /// The time within which all brokers know a new topic, and the pause between two attempts.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -26,17 +26,17 @@ const UNWANTED: [ErrorCode; 3] =
     [ErrorCode::UnsupportedCompressionType, ErrorCode::InvalidRecord, ErrorCode::UnsupportedForMessageFormat];
 
 /// The result of a probe, or the reason why the target does not allow its method.
-type Probed<T> = Result<Result<T, String>, PartitionError>;
+type Probed<T, E = String> = Result<Result<T, E>, PartitionError>;
 
-impl Direct {
-    /// Uses up one offset without a record, and returns the fastest means for this.
+impl DirectTarget {
+    /// Uses up one offset without a record, and returns the fastest method for this.
     pub(in crate::mirror) fn probe_marks<'a>(
         &'a self,
         scratch: &'a Partition,
-    ) -> BoxFuture<'a, Probed<Means>> {
-        let clients = (&self.claims.cluster, &self.batcher, &self.coordinators);
+    ) -> BoxFuture<'a, Probed<GapMethod, MethodRefusal>> {
+        let clients = self.clients();
         Box::pin(repeat(Duration::ZERO, move || async move {
-            means::probe_at(clients, Some(scratch)).await.map_err(of_target)
+            gap_method::probe_at(clients, Some(scratch)).await.map_err(of_target)
         }))
     }
 
@@ -46,16 +46,17 @@ impl Direct {
             let fillers = Append::before_start(START_FILLERS, usize::MAX, now()).map_err(unreadable)?;
             let end = self.write_fillers(scratch, &fillers).await?;
             let deleted = repeat(POLICY_DELAY, || async {
-                let led = self.lead(scratch).await?;
-                judge("DeleteRecords", self.batcher.send(&led, Request::Delete(end), None).await)
+                let leader = self.lead(scratch).await?;
+                judge("DeleteRecords", self.batcher.send(&leader, Request::Delete(end), None).await)
             });
             if let Err(reason) = deleted.await? {
                 return Ok(Err(reason));
             }
             // A copy would not fall back to markers, and its fillers would remain.
-            repeat(POLICY_DELAY, || self.check_start(scratch, end)).await?.map(Ok).map_err(|reason| {
-                PartitionError::Fatal(FatalError { remedy: EXCLUDE, ..FatalError::failed(reason) })
-            })
+            repeat(POLICY_DELAY, || self.check_start(scratch, end))
+                .await?
+                .map(Ok)
+                .map_err(|reason| PartitionError::failed(reason, EXCLUDE))
         })
     }
 
@@ -75,9 +76,9 @@ impl Direct {
     async fn write_fillers(&self, scratch: &Partition, fillers: &Append) -> Result<i64, PartitionError> {
         let written = repeat(Duration::ZERO, || async {
             let producer = self.coordinators.new_producer().await.map_err(of_target)?;
-            let (led, batch) = (self.lead(scratch).await?, fillers.by(producer, 0).map_err(unreadable)?);
-            match judge("Produce", self.batcher.send(&led, Request::Append(batch), None).await)? {
-                Ok(_) => self.batcher.send(&led, Request::End, None).await.map(Ok).map_err(failed),
+            let (leader, batch) = (self.lead(scratch).await?, fillers.by(producer, 0).map_err(unreadable)?);
+            match judge("Produce", self.batcher.send(&leader, Request::Append(batch), None).await)? {
+                Ok(_) => self.batcher.send(&leader, Request::End, None).await.map(Ok).map_err(failed),
                 refused => Ok(refused),
             }
         });
@@ -103,7 +104,7 @@ impl Direct {
             let node = replica.node;
             if replica.is_in_sync
                 && let Err(code) =
-                    replicas::fetch((target, node), (scratch, topic_id), offset).await.map_err(of_target)?
+                    replicas::fetch(target, node, scratch, topic_id, offset).await.map_err(of_target)?
             {
                 let cause = if code == 0 { "no records".to_owned() } else { describe(code) };
                 return Ok(Err(format!(
@@ -114,13 +115,16 @@ impl Direct {
         Ok(Ok(()))
     }
 
-    async fn lead(&self, scratch: &Partition) -> Result<Led, PartitionError> {
+    async fn lead(&self, scratch: &Partition) -> Result<PartitionLeader, PartitionError> {
         self.batcher.lead(scratch, true).await.map_err(of_target)
     }
 }
 
 /// Repeats an attempt after temporary errors, and after refusals until they have lasted for `doubt`.
-async fn repeat<T, A: Future<Output = Probed<T>>>(doubt: Duration, attempt: impl Fn() -> A) -> Probed<T> {
+async fn repeat<T, E, A: Future<Output = Probed<T, E>>>(
+    doubt: Duration,
+    attempt: impl Fn() -> A,
+) -> Probed<T, E> {
     let begun = Instant::now();
     loop {
         match attempt().await {

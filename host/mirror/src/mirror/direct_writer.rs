@@ -1,19 +1,19 @@
 //! Copies a partition into any Kafka cluster, as its only writer.
 //!
-//! The mirror that [owns](standby) the partition [aligns](aligning) both sides. Its [session](session) then [shapes](shape) the
+//! The mirror that [owns](standby) the partition [aligns](aligning) both sides. Its [session](session) then [rebatches](rebatch) the
 //! source's batches into appends and gaps, and the [writer](writer) sends them in order and checks each offset. Any doubt
 //! ends the session, and the next alignment finds out what the copy has.
 
 mod aligning;
 mod appending;
+mod fetch_limit;
 mod fillers;
 mod pipeline;
 mod probes;
-mod ration;
+mod rebatch;
 mod replicas;
 mod rolling;
 mod session;
-mod shape;
 mod standby;
 mod start;
 mod writer;
@@ -26,19 +26,26 @@ use verbatim_client::fetch::PartitionStream;
 use verbatim_client::membership::Interest;
 
 use super::partition_error::{FatalError, PartitionError};
+use super::retries::RetryState;
 use super::state::State;
-use super::target::Direct;
+use super::target::DirectTarget;
 use super::task::Task;
-use super::tries::Tries;
 use crate::direct::records::Checkpoint;
 use session::Session;
 
 /// The pause before an alignment that no failure has caused.
 const AGAIN_PAUSE: Duration = Duration::from_millis(20);
 
+/// The task of a partition with the target of its direct copy.
+#[derive(Clone, Copy)]
+struct DirectTask<'a> {
+    task: &'a Task,
+    direct: &'a DirectTarget,
+}
+
 /// The state that a task keeps between attempts.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct SessionCarryOver {
     interest: Option<Interest>,
     /// The reading of a source that is compared again. Without a topic id, only its last batch can confirm the next response.
     stream: Option<PartitionStream>,
@@ -54,14 +61,14 @@ pub(super) struct Memory {
     deleted_at: Option<Instant>,
     /// The time since which the leader refuses DeleteRecords although it reports a `cleanup.policy` that permits it.
     refused_at: Option<Instant>,
-    cleaning: Cleaning,
+    cleaning: CleanerProgress,
     /// The last time at which another partition was seen to begin a segment.
     roll_seen: Option<Instant>,
 }
 
 /// The progress of the fillers in gaps.
 #[derive(Debug, Default)]
-struct Cleaning {
+struct CleanerProgress {
     /// The time since which the partition waits for the target's cleaner.
     since: Option<Instant>,
     /// The number of segments that it has begun for them.
@@ -75,7 +82,7 @@ struct Cleaning {
 
 /// The reason why a session ends.
 #[derive(Debug)]
-enum Break {
+enum SessionEnd {
     /// The mirror stops or, with `once`, the partition has caught up.
     Done,
     /// Something has changed that needs a new alignment, and that is no failure.
@@ -83,7 +90,7 @@ enum Break {
     Error(PartitionError),
 }
 
-impl From<PartitionError> for Break {
+impl From<PartitionError> for SessionEnd {
     fn from(partition_error: PartitionError) -> Self {
         Self::Error(partition_error)
     }
@@ -92,18 +99,20 @@ impl From<PartitionError> for Break {
 /// Copies until the mirror stops, there is a problem or, with `once`, the partition has caught up.
 pub(super) async fn attempt(
     task: &Task,
-    direct: &Direct,
-    tries: &mut Tries,
-    memory: &mut Memory,
+    direct: &DirectTarget,
+    retries: &mut RetryState,
+    carry_over: &mut SessionCarryOver,
 ) -> Result<(), PartitionError> {
     loop {
         task.handle.enter(State::Aligning, None);
         let aligned = async {
-            let interest = memory.interest.get_or_insert_with(|| direct.membership.want(task.copy.clone()));
+            let interest =
+                carry_over.interest.get_or_insert_with(|| direct.membership.want(task.copy.clone()));
             let Some(lease) = standby::until_owned(task, direct, interest).await? else { return Ok(None) };
-            let aligned = aligning::align((task, direct), &lease, memory, tries.again).await?;
-            if tries.tombstones.is_due() {
-                tries.tombstones.check(task).await?;
+            let aligned =
+                aligning::align(DirectTask { task, direct }, &lease, carry_over, retries.again).await?;
+            if retries.tombstones.is_due() {
+                retries.tombstones.check(task).await?;
             }
             Ok::<_, PartitionError>(Some((lease, aligned)))
         };
@@ -112,12 +121,12 @@ pub(super) async fn attempt(
         else {
             return Ok(());
         };
-        match Box::pin(Session::run((task, direct), lease, aligned, (tries, memory))).await {
-            Break::Done => return Ok(()),
-            Break::Again => sleep(AGAIN_PAUSE).await,
-            Break::Error(partition_error) => return Err(partition_error),
+        match Box::pin(Session::run(DirectTask { task, direct }, lease, aligned, retries, carry_over)).await {
+            SessionEnd::Done => return Ok(()),
+            SessionEnd::Again => sleep(AGAIN_PAUSE).await,
+            SessionEnd::Error(partition_error) => return Err(partition_error),
         }
-        tries.again = true;
+        retries.again = true;
     }
 }
 
@@ -129,14 +138,11 @@ fn open_transaction(end: i64, high_watermark: i64) -> Option<String> {
 }
 
 /// Shows a difference that does not stop the copy, or that there is none.
-fn show_difference(Task { topic, partition, context, handle, .. }: &Task, difference: Option<String>) {
-    if topic.leave_out(partition, difference.clone()) {
-        context.registry.forget_notes(&topic.name, &format!("partition {}: the ", partition.index));
-        difference.iter().for_each(|text| {
-            context.registry.note(&topic.name, format!("partition {}: {text}", partition.index))
-        });
+fn show_difference(task: &Task, difference: Option<String>) {
+    if task.topic.leave_out(&task.partition, difference.clone()) {
+        task.note_difference(difference.as_deref());
     }
-    handle.differs(difference);
+    task.handle.differs(difference);
 }
 
 /// Describes a copy in which a record cannot get its offset.

@@ -5,12 +5,12 @@ use tokio::time::Instant;
 use super::Session;
 use crate::direct::records::Fillers;
 use crate::mirror::audit::unreadable;
+use crate::mirror::direct_writer::SessionEnd;
+use crate::mirror::direct_writer::rebatch::{Append, Limits, Rebatcher, Step};
+use crate::mirror::direct_writer::writer::Writer;
+use crate::mirror::gap_scan::is_later;
 use crate::mirror::partition_error::PartitionError;
-use crate::mirror::placing::Break;
-use crate::mirror::placing::shape::{Append, Limits, Shaper, Step};
-use crate::mirror::placing::writer::Writer;
-use crate::mirror::survey::is_later;
-use crate::mirror::target::Direct;
+use crate::mirror::target::DirectTarget;
 
 /// The smallest batch that is not merged with others, and the bytes that can be merged in a microsecond. Over a long distance,
 /// merging costs less than a request.
@@ -20,18 +20,18 @@ const MERGED_PER_MICRO: usize = 50;
 const SEGMENT_PARTS: i64 = 8;
 
 impl Session<'_> {
-    pub(super) async fn write(&mut self, mut shaper: Shaper) -> Result<(), Break> {
+    pub(super) async fn write(&mut self, mut rebatcher: Rebatcher) -> Result<(), SessionEnd> {
         let is_compacted = self.task.topic.tombstone_retention().is_some();
         let (direct, mut prepared) = (self.writer.direct, None);
         loop {
             // The gaps of one response can take minutes.
             if self.due <= Instant::now() && self.writer.fillers.is_none() {
-                Box::pin(self.beat()).await?;
+                Box::pin(self.check_bounds()).await?;
             }
             let limits = self.limits(is_compacted);
             let step = match prepared.take() {
                 Some(step) => step,
-                None => shape(direct, &mut shaper, self.writer.at.end, limits).await,
+                None => rebatch(direct, &mut rebatcher, self.writer.at.end, limits).await,
             };
             let Some(step) = step? else {
                 return Ok(());
@@ -48,7 +48,7 @@ impl Session<'_> {
             if rolls {
                 Box::pin(writer.roll(&step)).await?;
                 // Other partitions need the memory of this response while the cleaner runs.
-                return Err(Break::Again);
+                return Err(SessionEnd::Again);
             } else if matches!(&step, Step::Append(append) if append.last_filler.is_some()) {
                 writer.enter(Some(Fillers::Writing)).await?;
             }
@@ -69,8 +69,9 @@ impl Session<'_> {
                 }
                 Step::Append(append) => {
                     let mut appends = vec![append];
-                    self.extend(&mut appends, &mut shaper, limits).await?;
-                    let next = shape(direct, &mut shaper, end_after(self.writer.at.end, &appends), limits);
+                    self.extend(&mut appends, &mut rebatcher, limits).await?;
+                    let next =
+                        rebatch(direct, &mut rebatcher, end_after(self.writer.at.end, &appends), limits);
                     let _appending = self.task.topic.appending.read().await;
                     let (appended, next) = tokio::join!(biased; self.writer.append_all(&appends), next);
                     appended?;
@@ -84,16 +85,16 @@ impl Session<'_> {
     async fn extend(
         &self,
         appends: &mut Vec<Append>,
-        shaper: &mut Shaper,
+        rebatcher: &mut Rebatcher,
         limits: Limits,
-    ) -> Result<(), Break> {
+    ) -> Result<(), SessionEnd> {
         let end = |appends: &[Append]| end_after(self.writer.at.end, appends);
-        if shaper.continues_at(end(appends))
+        if rebatcher.continues_at(end(appends))
             && let Some(pipeline) = Box::pin(self.writer.pipeline()).await
         {
             while pipeline.admits(appends.iter().map(|one| one.max_timestamp))
                 && let Some(Step::Append(next)) =
-                    shape(self.writer.direct, shaper, end(appends), limits).await?
+                    rebatch(self.writer.direct, rebatcher, end(appends), limits).await?
             {
                 appends.push(next);
             }
@@ -103,17 +104,18 @@ impl Session<'_> {
 
     fn limits(&mut self, is_compacted: bool) -> Limits {
         let must_roll = self.writer.at.end >= self.fillers_until && self.writer.needs_roll();
-        let Writer { held, memory, direct, at, .. } = &self.writer;
-        let refused = memory.bytes_max.unwrap_or(usize::MAX);
-        let (merge_max, micros) = (held.merge_max.min(refused), direct.batcher.round_trip().as_micros());
+        let Writer { configured, carry_over, direct, at, .. } = &self.writer;
+        let refused = carry_over.bytes_max.unwrap_or(usize::MAX);
+        let (merge_max, micros) =
+            (configured.merge_max.min(refused), direct.batcher.round_trip().as_micros());
         let pass_min =
             usize::try_from(micros).unwrap_or(usize::MAX).saturating_mul(MERGED_PER_MICRO).max(PASS_MIN);
         Limits {
             pass_min: pass_min.min(merge_max / 2),
-            pass_max: held.pass_max.min(refused),
+            pass_max: configured.pass_max.min(refused),
             merge_max,
             fillers_until: self.fillers_until,
-            merge_ms: if is_compacted { i64::MAX } else { held.segment_ms / SEGMENT_PARTS },
+            merge_ms: if is_compacted { i64::MAX } else { configured.segment_ms / SEGMENT_PARTS },
             is_single: if is_compacted {
                 at.segment_ms.is_none()
             } else {
@@ -125,20 +127,20 @@ impl Session<'_> {
 }
 
 /// Returns the next write. Compressing much on the runtime's threads would hold up the requests of all partitions.
-async fn shape(
-    direct: &Direct,
-    shaper: &mut Shaper,
+async fn rebatch(
+    direct: &DirectTarget,
+    rebatcher: &mut Rebatcher,
     end: i64,
     limits: Limits,
 ) -> Result<Option<Step>, PartitionError> {
-    if !shaper.compresses_much(limits) {
-        return shaper.next(end, limits).map_err(unreadable);
+    if !rebatcher.compresses_much(limits) {
+        return rebatcher.next(end, limits).map_err(unreadable);
     }
     // The semaphore is never closed.
-    let (_core, mut moved) = (direct.compressing.acquire().await, std::mem::take(shaper));
+    let (_core, mut moved) = (direct.compressing.acquire().await, std::mem::take(rebatcher));
     let shaped = tokio::task::spawn_blocking(move || (moved.next(end, limits), moved)).await;
-    let (step, rest) = shaped.map_err(|error| PartitionError::Retriable(error.to_string().into()))?;
-    *shaper = rest;
+    let (step, rest) = shaped.map_err(|error| PartitionError::retriable(error.to_string()))?;
+    *rebatcher = rest;
     step.map_err(unreadable)
 }
 

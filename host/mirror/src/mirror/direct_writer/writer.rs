@@ -10,12 +10,12 @@ use verbatim_client::exact_producer::SourcePosition;
 use verbatim_client::membership::Lease;
 use verbatim_protocol::error::ErrorCode;
 
-use super::{Break, Memory};
+use super::{DirectTask, SessionCarryOver, SessionEnd};
 use crate::direct::WRITE_LEASE;
-use crate::direct::batcher::{Failure, Led, Outcome, Permit, Request};
-use crate::direct::held::{CLEANUP_POLICY, Held};
+use crate::direct::batcher::{Failure, Outcome, PartitionLeader, Permit, Request};
+use crate::direct::gap_method::{FORBIDDEN, GapMethod, Gaps};
+use crate::direct::held::{CLEANUP_POLICY, ConfiguredCopy};
 use crate::direct::mandate::closed;
-use crate::direct::means::{FORBIDDEN, Gaps, Means};
 use crate::direct::records::{Checkpoint, Claim, Fillers, Stage};
 use crate::direct::store::Store;
 use crate::direct::transactions::Transactor;
@@ -23,7 +23,7 @@ use crate::inventory::now_ms;
 use crate::mirror::partition_error::{FatalError, PartitionError};
 use crate::mirror::state::State;
 use crate::mirror::status::Amount;
-use crate::mirror::target::{Direct, of_target};
+use crate::mirror::target::{DirectTarget, of_target};
 use crate::mirror::task::Task;
 
 /// The intervals between two checkpoints if the copy has changed, and if it has not.
@@ -38,19 +38,19 @@ const WITHHELD_PAUSE: Duration = Duration::from_millis(20);
 /// The only writer of a partition, under one of its leaders.
 pub(super) struct Writer<'a> {
     pub(super) task: &'a Task,
-    pub(super) direct: &'a Direct,
-    pub(super) held: Arc<Held>,
-    pub(super) memory: &'a mut Memory,
+    pub(super) direct: &'a DirectTarget,
+    pub(super) configured: Arc<ConfiguredCopy>,
+    pub(super) carry_over: &'a mut SessionCarryOver,
     /// The state of the copy after the last acknowledged write, and its log start offset.
     pub(super) at: Checkpoint,
     pub(super) start: i64,
     pub(super) fillers: Option<Fillers>,
-    pub(super) led: Led,
+    pub(super) leader: PartitionLeader,
     /// The largest timestamp in the last batch that this leader has acknowledged.
     pub(super) acknowledged_ms: Option<i64>,
     /// The end of the last write that may have been slow to reach the log.
     pub(super) queued_at: Option<Instant>,
-    right: Arc<Right>,
+    permit: Arc<WritePermit>,
     saved: (Checkpoint, Instant),
     transactors: Vec<Transactor>,
     /// True from sending a write until its response.
@@ -59,29 +59,33 @@ pub(super) struct Writer<'a> {
 
 /// The conditions under which a mirror may write.
 #[derive(Debug)]
-struct Right {
+struct WritePermit {
     lease: Lease,
     store: Store,
-    held: Arc<Held>,
+    configured: Arc<ConfiguredCopy>,
 }
 
-impl Permit for Right {
+impl Permit for WritePermit {
     fn is_valid(&self) -> bool {
         self.lease.is_held()
             && self.store.is_newer_than(WRITE_LEASE)
-            && check_not_promoted(&self.store, &self.held.claim).is_ok()
+            && check_not_promoted(&self.store, &self.configured.claim).is_ok()
     }
 }
 
 impl<'a> Writer<'a> {
     pub(super) fn new(
-        (task, direct): (&'a Task, &'a Direct),
+        DirectTask { task, direct }: DirectTask<'a>,
         lease: Lease,
         aligned: Aligned,
-        memory: &'a mut Memory,
+        carry_over: &'a mut SessionCarryOver,
     ) -> Self {
-        let Aligned { held, led, checkpoint, fillers, start, .. } = aligned;
-        let right = Arc::new(Right { lease, store: direct.claims.store.clone(), held: Arc::clone(&held) });
+        let Aligned { configured, leader, checkpoint, fillers, start, .. } = aligned;
+        let permit = Arc::new(WritePermit {
+            lease,
+            store: direct.claims.store.clone(),
+            configured: Arc::clone(&configured),
+        });
         let at = Checkpoint {
             generation: checkpoint.generation.saturating_add(1),
             is_open: true,
@@ -91,15 +95,15 @@ impl<'a> Writer<'a> {
         Self {
             task,
             direct,
-            held,
-            memory,
+            configured,
+            carry_over,
             at,
             start,
             fillers,
-            led,
+            leader,
             acknowledged_ms: None,
             queued_at: None,
-            right,
+            permit,
             saved,
             transactors: Vec::new(),
             is_uncertain: false,
@@ -107,14 +111,14 @@ impl<'a> Writer<'a> {
     }
 
     /// Waits until this mirror may write.
-    pub(super) async fn ready(&self) -> Result<(), Break> {
-        let Right { lease, store, held } = &*self.right;
+    pub(super) async fn ready(&self) -> Result<(), SessionEnd> {
+        let WritePermit { lease, store, configured } = &*self.permit;
         loop {
-            check_not_promoted(store, &held.claim)?;
+            check_not_promoted(store, &configured.claim)?;
             if self.task.stop.is_cancelled() {
-                return Err(Break::Done);
+                return Err(SessionEnd::Done);
             } else if !lease.is_held() {
-                return Err(Break::Again);
+                return Err(SessionEnd::Again);
             } else if store.is_newer_than(WRITE_LEASE) {
                 return Ok(());
             }
@@ -132,31 +136,31 @@ impl<'a> Writer<'a> {
     }
 
     /// Checks that no one else has written, and returns the log start offset.
-    pub(super) async fn confirm(&self) -> Result<i64, Break> {
-        let ask = |request| self.direct.batcher.send(&self.led, request, None);
+    pub(super) async fn confirm(&self) -> Result<i64, SessionEnd> {
+        let ask = |request| self.direct.batcher.send(&self.leader, request, None);
         let asked = self
             .task
             .stop
             .run_until_cancelled(async { tokio::join!(ask(Request::Start), ask(Request::End)) });
-        let (start, end) = asked.await.ok_or(Break::Done)?;
+        let (start, end) = asked.await.ok_or(SessionEnd::Done)?;
         self.expect(end.map_err(moved)?, self.at.end)?;
         start.map_err(moved)
     }
 
     /// Uses up the offsets below `to` with markers.
-    pub(super) async fn fill(&mut self, to: i64) -> Result<(), Break> {
-        let means = self.means(to).await?;
+    pub(super) async fn fill(&mut self, to: i64) -> Result<(), SessionEnd> {
+        let gap_method = self.gap_method(to).await?;
         self.at.segment_ms.get_or_insert_with(now);
         if !self.at.has_markers && self.task.topic.tombstone_retention().is_some() {
             self.at.has_markers = true;
             self.save().await?;
         }
         while self.at.end < to {
-            let count = means.next_round(to.abs_diff(self.at.end));
+            let count = gap_method.next_round(to.abs_diff(self.at.end));
             let (producer, generation) = (self.at.marker_producer, self.at.generation);
-            let end = match means {
-                Means::Markers => self.write(Request::Markers { producer, generation, count }).await?,
-                Means::Transactions => self.transact(count).await?,
+            let end = match gap_method {
+                GapMethod::Markers => self.write(Request::Markers { producer, generation, count }).await?,
+                GapMethod::Transactions => self.transact(count).await?,
             };
             let count = i64::try_from(count).unwrap_or(i64::MAX);
             self.expect(end.map_err(moved)?, self.at.end.saturating_add(count))?;
@@ -166,17 +170,17 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Returns the means for the gap up to `to`, unless there is none or it costs too much.
-    async fn means(&self, to: i64) -> Result<Means, PartitionError> {
+    /// Returns the method for the gap up to `to`, unless there is none or it costs too much.
+    async fn gap_method(&self, to: i64) -> Result<GapMethod, PartitionError> {
         let (from, mut gaps) = (self.at.end, Gaps::default());
         gaps.add(to.abs_diff(from));
-        let means = self.direct.means(false).await?;
-        FatalError::check_gaps(&format!("the gap from offset {from} to {to}"), gaps, means, self.direct)
+        let gap_method = self.direct.gap_method(false).await?;
+        FatalError::check_gaps(&format!("the gap from offset {from} to {to}"), gaps, gap_method, self.direct)
             .map_err(PartitionError::Fatal)
     }
 
     /// Writes one marker with each of `count` transactional ids, and returns the end after them.
-    async fn transact(&mut self, count: usize) -> Result<Result<i64, Failure>, Break> {
+    async fn transact(&mut self, count: usize) -> Result<Result<i64, Failure>, SessionEnd> {
         let (coordinators, wanted) = (&self.direct.coordinators, u32::try_from(count).unwrap_or(u32::MAX));
         if wanted > self.at.transactional_ids {
             self.at.transactional_ids = wanted;
@@ -185,29 +189,30 @@ impl<'a> Writer<'a> {
         self.ready().await?;
         let lanes = (0..wanted).skip(self.transactors.len());
         let ids: Vec<String> =
-            lanes.map(|lane| self.held.claim.transactional_id(self.task.copy.index, lane)).collect();
-        let more = try_join_all(ids.iter().map(|id| coordinators.init(self.led.node, id))).await;
+            lanes.map(|lane| self.configured.claim.transactional_id(self.task.copy.index, lane)).collect();
+        let more = try_join_all(ids.iter().map(|id| coordinators.init(self.leader.node, id))).await;
         self.transactors.extend(more.map_err(of_target)?);
         self.ready().await?;
         self.is_uncertain = true;
-        let marked = self.transactors.iter().take(count).map(|by| coordinators.mark(by, &self.led.partition));
+        let marked =
+            self.transactors.iter().take(count).map(|by| coordinators.mark(by, &self.leader.partition));
         try_join_all(marked).await.map_err(of_target)?;
         self.is_uncertain = false;
-        Ok(self.direct.batcher.send(&self.led, Request::End, None).await)
+        Ok(self.direct.batcher.send(&self.leader, Request::End, None).await)
     }
 
     /// Deletes the records below an offset. Returns the reason if the target does not allow this.
-    pub(super) async fn delete(&mut self, to: i64) -> Result<Result<(), String>, Break> {
-        if !self.held.may_delete {
+    pub(super) async fn delete(&mut self, to: i64) -> Result<Result<(), String>, SessionEnd> {
+        if !self.configured.may_delete {
             return Ok(Err("its cleanup.policy lacks delete, and cannot be changed".to_owned()));
         } else if to > self.saved.0.end.min(self.saved.0.source_start) {
             // The next alignment must find all batches after the checkpoint.
             self.save().await?;
         }
         match self.write(Request::Delete(to)).await? {
-            Ok(_) => (self.start, self.memory.refused_at) = (self.start.max(to), None),
+            Ok(_) => (self.start, self.carry_over.refused_at) = (self.start.max(to), None),
             Err(failure @ Failure::Refused { code, .. })
-                if code == ErrorCode::PolicyViolation.number() && self.held.is_held =>
+                if code == ErrorCode::PolicyViolation.number() && self.configured.has_temporary_policy =>
             {
                 return if self.is_policy_applied().await? {
                     Ok(Err(failure.to_string()))
@@ -225,25 +230,25 @@ impl<'a> Writer<'a> {
     }
 
     /// Returns true once the leader has had the time to apply a `cleanup.policy` that permits DeleteRecords.
-    async fn is_policy_applied(&mut self) -> Result<bool, Break> {
-        if self.memory.refused_at.is_none() {
-            let policy = self.config_at(self.led.node, CLEANUP_POLICY).await?;
-            self.memory.refused_at =
+    async fn is_policy_applied(&mut self) -> Result<bool, SessionEnd> {
+        if self.carry_over.refused_at.is_none() {
+            let policy = self.config_at(self.leader.node, CLEANUP_POLICY).await?;
+            self.carry_over.refused_at =
                 policy.is_some_and(|policy| policy.contains("delete")).then(Instant::now);
         }
-        Ok(self.memory.refused_at.is_some_and(|since| since.elapsed() >= POLICY_DELAY))
+        Ok(self.carry_over.refused_at.is_some_and(|since| since.elapsed() >= POLICY_DELAY))
     }
 
-    async fn write(&mut self, request: Request) -> Result<Outcome, Break> {
-        self.write_all(vec![request]).await?.pop().ok_or(Break::Again)
+    async fn write(&mut self, request: Request) -> Result<Outcome, SessionEnd> {
+        self.write_all(vec![request]).await?.pop().ok_or(SessionEnd::Again)
     }
 
-    pub(super) async fn write_all(&mut self, requests: Vec<Request>) -> Result<Vec<Outcome>, Break> {
+    pub(super) async fn write_all(&mut self, requests: Vec<Request>) -> Result<Vec<Outcome>, SessionEnd> {
         loop {
             self.ready().await?;
             self.is_uncertain = true;
             let outcomes =
-                self.direct.batcher.send_all(&self.led, requests.clone(), Some(self.right.clone())).await;
+                self.direct.batcher.send_all(&self.leader, requests.clone(), Some(self.permit.clone())).await;
             self.is_uncertain = outcomes.iter().any(|one| matches!(one, Err(Failure::Lost(_))));
             match outcomes.first() {
                 Some(Err(Failure::Withheld)) => sleep(WITHHELD_PAUSE).await,
@@ -252,7 +257,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    fn expect(&self, end: i64, expected: i64) -> Result<(), Break> {
+    fn expect(&self, end: i64, expected: i64) -> Result<(), SessionEnd> {
         if end == expected {
             return Ok(());
         }
@@ -274,7 +279,7 @@ impl<'a> Writer<'a> {
         self.at.source_seen_ms = now_ms();
     }
 
-    pub(super) async fn save_if_due(&mut self) -> Result<(), Break> {
+    pub(super) async fn save_if_due(&mut self) -> Result<(), SessionEnd> {
         let (saved, age) = (&self.saved.0, self.saved.1.elapsed());
         let may_queue = self.queued_at.is_some_and(|at| at.elapsed() < SAVE_INTERVAL);
         let has_changed = (saved.end, saved.source_end, &saved.difference, saved.may_queue)
@@ -287,21 +292,24 @@ impl<'a> Writer<'a> {
         }
     }
 
-    pub(super) async fn save(&mut self) -> Result<(), Break> {
+    pub(super) async fn save(&mut self) -> Result<(), SessionEnd> {
         self.ready().await?;
-        let stored = self.right.store.put(&self.held.claim, Some(self.task.copy.index), Some(&self.at));
-        self.task.stop.run_until_cancelled(stored).await.ok_or(Break::Done)?.map_err(of_target)?;
+        let stored =
+            self.permit.store.put(&self.configured.claim, Some(self.task.copy.index), Some(&self.at));
+        self.task.stop.run_until_cancelled(stored).await.ok_or(SessionEnd::Done)?.map_err(of_target)?;
         self.saved = (self.at.clone(), Instant::now());
         Ok(())
     }
 
     /// Stores the stage of the fillers, before any is written and after the last one has gone.
-    pub(super) async fn set_fillers(&mut self, fillers: Option<Fillers>) -> Result<(), Break> {
+    pub(super) async fn set_fillers(&mut self, fillers: Option<Fillers>) -> Result<(), SessionEnd> {
         // A late request of an earlier session may have replaced the record.
-        let stored = self.right.store.get(&self.held.claim, Some(self.task.copy.index)).map_err(of_target)?;
+        let stored =
+            self.permit.store.get(&self.configured.claim, Some(self.task.copy.index)).map_err(of_target)?;
         if fillers != self.fillers || fillers != stored {
             self.ready().await?;
-            let stored = self.right.store.put(&self.held.claim, Some(self.task.copy.index), fillers.as_ref());
+            let stored =
+                self.permit.store.put(&self.configured.claim, Some(self.task.copy.index), fillers.as_ref());
             stored.await.map_err(of_target)?;
             self.fillers = fillers;
         }
@@ -310,18 +318,18 @@ impl<'a> Writer<'a> {
 
     /// Ends the session with a last checkpoint, unless another mirror has begun one.
     pub(super) async fn close(self) {
-        let Self { at, held, right, task, memory, saved, .. } = self;
+        let Self { at, configured, permit, task, carry_over, saved, .. } = self;
         if saved.0.generation != at.generation {
             return;
         }
         let (at, index) = (Checkpoint { is_open: self.is_uncertain, ..at }, Some(task.copy.index));
-        memory.checkpoint = Some((held.claim.copy_id, at.clone()));
+        carry_over.checkpoint = Some((configured.claim.copy_id, at.clone()));
         let closed = async {
-            right.store.sync().await?;
-            let is_open = matches!(right.store.stage(&held.claim)?, Stage::Copy | Stage::Sealed);
-            match right.store.get::<Checkpoint>(&held.claim, index)? {
+            permit.store.sync().await?;
+            let is_open = matches!(permit.store.stage(&configured.claim)?, Stage::Copy | Stage::Sealed);
+            match permit.store.get::<Checkpoint>(&configured.claim, index)? {
                 Some(stored) if stored.generation == at.generation && is_open => {
-                    right.store.put(&held.claim, index, Some(&at)).await
+                    permit.store.put(&configured.claim, index, Some(&at)).await
                 }
                 _ => Ok(()),
             }
@@ -339,8 +347,7 @@ pub(super) fn now() -> i64 {
 
 /// Returns a problem if a promotion or an abort has begun. The task then finds out whether it has succeeded.
 pub(super) fn check_not_promoted(store: &Store, claim: &Claim) -> Result<(), PartitionError> {
-    closed(&store.stage(claim).map_err(of_target)?)
-        .map_or(Ok(()), |why| Err(PartitionError::Retriable(why.to_owned().into())))
+    closed(&store.stage(claim).map_err(of_target)?).map_or(Ok(()), |why| Err(PartitionError::retriable(why)))
 }
 
 /// Classifies a failed request. Whatever the target refuses, an operator may correct while the mirror runs.
@@ -350,12 +357,12 @@ pub(super) fn failed(failure: Failure) -> PartitionError {
         Failure::Refused { code, .. } if FORBIDDEN.contains(&code) => {
             of_target(ClusterError::Refused { what: "a write".to_owned(), code })
         }
-        failure => PartitionError::Retriable(format!("target: {failure}").into()),
+        failure => PartitionError::retriable(format!("target: {failure}")),
     }
 }
 
 /// Does the same, but a new leader is no failure unless it happens again without progress.
-pub(super) fn moved(failure: Failure) -> Break {
+pub(super) fn moved(failure: Failure) -> SessionEnd {
     let is_moved = |code| {
         matches!(
             ErrorCode::from_number(code),
@@ -373,8 +380,8 @@ pub(super) fn moved(failure: Failure) -> Break {
 /// The position at which a copy continues.
 #[derive(Debug)]
 pub(super) struct Aligned {
-    pub(super) held: Arc<Held>,
-    pub(super) led: Led,
+    pub(super) configured: Arc<ConfiguredCopy>,
+    pub(super) leader: PartitionLeader,
     /// The state of the copy. It is not stored yet.
     pub(super) checkpoint: Checkpoint,
     pub(super) fillers: Option<Fillers>,

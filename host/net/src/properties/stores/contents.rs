@@ -6,7 +6,7 @@ use crate::properties::Secret;
 
 /// The contents of a store.
 #[derive(Default)]
-pub(crate) struct Held {
+pub(crate) struct StoreContents {
     /// The certificates that belong to no particular key. Those with OpenSSL's trust settings are followed by them.
     pub(crate) certificates: Vec<CertificateDer<'static>>,
     /// The certificates of a PKCS12 store that are not marked as trusted.

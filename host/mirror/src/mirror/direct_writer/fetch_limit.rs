@@ -11,13 +11,13 @@ const GAPS: usize = 4;
 
 /// The size of a partition's responses, once they have had gaps.
 #[derive(Debug, Default)]
-pub(super) struct Ration {
+pub(super) struct FetchLimit {
     limit: Option<usize>,
     /// The largest batch so far. One that exceeds the limit needs a request of its own.
     largest: usize,
 }
 
-impl Ration {
+impl FetchLimit {
     /// Returns the size that suffices after a response with these batches, unless there is no reason for a limit.
     pub(super) fn wanted(&mut self, batches: &VecDeque<Batch>) -> Option<usize> {
         let sizes = || batches.iter().filter_map(|batch| batch.header.total_len());
@@ -44,9 +44,9 @@ mod tests {
 
     #[test]
     fn a_large_response_is_given_back_only_once() {
-        let mut ration = Ration::default();
-        assert!(ration.shrinks(1_000, 1 << 20));
-        assert!(!ration.shrinks(1_000, 1 << 20));
-        assert!(!Ration::default().shrinks(1_000, 2_000));
+        let mut fetch_limit = FetchLimit::default();
+        assert!(fetch_limit.shrinks(1_000, 1 << 20));
+        assert!(!fetch_limit.shrinks(1_000, 1 << 20));
+        assert!(!FetchLimit::default().shrinks(1_000, 2_000));
     }
 }

@@ -13,16 +13,17 @@ use verbatim_client::exact_producer::{AlignError, SourcePosition};
 use verbatim_client::membership::Lease;
 
 use super::writer::{Aligned, check_not_promoted, failed};
-use super::{Memory, spoiled};
-use crate::direct::batcher::{Led, Request};
-use crate::direct::held::Held;
+use super::{DirectTask, SessionCarryOver, spoiled};
+use crate::direct::batcher::{PartitionLeader, Request};
+use crate::direct::held::ConfiguredCopy;
 use crate::direct::records::{Checkpoint, Fillers};
 use crate::mirror::audit::{Audit, stable};
 use crate::mirror::lineage;
 use crate::mirror::partition_error::{FatalError, PartitionError, Side};
 use crate::mirror::peek::{offset, question};
-use crate::mirror::target::{Direct, of_target};
+use crate::mirror::target::{DirectTarget, of_target};
 use crate::mirror::task::Task;
+use crate::requests::PartitionAt;
 
 /// The time for which a leader must have answered before a write that is on its way counts as lost.
 const QUIET: Duration = Duration::from_secs(1);
@@ -31,21 +32,22 @@ const REPLICATION_MAX: Duration = Duration::from_secs(10);
 const REPLICATION_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) async fn align(
-    (task, direct): (&Task, &Direct),
+    job: DirectTask<'_>,
     lease: &Lease,
-    memory: &mut Memory,
+    carry_over: &mut SessionCarryOver,
     again: bool,
 ) -> Result<Aligned, PartitionError> {
-    let held = task
+    let DirectTask { task, direct } = job;
+    let configured = task
         .topic
-        .held()
-        .ok_or_else(|| PartitionError::Retriable("target: the topic is not a copy yet".to_owned().into()))?;
-    let (mut checkpoint, fillers) = recall(task, direct, &held, memory).await?;
-    let led = lead(task, direct, &held, &checkpoint, again).await?;
+        .configured()
+        .ok_or_else(|| PartitionError::retriable("target: the topic is not a copy yet"))?;
+    let (mut checkpoint, fillers) = recall(task, direct, &configured, carry_over).await?;
+    let leader = lead(task, direct, &configured, &checkpoint, again).await?;
     // The semaphore is closed only when the whole mirror is dropped.
     let _turn = task.context.aligning.acquire().await;
-    let end = settled_end(task, direct, &led).await?;
-    let start = direct.batcher.send(&led, Request::Start, None).await.map_err(failed)?;
+    let end = settled_end(task, direct, &leader).await?;
+    let start = direct.batcher.send(&leader, Request::Start, None).await.map_err(failed)?;
     task.handle.end(checkpoint.end.min(end));
     if end < checkpoint.end {
         // An unclean election at the target has lost records, which can be copied again.
@@ -55,36 +57,37 @@ pub(super) async fn align(
     let compared = Instant::now();
     checkpoint.source_end = high_watermark(task, end, again).await?;
     let (source, epoch_before) = check_source(task, &checkpoint, end).await?;
-    check_records((task, direct), lease, (&held, &mut checkpoint), (start..end, source)).await?;
+    check_records(job, lease, &configured, &mut checkpoint, start..end, source).await?;
     checkpoint.source_epoch = epoch_before.map(|epoch| (epoch, end));
-    if std::mem::take(&mut memory.doubts_sequence) {
+    if std::mem::take(&mut carry_over.doubts_sequence) {
         let producers = task.context.target.producers(&task.copy).await.unwrap_or_default();
         let own = producers.iter().find(|producer| producer.id == checkpoint.producer);
         checkpoint.sequence =
             own.map_or(checkpoint.sequence, |own| own.last_sequence.checked_add(1).unwrap_or(0));
     }
     task.handle.end(end);
-    Ok(Aligned { held, led, checkpoint, fillers, start, source, compared })
+    Ok(Aligned { configured, leader, checkpoint, fillers, start, source, compared })
 }
 
 /// Returns the last known state of the partition.
 async fn recall(
     task: &Task,
-    direct: &Direct,
-    held: &Held,
-    memory: &Memory,
+    direct: &DirectTarget,
+    configured: &ConfiguredCopy,
+    carry_over: &SessionCarryOver,
 ) -> Result<(Checkpoint, Option<Fillers>), PartitionError> {
-    let (store, claim, index) = (&direct.claims.store, &held.claim, Some(task.copy.index));
+    let (store, claim, index) = (&direct.claims.store, &configured.claim, Some(task.copy.index));
     store.sync().await.map_err(of_target)?;
     check_not_promoted(store, claim)?;
-    let checkpoint = match (store.get::<Checkpoint>(claim, index).map_err(of_target)?, &memory.checkpoint) {
+    let checkpoint = match (store.get::<Checkpoint>(claim, index).map_err(of_target)?, &carry_over.checkpoint)
+    {
         (Some(Checkpoint { spoiled: Some(reason), end, .. }), _) => return Err(spoiled(&reason, end)),
         (Some(stored), Some((id, own))) if (*id, own.generation) == (claim.copy_id, stored.generation) => {
             own.clone()
         }
         (Some(stored), _) => stored,
         (None, _) => {
-            let (producer, marker_producer) = match held.claim.producers {
+            let (producer, marker_producer) = match configured.claim.producers {
                 Some(agreed) => agreed,
                 None => direct.producers().await?,
             };
@@ -97,46 +100,52 @@ async fn recall(
 /// Returns the leader of the copy, once the writes of an earlier session have had their time.
 async fn lead(
     task: &Task,
-    direct: &Direct,
-    held: &Held,
+    direct: &DirectTarget,
+    configured: &ConfiguredCopy,
     checkpoint: &Checkpoint,
     again: bool,
-) -> Result<Led, PartitionError> {
+) -> Result<PartitionLeader, PartitionError> {
     let target = &task.context.target;
     if again || checkpoint.is_open {
         offset(Side::Target, target, &task.copy, At::Latest).await?;
     }
-    if question(Side::Target, target.partition(&task.copy, again)).await?.topic_id != held.claim.topic_id {
+    if question(Side::Target, target.partition(&task.copy, again)).await?.topic_id
+        != configured.claim.topic_id
+    {
         let reason = format!("the target's topic {} was replaced by another one", task.copy.topic);
         return Err(PartitionError::Fatal(FatalError { may_heal: true, ..FatalError::not_exact(reason) }));
     }
-    let led = direct.batcher.lead(&task.copy, false).await.map_err(of_target)?;
+    let leader = direct.batcher.lead(&task.copy, false).await.map_err(of_target)?;
     if checkpoint.is_open {
         let ids: Vec<String> = (0..checkpoint.transactional_ids)
-            .map(|lane| held.claim.transactional_id(task.copy.index, lane))
+            .map(|lane| configured.claim.transactional_id(task.copy.index, lane))
             .collect();
-        try_join_all(ids.iter().map(|id| direct.coordinators.init(led.node, id))).await.map_err(of_target)?;
-        direct.batcher.send(&led, Request::End, None).await.map_err(failed)?;
+        try_join_all(ids.iter().map(|id| direct.coordinators.init(leader.node, id)))
+            .await
+            .map_err(of_target)?;
+        direct.batcher.send(&leader, Request::End, None).await.map_err(failed)?;
         sleep(QUIET).await;
     }
-    Ok(led)
+    Ok(leader)
 }
 
 /// Returns the log end offset once all in-sync replicas have reached it. ListOffsets alone shows only the high watermark.
-async fn settled_end(task: &Task, direct: &Direct, led: &Led) -> Result<i64, PartitionError> {
+async fn settled_end(
+    task: &Task,
+    direct: &DirectTarget,
+    leader: &PartitionLeader,
+) -> Result<i64, PartitionError> {
     let begun = Instant::now();
     loop {
-        let log_end = match task.context.target.epoch_end(&task.copy, led.epoch.max(0)).await {
+        let log_end = match task.context.target.epoch_end(&task.copy, leader.epoch.max(0)).await {
             Err(ClusterError::Unsupported(_)) => -1,
             ended => ended.map_err(of_target)?.end,
         };
-        let end = direct.batcher.send(led, Request::End, None).await.map_err(failed)?;
+        let end = direct.batcher.send(leader, Request::End, None).await.map_err(failed)?;
         if end >= log_end {
             return Ok(end);
         } else if begun.elapsed() > REPLICATION_MAX {
-            return Err(PartitionError::Retriable(
-                "target: the in-sync replicas lack the last write".to_owned().into(),
-            ));
+            return Err(PartitionError::retriable("target: the in-sync replicas lack the last write"));
         }
         sleep(REPLICATION_PAUSE).await;
     }
@@ -149,9 +158,7 @@ async fn high_watermark(task: &Task, end: i64, again: bool) -> Result<i64, Parti
     let high_watermark = offset(Side::Source, source, &task.partition, At::Latest).await?;
     if high_watermark < end && source.epoch_end(&task.partition, epoch).await.is_ok_and(|log| log.end >= end)
     {
-        return Err(PartitionError::Retriable(
-            "source: the leader has not confirmed the copied records yet".to_owned().into(),
-        ));
+        return Err(PartitionError::retriable("source: the leader has not confirmed the copied records yet"));
     }
     Ok(high_watermark)
 }
@@ -170,9 +177,9 @@ async fn check_source(
     let (epoch, entries) = match end > 0 && info.leader_epoch >= 0 {
         true => match source.epochs(partition, known.unwrap_or(-1)).await {
             Err(ClusterError::Unsupported(_)) => (info.leader_epoch, None),
-            learnt => learnt
-                .map(|(epoch, entries)| (epoch, Some(entries)))
-                .map_err(|error| PartitionError::of_cluster(Side::Source, &error))?,
+            learnt => {
+                learnt.map(|(epoch, entries)| (epoch, Some(entries))).map_err(PartitionError::of_source)?
+            }
         },
         false => (info.leader_epoch, None),
     };
@@ -194,18 +201,20 @@ async fn check_source(
 
 /// Compares the last record of the checkpoint and everything after it, and moves the checkpoint to the end of the copy.
 async fn check_records(
-    (task, direct): (&Task, &Direct),
+    DirectTask { task, direct }: DirectTask<'_>,
     lease: &Lease,
-    (held, checkpoint): (&Held, &mut Checkpoint),
-    (ours, source): (Range<i64>, SourcePosition),
+    configured: &ConfiguredCopy,
+    checkpoint: &mut Checkpoint,
+    ours: Range<i64>,
+    source: SourcePosition,
 ) -> Result<(), PartitionError> {
     let context = &task.context;
-    let remote = held.remote(&task.copy, ours.end, source);
+    let remote = configured.remote(&task.copy, ours.end, source);
     let mut audit = Audit {
-        source: (&context.source, &task.partition),
-        copy: (&context.target, &task.copy),
+        source: PartitionAt { cluster: &context.source, partition: &task.partition },
+        copy: PartitionAt { cluster: &context.target, partition: &task.copy },
         stable: source.start..source.end,
-        is_compacted: held.is_cleaned || task.topic.tombstone_retention().is_some(),
+        is_compacted: configured.is_cleaned || task.topic.tombstone_retention().is_some(),
         rewriting: direct.config.rewriting(remote),
         producer: None,
     };
@@ -231,7 +240,12 @@ async fn check_records(
     } else if let Some((offset, difference)) = found.difference {
         let end = offset.clamp(checkpoint.end, ours.end);
         let wrong = Checkpoint { end, spoiled: Some(difference.clone()), ..checkpoint.clone() };
-        direct.claims.store.put(&held.claim, Some(task.copy.index), Some(&wrong)).await.map_err(of_target)?;
+        direct
+            .claims
+            .store
+            .put(&configured.claim, Some(task.copy.index), Some(&wrong))
+            .await
+            .map_err(of_target)?;
         return Err(spoiled(&difference, end));
     } else if ours.end > source.end {
         return Err(spoiled(

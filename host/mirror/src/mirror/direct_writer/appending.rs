@@ -6,9 +6,9 @@ use tokio::time::Instant;
 use verbatim_protocol::error::ErrorCode;
 
 use super::pipeline::Pipeline;
-use super::shape::Append;
+use super::rebatch::Append;
 use super::writer::{Writer, failed, moved, now};
-use super::{Break, spoiled};
+use super::{SessionEnd, spoiled};
 use crate::direct::batcher::{Failure, Outcome, RESTAMPED, Request};
 use crate::direct::records::{Fillers, Repeated, Stage};
 use crate::mirror::audit::unreadable;
@@ -24,23 +24,23 @@ const BACKLOG_BYTES: usize = 512 << 10;
 impl Writer<'_> {
     /// Returns the rule for further appends, unless each one must wait for the response to the previous one.
     pub(super) async fn pipeline(&self) -> Option<Pipeline> {
-        let acknowledged_ms = self.acknowledged_ms.filter(|_| !self.held.may_restamp)?;
-        let expiration = self.direct.expirations.of(&self.task.context.target, self.led.node);
+        let acknowledged_ms = self.acknowledged_ms.filter(|_| !self.configured.may_restamp)?;
+        let expiration = self.direct.expirations.of(&self.task.context.target, self.leader.node);
         Pipeline::new(self.task.stop.run_until_cancelled(expiration).await??, acknowledged_ms, now())
     }
 
-    pub(super) async fn append(&mut self, append: &Append) -> Result<(), Break> {
+    pub(super) async fn append(&mut self, append: &Append) -> Result<(), SessionEnd> {
         self.append_all(std::slice::from_ref(append)).await
     }
 
     /// Appends consecutive batches, which a [`Pipeline`] must have admitted.
-    pub(super) async fn append_all(&mut self, appends: &[Append]) -> Result<(), Break> {
+    pub(super) async fn append_all(&mut self, appends: &[Append]) -> Result<(), SessionEnd> {
         let may_queue = appends.len() > 1 || appends.iter().any(|one| one.bytes() >= BACKLOG_BYTES);
         if may_queue && !std::mem::replace(&mut self.at.may_queue, true) {
             self.save().await?;
         }
         let (direct, requests) = (self.direct, self.requests(appends).map_err(unreadable)?);
-        direct.keep_timestamps(&self.task.topic, self.led.node).await?;
+        direct.keep_timestamps(&self.task.topic, self.leader.node).await?;
         let _change = direct.claims.changes.begin().await;
         let outcomes = self.write_all(requests).await?;
         self.queued_at = may_queue.then(Instant::now).or(self.queued_at);
@@ -68,7 +68,7 @@ impl Writer<'_> {
         requests.collect()
     }
 
-    fn acknowledge(&mut self, append: &Append, base: i64) -> Result<(), Break> {
+    fn acknowledge(&mut self, append: &Append, base: i64) -> Result<(), SessionEnd> {
         let (from, count) = (self.at.end, i64::from(append.count));
         if base != from {
             let range =
@@ -106,18 +106,18 @@ impl Writer<'_> {
         if !state.as_ref().is_ok_and(|state| state.stage == Stage::Copy) {
             tracing::error!(partition = %copy, ?offsets, "a late write has stored records a second time");
             // Without a topic id, it may have reached a later copy.
-            let claim = state.as_ref().map_or(&self.held.claim, |state| &state.claim);
+            let claim = state.as_ref().map_or(&self.configured.claim, |state| &state.claim);
             let _ = store.put(claim, Some(copy.index), Some(&Repeated(offsets))).await;
         }
     }
 
-    fn not_appended(&mut self, failure: Failure, bytes: usize, records: i32) -> Break {
+    fn not_appended(&mut self, failure: Failure, bytes: usize, records: i32) -> SessionEnd {
         let Failure::Refused { code, .. } = failure else { return failed(failure).into() };
         match ErrorCode::from_number(code) {
             Some(code) if TOO_LARGE.contains(&code) && records > 1 => {
-                self.memory.bytes_max =
-                    Some(bytes.min(self.memory.bytes_max.unwrap_or(self.held.merge_max)) / 2);
-                Break::Again
+                self.carry_over.bytes_max =
+                    Some(bytes.min(self.carry_over.bytes_max.unwrap_or(self.configured.merge_max)) / 2);
+                SessionEnd::Again
             }
             Some(code) if TOO_LARGE.contains(&code) => {
                 let reason =
@@ -127,7 +127,7 @@ impl Writer<'_> {
                     .into()
             }
             code => {
-                self.memory.doubts_sequence = code == Some(ErrorCode::OutOfOrderSequenceNumber);
+                self.carry_over.doubts_sequence = code == Some(ErrorCode::OutOfOrderSequenceNumber);
                 moved(failure)
             }
         }
