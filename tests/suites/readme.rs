@@ -1,6 +1,8 @@
 //! Compares README.md and the first page of the manual with the program: the output of the demo, its image, the
 //! commands to try by hand, and those of make. Set `VERBATIM_UPDATE_DOCS=1` to update the output and the image.
 
+mod options;
+
 use anyhow::{Context, ensure};
 use std::fs::{self, File};
 use std::path::Path;
@@ -10,7 +12,7 @@ use verbatim_tests::host::free_address;
 use verbatim_tests::{programs, run, tools, wait_for, workspace};
 
 /// The page with the output of the demo, and the text before it.
-const TRANSCRIPT: (&str, &str) = ("README.md", "make demo ");
+const TRANSCRIPT: (&str, &str) = ("README.md", "## Keep a copy");
 const BY_HAND: (&str, &str) = ("docs/getting-started.md", "## Try it by hand");
 const IMAGE: &str = "docs/images/demo.svg";
 

@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 /// The command that starts a host. It runs until the host is stopped.
 const SERVE: &str = "verbatim serve --data /var/lib/verbatim --join new:9092 --node-id 100 --listen PLAINTEXT://10.0.0.5:9092";
 const MIRROR: &str = "verbatim mirror --source old:9092 --target 10.0.0.5:9092 --topics payments --once";
-/// The command that has a test of its own.
+/// The command whose transcript is in README.md.
 const DEMO: &str = "make demo-kafka";
 /// The base of the records' timestamps, on which the digests depend.
 const BEGIN: Duration = Duration::from_secs(1_700_000_000);
@@ -45,7 +45,7 @@ fn the_demo_with_kafka_prints_the_transcript() -> anyhow::Result<()> {
     let mut demo = Command::new("bash");
     demo.arg(workspace().join("docs/examples/demo-kafka.sh")).env("VERBATIM_BIN", programs::verbatim()?);
     let printed = run::run_within(&mut demo, b"", PATIENCE * 3)?;
-    let steps = steps(&page("migrate/cluster")?)?;
+    let steps = steps(&fs::read_to_string(workspace().join("README.md"))?)?;
     let step = steps.iter().find(|step| step.command == DEMO).context("no transcript")?;
     step.check(printed.status.code(), &printed.stdout).with_context(|| printed.to_string())
 }
@@ -91,7 +91,7 @@ impl Site {
     fn follow(&mut self, name: &str) -> anyhow::Result<()> {
         let steps = steps(&page(name)?)?;
         ensure!(!steps.is_empty(), "{name} has no commands");
-        for step in steps.iter().filter(|step| step.command != DEMO) {
+        for step in &steps {
             // Commands that only show a state are repeated until the cluster has reached it.
             let is_repeated = step.command.contains("cluster status") || step.command.contains("--describe");
             let began = Instant::now();

@@ -9,7 +9,7 @@ const USAGE: i32 = 2;
 
 /// Checks that each permission in the manual is needed. The topic of the gateways must not exist yet.
 pub(super) fn permissions(cluster: &Cluster) -> anyhow::Result<()> {
-    let manual = std::fs::read_to_string(verbatim_tests::workspace().join("docs/operate/gateway.md"))?;
+    let manual = std::fs::read_to_string(verbatim_tests::workspace().join("docs/operate/permissions.md"))?;
     let listed = NEEDED.map(|(name, _)| name);
     for row in [&format!("| topic `{STORE}` | {} |", listed.join(", ")), "| topics with rules | Read |"] {
         ensure!(manual.contains(row), "the manual has no row {row}");

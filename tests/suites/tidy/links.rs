@@ -1,10 +1,14 @@
-//! Checks links between documents, and that the book contains every page in `docs`.
+//! Checks links between documents, and that the book contains every page in `docs` and stays short.
 
 use anyhow::{Context, ensure};
+use regex::Regex;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 use verbatim_tests::workspace;
+
+/// The limit for all pages together, as `wc -w` counts them.
+const BOOK_WORDS_MAX: usize = 50_000;
 
 #[test]
 fn links_lead_to_existing_files_and_headings() -> anyhow::Result<()> {
@@ -41,6 +45,29 @@ fn the_book_is_complete() -> anyhow::Result<()> {
     })?;
     assert_eq!(listed, pages, "the pages in docs/SUMMARY.md, and those in docs");
     Ok(())
+}
+
+#[test]
+fn the_book_is_short() -> anyhow::Result<()> {
+    let (docs, mut words) = (workspace().join("docs"), 0);
+    super::for_each_file(&["md"], |path, text| {
+        if path.starts_with(&docs) {
+            words += text.split_whitespace().count();
+        }
+        Ok(())
+    })?;
+    ensure!((1..=BOOK_WORDS_MAX).contains(&words), "docs has {words} words, at most {BOOK_WORDS_MAX}");
+    Ok(())
+}
+
+#[test]
+fn messages_and_comments_name_existing_pages() -> anyhow::Result<()> {
+    let page = Regex::new(r"\bdocs/[a-z/-]+\.md")?;
+    super::for_each_file(&["rs", "wit", "py", "sh", "toml", "yml", "service"], |path, text| {
+        let missing = page.find_iter(text).find(|page| !workspace().join(page.as_str()).exists());
+        ensure!(missing.is_none(), "{}: {missing:?} does not exist", path.display());
+        Ok(())
+    })
 }
 
 /// Returns the targets of all links to files and headings.
