@@ -6,8 +6,11 @@ use verbatim_protocol::messages::CreateAclsRequest;
 use verbatim_protocol::messages::create_acls_request::AclCreation;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::EXACT;
-use verbatim_tests::host::{Home, Host};
+use verbatim_tests::host::{Home, Host, free_address};
 
+/// The types of resources in ACLs.
+const TOPIC: i8 = 2;
+const CLUSTER: i8 = 4;
 const RECORD: &str = r#"{"topic":"orders","partition":0,"timestamp":1,"value":"a"}"#;
 
 /// Runs a command with two lines of input, and checks its exit code and a part of its output.
@@ -50,22 +53,23 @@ fn no_record_is_written_or_deleted() -> anyhow::Result<()> {
     ends(&host, "topic delete exact", 0, "deleted topic exact")?;
     both_fail(&host, "topic delete exact", 1, "does not exist")?;
 
-    client.call(&CreateAclsRequest::default().with_creations(vec![only_read("orders")]))?;
+    let acls = vec![only_describe(TOPIC, "orders"), only_describe(CLUSTER, "kafka-cluster")];
+    client.call(&CreateAclsRequest::default().with_creations(acls))?;
     both_fail(&host, "topic delete orders", 1, "lacks Delete")?;
     both_fail(&host, &replay, 1, "lacks Write")?;
     both_fail(&host, &format!("cluster leave --data {}", home.data().display()), 1, "has not joined")?;
     host.stop()
 }
 
-fn only_read(topic: &'static str) -> AclCreation {
-    let (of_topic, literal, read, allow) = (2, 3, 3, 3);
+fn only_describe(resource: i8, name: &'static str) -> AclCreation {
+    let (literal, describe, allow) = (3, 8, 3);
     AclCreation::default()
-        .with_resource_type(of_topic)
-        .with_resource_name(topic.into())
+        .with_resource_type(resource)
+        .with_resource_name(name.into())
         .with_resource_pattern_type(literal)
         .with_principal("User:*".into())
         .with_host("*".into())
-        .with_operation(read)
+        .with_operation(describe)
         .with_permission_type(allow)
 }
 
@@ -91,6 +95,18 @@ fn modules_stay_in_service() -> anyhow::Result<()> {
     ends(&host, &module("remove own"), 0, "own: removed")?;
     both_fail(&host, &module("remove own"), 2, "own")?;
     host.stop()
+}
+
+#[test]
+fn a_gateway_only_logs_in() -> anyhow::Result<()> {
+    let home = Home::new()?;
+    let host = home.start()?;
+    let gateway = format!("gateway --listen {}", free_address()?);
+    ends(&host, &format!("{gateway} --dry-run"), 0, "can log in")?;
+    ensure!(host.verbatim(&["topic", "list"], b"")?.success()?.is_empty());
+    let closed = free_address()?.to_string();
+    ends(&host, &format!("{gateway} --target {closed} --dry-run"), 1, &closed)?;
+    both_fail(&host, &format!("{gateway} --listener-config missing.properties"), 2, "missing.properties")
 }
 
 #[test]

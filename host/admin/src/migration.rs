@@ -46,7 +46,6 @@ mod positions;
 mod readiness;
 mod rehearsing;
 mod report;
-mod rhythm;
 mod roles;
 mod run;
 mod security;
@@ -55,17 +54,17 @@ mod source;
 mod status;
 mod target;
 mod verification;
+mod write_intervals;
 
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use verbatim_client::BoxFuture;
 
 use clusters::Clusters;
-pub use config::{HostOptions, MigrationConfig};
+pub use config::{HostOptions, LiveOptions, MigrationConfig};
 pub use host::PlannedHost;
 pub use leftovers::LeftBehind;
-pub use live::{GatewayClient, LiveOptions, LivePlan};
-pub use plan::{Change, ChangeKind, Plan, PlannedTopic, Step};
+pub use plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan, PlannedTopic, Step};
 pub use report::{MovedTopic, Report, Stopped};
 pub use status::{Phase, Replicas, Status};
 

@@ -19,6 +19,13 @@ use super::values::{address, path};
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 const DEFAULT_PORT: u16 = 9092;
 
+/// The values of `--command-config` and `--bootstrap-server`.
+#[derive(Clone, Copy)]
+pub(super) struct GlobalOptions<'a> {
+    pub(super) client: &'a Client,
+    pub(super) address: Option<&'a str>,
+}
+
 /// The contents of client properties. By default, connections are neither encrypted nor authenticated.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Client {

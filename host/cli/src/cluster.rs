@@ -71,7 +71,8 @@ impl Cluster {
     pub(super) fn run(
         self,
         file: &ServeOptions,
-        (bootstrap, files): (&Bootstrap, &str),
+        bootstrap: &Bootstrap,
+        files: &str,
         output: Output,
     ) -> anyhow::Result<ExitCode> {
         match self {

@@ -15,7 +15,7 @@ use verbatim_gateway::{Config, Gateway as Running};
 use verbatim_modules::Modules;
 
 use super::budgets::Budgets;
-use super::client::Client;
+use super::client::GlobalOptions;
 use super::control::operations;
 use super::control::server::{Control, Remote};
 use super::output::Output;
@@ -31,6 +31,9 @@ const END_MAX: Duration = Duration::from_secs(1);
 pub(super) struct Gateway {
     #[command(flatten)]
     options: GatewayOptions,
+    /// Only check the options and their files, and that each cluster lets the gateway log in; open no port and create no topic
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     budgets: Budgets,
 }
@@ -38,8 +41,9 @@ pub(super) struct Gateway {
 impl Gateway {
     pub(super) fn run(
         self,
-        (file, budgets): (GatewayOptions, Budgets),
-        (client, address): (&Client, Option<&str>),
+        file: GatewayOptions,
+        budgets: Budgets,
+        GlobalOptions { client, address }: GlobalOptions<'_>,
         output: Output,
     ) -> anyhow::Result<()> {
         let cluster = client.bootstrap("gateway", Side::CLUSTER, address)?;
@@ -49,12 +53,24 @@ impl Gateway {
         let remote = options.remote()?;
         let settings = options.config(cluster.cluster())?;
         let modules = Arc::new(Modules::open(&self.budgets.or(budgets).config(None)?)?);
+        if self.dry_run {
+            return super::block_on(check(&settings, output));
+        }
         raise_open_files();
         let runtime = tokio::runtime::Runtime::new().context("cannot start the runtime")?;
         let served = runtime.block_on(serve(settings, modules, remote, output));
         runtime.shutdown_timeout(END_MAX);
         served
     }
+}
+
+async fn check(config: &Config, output: Output) -> anyhow::Result<()> {
+    reach(&config.cluster.own, Side::CLUSTER).await?;
+    if let Some(target) = &config.target {
+        reach(&target.own, options::target_side()).await?;
+    }
+    let text = "the options are valid, and the gateway can log in; nothing was changed";
+    output.write("checked", &serde_json::json!({ "started": false }), || text.to_owned())
 }
 
 /// The description that is printed after the start.

@@ -40,6 +40,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use verbatim_admin::Usage;
 use verbatim_admin::connect::Side;
 
+use crate::client::GlobalOptions;
 use client::{Client, ClientProperties};
 use file::Settings;
 use output::Output;
@@ -158,7 +159,7 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
     let properties = cli.command_config.or(settings.command_config);
     let client = Client::read(properties.as_ref(), "command-config")?;
     let bootstrap = |place| client.bootstrap_or_local(place, Side::CLUSTER, address.as_deref());
-    let target = (&client, address.as_deref());
+    let target = GlobalOptions { client: &client, address: address.as_deref() };
     // These cannot be undone.
     if matches!(cli.command, Command::Promote(_) | Command::Topic(topic::Topic::Delete { .. })) {
         client.check_unambiguous(Side::CLUSTER, address.as_deref())?;
@@ -168,13 +169,13 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Verify(verify) => return verify.run(settings.verify, target, output),
         Command::Health(health) => return health.run(&settings.serve, &client.security, output),
         Command::Cluster(cluster) => {
-            return cluster.run(&settings.serve, (&bootstrap("cluster")?, &files), output);
+            return cluster.run(&settings.serve, &bootstrap("cluster")?, &files, output);
         }
         Command::Completions(completions) => completions.run(Cli::command()),
         Command::Man(man) => man.run(Cli::command()),
-        Command::Serve(serve) => serve.run((settings.serve, settings.budgets), &client.security, output),
-        Command::Gateway(gateway) => gateway.run((settings.gateway, settings.budgets), target, output),
-        Command::Mirror(mirror) => mirror.run((settings.mirror, settings.budgets), target, output),
+        Command::Serve(serve) => serve.run(settings.serve, settings.budgets, &client.security, output),
+        Command::Gateway(gateway) => gateway.run(settings.gateway, settings.budgets, target, output),
+        Command::Mirror(mirror) => mirror.run(settings.mirror, settings.budgets, target, output),
         Command::Migrate(migrate) => migrate.run(target, output),
         Command::Replay(replay) => block_on(replay.run(&bootstrap("replay")?, output)),
         Command::Topic(topic) => block_on(topic.run(&bootstrap("topic")?, output)),
@@ -182,7 +183,7 @@ fn execute(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Produce(produce) => block_on(produce.run(&bootstrap("produce")?, output)),
         Command::Log(log) => log.run(output),
         Command::Module(module) => {
-            module.run((&settings.serve, settings.budgets), &|| bootstrap("module"), output)
+            module.run(&settings.serve, settings.budgets, &|| bootstrap("module"), output)
         }
     };
     done.map(|()| ExitCode::SUCCESS)
@@ -217,7 +218,7 @@ mod tests {
     fn every_command_that_changes_something_has_a_dry_run() {
         let reading = "health verify describe list status history dump inspect test bench compile";
         let only_own_files = "demo new build wrap export completions man";
-        let exempt = [reading, only_own_files, "gateway"].join(" ");
+        let exempt = [reading, only_own_files].join(" ");
         let mut commands = vec![Cli::command()];
         while let Some(command) = commands.pop() {
             commands.extend(command.get_subcommands().cloned());

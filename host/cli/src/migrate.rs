@@ -17,7 +17,7 @@ use verbatim_monitor::Endpoint;
 use verbatim_net::server::Protection;
 use verbatim_protocol::files::lines_within;
 
-use super::client::Client;
+use super::client::GlobalOptions;
 use super::mirror::{another, every, serve_metrics};
 use super::output::Output;
 use super::serve::raise_open_files;
@@ -58,7 +58,7 @@ struct Terminal {
 }
 
 impl Migrate {
-    pub(super) fn run(self, target: (&Client, Option<&str>), output: Output) -> anyhow::Result<()> {
+    pub(super) fn run(self, target: GlobalOptions<'_>, output: Output) -> anyhow::Result<()> {
         let (mut config, metrics) = (self.options.config(target)?, self.options.metrics()?);
         config.accepts_standby = self.keep_standby;
         raise_open_files();

@@ -18,7 +18,7 @@ use verbatim_monitor::{Endpoint, MetricsSource};
 use verbatim_net::server::Protection;
 
 use super::budgets::Budgets;
-use super::client::Client;
+use super::client::GlobalOptions;
 use super::output::Output;
 use super::signals::Signals;
 use super::terminal;
@@ -62,8 +62,9 @@ pub(super) struct Mirror {
 impl Mirror {
     pub(super) fn run(
         self,
-        (file, budgets): (MirrorOptions, Budgets),
-        target: (&Client, Option<&str>),
+        file: MirrorOptions,
+        budgets: Budgets,
+        target: GlobalOptions<'_>,
         output: Output,
     ) -> anyhow::Result<()> {
         let mut settings = self.options.or(file).settings(target)?;

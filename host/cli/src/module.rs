@@ -75,7 +75,8 @@ pub(super) enum Module {
 impl Module {
     pub(super) fn run(
         self,
-        (serve, budgets): (&ServeOptions, Budgets),
+        serve: &ServeOptions,
+        budgets: Budgets,
         broker: Broker<'_>,
         output: Output,
     ) -> anyhow::Result<()> {

@@ -80,8 +80,10 @@ impl Produce {
             end: position.end,
             epoch: self.epoch,
         };
-        let (kind, verb) = if self.dry_run { ("producible", "would write") } else { ("produced", "wrote") };
-        output.write(kind, &written, || written.text(verb))
+        match self.dry_run {
+            true => output.write("producible", &written, || written.text("would write")),
+            false => output.write("produced", &written, || written.text("wrote")),
+        }
     }
 }
 

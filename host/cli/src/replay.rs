@@ -20,15 +20,17 @@ pub(super) struct Replay {
 
 impl Replay {
     pub(super) async fn run(self, bootstrap: &Bootstrap, output: Output) -> anyhow::Result<()> {
-        let (kind, column, replayed) = match self.dry_run {
-            true => ("replayable", "WOULD WRITE", check_replay(bootstrap, &self.file).await?),
-            false => ("replayed", "RECORDS", replay(bootstrap, &self.file).await?),
-        };
-        let row =
-            |one: &Replayed| vec![one.topic.clone(), one.partition.to_string(), one.records.to_string()];
-        let heading = ["TOPIC", "PARTITION", column].map(str::to_owned).to_vec();
-        output.write_all(kind, &replayed, || {
-            table(&Vec::from_iter([heading].into_iter().chain(replayed.iter().map(row))))
-        })
+        if self.dry_run {
+            let counted = check_replay(bootstrap, &self.file).await?;
+            return output.write_all("replayable", &counted, || rows(&counted, "WOULD WRITE"));
+        }
+        let replayed = replay(bootstrap, &self.file).await?;
+        output.write_all("replayed", &replayed, || rows(&replayed, "RECORDS"))
     }
+}
+
+fn rows(replayed: &[Replayed], column: &str) -> Vec<String> {
+    let row = |one: &Replayed| vec![one.topic.clone(), one.partition.to_string(), one.records.to_string()];
+    let heading = ["TOPIC", "PARTITION", column].map(str::to_owned).to_vec();
+    table(&Vec::from_iter([heading].into_iter().chain(replayed.iter().map(row))))
 }

@@ -67,7 +67,8 @@ pub(super) struct Serve {
 impl Serve {
     pub(super) fn run(
         self,
-        (file, budgets): (ServeOptions, Budgets),
+        file: ServeOptions,
+        budgets: Budgets,
         security: &Security,
         output: Output,
     ) -> anyhow::Result<()> {

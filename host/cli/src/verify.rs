@@ -9,7 +9,7 @@ use regex::Regex;
 use verbatim_admin::connect::{Side, brokers, reach};
 use verbatim_mirror::verify::{Options, Verification, Verifier};
 
-use super::client::Client;
+use super::client::GlobalOptions;
 use super::output::{Output, print_error};
 use super::terminal::{self, Drawing};
 use super::text;
@@ -38,7 +38,7 @@ impl Verify {
     pub(super) fn run(
         self,
         file: VerifyOptions,
-        of_target: (&Client, Option<&str>),
+        of_target: GlobalOptions<'_>,
         output: Output,
     ) -> anyhow::Result<ExitCode> {
         let options = self.options.or(file);

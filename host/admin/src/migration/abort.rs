@@ -21,7 +21,7 @@ use super::report::{MovedTopic, Report};
 use super::roles::{self, AsFound, Home, Role, Roles};
 use super::{deletion, fencing, finish, host, leftovers};
 use crate::offsets::{Ends, ends};
-use traces::Recently;
+use traces::CachedPermit;
 
 /// The copies before anything was changed.
 struct Examined {
@@ -62,7 +62,7 @@ pub(super) async fn abort(config: &MigrationConfig, clusters: &Clusters) -> anyh
     }
     let mut report = Report { left_behind, ..undone? };
     for client in [&clusters.target].into_iter().chain(config.accepts_standby.then_some(&clusters.source)) {
-        let failure = client.asked(client.copies.remove_scratch_topics().await).err();
+        let failure = client.with_address(client.copies.remove_scratch_topics().await).err();
         report
             .notes
             .extend(failure.map(|error| format!("scratch topics of a rehearsal may remain: {error:#}")));
@@ -84,7 +84,7 @@ async fn undo(
     });
     let groups = traces::idle_groups(config, target, &created).await?;
     // The applications must not wait for copies that are large or cannot be read.
-    target.asked(roles.mandate.check().await)?;
+    target.with_address(roles.mandate.check().await)?;
     lift_fence(config, clusters, roles).await?;
     let examined = examine(target, roles, groups)
         .await
@@ -93,7 +93,7 @@ async fn undo(
         matches!(topic.role, Role::DirectCopy(_)) && !examined.kept.contains_key(topic.name())
     });
     let direct: Vec<_> = direct.filter_map(|topic| Some((topic.target.as_ref()?, topic.source.id))).collect();
-    target.asked(target.copies.abort(&direct, &roles.mandate).await)?;
+    target.with_address(target.copies.abort(&direct, &roles.mandate).await)?;
     let fenced = lift_fence(config, clusters, roles).await?;
     let mut report = Report {
         is_aborted: true,
@@ -155,9 +155,9 @@ async fn examine(target: &Client, roles: &Roles, groups: Groups) -> anyhow::Resu
         .iter()
         .filter(|topic| matches!(topic.role, Role::DirectCopy(false) | Role::Aborted(false)));
     let created: Vec<TopicInfo> = created.filter_map(|topic| topic.target.clone()).collect();
-    let (ends, mut kept) = (target.asked(ends(&target.cluster, &created).await)?, BTreeMap::new());
+    let (ends, mut kept) = (target.with_address(ends(&target.cluster, &created).await)?, BTreeMap::new());
     if !Mutant::BlindAbort.is_active() {
-        for (topic, found) in target.asked(target.copies.foreign_records(&created).await)? {
+        for (topic, found) in target.with_address(target.copies.foreign_records(&created).await)? {
             kept.insert(topic, format!("{found}; these records exist nowhere else, so find their producer, and save them with a consumer"));
         }
     }
@@ -185,17 +185,17 @@ async fn remove_copies(
     // The mandate is much faster to check, but knows nothing of exact copies.
     let cluster = match config.direct() {
         Some(_) => target.cluster.with_permit(roles.mandate.clone()),
-        None => target.cluster.with_permit(Recently::new(&found)),
+        None => target.cluster.with_permit(CachedPermit::new(&found)),
     };
     traces::delete_groups(&Client { cluster, ..target.clone() }, &examined.groups, &created, report).await?;
     if let Err(error) = deletion::delete_topics(&found, &examined.ends).await {
         if error.is::<deletion::Refused>() {
-            target.asked(target.copies.revive(&created).await)?;
+            target.with_address(target.copies.revive(&created).await)?;
         }
         return Err(error);
     }
     for topic in &continued {
-        target.asked(target.copies.release(topic).await)?;
+        target.with_address(target.copies.release(topic).await)?;
     }
     report.notes.extend((!continued.is_empty()).then(|| {
         format!(
@@ -208,7 +208,7 @@ async fn remove_copies(
     report.topics = undone
         .map(|topic| MovedTopic { topic: (*topic).to_owned(), ends: Vec::new(), records: 0, bytes: 0 })
         .collect();
-    target.asked(target.copies.forget(&roles.names(|topic| topic.home == Home::Source)).await)
+    target.with_address(target.copies.forget(&roles.names(|topic| topic.home == Home::Source)).await)
 }
 
 async fn remove_additions(
@@ -218,7 +218,8 @@ async fn remove_additions(
     report: &mut Report,
 ) -> anyhow::Result<()> {
     let target = &clusters.target;
-    let additions = target.asked(target.copies.additions(&finish::name(config, clusters).await?).await)?;
+    let additions =
+        target.with_address(target.copies.additions(&finish::name(config, clusters).await?).await)?;
     // Excluded topics may have been promoted, and need them.
     if config.mirror.exclude.is_empty() {
         let topics =

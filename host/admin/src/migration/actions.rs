@@ -62,13 +62,13 @@ impl Actions<'_> {
         self.end_earlier_attempt().await?;
         let (Migration { config, clusters, .. }, plan, target) =
             (self.migration, self.plan, &self.target.client);
-        let host = match &plan.derived {
-            Some(derived) => Some(derived.start(target).await?),
+        let host = match &plan.host_plan {
+            Some(host_plan) => Some(host_plan.start(target).await?),
             None => None,
         };
         let name = finish::name(config, clusters).await?;
-        target.asked(plan.mandate.check().await)?;
-        target.asked(target.copies.record_additions(&name, plan.additions.clone()).await)?;
+        target.with_address(plan.mandate.check().await)?;
+        target.with_address(target.copies.record_additions(&name, plan.additions.clone()).await)?;
         if let Some(replaced) = &plan.replaced {
             deletion::delete_topics(replaced, &plan.saved_ends).await?;
         }
@@ -90,17 +90,18 @@ impl Actions<'_> {
 
     pub(super) async fn unseal(self, topics: BTreeSet<String>) -> anyhow::Result<()> {
         let target = &self.target.client;
-        target.asked(self.plan.mandate.check().await)?;
+        target.with_address(self.plan.mandate.check().await)?;
         if self.plan.is_direct {
-            target.asked(target.copies.withdraw_promotions(&names(&topics)).await)?;
+            target.with_address(target.copies.withdraw_promotions(&names(&topics)).await)?;
         }
         Ok(())
     }
 
     pub(super) async fn fence(self, topics: Vec<String>) -> anyhow::Result<()> {
         let source = &self.migration.clusters.source;
-        source
-            .asked(fence::set(&source.cluster.with_permit(self.plan.mandate.clone()), &names(&topics)).await)
+        source.with_address(
+            fence::set(&source.cluster.with_permit(self.plan.mandate.clone()), &names(&topics)).await,
+        )
     }
 
     /// Returns the permissions that the source had before.
@@ -127,20 +128,21 @@ impl Actions<'_> {
         if !self.plan.is_direct {
             return Ok(Ok(None));
         }
-        let sealed =
-            match target.asked(target.copies.promoter().seal(&source.topics(), &self.plan.mandate).await)? {
-                Ok(sealed) => sealed,
-                Err(refusal) if refusal.may_pass => {
-                    return Ok(Err(lasting(
-                        "the source or the copies have changed while the mirror stopped".to_owned(),
-                    )));
-                }
-                Err(refusal) => return Ok(Err(lasting(refusal.text))),
-            };
+        let sealed = match target
+            .with_address(target.copies.promoter().seal(&source.topics(), &self.plan.mandate).await)?
+        {
+            Ok(sealed) => sealed,
+            Err(refusal) if refusal.may_pass => {
+                return Ok(Err(lasting(
+                    "the source or the copies have changed while the mirror stopped".to_owned(),
+                )));
+            }
+            Err(refusal) => return Ok(Err(lasting(refusal.text))),
+        };
         if sealed.ends() != by_topic(&source.ends) {
             return Ok(Err(lasting("the copies have other partitions or ends than their source".to_owned())));
         }
-        target.asked(self.plan.mandate.check().await)?;
+        target.with_address(self.plan.mandate.check().await)?;
         let configs =
             source.configs.iter().map(|(topic, configs)| (topic.clone(), Some(configs.clone()))).collect();
         let config = &self.migration.config;
@@ -149,7 +151,7 @@ impl Actions<'_> {
         let choices = source.topics().into_iter().map(|topic| (topic, choices)).collect();
         let (configs, choices) =
             tokio::join!(target.copies.record_source_configs(configs), target.copies.record_choices(choices));
-        target.asked(configs.and(choices))?;
+        target.with_address(configs.and(choices))?;
         Ok(Ok(Some(sealed)))
     }
 
@@ -160,7 +162,7 @@ impl Actions<'_> {
     ) -> anyhow::Result<Outcome> {
         let (target, topics) = (&self.target.client, source.topics());
         let Some(sealed) = sealed else { return self.target.promote(&topics).await.map(|()| Outcome::Done) };
-        match target.asked(target.copies.promoter().commit(sealed).await)? {
+        match target.with_address(target.copies.promoter().commit(sealed).await)? {
             0 => Ok(Outcome::Blocked("another command has changed the copies".into())),
             count if count == topics.len() => Ok(Outcome::Done),
             _ => bail!("another command has changed some of the copies"),

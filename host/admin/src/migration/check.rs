@@ -8,11 +8,11 @@ mod logs;
 mod security;
 mod way_back;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_mirror::fence;
-use verbatim_mirror::inventory::{Inventory, Item, Kind, Note, State};
+use verbatim_mirror::inventory::{Item, Kind, Note, State};
 use verbatim_mirror::mirror::{MirrorError, OnDataLost, Preview, preview};
 use verbatim_protocol::error::ErrorCode;
 
@@ -23,8 +23,6 @@ use super::roles::{self, AsFound, Role, Roles};
 use super::{estimate, host, leftovers, live, rehearsing};
 use crate::connect::connect;
 
-/// The beginnings of the notes about differences that consumers can notice, and about permissions that a copy can do without.
-const SHOWN: [&str; 2] = ["at the copy,", "the target denies"];
 /// The remedies of a migration where those of a mirror are missing or do not apply.
 const NO_RENAME: &str = "Exclude the topic, or delete it at the target once its records are saved.";
 const SKIP: &str = "Add --on-data-lost skip to go on from the source's start, which also deletes the older records at the target.";
@@ -59,7 +57,7 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
         Ok(found) => plan.left_behind = found,
         Err(error) => plan.unknown.push(format!("whether earlier runs have left copies behind: {error:#}")),
     }
-    let steps = existing::steps(config, clusters, (roles, &logs), plan).await;
+    let steps = existing::steps(config, clusters, roles, &logs, plan).await;
     let planned = |(topic, step): (&roles::Topic, Step)| PlannedTopic {
         topic: topic.source.name.clone(),
         partitions: topic.source.partitions.len(),
@@ -67,7 +65,7 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
     };
     plan.topics = roles.topics.iter().zip(steps).map(planned).collect();
     direction::check(config, roles, plan);
-    plan.notes.extend(roles.warnings.iter().filter(|text| text.starts_with("warning")).cloned());
+    plan.notes.extend(roles.warnings.clone());
     logs::explain(&logs, roles, plan);
     choose_kind(roles, plan);
     if plan.is_direct {
@@ -78,9 +76,9 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
     plan.replaced = (!replaced.is_empty()).then(|| AsFound::new(config, clusters, roles, &replaced));
     if !plan.is_direct && !roles.is_host && (roles.has_records || !plan.pending().is_empty()) {
         match host::derive(config, clusters).await {
-            Ok(derived) => {
-                plan.problems.extend(derived.check().await.err().map(|error| format!("{error:#}")));
-                (plan.host, plan.derived) = (Some(derived.describe()), Some(derived));
+            Ok(host_plan) => {
+                plan.problems.extend(host_plan.check().await.err().map(|error| format!("{error:#}")));
+                (plan.host, plan.host_plan) = (Some(host_plan.describe()), Some(host_plan));
             }
             Err(error) => plan.problems.push(format!("{error:#}")),
         }
@@ -92,7 +90,7 @@ async fn check_topics(config: &MigrationConfig, clusters: &Clusters, roles: &Rol
     or_problem(live::check(config, roles, plan).await, plan);
     or_problem(check_fence(config, clusters, plan).await, plan);
     or_problem(way_back::check(config, clusters, plan).await, plan);
-    or_problem(estimate::estimate(config, clusters, (roles, &baseline), plan).await, plan);
+    or_problem(estimate::estimate(config, clusters, roles, &baseline, plan).await, plan);
     rehearsing::foresee(config, plan);
     changes::list(config, clusters, roles, plan).await;
 }
@@ -159,18 +157,20 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
     }
     // These are checked for all topics.
     (mirror.acls, mirror.quotas, mirror.users) = (false, false, false);
-    let Preview { plan: planned, mut inventory, effort, .. } = match preview(&mirror, will_join).await {
-        Ok(preview) => preview,
-        Err(MirrorError::NoTopic { .. }) => return,
-        Err(error) => return plan.problems.push(error.to_string()),
-    };
+    let Preview { plan: planned, mut inventory, effort, caveats, group_warnings, .. } =
+        match preview(&mirror, will_join).await {
+            Ok(preview) => preview,
+            Err(MirrorError::NoTopic { .. }) => return,
+            Err(error) => return plan.problems.push(error.to_string()),
+        };
     // Kafka deletes the offsets of a topic with it.
-    inventory.items.retain(|item| failed_topic(item).is_none_or(|topic| !replaced.contains(topic)));
+    let is_replaced = |item: &Item| item.offset_topic.as_ref().is_some_and(|topic| replaced.contains(topic));
+    inventory.items.retain(|item| item.state != State::Failed || !is_replaced(item));
     let lost = note_partitions(&planned.topics, plan);
     for item in &mut inventory.items {
         if item.kind == Kind::Partition && lost.contains(&item.name) {
             item.remedy = (mirror.on_data_lost == OnDataLost::Stop).then(|| SKIP.to_owned());
-        } else if item.remedy.as_ref().is_some_and(|remedy| remedy.contains("--rename")) {
+        } else if item.advises_rename() {
             item.remedy = Some(NO_RENAME.to_owned());
         }
         // With --back, the option --target names the other cluster.
@@ -188,39 +188,11 @@ async fn check_mirror(config: &MigrationConfig, roles: &Roles, plan: &mut Plan) 
             && !(item.state == State::Unknown && will_join && roles.has_records)
     });
     plan.problems.extend(with_remedies(missing));
-    add_notes(&planned, &inventory, plan);
+    plan.notes.extend(caveats.iter().map(|(note, topics)| format!("{}: {note}", topics.join(", "))));
+    let different = Note::all(inventory.items.iter().filter(|item| item.state == State::Different));
+    plan.notes.extend(different.iter().map(ToString::to_string).chain(group_warnings));
     changes::add_existing(&planned.topics, plan);
     plan.effort = effort;
-}
-
-fn add_notes(planned: &verbatim_mirror::mirror::Plan, inventory: &Inventory, plan: &mut Plan) {
-    let mut shown: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
-    for topic in &planned.topics {
-        topic
-            .notes
-            .iter()
-            .filter(|note| SHOWN.iter().any(|beginning| note.starts_with(beginning)))
-            .for_each(|note| shown.entry(note).or_default().push(&topic.topic));
-    }
-    plan.notes.extend(shown.iter().map(|(note, topics)| format!("{}: {note}", topics.join(", "))));
-    plan.notes.extend(
-        Note::all(inventory.items.iter().filter(|item| item.state == State::Different))
-            .iter()
-            .map(ToString::to_string),
-    );
-    plan.notes.extend(
-        planned
-            .notes
-            .iter()
-            .filter(|note| note.starts_with("warning") && !note.starts_with("warning: --exclude"))
-            .cloned(),
-    );
-}
-
-/// Returns the topic whose offset has failed a group. The reason begins with its partition.
-fn failed_topic(item: &Item) -> Option<&str> {
-    let reason = item.reason.as_ref().filter(|_| (item.kind, item.state) == (Kind::Group, State::Failed))?;
-    Some(reason.split_once(':')?.0.rsplit_once('-')?.0)
 }
 
 /// Describes these items. Some have a sentence of their own, which omits the remedy.
@@ -267,7 +239,7 @@ async fn check_fence(
         Err(error) if error.is_unauthorized() => anyhow::bail!(
             "--fence needs Describe and Alter on the cluster of {address}; grant them, or omit it"
         ),
-        checked => source.asked(checked)?,
+        checked => source.with_address(checked)?,
     };
     anyhow::ensure!(
         open.is_empty(),

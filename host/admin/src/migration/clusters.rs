@@ -38,7 +38,7 @@ impl Clusters {
     pub(super) async fn digest(&self, patterns: &[Regex]) -> anyhow::Result<u64> {
         let mut digest = Sha256::new();
         for client in [&self.source, &self.target] {
-            digest.update(client.asked(client.cluster.id().await)?.unwrap_or_default() + "\n");
+            digest.update(client.with_address(client.cluster.id().await)?.unwrap_or_default() + "\n");
         }
         patterns.iter().for_each(|pattern| digest.update(format!("{pattern}\n")));
         Ok(digest.finalize().iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte)))
@@ -59,7 +59,7 @@ impl Client {
     }
 
     /// Adds the address and the remedy to the failure of a request.
-    pub(super) fn asked<T>(&self, result: Result<T, ClusterError>) -> anyhow::Result<T> {
+    pub(super) fn with_address<T>(&self, result: Result<T, ClusterError>) -> anyhow::Result<T> {
         result.map_err(|error| anyhow!("{}: {}", self.address(), error.explained()))
     }
 }

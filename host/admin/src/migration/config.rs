@@ -1,6 +1,7 @@
 //! The configuration of a migration.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,6 @@ use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_net::client::Security;
 use verbatim_net::server::ListenerProperties;
 
-use super::live::LiveOptions;
 use crate::connect::Bootstrap;
 
 /// The clusters, the topics and groups, and the choices of the operator.
@@ -160,5 +160,24 @@ impl fmt::Debug for HostOptions {
             .field("folder", &self.folder)
             .field("node_id", &self.node_id)
             .finish_non_exhaustive()
+    }
+}
+
+/// The choices for a migration that switches the gateways of the source.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct LiveOptions {
+    /// The time for which clients may wait, within [`Self::HOLDS`]. Short sessions of consumers lower it.
+    pub hold: Duration,
+}
+
+impl LiveOptions {
+    /// The possible limits. Clients give up on a request after 30 seconds.
+    pub const HOLDS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(25);
+}
+
+impl Default for LiveOptions {
+    fn default() -> Self {
+        Self { hold: Duration::from_secs(8) }
     }
 }

@@ -38,14 +38,14 @@ pub(super) struct Refused {
 
 /// The right to delete topics while they have their roles and these ends.
 #[derive(Debug)]
-struct Untouched {
+struct DeletionPermit {
     cluster: Cluster,
     found: Option<AsFound>,
     names: Vec<String>,
     ends: Ends,
 }
 
-impl Permit for Untouched {
+impl Permit for DeletionPermit {
     fn check(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async {
             if let Some(found) = &self.found {
@@ -79,21 +79,26 @@ pub(super) async fn delete_topics(found: &AsFound, ends: &Ends) -> anyhow::Resul
     delete(
         target,
         &topics,
-        Untouched { cluster: target.cluster.clone(), found: Some(found.clone()), names, ends: ends.clone() },
+        DeletionPermit {
+            cluster: target.cluster.clone(),
+            found: Some(found.clone()),
+            names,
+            ends: ends.clone(),
+        },
     )
     .await
 }
 
 /// Deletes the state topic if it is empty. One that has had a direct copy never is, so that paused commands learn of its end.
 pub(super) async fn delete_state_topic(target: &Client) -> anyhow::Result<()> {
-    if !target.asked(target.copies.is_unused().await)? {
+    if !target.with_address(target.copies.is_unused().await)? {
         return Ok(());
     }
     let names = vec![STATE_TOPIC.to_owned()];
-    let listed = target.asked(target.cluster.topics(Topics::Named(&names)).await)?;
-    let ends = target.asked(ends(&target.cluster, &listed).await)?;
-    if target.asked(target.copies.is_unused().await)? {
-        delete(target, &listed, Untouched { cluster: target.cluster.clone(), found: None, names, ends })
+    let listed = target.with_address(target.cluster.topics(Topics::Named(&names)).await)?;
+    let ends = target.with_address(ends(&target.cluster, &listed).await)?;
+    if target.with_address(target.copies.is_unused().await)? {
+        delete(target, &listed, DeletionPermit { cluster: target.cluster.clone(), found: None, names, ends })
             .await?;
         // A group without members and offsets also expires by itself.
         if let Ok(node) = target.cluster.coordinator(STATE_TOPIC).await {
@@ -104,11 +109,12 @@ pub(super) async fn delete_state_topic(target: &Client) -> anyhow::Result<()> {
 }
 
 /// Names the topics by their ids where they have any, so that Kafka spares later ones. Waits until no broker lists them.
-async fn delete(target: &Client, topics: &[TopicInfo], permit: Untouched) -> anyhow::Result<()> {
-    let Some(any) = target.asked(target.cluster.brokers().await)?.pop().filter(|_| !topics.is_empty()) else {
+async fn delete(target: &Client, topics: &[TopicInfo], permit: DeletionPermit) -> anyhow::Result<()> {
+    let Some(any) = target.with_address(target.cluster.brokers().await)?.pop().filter(|_| !topics.is_empty())
+    else {
         return Ok(());
     };
-    let version = target.asked(target.cluster.version_of(any.id, ApiKey::DeleteTopics).await)?;
+    let version = target.with_address(target.cluster.version_of(any.id, ApiKey::DeleteTopics).await)?;
     let name = |topic: &TopicInfo| TopicName(topic.name.clone().into());
     let state = |topic: &TopicInfo| {
         DeleteTopicState::default().with_topic_id(topic.id).with_name(topic.id.is_nil().then(|| name(topic)))
@@ -117,7 +123,7 @@ async fn delete(target: &Client, topics: &[TopicInfo], permit: Untouched) -> any
         request if version < WITH_IDS => request.with_topic_names(topics.iter().map(name).collect()),
         request => request.with_topics(topics.iter().map(state).collect()),
     };
-    let response = target.asked(target.cluster.with_permit(permit).mutate(&request).await)?;
+    let response = target.with_address(target.cluster.with_permit(permit).mutate(&request).await)?;
     let gone = [0, ErrorCode::UnknownTopicOrPartition.number(), ErrorCode::UnknownTopicId.number()];
     if let Some(refused) = response.responses.into_iter().find(|one| !gone.contains(&one.error_code)) {
         let name = refused

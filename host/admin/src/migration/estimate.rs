@@ -14,6 +14,7 @@ use super::clusters::Clusters;
 use super::config::MigrationConfig;
 use super::plan::{Plan, Step};
 use super::roles::Roles;
+use crate::migration::estimate::room::NeededBytes;
 use crate::offsets::{Ends, ends, starts};
 use forecast::{Forecast, Workload};
 use speeds::{Sample, Speeds};
@@ -23,7 +24,7 @@ const IDLE: Duration = Duration::from_millis(300);
 const GROWING: Duration = Duration::from_secs(2);
 
 /// The offsets of a partition that remain to be copied, and all that it has.
-struct Rest {
+struct RemainingOffsets {
     partition: Partition,
     from: i64,
     offsets: u64,
@@ -73,7 +74,8 @@ impl Baseline {
 pub(super) async fn estimate(
     config: &MigrationConfig,
     clusters: &Clusters,
-    (roles, baseline): (&Roles, &Baseline),
+    roles: &Roles,
+    baseline: &Baseline,
     plan: &mut Plan,
 ) -> anyhow::Result<()> {
     // Other checks report clusters that do not answer.
@@ -90,7 +92,7 @@ pub(super) async fn estimate(
     let later = baseline.later(source, roles, plan).await;
     let growth = baseline.sample_growth(&later, source).await;
     let (mut workloads, mut replicated) = (Vec::new(), 0_u64);
-    for Rest { partition, offsets, all, .. } in rests {
+    for RemainingOffsets { partition, offsets, all, .. } in rests {
         let (size, per) = sizes.get(&partition).map_or((sample.bytes, sample.offsets), |size| (*size, all));
         let bytes = scaled(size, offsets, per);
         let factor =
@@ -108,7 +110,8 @@ pub(super) async fn estimate(
     let Forecast { time, warning } = Forecast::of(&workloads, &plan.effort, &speeds);
     (plan.seconds, plan.falls_behind) = (time.as_secs().saturating_add(1), warning.is_some());
     plan.notes.splice(..0, warning);
-    room::check(&clusters.target, (plan.bytes, replicated), plan).await
+    room::check(&clusters.target, NeededBytes { one_replica: plan.bytes, all_replicas: replicated }, plan)
+        .await
 }
 
 fn pending(roles: &Roles, plan: &Plan) -> Vec<TopicInfo> {
@@ -122,7 +125,11 @@ fn pending(roles: &Roles, plan: &Plan) -> Vec<TopicInfo> {
         .collect()
 }
 
-async fn rests(Clusters { source, target }: &Clusters, roles: &Roles, plan: &Plan) -> Option<Vec<Rest>> {
+async fn rests(
+    Clusters { source, target }: &Clusters,
+    roles: &Roles,
+    plan: &Plan,
+) -> Option<Vec<RemainingOffsets>> {
     let (topics, begun) =
         (pending(roles, plan), BTreeSet::from_iter(plan.with(&[Step::Resume, Step::Continue])));
     let copies: Vec<TopicInfo> = roles
@@ -139,7 +146,7 @@ async fn rests(Clusters { source, target }: &Clusters, roles: &Roles, plan: &Pla
     let rest = |((partition, start), end): ((Partition, i64), i64)| {
         let from = copied.get(&partition).map_or(start, |copy| copy.stable.max(start));
         let after = |offset: i64| u64::try_from(end.saturating_sub(offset)).unwrap_or(0);
-        Rest { offsets: after(from), all: after(start), partition, from }
+        RemainingOffsets { offsets: after(from), all: after(start), partition, from }
     };
     Some(starts.into_iter().zip(ends.into_values().map(|end| end.stable)).map(rest).collect())
 }

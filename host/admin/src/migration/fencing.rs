@@ -46,7 +46,7 @@ pub(super) async fn lift(
     if Mutant::LiftedFence.is_active() {
         return clusters
             .source
-            .asked(fence::lift(&clusters.source.cluster, topics).await)
+            .with_address(fence::lift(&clusters.source.cluster, topics).await)
             .map(|()| Vec::new());
     }
     settle(config, clusters, Scope { lifted: owned(topics), ..Scope::default() }).await
@@ -76,7 +76,7 @@ async fn round(
     scope: &mut Scope,
 ) -> anyhow::Result<Option<Vec<String>>> {
     let Clusters { source, target } = clusters;
-    let acls = source.asked(source.cluster.acls().await)?;
+    let acls = source.with_address(source.cluster.acls().await)?;
     let marked = fence::marked(&acls);
     if scope.lifted.is_disjoint(&marked) && scope.set.iter().all(|topic| fence::denies(&acls, topic)) {
         return Ok(Some(Vec::new()));
@@ -84,7 +84,7 @@ async fn round(
     let roles = roles::find(config, clusters).await?;
     let sealed = roles.names(|topic| topic.is_sealed() && scope.lifted.contains(topic.name()));
     if !sealed.is_empty() {
-        return target.asked(target.copies.withdraw_promotions(&sealed).await).map(|()| None);
+        return target.with_address(target.copies.withdraw_promotions(&sealed).await).map(|()| None);
     }
     let set = roles.names(|topic| scope.set.contains(topic.name()) && lacks_fence(topic, &acls, &marked));
     let staying = BTreeSet::from_iter(roles.names(|topic| topic.home != Home::Source));
@@ -98,8 +98,8 @@ async fn round(
     scope.set.extend(owned(&lifted));
     let cluster =
         source.cluster.with_permit(AsFound::new(config, clusters, &roles, &[&set[..], &lifted].concat()));
-    source.asked(fence::set(&cluster, &set).await)?;
-    source.asked(fence::lift(&cluster, &lifted).await).map(|()| None)
+    source.with_address(fence::set(&cluster, &set).await)?;
+    source.with_address(fence::lift(&cluster, &lifted).await).map(|()| None)
 }
 
 fn lacks_fence(topic: &Topic, acls: &BTreeSet<Acl>, marked: &BTreeSet<String>) -> bool {

@@ -21,8 +21,8 @@ use super::host::Host;
 use super::plan::Plan;
 use super::readiness::LastLook;
 use super::report::Report;
-use super::rhythm::{QUIET_UNKNOWN, later};
 use super::roles::{self, Role, Topic};
+use super::write_intervals::{QUIET_UNKNOWN, later};
 use super::{Migration, deletion, fencing, live, security};
 pub(super) use records::repeated;
 
@@ -102,8 +102,8 @@ pub(super) async fn finish(
 pub(super) async fn remove_state(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<()> {
     let (target, name) = (&clusters.target, name(config, clusters).await?);
     let removed = async {
-        target.asked(target.copies.additions(&name).await)?;
-        target.asked(target.copies.forget_additions(&name).await)?;
+        target.with_address(target.copies.additions(&name).await)?;
+        target.with_address(target.copies.forget_additions(&name).await)?;
         if config.direct().is_none() { deletion::delete_state_topic(target).await } else { Ok(()) }
     };
     removed.await.with_context(|| format!("the topic {STATE_TOPIC} remains"))

@@ -28,7 +28,7 @@ const LISTENER_CONFIG: &str = "add --listener-config with a copy of a broker's s
 
 /// A host that has not started.
 #[derive(Debug)]
-pub(super) struct Derived {
+pub(super) struct HostPlan {
     options: HostOptions,
     config: Config,
     /// The address at which the mirror's login works.
@@ -44,7 +44,7 @@ pub(super) struct Host {
 }
 
 /// The settings of a stock broker that a host must share.
-struct Stock {
+struct BrokerSettings {
     broker: cluster::Broker,
     /// The advertised addresses by the name of their listener, and the protocols of all names.
     addresses: BTreeMap<String, String>,
@@ -53,12 +53,12 @@ struct Stock {
     controllers: Vec<String>,
 }
 
-pub(super) async fn derive(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<Derived> {
+pub(super) async fn derive(config: &MigrationConfig, clusters: &Clusters) -> anyhow::Result<HostPlan> {
     let options =
         config.host.clone().context("exact copies need a host; configure one, or make direct copies")?;
     let (target, digest) = (&clusters.target, clusters.digest(&[]).await?);
     let node = options.node_id.map_or_else(|| i32::try_from(NODE_MIN + digest % NODES), Ok)?;
-    let stock = Stock::ask(target, node).await?;
+    let stock = BrokerSettings::ask(target, node).await?;
     let has_authorizer = !matches!(target.cluster.acls().await, Err(ClusterError::Refused { code, .. }) if code == ErrorCode::SecurityDisabled.number());
     let secured: Vec<&String> =
         stock.addresses.keys().filter(|name| stock.protocol(name) != Protocol::Plaintext).collect();
@@ -92,13 +92,15 @@ pub(super) async fn derive(config: &MigrationConfig, clusters: &Clusters) -> any
     );
     (config.listen, config.node_id, config.join) = (listen, node, Some(join));
     (config.authorizer, config.limits.connections_max) = (options.authorizer.clone(), CONNECTIONS_MAX);
-    Ok(Derived { options, config, address })
+    Ok(HostPlan { options, config, address })
 }
 
-impl Stock {
+impl BrokerSettings {
     async fn ask(target: &Client, own: i32) -> anyhow::Result<Self> {
         let cluster = &Cluster::new(ClusterConfig { attempts_max: 2, ..target.cluster.config().clone() });
-        for broker in target.asked(cluster.brokers().await)?.into_iter().filter(|broker| broker.id != own) {
+        for broker in
+            target.with_address(cluster.brokers().await)?.into_iter().filter(|broker| broker.id != own)
+        {
             let list = async |name| {
                 let value = cluster.broker_setting(broker.id, name).await.ok().flatten().unwrap_or_default();
                 value
@@ -166,7 +168,7 @@ impl Stock {
 }
 
 /// Returns a listener for each one of the brokers.
-fn listeners(options: &HostOptions, stock: &Stock) -> anyhow::Result<Vec<Listener>> {
+fn listeners(options: &HostOptions, stock: &BrokerSettings) -> anyhow::Result<Vec<Listener>> {
     let own = own_address(&stock.broker.address)
         .with_context(|| format!("there is no route to broker {}", stock.broker.address))?;
     // Another name may lead to another interface.
@@ -215,7 +217,7 @@ fn advertised(listener: &Listener) -> String {
     }
 }
 
-impl Derived {
+impl HostPlan {
     pub(super) fn describe(&self) -> PlannedHost {
         let listeners = self.config.listen.iter().map(|one| format!("{}://{}", one.name(), advertised(one)));
         PlannedHost {
@@ -253,7 +255,9 @@ impl Derived {
         let data = self.config.data.clone();
         // The migration that has left this folder was completed or aborted on another machine.
         if data.exists()
-            && target.asked(target.cluster.topics(Topics::Named(&[HOSTS_TOPIC.to_owned()])).await)?.is_empty()
+            && target
+                .with_address(target.cluster.topics(Topics::Named(&[HOSTS_TOPIC.to_owned()])).await)?
+                .is_empty()
         {
             remove(&data)?;
         }

@@ -14,7 +14,7 @@ use verbatim_mirror::mutant::Mutant;
 use super::Migration;
 use super::clusters::Client;
 use super::obstacles::{Obstacle, joined, lasting};
-use super::positions::Reader;
+use super::positions::PositionReader;
 use super::readiness::{Configs, LastLook};
 use super::source::Source;
 
@@ -29,7 +29,8 @@ pub(super) struct Copied {
 
 pub(super) async fn look(
     migration: &Migration,
-    (source, positions): (&Source, &Reader),
+    source: &Source,
+    positions: &PositionReader,
     copied: &Copied,
 ) -> anyhow::Result<LastLook> {
     let client = &source.client;
@@ -45,11 +46,12 @@ pub(super) async fn look(
     let revoked =
         (!copied.permissions.is_subset(&permissions?)).then(|| "ACLs have changed at the source".into());
     let lacks_fence = migration.config.fences_first() && {
-        let acls = client.asked(client.cluster.acls().await)?;
+        let acls = client.with_address(client.cluster.acls().await)?;
         !names.iter().all(|topic| fence::denies(&acls, topic))
     };
     // What applications change is read last.
-    let (groups, ends) = client.asked(tokio::try_join!(source.groups(&topics), source.ends(Topics::All)))?;
+    let (groups, ends) =
+        client.with_address(tokio::try_join!(source.groups(&topics), source.ends(Topics::All)))?;
     Ok(LastLook { ends, groups, configs, lacks_fence, difference: foreseen.or(outdated).or(revoked) })
 }
 
@@ -62,7 +64,7 @@ async fn compare_configs(
         return Ok(Default::default());
     }
     let all = settings(&clusters.source, topics).await?;
-    let outdated = clusters.target.asked(copied.inspector.outdated(&all, &copied.inventory).await)?;
+    let outdated = clusters.target.with_address(copied.inspector.outdated(&all, &copied.inventory).await)?;
     Ok((
         all.into_iter().map(|(topic, one)| (topic, Inspector::followed(&one))).collect(),
         outdated.map(lasting),
@@ -73,8 +75,8 @@ pub(super) async fn settings(
     client: &Client,
     topics: &[&str],
 ) -> anyhow::Result<BTreeMap<String, TopicSettings>> {
-    let all = client.asked(client.cluster.settings(None, topics).await)?;
-    all.into_iter().map(|(topic, one)| Ok((topic, client.asked(one)?))).collect()
+    let all = client.with_address(client.cluster.settings(None, topics).await)?;
+    all.into_iter().map(|(topic, one)| Ok((topic, client.with_address(one)?))).collect()
 }
 
 /// Returns the ACLs of the source that allow something, if ACLs are copied. Omits those with which mirrors probe a cluster.
@@ -84,7 +86,7 @@ pub(super) async fn permissions(
     if !config.mirror.acls {
         return Ok(BTreeSet::new());
     }
-    let mut acls = clusters.source.asked(clusters.source.cluster.acls().await)?;
+    let mut acls = clusters.source.with_address(clusters.source.cluster.acls().await)?;
     acls.retain(|acl| acl.allows && !acl.name.starts_with(STATE_TOPIC));
     Ok(acls)
 }

@@ -23,14 +23,14 @@ pub struct LeftBehind {
 
 pub(super) async fn find(clusters: &Clusters, roles: &Roles) -> anyhow::Result<Vec<LeftBehind>> {
     let Clusters { source, target } = clusters;
-    let ours = source.asked(source.cluster.topics(Topics::All).await)?;
+    let ours = source.with_address(source.cluster.topics(Topics::All).await)?;
     let ids = BTreeSet::from_iter(ours.iter().map(|topic| topic.id).filter(|id| !id.is_nil()));
     let ours = BTreeMap::from_iter(ours.iter().map(|topic| (&topic.name, topic.id)));
-    let mut there = target.asked(target.cluster.topics(Topics::All).await)?;
+    let mut there = target.with_address(target.cluster.topics(Topics::All).await)?;
     there.retain(|topic| roles.get(&topic.name).is_none());
     let names = Vec::from_iter(there.iter().map(|topic| topic.name.as_str()));
     let (mut direct, own) =
-        (target.asked(target.copies.describe(&names).await)?, clusters.digest(&[]).await?);
+        (target.with_address(target.copies.describe(&names).await)?, clusters.digest(&[]).await?);
     direct.retain(|_, copy| !copy.is_promoted && copy.clusters.is_none_or(|recorded| recorded == own));
     // A host that keeps running is there to have copies.
     let exact = match roles.has_records && !roles.is_host {
@@ -39,7 +39,7 @@ pub(super) async fn find(clusters: &Clusters, roles: &Roles) -> anyhow::Result<V
     };
     let unlisted =
         Vec::from_iter(direct.keys().chain(&exact).filter(|name| !ours.contains_key(name)).cloned());
-    let hidden = source.asked(source.cluster.unreadable_topics(&unlisted).await)?;
+    let hidden = source.with_address(source.cluster.unreadable_topics(&unlisted).await)?;
     let left = there.into_iter().filter_map(|topic| {
         let id = match direct.get(&topic.name) {
             Some(copy) => copy.source_topic_id,

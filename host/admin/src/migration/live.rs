@@ -1,62 +1,16 @@
 //! The parts of a plan and of a report that concern the gateways and their running clients.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
-use std::time::Duration;
 
-use serde::Serialize;
 use verbatim_mirror::selection::Selection;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_switch::{Client, CutOver, Scope};
 
-use super::config::MigrationConfig;
-use super::plan::{Change, ChangeKind, Plan};
+use super::config::{LiveOptions, MigrationConfig};
+use super::plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan};
 use super::report::Report;
 use super::roles::Roles;
 use crate::patience::Patience;
-
-/// The choices for a migration that switches the gateways of the source.
-#[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
-pub struct LiveOptions {
-    /// The time for which clients may wait, within [`Self::HOLDS`]. Short sessions of consumers lower it.
-    pub hold: Duration,
-}
-
-impl LiveOptions {
-    /// The possible limits. Clients give up on a request after 30 seconds.
-    pub const HOLDS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(25);
-}
-
-impl Default for LiveOptions {
-    fn default() -> Self {
-        Self { hold: Duration::from_secs(8) }
-    }
-}
-
-/// The clients that a migration moves while they run, and those that it cannot.
-#[derive(Debug, Clone, Default, Serialize)]
-#[non_exhaustive]
-pub struct LivePlan {
-    /// The machine and the port of each gateway.
-    pub gateways: Vec<String>,
-    /// Those that are connected now, up to 500 of each gateway.
-    pub clients: Vec<GatewayClient>,
-    /// Descriptions of the consumers and idempotent producers without a gateway.
-    pub bypassing: Vec<String>,
-}
-
-/// A client of a gateway.
-#[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
-pub struct GatewayClient {
-    /// Its user.
-    pub principal: String,
-    /// Its `client.id`.
-    pub client_id: String,
-    /// The IP address from which it connects.
-    pub host: String,
-}
 
 pub(super) fn scope(config: &MigrationConfig, topics: BTreeSet<String>, readers: BTreeSet<String>) -> Scope {
     Scope {

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::obstacles::Obstacle;
 use super::readiness::{Facts, LastLook};
-use super::rhythm::later;
 use super::status::Phase;
+use super::write_intervals::later;
 use crate::offsets::Ends;
 use types::State;
 pub(super) use types::{Action, Cause, Outcome, Route};
@@ -268,7 +268,7 @@ impl Machine {
         if let Some(transition) = self.route.is_live.then(|| self.hold(facts)).flatten() {
             return transition;
         }
-        let topics = || facts.topics.rhythms.keys();
+        let topics = || facts.topics.intervals.keys();
         let is_fenced = self.fenced.as_ref().is_some_and(|(fenced, at)| {
             topics().all(|topic| fenced.contains(topic)) && !facts.has_passed(FENCE_INTERVAL, Some(*at))
         });

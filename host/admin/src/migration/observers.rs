@@ -17,13 +17,13 @@ use super::Migration;
 use super::backlog::{Backlog, Lag};
 use super::groups::Groups;
 use super::plan::Plan;
-use super::readiness::{Facts, Foreseen, Hold, Others};
-use super::rhythm::Rule;
-use super::seen::Seen;
+use super::readiness::{Facts, Hold, KnownObstacles, OtherCommands};
+use super::seen::Observations;
 use super::source::Source;
 use super::status::Status;
-use super::target::{Standing, Target};
+use super::target::{Target, TargetStatus};
 use super::verification::{Verification, Verified};
+use super::write_intervals::QuietPolicy;
 use crate::offsets::Ends;
 
 /// The interval between two looks at the decisions of other commands.
@@ -47,13 +47,13 @@ pub(super) struct Observers {
 
 #[derive(Default)]
 struct Published {
-    topics: watch::Sender<Seen<Ends>>,
-    groups: watch::Sender<Seen<Groups>>,
+    topics: watch::Sender<Observations<Ends>>,
+    groups: watch::Sender<Observations<Groups>>,
     verified: watch::Sender<Verified>,
-    target: watch::Sender<Standing>,
-    others: watch::Sender<Others>,
+    target: watch::Sender<TargetStatus>,
+    others: watch::Sender<OtherCommands>,
     lag: watch::Sender<Lag>,
-    foreseen: watch::Sender<Foreseen>,
+    foreseen: watch::Sender<KnownObstacles>,
     hurry: Notify,
 }
 
@@ -103,10 +103,10 @@ impl Observers {
         self.published
             .topics
             .borrow()
-            .rhythms
+            .intervals
             .values()
-            .filter(|rhythm| rhythm.has_changed)
-            .map(|rhythm| rhythm.since)
+            .filter(|writes| writes.has_changed)
+            .map(|writes| writes.since)
             .max()
     }
 
@@ -132,7 +132,7 @@ impl Observers {
             foreseen: &foreseen.borrow(),
             others: *others.borrow(),
             // The gateways tell when their clients have stopped.
-            rule: Rule {
+            quiet: QuietPolicy {
                 chosen: migration.config.quiet.or(migration.config.live.map(|_| Duration::ZERO)),
                 is_fenced,
             },
@@ -152,16 +152,16 @@ impl Observers {
 }
 
 /// Lets a command end soon after another has decided. Its changes do not rely on this: each one checks the mandate itself.
-async fn watch_others(mandate: &Mandate, published: &watch::Sender<Others>) {
+async fn watch_others(mandate: &Mandate, published: &watch::Sender<OtherCommands>) {
     loop {
         if let Ok(overtaken) = mandate.overtaken().await {
-            published.send_replace(Others { overtaken, has_sealed: mandate.has_sealed() });
+            published.send_replace(OtherCommands { overtaken, has_sealed: mandate.has_sealed() });
         }
         sleep(OTHERS_INTERVAL).await;
     }
 }
 
-async fn watch_obstacles(migration: &Migration, plan: &Plan, published: &watch::Sender<Foreseen>) {
+async fn watch_obstacles(migration: &Migration, plan: &Plan, published: &watch::Sender<KnownObstacles>) {
     let Migration { config, clusters, status, .. } = migration;
     if config.is_standby {
         published.send_replace(Some(Ok(Vec::new())));

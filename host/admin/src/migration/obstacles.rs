@@ -44,7 +44,7 @@ pub(super) fn joined<'a>(all: impl IntoIterator<Item = &'a Obstacle>) -> Option<
 
 /// What earlier looks have shown about the groups at the target.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Memory {
+pub(super) struct GroupHistory {
     /// The partitions for which each group has had a right offset, and those for which its members had none at the last look.
     carried: BTreeMap<String, BTreeSet<Partition>>,
     awaited: BTreeMap<String, BTreeSet<Partition>>,
@@ -61,7 +61,7 @@ pub(super) struct Positions {
     /// The selected groups. Those of the target include their receipts.
     pub(super) source: Groups,
     pub(super) target: Groups,
-    pub(super) memory: Memory,
+    pub(super) memory: GroupHistory,
     /// The source's ends, and its starts for the `continued` partitions.
     pub(super) ends: Ends,
     pub(super) starts: BTreeMap<Partition, i64>,

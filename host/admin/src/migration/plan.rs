@@ -10,10 +10,9 @@ use verbatim_switch::CutOver;
 
 use super::clusters::patterns;
 use super::config::MigrationConfig;
-use super::host::{Derived, PlannedHost};
+use super::host::{HostPlan, PlannedHost};
 use super::leftovers::LeftBehind;
-use super::live::LivePlan;
-use super::positions::Reader;
+use super::positions::PositionReader;
 use super::roles::AsFound;
 use crate::offsets::Ends;
 
@@ -64,7 +63,7 @@ pub struct Plan {
     #[serde(skip)]
     pub(super) cut_over: Option<CutOver>,
     #[serde(skip)]
-    pub(super) derived: Option<Derived>,
+    pub(super) host_plan: Option<HostPlan>,
     #[serde(skip)]
     pub(super) additions: Additions,
     #[serde(skip)]
@@ -91,11 +90,35 @@ pub struct Plan {
     #[serde(skip)]
     pub(super) reminders: Vec<String>,
     #[serde(skip)]
-    pub(super) positions: Reader,
+    pub(super) positions: PositionReader,
     #[serde(skip)]
     pub(super) rehearses_target: bool,
     #[serde(skip)]
     pub(super) rehearses_source: bool,
+}
+
+/// The clients that a migration moves while they run, and those that it cannot.
+#[derive(Debug, Clone, Default, Serialize)]
+#[non_exhaustive]
+pub struct LivePlan {
+    /// The machine and the port of each gateway.
+    pub gateways: Vec<String>,
+    /// Those that are connected now, up to 500 of each gateway.
+    pub clients: Vec<GatewayClient>,
+    /// Descriptions of the consumers and idempotent producers without a gateway.
+    pub bypassing: Vec<String>,
+}
+
+/// A client of a gateway.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct GatewayClient {
+    /// Its user.
+    pub principal: String,
+    /// Its `client.id`.
+    pub client_id: String,
+    /// The IP address from which it connects.
+    pub host: String,
 }
 
 /// A change to a cluster.

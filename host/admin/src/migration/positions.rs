@@ -9,20 +9,20 @@ use verbatim_protocol::names::RECEIPT_PREFIX;
 
 use super::clusters::Clusters;
 use super::groups::{self, Group};
-use super::obstacles::{Memory, Positions};
+use super::obstacles::{GroupHistory, Positions};
 use crate::offsets::{by_topic, ends, starts};
 
 /// What a migration knows in addition to the clusters.
 #[derive(Debug, Default)]
-pub(super) struct Reader {
+pub(super) struct PositionReader {
     /// The first offsets of transactions that seem abandoned.
     pub(super) hanging: BTreeMap<Partition, i64>,
     /// The topics of the target that are going to be continued.
     pub(super) continued: BTreeSet<String>,
-    memory: Mutex<Memory>,
+    memory: Mutex<GroupHistory>,
 }
 
-impl Reader {
+impl PositionReader {
     /// Returns the groups that have read a copy before they had their offsets.
     pub(super) fn early_groups(&self) -> Vec<String> {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner).early.iter().cloned().collect()
@@ -41,14 +41,14 @@ impl Reader {
             return Ok(positions);
         }
         // Offsets grow, so each is read before those that it must not exceed.
-        positions.target = target.asked(groups::read(&target.cluster, groups, true).await)?;
+        positions.target = target.with_address(groups::read(&target.cluster, groups, true).await)?;
         let (ours, copies) =
             tokio::join!(groups::read(&source.cluster, groups, false), target.copies.describe(topics));
-        let copies = target.asked(copies)?;
-        positions.source = source.asked(ours)?;
+        let copies = target.with_address(copies)?;
+        positions.source = source.with_address(ours)?;
         let names = Vec::from_iter(topics.iter().map(|topic| (*topic).to_owned()));
-        let listed = source.asked(source.cluster.topics(Topics::Named(&names)).await)?;
-        positions.ends = source.asked(ends(&source.cluster, &listed).await)?;
+        let listed = source.with_address(source.cluster.topics(Topics::Named(&names)).await)?;
+        positions.ends = source.with_address(ends(&source.cluster, &listed).await)?;
         let copies = copies.into_iter().filter(|(_, copy)| !copy.is_promoted);
         let former = copies.filter_map(|(topic, copy)| Some((topic, copy.continued_at?))).collect();
         self.add_continued(clusters, listed, former, &mut positions).await?;
@@ -57,7 +57,7 @@ impl Reader {
         positions.memory = memory().clone();
         // A standalone host does not list receipts.
         for id in positions.unexplained().iter().map(|id| format!("{RECEIPT_PREFIX}{id}")) {
-            let receipts = target.asked(receipts(&target.cluster, &id).await)?;
+            let receipts = target.with_address(receipts(&target.cluster, &id).await)?;
             positions.target.insert(id, receipts);
         }
         positions.remember();
@@ -78,11 +78,11 @@ impl Reader {
             return Ok(());
         }
         let names = Vec::from_iter(listed.iter().map(|topic| topic.name.clone()));
-        let mut there = target.asked(target.cluster.topics(Topics::Named(&names)).await)?;
-        let theirs = target.asked(starts(&target.cluster, &there).await)?;
-        positions.starts = source.asked(starts(&source.cluster, &listed).await)?;
+        let mut there = target.with_address(target.cluster.topics(Topics::Named(&names)).await)?;
+        let theirs = target.with_address(starts(&target.cluster, &there).await)?;
+        positions.starts = source.with_address(starts(&source.cluster, &listed).await)?;
         there.retain(|topic| !former.contains_key(&topic.name));
-        former.extend(by_topic(&target.asked(ends(&target.cluster, &there).await)?));
+        former.extend(by_topic(&target.with_address(ends(&target.cluster, &there).await)?));
         for (partition, start) in theirs {
             let end = former
                 .get(&partition.topic)

@@ -13,10 +13,10 @@ use super::backlog::Lag;
 use super::clusters::named;
 use super::groups::{Group, Groups};
 use super::obstacles::{Obstacle, joined, lasting};
-use super::rhythm::Rule;
-use super::seen::Seen;
-use super::target::Standing;
+use super::seen::Observations;
+use super::target::TargetStatus;
 use super::verification::{Verified, place};
+use super::write_intervals::QuietPolicy;
 use crate::offsets::Ends;
 
 const CHANGED: &str = "the source has changed";
@@ -31,14 +31,14 @@ pub(super) struct Facts<'a> {
     /// The state of the mirror, or its last one before it was stopped.
     pub(super) snapshot: &'a Snapshot,
     pub(super) inventory: &'a Inventory,
-    pub(super) topics: &'a Seen<Ends>,
-    pub(super) groups: &'a Seen<Groups>,
+    pub(super) topics: &'a Observations<Ends>,
+    pub(super) groups: &'a Observations<Groups>,
     pub(super) verified: &'a Verified,
-    pub(super) target: &'a Standing,
+    pub(super) target: &'a TargetStatus,
     pub(super) lag: &'a Lag,
-    pub(super) foreseen: &'a Foreseen,
-    pub(super) others: Others,
-    pub(super) rule: Rule,
+    pub(super) foreseen: &'a KnownObstacles,
+    pub(super) others: OtherCommands,
+    pub(super) quiet: QuietPolicy,
     pub(super) hold: Hold,
 }
 
@@ -51,11 +51,11 @@ pub(super) struct Hold {
 }
 
 /// The [obstacles](super::obstacles) at the last look, or its failure.
-pub(super) type Foreseen = Option<Result<Vec<Obstacle>, String>>;
+pub(super) type KnownObstacles = Option<Result<Vec<Obstacle>, String>>;
 
 /// What other commands have done with the direct copies.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Others {
+pub(super) struct OtherCommands {
     pub(super) overtaken: Option<Overtaken>,
     pub(super) has_sealed: bool,
 }
@@ -159,7 +159,7 @@ impl Facts<'_> {
 
     /// Returns the topics that are still written to.
     pub(super) fn written(&self, now: Instant) -> Vec<String> {
-        self.topics.active(self.rule, now).cloned().collect()
+        self.topics.active(self.quiet, now).cloned().collect()
     }
 
     /// Returns true if members can commit. During a hold, the handover checks that all of them use a gateway.
@@ -171,7 +171,7 @@ impl Facts<'_> {
     pub(super) fn active_groups(&self, now: Instant) -> Vec<String> {
         let with_members =
             self.groups.last.iter().filter(|(_, group)| self.is_active(group)).map(|(id, _)| id);
-        let mut all: Vec<String> = with_members.chain(self.groups.active(self.rule, now)).cloned().collect();
+        let mut all: Vec<String> = with_members.chain(self.groups.active(self.quiet, now)).cloned().collect();
         all.sort_unstable();
         all.dedup();
         all
@@ -185,7 +185,7 @@ impl Facts<'_> {
         let at = self.topics.are_current(self.now)? + within;
         let (written, groups) = (self.written(at), self.active_groups(at));
         let is_recent =
-            |topic: &String| self.topics.rhythms.get(topic).is_some_and(|one| at < one.since + RECENT);
+            |topic: &String| self.topics.intervals.get(topic).is_some_and(|one| at < one.since + RECENT);
         let writes = if written.iter().any(is_recent) {
             "producers still write to"
         } else {
@@ -196,9 +196,9 @@ impl Facts<'_> {
             (!groups.is_empty()).then(|| format!("consumers are still active in {}", named(&groups))),
         ];
         unless(active.into_iter().flatten().reduce(|one, other| format!("{one}, and {other}")))?;
-        let is_new = self.topics.rhythms.values().any(|one| one.quiet_at(self.rule) > at);
+        let is_new = self.topics.intervals.values().any(|one| one.quiet_at(self.quiet) > at);
         unless(is_new.then_some("the source has not been quiet for long enough"))?;
-        let is_back = self.topics.recovered_at(self.rule).is_none_or(|recovered| recovered <= at);
+        let is_back = self.topics.recovered_at(self.quiet).is_none_or(|recovered| recovered <= at);
         unless(
             (!is_back).then_some("the source was not observed for a while, so its silence is timed anew"),
         )?;

@@ -7,6 +7,7 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterError, Permit, TopicInfo, Topics, id_text};
 use verbatim_mirror::direct::{Described, Mandate};
 use verbatim_mirror::selection::Selection;
+use verbatim_mirror::verify::Both;
 use verbatim_protocol::topic_properties::EXACT;
 
 use super::clusters::{Client, Clusters, named};
@@ -165,14 +166,15 @@ pub(super) async fn find(
     config: &MigrationConfig,
     Clusters { source, target }: &Clusters,
 ) -> anyhow::Result<Roles> {
-    let mut all = source.asked(source.cluster.topics(Topics::All).await)?;
+    let mut all = source.with_address(source.cluster.topics(Topics::All).await)?;
     let listed = BTreeSet::from_iter(all.iter().map(|topic| topic.name.clone()));
     all.extend(config.deleted.iter().filter(|topic| !listed.contains(&topic.name)).cloned());
     let selection = Selection::new(&config.mirror.topics, &config.mirror.exclude);
     let selected = selection.select(all.iter().map(|topic| (topic.name.as_str(), topic.internal)));
-    let mandate = target
-        .asked(target.copies.mandate(&Vec::from_iter(selected.topics.iter().map(String::as_str))).await)?;
-    let there = target.asked(target.cluster.topics(Topics::All).await)?;
+    let mandate = target.with_address(
+        target.copies.mandate(&Vec::from_iter(selected.topics.iter().map(String::as_str))).await,
+    )?;
+    let there = target.with_address(target.cluster.topics(Topics::All).await)?;
     let at_target = there.iter().map(|topic| topic.name.clone()).collect();
     let mut there: BTreeMap<String, TopicInfo> = there
         .into_iter()
@@ -198,7 +200,7 @@ pub(super) async fn find(
     let mut topics = Vec::new();
     for info in all.into_iter().filter(|topic| selected.topics.contains(&topic.name)) {
         let found = there.remove(&info.name);
-        let mut role = role(&info, found.as_ref(), (&ours, &theirs));
+        let mut role = role(&info, found.as_ref(), Both { source: &ours, target: &theirs });
         if let Some(found) = &found {
             ensure!(
                 found.id.is_nil() || found.id != info.id,
@@ -208,7 +210,7 @@ pub(super) async fn find(
             if begun.iter().any(|begun| begun.contains(&id_text(found.id))) {
                 role = Role::Promoting { is_direct: false };
             } else if role == Role::Unrecorded
-                && target.asked(target.copies.is_unfinished(found, info.id).await)?
+                && target.with_address(target.copies.is_unfinished(found, info.id).await)?
             {
                 role = Role::DirectCopy(false);
             }
@@ -232,7 +234,7 @@ pub(super) async fn find(
 
 async fn copies(client: &Client, names: impl Iterator<Item = &String>) -> anyhow::Result<Copies> {
     let names: Vec<&str> = names.map(String::as_str).collect();
-    let direct = client.asked(client.copies.describe(&names).await)?;
+    let direct = client.with_address(client.copies.describe(&names).await)?;
     let (exact, hidden) = exact_copies(client, &names).await?;
     Ok(Copies { direct, exact, hidden })
 }
@@ -242,7 +244,7 @@ pub(super) async fn exact_copies(
     client: &Client,
     names: &[&str],
 ) -> anyhow::Result<(BTreeSet<String>, Vec<String>)> {
-    let settings = client.asked(client.cluster.settings(None, names).await)?.into_iter();
+    let settings = client.with_address(client.cluster.settings(None, names).await)?.into_iter();
     let settings: Vec<_> = settings.collect();
     let hidden = settings.iter().filter(|(_, found)| found.is_err()).map(|(name, _)| name.clone()).collect();
     let exact = settings.into_iter().filter_map(|(name, found)| {
@@ -253,7 +255,11 @@ pub(super) async fn exact_copies(
     Ok((exact.collect(), hidden))
 }
 
-fn role(source: &TopicInfo, target: Option<&TopicInfo>, (ours, theirs): (&Copies, &Copies)) -> Role {
+fn role(
+    source: &TopicInfo,
+    target: Option<&TopicInfo>,
+    Both { source: ours, target: theirs }: Both<&Copies>,
+) -> Role {
     let (own, other) = (ours.direct.get(&source.name), theirs.direct.get(&source.name));
     if let Some(own) = own.filter(|own| !own.is_promoted) {
         return Role::SourceIsCopy(target.is_some_and(|target| target.id == own.source_topic_id));

@@ -35,7 +35,7 @@ const TICK_FACTOR: u32 = 10;
 const TICK_MAX: Duration = Duration::from_secs(2);
 
 /// The result of an action, with what later ones need.
-enum Product {
+enum ActionResult {
     Outcome(Outcome),
     Host(Option<Box<Host>>),
     Unsealed,
@@ -44,7 +44,7 @@ enum Product {
     End(anyhow::Result<Report>),
 }
 
-type Work<'a> = BoxFuture<'a, anyhow::Result<Product>>;
+type Work<'a> = BoxFuture<'a, anyhow::Result<ActionResult>>;
 
 /// The resources of a migration.
 struct Run<'a> {
@@ -102,9 +102,9 @@ async fn follow(migration: &Migration, plan: &Plan) -> anyhow::Result<Report> {
         }
         let tick = if machine.phase() == Some(Phase::CuttingOver) { fast } else { slow };
         outcome = match run.wait(begun.elapsed().saturating_mul(TICK_FACTOR).clamp(tick, TICK_MAX)).await {
-            Some(Ok(Product::End(result))) => return result,
+            Some(Ok(ActionResult::End(result))) => return result,
             ended => {
-                ended.map(|ended| ended.and_then(|product| run.keep(product)).unwrap_or_else(Outcome::Failed))
+                ended.map(|ended| ended.and_then(|output| run.keep(output)).unwrap_or_else(Outcome::Failed))
             }
         };
     }
@@ -166,12 +166,12 @@ impl<'a> Run<'a> {
     }
 
     /// Waits for the end of the action, or for a failure of the mirror or the host, at most for this time.
-    async fn wait(&mut self, time: Duration) -> Option<anyhow::Result<Product>> {
+    async fn wait(&mut self, time: Duration) -> Option<anyhow::Result<ActionResult>> {
         let is_idle = self.work.is_none();
         let mirror = self.mirror.as_mut().and_then(Arc::get_mut).filter(|_| is_idle);
         let ended = tokio::select! {
             biased;
-            product = if_any(self.work.as_mut()) => product,
+            output = if_any(self.work.as_mut()) => output,
             () = if_any(self.observing.as_mut()) => Err(anyhow!("the source is no longer watched")),
             failure = if_any(self.host.as_ref().map(Host::failed)) => Err(failure),
             ended = if_any(mirror.map(Mirror::ended)) => {
@@ -183,23 +183,23 @@ impl<'a> Run<'a> {
         Some(ended)
     }
 
-    fn keep(&mut self, product: Product) -> anyhow::Result<Outcome> {
-        match product {
-            Product::Outcome(outcome) => return Ok(outcome),
-            Product::Host(Some(host)) => {
+    fn keep(&mut self, output: ActionResult) -> anyhow::Result<Outcome> {
+        match output {
+            ActionResult::Outcome(outcome) => return Ok(outcome),
+            ActionResult::Host(Some(host)) => {
                 self.config.target.bootstrap = vec![host.address.clone()];
                 self.host = Some(*host);
             }
-            Product::Unsealed => {
+            ActionResult::Unsealed => {
                 if self.observing.is_none() {
                     self.observing = Some(self.observers.start(self.migration, self.plan, &self.config)?);
                 }
                 let mirror = self.mirror.get_or_insert_with(|| Arc::new(Mirror::start(self.config.clone())));
                 self.inspector = Some(mirror.inspector());
             }
-            Product::Permissions(permissions) => self.permissions = Arc::new(permissions),
-            Product::Sealed(sealed) => self.sealed = sealed,
-            Product::Host(None) | Product::End(_) => {}
+            ActionResult::Permissions(permissions) => self.permissions = Arc::new(permissions),
+            ActionResult::Sealed(sealed) => self.sealed = sealed,
+            ActionResult::Host(None) | ActionResult::End(_) => {}
         }
         Ok(Outcome::Done)
     }
@@ -214,16 +214,18 @@ impl<'a> Run<'a> {
         let (migration, plan) = (self.migration, self.plan);
         let actions =
             Actions { migration, plan, target: Target::new(&migration.clusters.target, &self.config) };
-        let done = |()| Product::Outcome(Outcome::Done);
+        let done = |()| ActionResult::Outcome(Outcome::Done);
         self.work = Some(match action {
             Action::Wait => return,
             Action::Rehearse => actions.rehearse().map_ok(done).boxed(),
-            Action::Prepare => actions.prepare().map_ok(|host| Product::Host(host.map(Box::new))).boxed(),
+            Action::Prepare => {
+                actions.prepare().map_ok(|host| ActionResult::Host(host.map(Box::new))).boxed()
+            }
             Action::Resume => actions.resume().map_ok(done).boxed(),
-            Action::Open => actions.unseal(self.topics()).map_ok(|()| Product::Unsealed).boxed(),
+            Action::Open => actions.unseal(self.topics()).map_ok(|()| ActionResult::Unsealed).boxed(),
             Action::CallRoll => actions.call_roll(self.topics()).map_ok(done).boxed(),
             Action::Hold => {
-                actions.hold(self.topics()).map_ok(|ends| Product::Outcome(Outcome::Held(ends))).boxed()
+                actions.hold(self.topics()).map_ok(|ends| ActionResult::Outcome(Outcome::Held(ends))).boxed()
             }
             Action::Announce => actions.announce().map_ok(done).boxed(),
             Action::Switch => actions.switch().map_ok(done).boxed(),
@@ -231,13 +233,15 @@ impl<'a> Run<'a> {
                 self.fenced.extend(topics.iter().cloned());
                 actions.fence(topics).map_ok(done).boxed()
             }
-            Action::Refresh => attempt(actions.refresh(self.mirror.clone()).map_ok(Product::Permissions)),
+            Action::Refresh => {
+                attempt(actions.refresh(self.mirror.clone()).map_ok(ActionResult::Permissions))
+            }
             Action::Look => self.look().unwrap_or_else(|error| ready(Err(error)).boxed()),
             Action::Stop => actions.stop(self.mirror.take().and_then(Arc::into_inner)).map_ok(done).boxed(),
             Action::Seal(look) => attempt(
                 actions
                     .seal_and_hand_over(look)
-                    .map_ok(|sealed| sealed.map_or_else(blocked, Product::Sealed)),
+                    .map_ok(|sealed| sealed.map_or_else(blocked, ActionResult::Sealed)),
             ),
             Action::Promote(look) => {
                 self.promoted = Some(Promoted {
@@ -247,7 +251,7 @@ impl<'a> Run<'a> {
                     inventory: Arc::clone(&self.observers.inventory),
                     last_write: self.observers.last_write(),
                 });
-                actions.promote(look, self.sealed.take()).map_ok(Product::Outcome).boxed()
+                actions.promote(look, self.sealed.take()).map_ok(ActionResult::Outcome).boxed()
             }
             Action::Complete => {
                 let look = self.promoted.as_ref().map(|promoted| Arc::clone(&promoted.source));
@@ -255,12 +259,12 @@ impl<'a> Run<'a> {
             }
             Action::Finish => {
                 let report = finish::finish(migration, plan, self.promoted.take(), self.host.take());
-                report.map(|report| Ok(Product::End(Ok(report)))).boxed()
+                report.map(|report| Ok(ActionResult::End(Ok(report)))).boxed()
             }
             Action::Undo { cause, unseals, lifts_fence } => {
                 let (mirror, host) = (self.mirror.take().and_then(Arc::into_inner), self.host.take());
                 let undo = Undo { cause, unseals, lifts_fence, topics: self.topics(), mirror, host };
-                actions.undo(undo).map(|error| Ok(Product::End(Err(error)))).boxed()
+                actions.undo(undo).map(|error| Ok(ActionResult::End(Err(error)))).boxed()
             }
         });
     }
@@ -275,8 +279,8 @@ impl<'a> Run<'a> {
             permissions: Arc::clone(&self.permissions),
         };
         let positions = &self.plan.positions;
-        let look = async move { last_look::look(migration, (&source, positions), &copied).await };
-        Ok(attempt(look.map_ok(|look| Product::Outcome(Outcome::Looked(Arc::new(look))))))
+        let look = async move { last_look::look(migration, &source, positions, &copied).await };
+        Ok(attempt(look.map_ok(|look| ActionResult::Outcome(Outcome::Looked(Arc::new(look))))))
     }
 
     /// Returns the topics that this run moves, including those that were created after the plan.
@@ -287,12 +291,12 @@ impl<'a> Run<'a> {
 }
 
 /// Lets the error of some work end only this attempt to cut over.
-fn attempt<'a>(work: impl Future<Output = anyhow::Result<Product>> + Send + 'a) -> Work<'a> {
+fn attempt<'a>(work: impl Future<Output = anyhow::Result<ActionResult>> + Send + 'a) -> Work<'a> {
     work.map(|result| Ok(result.unwrap_or_else(|error| blocked(format!("{error:#}").into())))).boxed()
 }
 
-const fn blocked(obstacle: Obstacle) -> Product {
-    Product::Outcome(Outcome::Blocked(obstacle))
+const fn blocked(obstacle: Obstacle) -> ActionResult {
+    ActionResult::Outcome(Outcome::Blocked(obstacle))
 }
 
 async fn if_any<T>(work: Option<impl Future<Output = T>>) -> T {

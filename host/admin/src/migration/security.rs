@@ -64,5 +64,5 @@ pub(super) async fn copy(
         let text = || format!("{} now has the {name} that an earlier run has left out", target.address());
         report.notes.extend(items.iter().any(|item| item.kind == kind).then(text));
     }
-    target.asked(target.copies.record_choices(due).await)
+    target.with_address(target.copies.record_choices(due).await)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use verbatim_mirror::mutant::Mutant;
 
-use super::rhythm::{QUIET_MAX, Rhythm, Rule, later};
+use super::write_intervals::{QUIET_MAX, QuietPolicy, WriteIntervals, later};
 
 /// A look is late after this multiple of the usual time, plus the slack.
 const LATE_FACTOR: u32 = 3;
@@ -17,9 +17,9 @@ const DURATIONS_MAX: usize = 5;
 
 /// The last responses of the source about topics or groups, and the times at which each has changed.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Seen<T> {
+pub(super) struct Observations<T> {
     pub(super) last: T,
-    pub(super) rhythms: BTreeMap<String, Rhythm>,
+    pub(super) intervals: BTreeMap<String, WriteIntervals>,
     pub(super) failure: Option<String>,
     /// The time from the beginning of the last successful look until the next one is late.
     current: Option<Range<Instant>>,
@@ -36,11 +36,13 @@ pub(super) struct Timing {
     pub(super) next: Instant,
 }
 
-impl<T> Seen<T> {
+impl<T> Observations<T> {
     /// Returns the topics or groups that have changed, and are not quiet at this time.
-    pub(super) fn active(&self, rule: Rule, now: Instant) -> impl Iterator<Item = &String> {
-        let active =
-            self.rhythms.iter().filter(move |(_, rhythm)| rhythm.has_changed && rhythm.quiet_at(rule) > now);
+    pub(super) fn active(&self, quiet: QuietPolicy, now: Instant) -> impl Iterator<Item = &String> {
+        let active = self
+            .intervals
+            .iter()
+            .filter(move |(_, writes)| writes.has_changed && writes.quiet_at(quiet) > now);
         active.map(|(name, _)| name)
     }
 
@@ -54,10 +56,10 @@ impl<T> Seen<T> {
     }
 
     /// Returns the time at which a whole silence has followed the last gap.
-    pub(super) fn recovered_at(&self, rule: Rule) -> Option<Instant> {
+    pub(super) fn recovered_at(&self, quiet: QuietPolicy) -> Option<Instant> {
         let recovery = self.recovery.as_ref().filter(|_| !Mutant::OutageAsSilence.is_active())?;
-        let from = if rule.chosen.is_some() || rule.is_fenced { recovery.start } else { recovery.end };
-        Some(later(from, self.rhythms.values().map(|rhythm| rhythm.silence(rule)).max()?))
+        let from = if quiet.chosen.is_some() || quiet.is_fenced { recovery.start } else { recovery.end };
+        Some(later(from, self.intervals.values().map(|writes| writes.silence(quiet)).max()?))
     }
 
     /// Records a successful look, which has found these names.
@@ -73,12 +75,12 @@ impl<T> Seen<T> {
             self.recovery =
                 Some(ended..self.recovery.take().map_or(reconnected, |last| last.end.max(reconnected)));
         }
-        self.rhythms.retain(|name, _| names.contains(name));
+        self.intervals.retain(|name, _| names.contains(name));
         for name in names {
-            match self.rhythms.get_mut(name) {
-                Some(rhythm) if changed.contains(name) => rhythm.change(ended),
+            match self.intervals.get_mut(name) {
+                Some(writes) if changed.contains(name) => writes.change(ended),
                 Some(_) => {}
-                None => _ = self.rhythms.insert(name.clone(), Rhythm::new(ended)),
+                None => _ = self.intervals.insert(name.clone(), WriteIntervals::new(ended)),
             }
         }
         self.durations.push_front(ended.saturating_duration_since(begun));
@@ -99,13 +101,13 @@ mod tests {
     fn a_failed_or_late_look_begins_the_silence_again() {
         let (zero, topic) = (Instant::now(), "orders".to_owned());
         let recovered = |ms: u64, has_failed: bool, chosen: Option<u64>| {
-            let mut seen = Seen::<()>::default();
+            let mut seen = Observations::<()>::default();
             seen.record(Timing { begun: zero, ended: zero, next: zero }, [&topic].into(), &BTreeSet::new());
             seen.failure = has_failed.then(String::new);
             let ended = zero + Duration::from_millis(ms);
             seen.record(Timing { begun: zero, ended, next: ended }, [&topic].into(), &BTreeSet::new());
-            let rule = Rule { chosen: chosen.map(Duration::from_millis), is_fenced: false };
-            seen.recovered_at(rule).map(|at| at.duration_since(ended).as_millis())
+            let quiet = QuietPolicy { chosen: chosen.map(Duration::from_millis), is_fenced: false };
+            seen.recovered_at(quiet).map(|at| at.duration_since(ended).as_millis())
         };
         assert_eq!(recovered(200, false, None), None);
         assert_eq!(recovered(200, true, None), Some(5_200));

@@ -12,7 +12,7 @@ use verbatim_mirror::selection::Selection;
 
 use super::clusters::Client;
 use super::groups::{self, Groups};
-use super::seen::{Seen, Timing};
+use super::seen::{Observations, Timing};
 use super::status::{Phase, Status};
 use crate::offsets::{Ends, ends};
 
@@ -68,7 +68,7 @@ impl Source {
         &self,
         first: &[&str],
         status: watch::Receiver<Status>,
-        seen: &watch::Sender<Seen<Ends>>,
+        seen: &watch::Sender<Observations<Ends>>,
     ) {
         // A request that is repeated would hide an outage.
         let mut once = self.clone();
@@ -76,7 +76,7 @@ impl Source {
             Cluster::new(ClusterConfig { attempts_max: 1, ..self.client.cluster.config().clone() });
         loop {
             let (begun, names) = (Instant::now(), Vec::from_iter(mirrored(first, &status)));
-            let found = self.client.asked(once.ends(Topics::Named(&names)).await);
+            let found = self.client.with_address(once.ends(Topics::Named(&names)).await);
             let timing = timing(begun, TOPIC_INTERVALS, &status);
             seen.send_modify(|seen| match found {
                 Ok(ends) => {
@@ -98,11 +98,11 @@ impl Source {
         &self,
         first: &[&str],
         status: watch::Receiver<Status>,
-        seen: &watch::Sender<Seen<Groups>>,
+        seen: &watch::Sender<Observations<Groups>>,
     ) {
         loop {
             let (begun, names) = (Instant::now(), mirrored(first, &status));
-            let found = self.client.asked(self.groups(&names).await);
+            let found = self.client.with_address(self.groups(&names).await);
             let timing = timing(begun, GROUP_INTERVALS, &status);
             seen.send_modify(|seen| match found {
                 Ok(groups) => {

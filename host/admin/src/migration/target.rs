@@ -35,7 +35,7 @@ pub(super) struct Target {
 
 /// The last look at the copies.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Standing {
+pub(super) struct TargetStatus {
     pub(super) replicas: Option<Replicas>,
     /// The topics that were looked at, and the reason why they could not be promoted safely.
     pub(super) topics: BTreeSet<String>,
@@ -58,7 +58,7 @@ impl Target {
         if self.host.is_some() {
             return self.ask(topics, false, &|step| tracing::debug!(step, "promotion")).await;
         }
-        let results = self.client.asked(self.client.copies.promoter().complete(topics).await)?;
+        let results = self.client.with_address(self.client.copies.promoter().complete(topics).await)?;
         Ok(results.into_values().try_for_each(|result| result.map(drop))?)
     }
 
@@ -67,7 +67,8 @@ impl Target {
         let Some(host) = self.host.as_ref().filter(|_| !topics.is_empty()) else {
             let mut options = PromotionOptions::default();
             (options.only_check, options.allows_missing_records, options.ignores_report) = (true, true, true);
-            let results = self.client.asked(self.client.copies.promoter().promote(topics, &options).await)?;
+            let results =
+                self.client.with_address(self.client.copies.promoter().promote(topics, &options).await)?;
             return Ok(results.into_values().try_for_each(|result| result.map(drop))?);
         };
         let mut options = PromoteOptions::new(Selection::new(&patterns(topics.iter().copied()), &[]));
@@ -81,7 +82,11 @@ impl Target {
     }
 
     /// Looks at the copies until it is dropped.
-    pub(super) async fn watch(&self, status: watch::Receiver<Status>, published: &watch::Sender<Standing>) {
+    pub(super) async fn watch(
+        &self,
+        status: watch::Receiver<Status>,
+        published: &watch::Sender<TargetStatus>,
+    ) {
         let mut checked = BTreeSet::new();
         loop {
             let (begun, Status { snapshot, phase, .. }) = (Instant::now(), status.borrow().clone());
@@ -101,7 +106,7 @@ impl Target {
             }
             let [fast, slow] = INTERVALS;
             let interval = if obstacle.is_none() && phase > Phase::Copying { slow } else { fast };
-            published.send_replace(Standing { replicas, topics: checked.clone(), obstacle });
+            published.send_replace(TargetStatus { replicas, topics: checked.clone(), obstacle });
             sleep_until(begun + interval.max(begun.elapsed().saturating_mul(2))).await;
         }
     }
@@ -114,7 +119,7 @@ impl Target {
             .with_topics(Some(topics.iter().map(name).collect()))
             .with_allow_auto_topic_creation(false);
         let response =
-            self.client.asked(self.client.cluster.call_any("Metadata", 4, &request, |_| 0).await)?;
+            self.client.with_address(self.client.cluster.call_any("Metadata", 4, &request, |_| 0).await)?;
         let partitions = || response.topics.iter().flat_map(|topic| &topic.partitions);
         let (all, in_sync) = (
             partitions().map(|one| one.replica_nodes.len()).sum(),

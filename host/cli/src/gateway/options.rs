@@ -130,8 +130,7 @@ impl GatewayOptions {
     }
 
     fn target(&self, cluster: &ClusterConfig) -> Result<Option<ClusterConfig>, Usage> {
-        let mut side = Side::TARGET;
-        side.properties = "target-command-config";
+        let side = target_side();
         let client = Client::read(self.target_command_config.as_ref(), side.properties)?;
         match client.bootstrap(PLACE, side, self.target.as_deref())? {
             None if self.target_command_config.is_some() || self.target_logins.is_some() => {
@@ -188,4 +187,11 @@ impl GatewayOptions {
         limits.check().map_err(|error| Usage(format!("--{error}").replace('_', "-")))?;
         Ok(limits)
     }
+}
+
+/// Returns the names of the options for the second cluster.
+pub(super) fn target_side() -> Side {
+    let mut side = Side::TARGET;
+    side.properties = "target-command-config";
+    side
 }

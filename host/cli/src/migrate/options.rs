@@ -17,7 +17,7 @@ use verbatim_protocol::topic_properties::PREFIX;
 
 use super::super::Usage;
 use super::super::budgets::Budgets;
-use super::super::client::{Client, ClientProperties};
+use super::super::client::{Client, ClientProperties, GlobalOptions};
 use super::super::exposure::metrics_protection;
 use super::super::serve::authorizer;
 use super::super::values::address::{self, listening};
@@ -150,7 +150,7 @@ struct Host {
 impl MigrateOptions {
     pub(super) fn config(
         &self,
-        (client, bootstrap): (&Client, Option<&str>),
+        GlobalOptions { client, address: bootstrap }: GlobalOptions<'_>,
     ) -> anyhow::Result<MigrationConfig> {
         let of_source = Client::read(self.source_command_config.as_ref(), "migrate: source-command-config")?;
         let source = of_source.bootstrap(PLACE, Side::SOURCE, self.source.as_deref())?;

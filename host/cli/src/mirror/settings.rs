@@ -16,7 +16,7 @@ use verbatim_net::client::Security;
 use verbatim_net::server::Protection;
 
 use super::super::Usage;
-use super::super::client::{Client, ClientProperties};
+use super::super::client::{Client, ClientProperties, GlobalOptions};
 use super::super::exposure::{metrics_protection, warn_of_allow_plaintext};
 use super::super::values::address::listening;
 use super::super::values::{
@@ -232,7 +232,10 @@ impl MirrorOptions {
     }
 
     /// Returns the settings of `verbatim mirror`. The default target is the general bootstrap server.
-    pub(super) fn settings(self, (client, bootstrap): (&Client, Option<&str>)) -> Result<Settings, Usage> {
+    pub(super) fn settings(
+        self,
+        GlobalOptions { client, address: bootstrap }: GlobalOptions<'_>,
+    ) -> Result<Settings, Usage> {
         let place = "mirror";
         if self.allow_plaintext {
             warn_of_allow_plaintext();

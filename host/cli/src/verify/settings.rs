@@ -11,7 +11,7 @@ use verbatim_client::cluster::ClusterConfig;
 use verbatim_mirror::verify::{Options, Sample, whole_name};
 
 use super::super::Usage;
-use super::super::client::{Client, ClientProperties};
+use super::super::client::{Client, ClientProperties, GlobalOptions};
 use super::super::values::{Fraction, Rate, Size, joined, missing, path, patterns, renames, texts, wrong};
 
 /// The client id, which the quotas and logs of both clusters refer to.
@@ -130,7 +130,7 @@ impl VerifyOptions {
 
     /// Returns the library's options, which check the ranges of numbers themselves, and the side that they call the source.
     /// `of_target` contains the general client properties and the general bootstrap server.
-    pub(super) fn options(self, of_target: (&Client, Option<&str>)) -> Result<(Options, Side), Usage> {
+    pub(super) fn options(self, of_target: GlobalOptions<'_>) -> Result<(Options, Side), Usage> {
         let (first, target) = self.clusters(of_target)?;
         let (source, target) = (cluster(&first), target.as_ref().map(cluster));
         let topics = whole_names("topics", &self.topics)?;
@@ -170,7 +170,7 @@ impl VerifyOptions {
     /// Returns the source and the target. With `digest_only`, returns only the given cluster.
     fn clusters(
         &self,
-        (of_target, bootstrap): (&Client, Option<&str>),
+        GlobalOptions { client: of_target, address: bootstrap }: GlobalOptions<'_>,
     ) -> Result<(Bootstrap, Option<Bootstrap>), Usage> {
         let of_source =
             Client::read(self.source_command_config.as_ref(), &format!("{PLACE}: source-command-config"))?;
@@ -233,7 +233,10 @@ mod tests {
     #[test]
     fn missing_options_have_their_defaults() {
         let text = "source = 's:1, t:2'\ntarget = 'u:3'\ntopics = ['a{1,2},b.*']\n";
-        let options = parsed::<VerifyOptions>(text).options((&Client::default(), None)).unwrap().0;
+        let options = parsed::<VerifyOptions>(text)
+            .options(GlobalOptions { client: &Client::default(), address: None })
+            .unwrap()
+            .0;
         assert_eq!(options.source.bootstrap, ["s:1", "t:2"]);
         assert_eq!(options.target.unwrap().bootstrap, ["u:3"]);
         let topics: Vec<&str> = options.topics.iter().map(Regex::as_str).collect();
@@ -252,7 +255,8 @@ mod tests {
             "source = 'file:1'\ntarget = 'file:2'\ntopics = ['file']\ngroups = ['x,y']\nseed = 7\n\
              keys-max = 2\nallow-redacted = true\nconcurrency = 3\nfetch-bytes-max = 4\nbytes-per-second = 5\nfrom-offset = 6",
         );
-        let options = flags.or(file).options((&Client::default(), None)).unwrap().0;
+        let options =
+            flags.or(file).options(GlobalOptions { client: &Client::default(), address: None }).unwrap().0;
         assert_eq!(options.source.bootstrap, ["flag:1"]);
         assert!(options.topics.iter().all(|topic| topic.is_match("flag")));
         assert_eq!(options.sample, Some(Sample { fraction: 0.5, seed: 7 }));
@@ -267,7 +271,8 @@ mod tests {
         for side in ["source", "target"] {
             let options: VerifyOptions =
                 parsed(&format!("{side} = 's:1'\ntopics = ['a']\ndigest-only = true"));
-            let options = options.options((&Client::default(), None)).unwrap().0;
+            let options =
+                options.options(GlobalOptions { client: &Client::default(), address: None }).unwrap().0;
             assert!(options.source.bootstrap == ["s:1"] && options.target.is_none(), "{side}");
         }
     }
@@ -292,7 +297,9 @@ mod tests {
                     "digest-only must be used with either source or target",
                 ),
             ],
-            |options: VerifyOptions| options.options((&Client::default(), None)),
+            |options: VerifyOptions| {
+                options.options(GlobalOptions { client: &Client::default(), address: None })
+            },
         );
     }
 }

@@ -83,7 +83,7 @@ pub(super) async fn check_sources(
     roles: &Roles,
 ) -> anyhow::Result<()> {
     let names = having(roles, |role| *role == Role::ExactCopy);
-    let settings = target.asked(hosts.settings(None, &names).await)?;
+    let settings = target.with_address(hosts.settings(None, &names).await)?;
     for topic in roles
         .topics
         .iter()
@@ -105,7 +105,7 @@ pub(super) async fn check_sources(
 pub(super) async fn await_mirrors(target: &Client, topics: &[&str]) -> anyhow::Result<()> {
     let (promoter, begun) = (target.copies.promoter(), Instant::now());
     while !topics.is_empty() {
-        let roles = target.asked(promoter.roles(topics).await)?;
+        let roles = target.with_address(promoter.roles(topics).await)?;
         if !roles.values().any(|role| matches!(role, DirectRole::Copy(copy) if copy.is_observed)) {
             break;
         }

@@ -27,18 +27,18 @@ const CHECK_MAX: Duration = Duration::from_secs(5);
 
 /// A permit that is checked at most once in a while.
 #[derive(Debug, Clone)]
-pub(super) struct Recently {
+pub(super) struct CachedPermit {
     found: Arc<AsFound>,
     checked: Arc<Mutex<Option<Instant>>>,
 }
 
-impl Recently {
+impl CachedPermit {
     pub(super) fn new(found: &AsFound) -> Self {
         Self { found: Arc::new(found.clone()), checked: Arc::default() }
     }
 }
 
-impl Permit for Recently {
+impl Permit for CachedPermit {
     fn check(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         Box::pin(async {
             let (mut checked, begun) = (self.checked.lock().await, Instant::now());
@@ -58,7 +58,7 @@ pub(super) async fn idle_groups(
     copies: &[&str],
 ) -> anyhow::Result<Groups> {
     let copies: BTreeSet<&str> = copies.iter().copied().collect();
-    let mut all = target.asked(groups::read(&target.cluster, &config.mirror.groups, true).await)?;
+    let mut all = target.with_address(groups::read(&target.cluster, &config.mirror.groups, true).await)?;
     all.retain(|_, group| group.reads(|topic| copies.contains(topic)));
     // Groups that are not selected may be hidden from this user.
     let others = groups::read(&target.cluster, &[Regex::new(".*")?], false).await.unwrap_or_default();
@@ -93,7 +93,7 @@ pub(super) async fn delete_groups(
             match target.cluster.delete_group(group.coordinator, id).await {
                 // It expires, because its offsets end with their topics.
                 Err(error) if error.is_unauthorized() => {}
-                deleted => target.asked(deleted)?,
+                deleted => target.with_address(deleted)?,
             }
         }
     }
@@ -105,26 +105,26 @@ pub(super) async fn delete_additions(found: &AsFound, additions: Additions) -> a
     let target = &found.clusters.target;
     let (mut acls, mut quotas) = (Vec::new(), Vec::new());
     if !additions.acls.is_empty() {
-        acls.extend(&target.asked(target.cluster.acls().await)? & &additions.acls);
+        acls.extend(&target.with_address(target.cluster.acls().await)? & &additions.acls);
     }
     if !additions.quotas.is_empty() {
         quotas.extend(
             target
-                .asked(target.cluster.quotas().await)?
+                .with_address(target.cluster.quotas().await)?
                 .into_iter()
                 .filter(|(quota, _)| additions.quotas.contains(quota)),
         );
     }
     let permitted: Cluster = target.cluster.with_permit(found.clone());
     for acls in acls.chunks(CHANGES_MAX) {
-        let (outcomes, deleted) = target.asked(permitted.take_acls(acls).await)?;
+        let (outcomes, deleted) = target.with_address(permitted.take_acls(acls).await)?;
         let is_current = found.check().await;
         if is_current.is_err() && !deleted.is_empty() {
             check(target, target.cluster.create_acls(&deleted).await)?;
         }
         check(target, is_current.map(|()| outcomes))?;
     }
-    let found = Recently::new(found);
+    let found = CachedPermit::new(found);
     let permitted = target.cluster.with_permit(found.clone());
     for (quota, value) in quotas {
         let deleted = permitted.alter_quotas(&[(quota.clone(), None)], false).await;
@@ -137,7 +137,7 @@ pub(super) async fn delete_additions(found: &AsFound, additions: Additions) -> a
 }
 
 fn check(target: &Client, outcomes: Result<Vec<Outcome>, ClusterError>) -> anyhow::Result<()> {
-    match target.asked(outcomes)?.into_iter().find_map(Result::err) {
+    match target.with_address(outcomes)?.into_iter().find_map(Result::err) {
         Some(reason) => {
             bail!("{} keeps a copied ACL or quota: {reason}; repeat the command", target.address())
         }

@@ -31,8 +31,8 @@ impl Actions<'_> {
     pub(in crate::migration) async fn hold(self, topics: BTreeSet<String>) -> anyhow::Result<Ends> {
         let (source, names) = (&self.migration.clusters.source, Vec::from_iter(topics.clone()));
         self.cut_over()?.hold(&self.scope(topics)).await.context(NOTHING)?;
-        let listed = source.asked(source.cluster.topics(Topics::Named(&names)).await)?;
-        source.asked(ends(&source.cluster, &listed).await)
+        let listed = source.with_address(source.cluster.topics(Topics::Named(&names)).await)?;
+        source.with_address(ends(&source.cluster, &listed).await)
     }
 
     pub(in crate::migration) async fn seal_and_hand_over(

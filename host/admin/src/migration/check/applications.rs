@@ -27,7 +27,7 @@ pub(super) async fn check(
     // Groups that are not selected may be hidden from this user.
     let all = match groups::read(&source.cluster, &[Regex::new(".*")?], false).await {
         Ok(all) => all,
-        Err(_) => source.asked(groups::read(&source.cluster, patterns, false).await)?,
+        Err(_) => source.with_address(groups::read(&source.cluster, patterns, false).await)?,
     };
     let selected = Selection::new(patterns, &[]).select(all.keys().map(|id| (id.as_str(), false))).topics;
     let (names, pending) = (plan.names(), BTreeSet::from_iter(plan.pending()));

@@ -23,6 +23,13 @@ const COMPARING_MAX: usize = 8;
 /// In a cluster, the leader epochs of an exact copy are at least this far above those of its source.
 const EPOCHS_AHEAD: i32 = 100;
 
+/// The searches for records that only the target has, and for those that only the source has.
+#[derive(Clone, Copy)]
+struct Finders<'a> {
+    back: &'a Finder,
+    forward: &'a Finder,
+}
+
 /// The decision about a topic.
 enum Decision {
     Step(Step),
@@ -35,7 +42,8 @@ enum Decision {
 pub(super) async fn steps(
     config: &MigrationConfig,
     clusters: &Clusters,
-    (roles, logs): (&Roles, &ByTopic),
+    roles: &Roles,
+    logs: &ByTopic,
     plan: &mut Plan,
 ) -> Vec<Step> {
     let (source, target) = (clusters.source.cluster.config(), clusters.target.cluster.config());
@@ -46,7 +54,7 @@ pub(super) async fn steps(
     }
     let mut deciding: Vec<BoxFuture<'_, Decision>> = Vec::new();
     for topic in &roles.topics {
-        deciding.push(Box::pin(decide(config, clusters, (&back, &forward), topic)));
+        deciding.push(Box::pin(decide(config, clusters, Finders { back: &back, forward: &forward }, topic)));
     }
     let (mut decided, mut topics) = (iter(deciding).buffered(COMPARING_MAX), roles.topics.iter());
     let replace = Selection::new(&config.replace, &[]);
@@ -89,13 +97,13 @@ pub(super) async fn steps(
     if let Err(error) = save(&back, &mut plan.stranded, config.stranded_file.as_deref()).await {
         plan.problems.push(format!("{error:#}"));
     }
-    warn_of_longer((roles, logs), &steps, plan);
+    warn_of_longer(roles, logs, &steps, plan);
     explain(config, &kept, plan);
     steps
 }
 
 /// Warns of topics in the way that may be the ones in use.
-fn warn_of_longer((roles, logs): (&Roles, &ByTopic), steps: &[Step], plan: &mut Plan) {
+fn warn_of_longer(roles: &Roles, logs: &ByTopic, steps: &[Step], plan: &mut Plan) {
     let longer = roles.topics.iter().zip(steps).filter(|(topic, step)| {
         matches!((&topic.role, step), (Role::Unrecorded, Step::Refuse | Step::Replace))
             && logs.get(topic.name()).is_some_and(Logs::is_longer_at_target)
@@ -148,7 +156,7 @@ fn explain(config: &MigrationConfig, kept: &[&str], plan: &mut Plan) {
 async fn decide(
     config: &MigrationConfig,
     Clusters { source, target }: &Clusters,
-    (back, forward): (&Finder, &Finder),
+    Finders { back, forward }: Finders<'_>,
     topic: &Topic,
 ) -> Decision {
     let (from, to) = (source.address(), target.address());

@@ -35,8 +35,8 @@ pub(super) async fn read(Clusters { source, target }: &Clusters, roles: &Roles) 
 }
 
 async fn ranges(client: &Client, topics: &[TopicInfo]) -> anyhow::Result<BTreeMap<Partition, Range<i64>>> {
-    let starts = client.asked(starts(&client.cluster, topics).await)?;
-    let ends = client.asked(ends(&client.cluster, topics).await)?.into_values();
+    let starts = client.with_address(starts(&client.cluster, topics).await)?;
+    let ends = client.with_address(ends(&client.cluster, topics).await)?.into_values();
     Ok(starts
         .into_iter()
         .zip(ends)

@@ -18,7 +18,8 @@ pub(super) async fn check(
     let (from, has_pending) = (source.address(), !plan.pending().is_empty());
     if !config.accepts_standby {
         // The user of the source may only need to read, so nothing but its version is asked.
-        let broker = source.asked(source.cluster.brokers().await)?.first().map_or(-1, |broker| broker.id);
+        let broker =
+            source.with_address(source.cluster.brokers().await)?.first().map_or(-1, |broker| broker.id);
         let version = source.cluster.version_of(broker, ApiKey::IncrementalAlterConfigs).await;
         if has_pending && matches!(version, Err(ClusterError::Unsupported(_))) {
             plan.notes.push(format!(
@@ -29,7 +30,7 @@ pub(super) async fn check(
     }
     let mut found = BTreeMap::<(bool, String), Vec<String>>::new();
     let topics = Vec::from_iter(plan.names());
-    for item in source.asked(Inspector::reversal(&config.mirror, &topics, &plan.groups).await)? {
+    for item in source.with_address(Inspector::reversal(&config.mirror, &topics, &plan.groups).await)? {
         found.entry((item.state.is_success(), item.reason.unwrap_or_default())).or_default().push(item.name);
     }
     for ((is_possible, reason), topics) in found {

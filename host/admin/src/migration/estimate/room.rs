@@ -11,11 +11,22 @@ use crate::migration::plan::Plan;
 /// The first version of DescribeLogDirs with the free space.
 const WITH_SPACE: i16 = 4;
 
+/// The size of the copies.
+#[derive(Clone, Copy)]
+pub(super) struct NeededBytes {
+    pub(super) one_replica: u64,
+    pub(super) all_replicas: u64,
+}
+
 /// Checks the room for one replica at the host, and for all others at the brokers.
-pub(super) async fn check(target: &Client, (one, all): (u64, u64), plan: &mut Plan) -> anyhow::Result<()> {
+pub(super) async fn check(
+    target: &Client,
+    NeededBytes { one_replica: one, all_replicas: all }: NeededBytes,
+    plan: &mut Plan,
+) -> anyhow::Result<()> {
     let megabytes = |bytes: u64| bytes / 1_000_000;
     if let Some((folder, free)) =
-        plan.derived.as_ref().and_then(|host| host.free_bytes()).filter(|(_, free)| *free < one)
+        plan.host_plan.as_ref().and_then(|host| host.free_bytes()).filter(|(_, free)| *free < one)
     {
         plan.problems.push(format!(
             "the host needs about {} MB in {}, which has {} MB free; choose another folder with --data, or add --direct",

@@ -56,8 +56,10 @@ impl Moved<'_> {
         else {
             return Ok(None);
         };
-        let (ours, theirs) =
-            (source.asked(source.cluster.acls().await)?, target.asked(target.cluster.acls().await)?);
+        let (ours, theirs) = (
+            source.with_address(source.cluster.acls().await)?,
+            target.with_address(target.cluster.acls().await)?,
+        );
         Ok(before
             .difference(&ours)
             .find(|acl| theirs.contains(acl))

@@ -21,8 +21,8 @@ impl Moved<'_> {
         report: &mut Report,
     ) -> anyhow::Result<()> {
         let (Clusters { source, target }, patterns) = (self.clusters, &self.config.mirror.groups);
-        let theirs = target.asked(groups::read(&target.cluster, patterns, true).await)?;
-        let mut ours = source.asked(groups::read(&source.cluster, patterns, false).await)?;
+        let theirs = target.with_address(groups::read(&target.cluster, patterns, true).await)?;
+        let mut ours = source.with_address(groups::read(&source.cluster, patterns, false).await)?;
         let topics: BTreeSet<&str> = self.topics.iter().map(|topic| topic.name()).collect();
         ours.retain(|_, group| group.reads(|topic| topics.contains(topic)));
         let (cluster, mut active, mut behind) =
@@ -41,7 +41,7 @@ impl Moved<'_> {
             {
                 behind.push(id);
             } else if !late.is_empty() {
-                behind.extend((!target.asked(commit(&cluster, id, &late).await)?).then_some(id));
+                behind.extend((!target.with_address(commit(&cluster, id, &late).await)?).then_some(id));
             }
             report.groups.push(id.clone());
         }

@@ -18,7 +18,7 @@ impl Moved<'_> {
     pub(super) async fn check_records(&self, report: &mut Report) -> anyhow::Result<Ends> {
         let Clusters { source, target } = self.clusters;
         let listed: Vec<TopicInfo> = self.topics.iter().map(|topic| topic.source.clone()).collect();
-        let now = source.asked(ends(&source.cluster, &listed).await)?;
+        let now = source.with_address(ends(&source.cluster, &listed).await)?;
         let (current, reached) = (
             by_topic(&now),
             self.promoted.map(|promoted| by_topic(&promoted.source.ends)).unwrap_or_default(),
@@ -43,9 +43,15 @@ impl Moved<'_> {
             "{} has got more partitions at {} after the cut-over; add them at {} with kafka-topics.sh --alter", named(&narrow), source.address(), target.address()
         )));
         let (from, to) = (source.address(), target.address());
+        let caution = match self.config.live {
+            Some(_) => {
+                " (remove the records of the gateways' clients from the file first: they were not acknowledged, and have been sent again)"
+            }
+            None => "",
+        };
         report.problems.extend((!stranded.is_empty()).then(|| format!(
             "records have reached {from} after the cut-over, and were not copied: {}; stop their producers, save the records with --back \
-             --dry-run --save-stranded FILE, and produce them once with `verbatim replay FILE --bootstrap-server {to}`; this message \
+             --dry-run --save-stranded FILE, and produce them once with `verbatim replay FILE --bootstrap-server {to}`{caution}; this message \
              may remain afterwards",
             named(&stranded)
         )));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::anyhow;
 
 use super::*;
-use crate::migration::rhythm::Rule;
+use crate::migration::write_intervals::QuietPolicy;
 
 fn decide(state: State, is_direct: bool, is_stopped: bool, outcome: Option<Outcome>) -> Option<Action> {
     after(state, is_direct, is_stopped, outcome).1
@@ -21,7 +21,8 @@ fn after(
         Machine::start(Route { has_pending: true, is_direct, fences: true, ..Route::default() });
     (machine.state, machine.begun) = (state, Some(Instant::now()));
     let (snapshot, inventory, topics, groups, verified, target, lag, foreseen) = &Default::default();
-    let (now, others, rule) = (Instant::now(), Default::default(), Rule { chosen: None, is_fenced: true });
+    let (now, others, quiet) =
+        (Instant::now(), Default::default(), QuietPolicy { chosen: None, is_fenced: true });
     let facts = Facts {
         now,
         is_confirmed: true,
@@ -35,7 +36,7 @@ fn after(
         lag,
         foreseen,
         others,
-        rule,
+        quiet,
         hold: Default::default(),
     };
     let action = machine.next(&facts, outcome);

@@ -1,10 +1,11 @@
 use super::super::super::values::tests::{assert_refused, parsed};
 use super::*;
+use crate::client::GlobalOptions;
 
 #[test]
 fn missing_options_have_their_defaults() {
     let settings = parsed::<MirrorOptions>("source = 's:1, t:2'\ntopics = ['a,b.*']")
-        .settings((&Client::default(), None))
+        .settings(GlobalOptions { client: &Client::default(), address: None })
         .unwrap();
     let config = settings.config;
     assert_eq!(config.source.bootstrap, ["s:1", "t:2"]);
@@ -25,7 +26,11 @@ fn a_flag_takes_precedence_over_the_file() {
         "source = 'file:1'\ntarget = 'file:2'\ntopics = ['file']\nexclude = ['x']\nonce = true\n\
                replication-factor = 3\ntarget-config = ['d=', 'a=b=c']",
     );
-    let config = flags.or(file).settings((&Client::default(), Some("other:1"))).unwrap().config;
+    let config = flags
+        .or(file)
+        .settings(GlobalOptions { client: &Client::default(), address: Some("other:1") })
+        .unwrap()
+        .config;
     assert_eq!(config.target_config.iter().collect::<Vec<_>>(), [("a", "b=c"), ("d", "")]);
     assert_eq!(config.source.bootstrap, ["flag:1"]);
     assert_eq!(config.target.bootstrap, ["file:2"]);
@@ -100,7 +105,9 @@ fn errors_contain_the_value_and_the_expectation() {
                 "must be given only once per config, target-config=`a=2`",
             ),
         ],
-        |options: MirrorOptions| options.settings((&Client::default(), Some("t:1"))),
+        |options: MirrorOptions| {
+            options.settings(GlobalOptions { client: &Client::default(), address: Some("t:1") })
+        },
     );
 }
 
@@ -138,6 +145,8 @@ fn options_for_modules_need_a_direct_copy_and_a_protected_address() {
             (&format!("{control}'0.0.0.0:1'"), "control-listen must be a loopback address"),
             (&format!("{control}'127.0.0.1:1'"), "control-token-file is required"),
         ],
-        |options: MirrorOptions| options.settings((&Client::default(), Some("t:1"))),
+        |options: MirrorOptions| {
+            options.settings(GlobalOptions { client: &Client::default(), address: Some("t:1") })
+        },
     );
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The number of intervals that are remembered, and of those that make a rhythm.
+/// The number of intervals that are remembered, and of those that show the usual one.
 const INTERVALS_MAX: usize = 5;
 const INTERVALS_MIN: usize = 3;
-/// The limits of the silence after a known rhythm, and the silence without one.
+/// The limits of the silence if the usual interval is known, and the silence otherwise.
 pub(super) const QUIET_MIN: Duration = Duration::from_secs(1);
 pub(super) const QUIET_MAX: Duration = Duration::from_secs(10);
 pub(super) const QUIET_UNKNOWN: Duration = Duration::from_secs(5);
@@ -17,7 +17,7 @@ const SLACK: Duration = Duration::from_millis(500);
 
 /// The times at which a topic or a group has changed.
 #[derive(Debug, Clone)]
-pub(super) struct Rhythm {
+pub(super) struct WriteIntervals {
     /// The time of the last change, or else of the first look.
     pub(super) since: Instant,
     pub(super) has_changed: bool,
@@ -26,12 +26,12 @@ pub(super) struct Rhythm {
 
 /// The circumstances that decide how long a silence must last.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rule {
+pub(super) struct QuietPolicy {
     pub(super) chosen: Option<Duration>,
     pub(super) is_fenced: bool,
 }
 
-impl Rhythm {
+impl WriteIntervals {
     pub(super) fn new(now: Instant) -> Self {
         Self { since: now, has_changed: false, intervals: VecDeque::new() }
     }
@@ -45,21 +45,21 @@ impl Rhythm {
     }
 
     /// Returns the time from which on it counts as quiet.
-    pub(super) fn quiet_at(&self, rule: Rule) -> Instant {
-        later(self.since, self.silence(rule))
+    pub(super) fn quiet_at(&self, quiet: QuietPolicy) -> Instant {
+        later(self.since, self.silence(quiet))
     }
 
-    /// Returns how long it must not change. A fence does not stop super users, so a rhythm counts behind one too.
-    pub(super) fn silence(&self, rule: Rule) -> Duration {
+    /// Returns how long it must not change. A fence does not stop super users, so the intervals count behind one too.
+    pub(super) fn silence(&self, quiet: QuietPolicy) -> Duration {
         let mut intervals = Vec::from(self.intervals.clone());
         intervals.sort_unstable();
         let usual = intervals.get(intervals.len() / 2).filter(|_| intervals.len() >= INTERVALS_MIN);
         let derived = match usual {
             Some(usual) => usual.saturating_mul(2).saturating_add(SLACK).clamp(QUIET_MIN, QUIET_MAX),
-            None if rule.is_fenced => QUIET_MIN,
+            None if quiet.is_fenced => QUIET_MIN,
             None => QUIET_UNKNOWN,
         };
-        rule.chosen.unwrap_or(derived)
+        quiet.chosen.unwrap_or(derived)
     }
 }
 
@@ -75,10 +75,10 @@ mod tests {
     #[test]
     fn a_slow_producer_is_not_mistaken_for_a_stopped_one() {
         let silence = |intervals: &[u64], chosen: Option<u64>, is_fenced| {
-            let mut rhythm = Rhythm::new(Instant::now());
-            intervals.iter().for_each(|ms| rhythm.change(rhythm.since + Duration::from_millis(*ms)));
-            let rule = Rule { chosen: chosen.map(Duration::from_millis), is_fenced };
-            rhythm.quiet_at(rule).duration_since(rhythm.since).as_millis()
+            let mut writes = WriteIntervals::new(Instant::now());
+            intervals.iter().for_each(|ms| writes.change(writes.since + Duration::from_millis(*ms)));
+            let quiet = QuietPolicy { chosen: chosen.map(Duration::from_millis), is_fenced };
+            writes.quiet_at(quiet).duration_since(writes.since).as_millis()
         };
         assert_eq!(silence(&[50; 9], None, false), 1_000);
         assert_eq!(silence(&[50, 50, 50, 50, 60_000], None, false), 1_000);
