@@ -47,3 +47,21 @@ fn errors_are_the_same_as_without_the_separate_process() {
         assert!(error.contains(expected) && error.contains(program), "{error}");
     }
 }
+
+#[test]
+fn a_module_is_not_compiled_again_while_it_is_in_use() {
+    let folder = tempfile::tempdir().unwrap();
+    let program = folder.path().join("compiler");
+    std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_verbatim"), &program).unwrap();
+    let compiler = Some(Compiler { program, ..Compiler::this_program(&["module", "compile"]) });
+    let engine = Engine::with(EngineSettings { compiler, ..EngineSettings::default() }).unwrap();
+    let bytes = verbatim_artifact::exact_mirroring().unwrap();
+    let first = Module::load(&engine, bytes).unwrap();
+    // From here on, each compilation fails.
+    folder.close().unwrap();
+    let is_compiled = |bytes| matches!(Module::load(&engine, bytes), Err(LoadError::Engine { .. }));
+    assert_eq!(Module::load(&engine, bytes).unwrap().inspect(), first.inspect());
+    assert!(is_compiled(verbatim_artifact::redact().unwrap()), "another module");
+    drop(first);
+    assert!(is_compiled(bytes), "the code is freed with its last module");
+}

@@ -1,7 +1,8 @@
 //! The engine, which compiles modules and enforces their deadlines.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use wasmtime::component::Component;
 
@@ -26,6 +27,8 @@ struct Shared {
     limits: Limits,
     budgets: Budgets,
     cache: Option<Cache>,
+    /// The code of the modules that still exist. A deployment loads its module for the checks, and again for the service.
+    in_use: Mutex<HashMap<Digest, Weak<Component>>>,
     compiler: Option<Compiler>,
     ticker: Ticker,
 }
@@ -75,7 +78,8 @@ impl Engine {
         let ticked = wasmtime.clone();
         let ticker = Ticker::start(move || ticked.increment_epoch())
             .map_err(|error| LoadError::Engine { text: format!("no ticker thread: {error}") })?;
-        Ok(Self { shared: Arc::new(Shared { wasmtime, limits, budgets, cache, compiler, ticker }) })
+        let in_use = Mutex::default();
+        Ok(Self { shared: Arc::new(Shared { wasmtime, limits, budgets, cache, in_use, compiler, ticker }) })
     }
 
     /// Returns how many modules were found in the cache folder, and how many had to be compiled. `None`
@@ -112,8 +116,23 @@ impl Engine {
         self.shared.ticker.run()
     }
 
-    /// Returns the compiled module with this digest, from the cache folder if possible.
-    pub(super) fn compile(&self, module: &[u8], digest: Digest) -> Result<Component, LoadError> {
+    /// Returns the compiled module with this digest. Without a cache folder, it is reused as long as somebody holds it.
+    pub(super) fn component(&self, module: &[u8], digest: Digest) -> Result<Arc<Component>, LoadError> {
+        let in_use = || self.shared.in_use.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(component) = in_use().get(&digest).and_then(Weak::upgrade) {
+            return Ok(component);
+        }
+        let component = Arc::new(self.compile(module, digest)?);
+        if self.shared.cache.is_none() {
+            let mut in_use = in_use();
+            in_use.retain(|_, held| held.strong_count() > 0);
+            in_use.insert(digest, Arc::downgrade(&component));
+        }
+        Ok(component)
+    }
+
+    /// Compiles a module, unless the cache folder has it.
+    fn compile(&self, module: &[u8], digest: Digest) -> Result<Component, LoadError> {
         let Shared { wasmtime, limits, cache, compiler, .. } = &*self.shared;
         if let Some(component) = cache.as_ref().and_then(|cache| cache.get(wasmtime, digest)) {
             return Ok(component);

@@ -31,6 +31,8 @@ struct Shared {
     engine: Engine,
     inspection: Inspection,
     linked: Linked,
+    /// Lets the engine reuse the code.
+    _component: Arc<Component>,
 }
 
 /// Information about a module that is available without judging a request.
@@ -64,7 +66,7 @@ impl Module {
         }
         looks_like_a_component(bytes)?;
         let digest = Digest::of(bytes);
-        let component = engine.compile(bytes, digest)?;
+        let component = engine.component(bytes, digest)?;
         let (imports, exports) = interfaces(engine, &component);
         names_fit(&imports, &exports)?;
         let linked = Linked::new(engine, &component)?;
@@ -87,7 +89,8 @@ impl Module {
             exports,
             digest,
         };
-        Ok(Self { shared: Arc::new(Shared { engine: engine.clone(), inspection, linked }) })
+        let shared = Shared { engine: engine.clone(), inspection, linked, _component: component };
+        Ok(Self { shared: Arc::new(shared) })
     }
 
     /// Returns information about the module.
