@@ -18,7 +18,7 @@ BENCH ?= *
 FUZZ_SECONDS ?= 60
 
 .DEFAULT_GOAL := help
-.PHONY: help setup build quick demo demo-kafka prepare test check tools soak fuzz bench plot lint book package portable binary wheel deb image clean
+.PHONY: help setup build quick demo demo-kafka prepare test check tools soak fuzz bench plot lint docs book package portable binary wheel deb image clean
 
 help: ## list the commands
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | expand -t 12
@@ -80,6 +80,9 @@ lint: setup ## check Rust, Python, shell scripts, documentation and the licenses
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy $(QUICK) --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc $(QUICK) --no-deps
+
+docs: quick ## rewrite the parts of the documentation that are generated from the program
+	VERBATIM_UPDATE_DOCS=1 $(CARGO) test $(QUICK) --test broker --test suites -- tables_match_the_code readme::options the_demo_prints
 
 book: ## the documentation as a searchable book, in target/book
 	@PATH="$$PATH:$(CURDIR)/target/tools/mdbook/bin"; command -v mdbook >/dev/null \

@@ -62,8 +62,10 @@ const NEW_LEVEL: u16 = 33;
 
 #[test]
 fn stock_brokers_replicate_copies_and_take_over() -> anyhow::Result<()> {
-    let settings =
-        [LIVELY, &listeners::SETTINGS, &spread::RACKS, &[OLD_LEVEL, "default.replication.factor=3"]].concat();
+    // The steps count brokers and replicas, none of which may drop out only because the machine is busy.
+    let own =
+        [OLD_LEVEL, "default.replication.factor=3", promotion::PATIENT, "replica.lag.time.max.ms=10000"];
+    let settings = [LIVELY, &listeners::SETTINGS, &spread::RACKS, &own].concat();
     let Some(kafka) = Kafka::start_with(3, &settings)? else { return Ok(()) };
     refused::check(&kafka)?;
     let internal = free_address()?;
@@ -90,7 +92,8 @@ fn stock_brokers_replicate_copies_and_take_over() -> anyhow::Result<()> {
         Trial::a_second_host_takes_over,
         Trial::a_lost_disk_is_replaced,
     ];
-    let done = steps.iter().try_for_each(|step| step(&mut trial));
+    let done =
+        (1..).zip(steps).try_for_each(|(number, step)| step(&mut trial).context(format!("step {number}")));
     done.beside("Kafka", || trial.kafka.log()).beside("the host", || trial.home.log())?;
     // Like a cluster that was restored from a backup, in which all copies seem to have been deleted.
     trial.maker.run("delete __verbatim")?;
@@ -167,7 +170,7 @@ impl Trial {
         self.host.verbatim(&[&arguments[..], &["--config", EXACT]].concat(), b"")?.success()?;
         let settled = |is_expected: &dyn Fn(&MetadataResponsePartition) -> bool| {
             verbatim_tests::wait_for("replicas", PATIENCE, || {
-                let partition = self.partitions("moved")?.into_iter().next().context("no partition")?;
+                let Some(partition) = self.partitions("moved")?.pop() else { return Ok(None) };
                 let is_settled = partition.replica_nodes.len() == 2 && partition.isr_nodes.len() == 2;
                 Ok((is_settled && is_expected(&partition)).then_some(partition))
             })

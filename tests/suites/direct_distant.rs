@@ -13,7 +13,7 @@ use verbatim_tests::distance::Line;
 use verbatim_tests::kafka::{Kafka, STEADY};
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::parts::{self, Part};
-use verbatim_tests::{programs, run, tools, wait_for};
+use verbatim_tests::{programs, run, tools, watch_for};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const ROUND_TRIP: Duration = Duration::from_millis(60);
@@ -53,9 +53,9 @@ impl Scene {
             Running::start(self.command("mirror --direct --topics shared --buffered-bytes-max 1048576")?)?;
         let client = bench::client(&self.target)?;
         let ends = || (0..16).map(|index| client.latest((topic.name, index)).map_or(0, |(end, _)| end));
-        wait_for("nearly complete partition", PATIENCE, || Ok(ends().find(|end| *end >= 250)))?;
+        watch_for("nearly complete partition", PATIENCE, || Ok(ends().find(|end| *end >= 250)))?;
         ensure!(ends().all(|end| end > 0), "some partitions wait for others: {:?}", Vec::from_iter(ends()));
-        wait_for("complete copy", PATIENCE, || Ok(ends().all(|end| end == 300).then_some(())))?;
+        watch_for("complete copy", PATIENCE, || Ok(ends().all(|end| end == 300).then_some(())))?;
         check(run::run(&mut self.command("verify --topics shared")?, b"")?, 0, &["same-records"]).map(drop)
     }
 
@@ -75,7 +75,7 @@ impl Scene {
             Running::start(producer)
         });
         let producers = producers.collect::<anyhow::Result<Vec<_>>>()?;
-        wait_for("transactions", PATIENCE, || Ok((client.stable(("growing", 0))? > 400).then_some(())))?;
+        watch_for("transactions", PATIENCE, || Ok((client.stable(("growing", 0))? > 400).then_some(())))?;
         let plan = || Migrating::start(self.command("migrate --direct --topics growing --dry-run")?)?.end(0);
         plan()?.says(&[
             r#""falls_behind":true"#,
@@ -108,7 +108,7 @@ impl Scene {
         let _mirror = Running::start(self.command("mirror --direct --topics queued")?)?;
         let client = bench::client(&self.target)?;
         let end = || client.latest((topic.name, 0)).map_or(0, |(end, _)| end);
-        let before = wait_for("throttled copy", PATIENCE, || Ok(Some(end()).filter(|end| *end > 500)))?;
+        let before = watch_for("throttled copy", PATIENCE, || Ok(Some(end()).filter(|end| *end > 500)))?;
         let properties = tempfile::NamedTempFile::new()?;
         std::fs::write(&properties, "client.id=operator")?;
         let mut promote = Command::new(programs::verbatim()?);

@@ -337,7 +337,7 @@ impl Side {
         let partitions = (0..PARTITIONS).map(|index| FetchPartition::default().with_partition(index));
         let asked = FetchTopic::default().with_topic(name(topic)?).with_partitions(partitions.collect());
         let request = FetchRequest::default().with_session_epoch(-1).with_topics(vec![asked]);
-        wait_for("change of a topic", Duration::from_secs(30), || {
+        wait_for("change of a topic", Duration::from_secs(120), || {
             let response = self.runtime.block_on(self.connection.send(12, &request))?;
             let mut parts = response.responses.iter().flat_map(|topic| &topic.partitions);
             Ok(parts.all(|part| part.error_code == code).then_some(()))

@@ -18,7 +18,7 @@ use verbatim_tests::{BesideLog as _, tools};
 
 type Check = fn(&Scene) -> anyhow::Result<()>;
 
-/// The parts that run before large modules are deployed, which each further gateway would have to compile.
+/// The parts that run before most modules are deployed, which each further gateway would have to compile.
 const FIRST: &[(&str, Check)] = &[
     ("tools", applications::tools_manage_the_cluster),
     ("addresses", addresses::no_response_has_one_of_a_broker),
@@ -31,13 +31,14 @@ const FIRST: &[(&str, Check)] = &[
     ("groups", applications::groups_of_each_kind_read_and_commit),
 ];
 const THEN: &[(&str, Check)] = &[
-    ("schema", refusals::only_invalid_batches_fail),
     ("streams", applications::streams_count_exactly_once),
     ("foreign", foreign::some_tests_pass),
     ("masking", masking::records_are_stored_as_changed),
     ("dropping", refusals::no_record_is_dropped),
     ("failing", refusals::a_failing_rule_lets_nothing_pass),
 ];
+/// The only part with a large module. Other deployments would wait for its compilation, and other clients would prolong it.
+const LAST: &[(&str, Check)] = &[("schema", refusals::only_invalid_batches_fail)];
 
 #[test]
 fn clients_and_rules_work_through_a_gateway() -> anyhow::Result<()> {
@@ -48,11 +49,11 @@ fn clients_and_rules_work_through_a_gateway() -> anyhow::Result<()> {
     }
     missing.extend((!tools::for_part("the part foreign", foreign::are_fetched)?).then_some("foreign"));
     let Some(mut scene) = Scene::start()? else { return Ok(()) };
-    let [first, then] = [FIRST, THEN].map(|checks| {
+    let [first, then, last] = [FIRST, THEN, LAST].map(|checks| {
         let (scene, checks) = (&scene, checks.iter().filter(|(name, _)| !missing.contains(name)));
         let parts = checks.map(|&(name, check)| -> Part<'_> { (name, Box::new(move || check(scene))) });
         in_lanes("gateway", 3, parts.collect())
     });
-    first.and(then).beside("the gateway", || scene.gateway.log())?;
+    first.and(then).and(last).beside("the gateway", || scene.gateway.log())?;
     scene.gateway.stop()
 }

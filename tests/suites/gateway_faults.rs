@@ -29,7 +29,6 @@ const PROBED: &str = "probed";
 const RETRIED: &str = "retried";
 const PARTITIONS: u8 = 3;
 const PATIENCE: Duration = Duration::from_secs(150);
-const RECORD_INTERVAL: Duration = Duration::from_millis(40);
 const SWAP_INTERVAL: Duration = Duration::from_secs(3);
 
 #[test]
@@ -43,7 +42,8 @@ fn no_acknowledged_record_is_lost_repeated_or_unjudged() -> anyhow::Result<()> {
         generations.swap(site.gateways[0].address().port())?;
         let (load, mut values) = (Load::start(&site.balancer.address.to_string())?, random.fork());
         let feed = || load.feed(generations.confirmed(), &mut values);
-        repeat_during(RECORD_INTERVAL, feed, || {
+        // The load of long runs takes more than a core, and would starve the tests beside this one.
+        repeat_during(Duration::from_millis(if soak() { 40 } else { 180 }), feed, || {
             load.wait_for_progress()?;
             strike_and_swap(site, &load, &generations, &mut random)?;
             cases::a_paused_gateway_wakes_with_the_new_rule(site, &generations)?;

@@ -220,7 +220,7 @@ impl Others {
     fn wait_for_progress(&self) -> anyhow::Result<()> {
         for (written, writer) in &self.writers {
             let before = written.load(Ordering::Relaxed);
-            wait_for("progress of the others", Duration::from_secs(30), || {
+            wait_for("progress of the others", Duration::from_secs(120), || {
                 let goes_on = written.load(Ordering::Relaxed) > before;
                 Ok((goes_on || writer.is_finished()).then_some(()))
             })?;

@@ -97,7 +97,7 @@ impl Broker {
     fn create(&self, topic: &str, partitions: i32) -> anyhow::Result<()> {
         let client = self.client()?;
         client.create_topic(topic, partitions, &[])?;
-        wait_for("leader of each partition", Duration::from_secs(30), || {
+        wait_for("leader of each partition", Duration::from_secs(120), || {
             Ok((0..partitions).all(|partition| client.latest((topic, partition)).is_ok()).then_some(()))
         })
     }

@@ -218,7 +218,7 @@ impl Folder {
     }
 
     pub(super) fn module(&self, arguments: &[&str]) -> anyhow::Result<Output> {
-        run::run(&mut self.command(arguments)?, b"")
+        run::run_within(&mut self.command(arguments)?, b"", languages::PATIENCE)
     }
 
     /// Builds the rule `check` from the body of its function in C. `options` are those of `module build`.

@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use std::fs;
 use std::time::{Duration, Instant};
 use verbatim_protocol::messages::MetadataRequest;
-use verbatim_tests::client::Client;
+use verbatim_tests::client::{Client, with_brief_sessions};
 use verbatim_tests::secured_host::{ADMIN, PASSWORD, SESSION_MS, SecuredHost};
 use verbatim_tests::{BesideLog as _, tools};
 
@@ -80,12 +80,15 @@ fn sees(client: &Client) -> anyhow::Result<bool> {
 fn sessions_and_certificates_are_renewed() -> anyhow::Result<()> {
     let Some(secured) = SecuredHost::start()? else { return Ok(()) };
     let properties = |protocol| secured.properties(protocol, "SCRAM-SHA-256", ADMIN, PASSWORD);
-    let client = secured.connect("SASL_PLAINTEXT", properties("SASL_PLAINTEXT"))?;
-    let started = Instant::now();
-    while started.elapsed() < Duration::from_millis(SESSION_MS * 2) {
-        client.call(&MetadataRequest::default()).beside("the host", || secured.host.log())?;
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    with_brief_sessions(|| {
+        let client = secured.connect("SASL_PLAINTEXT", properties("SASL_PLAINTEXT"))?;
+        let started = Instant::now();
+        while started.elapsed() < Duration::from_millis(SESSION_MS * 2) {
+            client.call(&MetadataRequest::default()).beside("the host", || secured.host.log())?;
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        Ok(())
+    })?;
     let client = secured.connect("SASL_SSL", properties("SASL_SSL"))?;
     // The new certificate has another authority, which only new clients must trust.
     verbatim_tests::kafka::secured::make_authority(&secured.file(""))?;

@@ -277,7 +277,7 @@ fn a_killed_verifier_resumes_at_its_last_position() -> anyhow::Result<()> {
     };
     let slow = [&arguments[..], &["--bytes-per-second", "400000"]].concat();
     let mut first = Command::new(programs::verbatim()?).args(pair.arguments(&slow)).spawn()?;
-    let at = verbatim_tests::wait_for("progress", Duration::from_secs(60), || {
+    let at = verbatim_tests::watch_for("progress", Duration::from_secs(60), || {
         Ok(saved_at().filter(|at| *at >= 20))
     })?;
     ensure!(first.try_wait()?.is_none(), "the verifier ended before it could be killed");

@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use std::net::SocketAddr;
 use tokio::runtime::Runtime;
-use verbatim_net::client::{ClientConfig, Connection, Security};
+use verbatim_net::client::{ClientConfig, ClientError, Connection, Security};
 use verbatim_protocol::RequestBody;
 use verbatim_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use verbatim_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -75,6 +75,23 @@ pub struct Fetched {
     pub high_watermark: i64,
     /// Complete batches as stored.
     pub records: Bytes,
+}
+
+/// Runs a check with sessions of a few seconds, and repeats it twice at most if a connection fails. On a busy machine, a
+/// request that was sent in time can arrive after the end of its session. Without renewals, each attempt fails.
+///
+/// # Errors
+/// Returns any other error at once, or that of the last attempt.
+pub fn with_brief_sessions(check: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    for _ in 0..2 {
+        match check() {
+            Err(error) if error.is::<ClientError>() => {
+                crate::announce(&format!("repeating a check: {error:#}"))
+            }
+            result => return result,
+        }
+    }
+    check()
 }
 
 impl Client {

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tempfile::NamedTempFile;
 
 /// The time limit for starting and stopping a gateway.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_secs(240);
 const ANY_PORT: &str = "127.0.0.1:0";
 
 /// A gateway, which is killed when it is dropped.

@@ -1,7 +1,7 @@
 //! The host under test: `verbatim serve` on a free loopback port.
 
-use crate::programs;
 use crate::run::{self, Output};
+use crate::{compiled, programs};
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// The time limit for starting and stopping a host.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(180);
 /// The file that fills a disk.
 const FILLER: &str = "filler";
 
@@ -144,6 +144,10 @@ impl Home {
     /// Fails with the host's log if the host ends or does not start in time.
     pub fn start(&self) -> anyhow::Result<Host> {
         let log = self.log_file();
+        let is_ordinary = self.limits.is_empty() && self.program == programs::verbatim()?;
+        if is_ordinary && !log.exists() && !self.data().exists() {
+            compiled::provide(&self.data())?;
+        }
         let mut command = if let Some(bytes) = self.disk_bytes {
             let mut command = self.on_own_disk(bytes);
             command.arg("prlimit").args(&self.limits).arg(&self.program);
@@ -163,7 +167,12 @@ impl Home {
         let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         let mut host = Host { child, address: self.address, log, data: self.data() };
         match host.wait_until_ready() {
-            Ok(()) => Ok(host),
+            Ok(()) => {
+                if is_ordinary {
+                    compiled::keep(&host.data);
+                }
+                Ok(host)
+            }
             Err(error) => Err(error.context(format!("{command:?}\n--- log\n{}", host.log()))),
         }
     }

@@ -7,6 +7,7 @@ pub mod browser;
 pub mod captures;
 pub mod client;
 pub mod comparison;
+mod compiled;
 pub mod connect;
 pub mod distance;
 pub mod exact;
@@ -90,21 +91,51 @@ impl<T> BesideLog<T> for anyhow::Result<T> {
 /// The number of lines that are printed of a log.
 const LOG_LINES: usize = 100;
 
-/// Calls `probe` repeatedly until it returns a value, for at most `patience`.
+/// The limits of the time between two probes.
+const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const LONGEST_PAUSE: Duration = Duration::from_millis(300);
+
+/// Calls `probe` repeatedly until it returns a value, for at most `patience`. In a long wait, a costly probe is called less
+/// often, because it delays what it waits for.
 ///
 /// # Errors
 /// Returns the error of `probe`, or an error that names `what` after the time limit.
 pub fn wait_for<T>(
     what: &str,
     patience: Duration,
+    probe: impl FnMut() -> anyhow::Result<Option<T>>,
+) -> anyhow::Result<T> {
+    // Benchmarks measure their waits.
+    let is_benchmark = programs::profile_folder()?.ends_with("release");
+    poll(what, patience, if is_benchmark { SHORTEST_PAUSE } else { LONGEST_PAUSE }, probe)
+}
+
+/// Works like [`wait_for`], but never slows down, for a state that passes quickly.
+///
+/// # Errors
+/// As [`wait_for`].
+pub fn watch_for<T>(
+    what: &str,
+    patience: Duration,
+    probe: impl FnMut() -> anyhow::Result<Option<T>>,
+) -> anyhow::Result<T> {
+    poll(what, patience, SHORTEST_PAUSE, probe)
+}
+
+fn poll<T>(
+    what: &str,
+    patience: Duration,
+    longest_pause: Duration,
     mut probe: impl FnMut() -> anyhow::Result<Option<T>>,
 ) -> anyhow::Result<T> {
     let start = Instant::now();
     loop {
+        let probed = Instant::now();
         if let Some(found) = probe()? {
             return Ok(found);
         }
         anyhow::ensure!(start.elapsed() < patience, "no {what} within {patience:?}");
-        std::thread::sleep(Duration::from_millis(10));
+        let pause = (probed.elapsed() * 30).min(start.elapsed() / 10);
+        std::thread::sleep(pause.clamp(SHORTEST_PAUSE, longest_pause));
     }
 }

@@ -296,7 +296,7 @@ impl Rounds {
             }
             Phase::Steady => LIVE,
         };
-        let entered = verbatim_tests::wait_for("phase", Duration::from_secs(20), || {
+        let entered = verbatim_tests::watch_for("phase", Duration::from_secs(20), || {
             let partitions = self.observe(observed).unwrap_or_default();
             Ok(partitions.first().is_some_and(is_entered).then_some(()))
         });

@@ -1,7 +1,7 @@
 //! Brokers and clients use different listeners, and each of them has its own addresses.
 
 use super::{NODE, PATIENCE, Trial};
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use verbatim_protocol::messages::MetadataRequest;
@@ -22,7 +22,7 @@ impl Trial {
         for own in [self.host.address(), internal] {
             let same = verbatim_tests::wait_for("equal addresses", PATIENCE, || {
                 let all = addresses_at(own)?;
-                let stock = *all.get(&1).context("broker 1 is missing")?;
+                let Some(&stock) = all.get(&1) else { return Ok(None) };
                 let is_complete = all.len() == 4 && all.get(&NODE) == Some(&own);
                 Ok((is_complete && addresses_at(stock)? == all).then_some(all))
             })?;

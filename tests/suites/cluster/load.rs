@@ -12,7 +12,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
-use verbatim_tests::{run, tools};
+use verbatim_tests::{run, soak, tools};
 
 /// The topic that is written, copied and read all the time.
 pub(super) const LIVE: &str = "live";
@@ -29,10 +29,13 @@ impl Writer {
         let is_stopped = Arc::clone(&stopped);
         let thread = thread::spawn(move || {
             let client = Client::connect(source)?;
+            // Short runs write as many records in fewer batches, each of which passes through all replicas.
+            let factor: u8 = if soak() { 1 } else { 8 };
+            let records = batch(0, -1, &["one", "two", "three"].repeat(factor.into()))?;
             while !is_stopped.load(Ordering::Relaxed) {
-                let response = client.produce((LIVE, 0), None, &batch(0, -1, &["one", "two", "three"])?)?;
+                let response = client.produce((LIVE, 0), None, &records)?;
                 ensure!(response.error_code == 0, "{response:?}");
-                thread::sleep(Duration::from_millis(10));
+                thread::sleep(Duration::from_millis(10 * u64::from(factor)));
             }
             Ok(())
         });

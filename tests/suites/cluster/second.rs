@@ -28,6 +28,8 @@ impl Trial {
         let join = ["--join", &self.kafka.bootstrap(), "--node-id", "101", "--listen", &internal];
         let home = Home::new()?.arguments(&join);
         let second = home.start()?;
+        let first = Client::connect(self.host.address())?;
+        verbatim_tests::wait_for("second host", PATIENCE, || Ok((first.brokers()? == 5).then_some(())))?;
         self.host.create_topic(SHARED, 1, &[EXACT])?;
         let before = batch(0, 1, &["a", "b"])?;
         self.write(SHARED, &order((0, -1), (0, 2), 1), &before)?;

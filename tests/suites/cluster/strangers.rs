@@ -31,9 +31,13 @@ impl Trial {
             for index in 0..partitions {
                 self.maker.run(&format!("write {topic} {index} 1 1 5"))?;
             }
-            let placed = self.partitions(topic)?;
-            let kept = placed.iter().filter(|one| one.replica_nodes.contains(&NODE.into()));
-            ensure!(placed.len() == partitions && kept.count() == 0, "{topic}: {placed:#?}");
+            // A partition accepts writes before its move has ended.
+            let moved = wait_for("partitions without the host", PATIENCE, || {
+                let placed = self.partitions(topic)?;
+                let is_kept = placed.iter().any(|one| one.replica_nodes.contains(&NODE.into()));
+                Ok((placed.len() == partitions && !is_kept).then_some(()))
+            });
+            moved.with_context(|| format!("{topic}: {:#?}", self.partitions(topic)))?;
         }
         self.maker.run_all(
             "lead single 0 1

@@ -77,9 +77,12 @@ impl Trial {
         mirror.args(["mirror", "--once", "--topics", FINISHED]);
         mirror.args(["--source", &source.bootstrap(), "--target", &self.host.bootstrap()]);
         let ended = run::run(&mut mirror, b"")?;
-        let partitions = self.partitions(FINISHED)?;
-        let is_replicated = partitions.iter().all(|partition| partition.isr_nodes.len() == 4);
-        ensure!(ended.status.success() && partitions.len() == 3 && is_replicated, "{ended} {partitions:#?}");
+        // Brokers learn of a change one after another, and the mirror may have asked any of them.
+        let brokers = self.kafka.addresses().into_iter().chain([self.host.address()]);
+        let views = brokers.map(|broker| super::partitions(&Client::connect(broker)?, FINISHED));
+        let views = views.collect::<anyhow::Result<Vec<_>>>()?;
+        let is_replicated = views.iter().any(|view| view.iter().map(|one| one.isr_nodes.len()).eq([4; 3]));
+        ensure!(ended.status.success() && is_replicated, "{ended} {views:#?}");
         Ok(())
     }
 

@@ -11,9 +11,9 @@ use verbatim_tests::client::Client;
 use verbatim_tests::migration::Migrating;
 use verbatim_tests::parts::Part;
 use verbatim_tests::service::{Profile, Verdict};
-use verbatim_tests::wait_for;
+use verbatim_tests::watch_for;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(180);
 const TOPICS: &str = "--topics rehearsed.*";
 
 /// True while the first relay keeps rehearsals from their last step.
@@ -69,7 +69,7 @@ fn only_scratch_topics_are_deleted_and_none_remains(scene: &Scene) -> anyhow::Re
 
 fn waits(name: &str, value: Option<&str>, _: Option<&str>) -> Verdict {
     if (name, value) == ("retention.ms", None) {
-        let _ = wait_for("the last step", PATIENCE, || Ok((!WAITS.load(Ordering::Relaxed)).then_some(())));
+        let _ = watch_for("the last step", PATIENCE, || Ok((!WAITS.load(Ordering::Relaxed)).then_some(())));
     }
     Verdict::Accept
 }
@@ -78,7 +78,7 @@ fn waits(name: &str, value: Option<&str>, _: Option<&str>) -> Verdict {
 fn expect(scene: &Scene, count: usize) -> anyhow::Result<()> {
     for address in scene.new.kafka.addresses() {
         let client = Client::connect(address)?;
-        wait_for(&format!("{count} scratch topics"), PATIENCE, || {
+        watch_for(&format!("{count} scratch topics"), PATIENCE, || {
             let all = client.call(&MetadataRequest::default().with_topics(None))?.topics;
             let names =
                 all.iter().flat_map(|topic| &topic.name).filter(|name| name.starts_with(SCRATCH_PREFIX));

@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use verbatim_sim::Random;
 use verbatim_tests::tools::{self, Tool};
-use verbatim_tests::{BesideLog as _, workspace};
+use verbatim_tests::{BesideLog as _, soak, workspace};
 
 /// After a refusal, also by a broker, librdkafka raises its epoch and sends all unanswered batches under the new one, so that brokers
 /// store them again. Hence one of its producers may repeat records, and a second one, which must not, gets only valid values.
@@ -63,7 +63,9 @@ impl Load {
         for producer in &self.producers {
             let partition = u8::try_from(random.index(PARTITIONS.into()))?;
             // A refusal fails a whole backlog, so the other partitions are spared.
-            let is_valid = partition > 0 || producer.name == NEVER_REFUSED || !random.one_in(15);
+            let is_valid = partition > 0
+                || producer.name == NEVER_REFUSED
+                || !random.one_in(if soak() { 15 } else { 5 });
             let sent = Sent {
                 id: is_valid.then(String::new),
                 producer: producer.name.to_owned(),

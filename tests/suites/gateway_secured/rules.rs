@@ -16,16 +16,14 @@ use verbatim_tests::run::run;
 
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 const INVALID_RECORD: i16 = 87;
-const VALID: &str = r#"{"id":1}"#;
+const VALID: &str = r#"{"id":"1"}"#;
 const INVALID: &str = "{}";
 const NOBODY: u32 = 65_534;
 
 pub(super) fn with_acls(cluster: &Cluster, programs: &Programs, is_root: bool) -> anyhow::Result<()> {
-    let schema = cluster.file(r#"{"required":["id"]}"#)?;
+    let rule = verbatim_tests::workspace().join("tests/modules/kept/has-id.wasm").display().to_string();
     Setup::new(cluster, Vec::new()).run(|running| {
-        let deploy = |topic| {
-            running.gateway.module(&["deploy", "bundled:json-schema", "--schema", &schema, "--topics", topic])
-        };
+        let deploy = |topic| running.gateway.module(&["deploy", &rule, "--topics", topic]);
         let shop = running.connect(&cluster.plain("shop"))?;
         let early = idempotent(&shop)?;
         ensure!(
@@ -49,9 +47,7 @@ pub(super) fn with_acls(cluster: &Cluster, programs: &Programs, is_root: bool) -
         by_host(running, programs)?;
         let hidden = deploy("of-shop")?;
         ensure!(!hidden.status.success() && hidden.stderr.contains("--command-config"), "{hidden}");
-        // This module is compiled much faster.
-        let redact = ["deploy", "bundled:redact", "--config", "redact.mask.keys=k", "--topics", "unreadable"];
-        let unreadable = running.gateway.module(&redact)?;
+        let unreadable = deploy("unreadable")?;
         ensure!(!unreadable.status.success() && unreadable.stderr.contains("Read"), "{unreadable}");
         Ok(())
     })
@@ -72,7 +68,7 @@ fn idempotent(client: &Client) -> anyhow::Result<Vec<u8>> {
 fn verdicts(running: &Running<'_>, programs: &Programs) -> anyhow::Result<()> {
     let cluster = running.cluster;
     let refused = programs.produce(running, &cluster.plain("shop"), "orders", INVALID)?;
-    ensure!(!refused.status.success() && refused.stderr.contains("violates `required`"), "{refused}");
+    ensure!(!refused.status.success() && refused.stderr.contains("a string field id"), "{refused}");
     // One may read the topic, and the other may not even see it.
     for properties in [cluster.plain("audit"), cluster.token("guest")?] {
         let direct =
@@ -123,7 +119,7 @@ fn another_user(running: &Running<'_>) -> anyhow::Result<()> {
     let (program, port) = (folder.path().join("verbatim"), running.gateway.address().port().to_string());
     fs::set_permissions(&folder, Permissions::from_mode(0o755))?;
     run(Command::new("install").arg(verbatim_tests::programs::verbatim()?).arg(&program), b"")?.success()?;
-    for arguments in ["module status", "module remove json-schema --topics orders"] {
+    for arguments in ["module status", "module remove has-id --topics orders"] {
         let mut command = Command::new(&program);
         command.uid(NOBODY).gid(NOBODY).env_clear().current_dir(&folder);
         let output = run(command.args(arguments.split(' ')).args(["--gateway", &port]), b"")?;

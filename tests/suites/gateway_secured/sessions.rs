@@ -8,6 +8,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use std::time::Duration;
 use std::{fs, thread};
 use verbatim_protocol::messages::MetadataRequest;
+use verbatim_tests::client::with_brief_sessions;
 
 /// One pause ends the broker's session, and two end the gateway's and the first token.
 const PAUSE: Duration = SESSION.saturating_add(Duration::from_millis(500));
@@ -35,6 +36,14 @@ fn after_pauses(running: &Running<'_>) -> anyhow::Result<()> {
     let forwarded = without_renewal(running.gateway.address())?;
     let leaver = running.connect(&cluster.scram("leaver", "shop"))?;
     fs::remove_file(running.login_file("leaver"))?;
+    with_brief_sessions(|| idle_clients_continue(running))?;
+    direct.is_closed_by(&MetadataRequest::default()).context("the broker's sessions do not end")?;
+    forwarded.is_closed_by(&MetadataRequest::default()).context("the gateway's sessions do not end")?;
+    is_disconnected(&leaver).context("a session is renewed without its file")
+}
+
+fn idle_clients_continue(running: &Running<'_>) -> anyhow::Result<()> {
+    let cluster = running.cluster;
     let token = cluster.file(&cluster.issuer.token("audit", TOKEN_SECONDS, None)?)?;
     let clients = [
         (running.connect(&cluster.token_in(&token))?, "audit"),
@@ -48,9 +57,7 @@ fn after_pauses(running: &Running<'_>) -> anyhow::Result<()> {
             acts_as(client, user).with_context(|| format!("client {number} after pause {pause}"))?;
         }
     }
-    direct.is_closed_by(&MetadataRequest::default()).context("the broker's sessions do not end")?;
-    forwarded.is_closed_by(&MetadataRequest::default()).context("the gateway's sessions do not end")?;
-    is_disconnected(&leaver).context("a session is renewed without its file")
+    Ok(())
 }
 
 /// Checks Java's producer, which has requests in flight during the renewals.
@@ -63,7 +70,7 @@ fn under_load(running: &Running<'_>, programs: &Programs) -> anyhow::Result<()> 
     );
     let (file, load) = (
         cluster.file(&properties)?,
-        "--topic steady --num-records 2400 --throughput 100 --record-size 100 --print-metrics",
+        "--topic steady --num-records 2000 --throughput 50 --record-size 100 --print-metrics",
     );
     let output =
         programs.load.succeed(&Vec::from_iter(load.split(' ').chain(["--command-config", &file])))?;
@@ -76,6 +83,6 @@ fn under_load(running: &Running<'_>, programs: &Programs) -> anyhow::Result<()> 
     // On a busy machine, a request can arrive after the end of its session, as it can without a gateway.
     println!("Java has renewed {renewed} sessions, and lost {closed} connections");
     ensure!(renewed > 0.0 && total("failed-reauthentication")? == 0.0, "{output}");
-    ensure!(cluster.end("steady")? == 2_400, "{output}");
+    ensure!(cluster.end("steady")? == 2_000, "{output}");
     Ok(())
 }

@@ -11,7 +11,7 @@ fn trying(home: &Home, host: &Host, file: &std::path::Path, shadow: &str) -> any
     let mut command = Command::new(programs::verbatim()?);
     command.args(["module", "swap", "exact-mirroring"]).arg(file).args(["--shadow", shadow, "--data"]);
     let child = command.arg(home.data()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
-    wait_for("candidate in the status", PATIENCE, || {
+    verbatim_tests::watch_for("candidate in the status", PATIENCE, || {
         Ok((only(home, host)?["candidate"]["judged"] == 0).then_some(()))
     })?;
     Ok(child)

@@ -25,6 +25,8 @@ impl Operator {
             "-Xmx256m",
             "-XX:+UseSerialGC",
             "-XX:TieredStopAtLevel=1",
+            "-Xlog:disable",
+            &format!("-XX:SharedArchiveFile={}", workspace().join("target/tools/kafka/tool.jsa").display()),
             "-cp",
             class_path,
             "Operator",
@@ -62,10 +64,12 @@ fn compile() -> anyhow::Result<String> {
     let mut javac = Command::new("javac");
     // The libraries have faults of their own in their paths and annotations.
     javac
+        .args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"])
         .args(["-Xlint:all,-path,-classfile", "-Werror", "-proc:none", "-d"])
         .arg(&classes)
         .arg("-cp")
         .arg(&libraries);
     run::run(javac.arg(workspace().join("tests/tools/operator/Operator.java")), b"")?.success()?;
-    Ok(format!("{}:{}", classes.display(), libraries.display()))
+    // The archive of classes applies only if the libraries come first.
+    Ok(format!("{}:{}", libraries.display(), classes.display()))
 }

@@ -30,9 +30,10 @@ LOGIN = {
     "sasl.password": "secret",
 }
 PATIENCE_S = 90
-PAUSE_S = 0.02
 COMMIT_S = 0.3
 RATE = int(os.environ.get("RECORDS_PER_SECOND", "0"))
+# Short runs share the machine with other tests.
+PAUSE_S = 0.02 if RATE or "VERBATIM_SOAK" in os.environ else 0.15
 # At 2,000 records per second, this gives the commit interval of Kafka Streams with exactly-once processing.
 TRANSACTION_RECORDS = 200
 FLUSH_RECORDS = 40
@@ -172,7 +173,7 @@ def main():
             drain.set()
         else:
             stop_reading.set()
-            time.sleep(0.3)
+            time.sleep(0.3 + PAUSE_S)
         stop_writing.set()
         acknowledged = [record for role in writers for record in running.pop(role).result()]
     finally:

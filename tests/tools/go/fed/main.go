@@ -32,6 +32,8 @@ func main() {
 		kgo.ProduceRequestTimeout(2*time.Second),
 		kgo.RequestTimeoutOverhead(2*time.Second),
 		kgo.UnknownTopicRetries(-1),
+		// A load balancer without gateways closes new connections, which franz-go would take for a lack of TLS.
+		kgo.AlwaysRetryEOF(),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)),
 	)
 	if err != nil {
