@@ -43,13 +43,13 @@ const KNOWS: &[(&str, &str)] = &[
         "host",
         "admin batch broker cli client compression engine harness log mirror modules monitor net protocol wire",
     ),
-    ("host/admin", "batch broker client compression mirror net protocol"),
+    ("host/admin", "batch broker client compression mirror net protocol switch"),
     ("host/broker", "batch compression contract engine log metadata monitor net protocol"),
     ("host/cli", "admin batch broker client engine gateway harness log mirror modules monitor net protocol"),
     ("host/client", "batch compression contract net protocol"),
     ("host/compression", "batch"),
     ("host/engine", "batch compression contract"),
-    ("host/gateway", "batch broker client engine modules monitor net protocol"),
+    ("host/gateway", "batch broker client engine modules monitor net protocol switch"),
     ("host/harness", "batch compression engine policy protocol"),
     ("host/log", "batch contract"),
     ("host/metadata", "batch net protocol"),
@@ -58,6 +58,7 @@ const KNOWS: &[(&str, &str)] = &[
     ("host/monitor", "net"),
     ("host/net", "protocol"),
     ("host/protocol", "contract"),
+    ("host/switch", "client mirror net protocol"),
     ("host/wire", "client net protocol"),
 ];
 
@@ -73,7 +74,7 @@ const AT_HOME: &[(&str, &str)] = &[
     ("hyper", "host/monitor host/net"),
     (
         "tokio",
-        "host/admin host/broker host/cli host/client host/gateway host/metadata host/mirror host/modules host/monitor host/net host/protocol tests tests/sim",
+        "host/admin host/broker host/cli host/client host/gateway host/metadata host/mirror host/modules host/monitor host/net host/protocol host/switch tests tests/sim",
     ),
     ("zstd", "host/compression tests"),
 ];

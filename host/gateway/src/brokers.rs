@@ -15,7 +15,7 @@ use verbatim_broker::Listener;
 use verbatim_client::cluster::Broker;
 
 pub(crate) use self::slots::Slots;
-use crate::side::Role;
+use crate::config::Role;
 
 /// The time after which the slot of a broker that has gone is free for another one.
 const KEPT: Duration = Duration::from_secs(24 * 3_600);

@@ -29,3 +29,10 @@ pub struct Config {
     /// The address of the metrics and the status page.
     pub metrics: Option<(SocketAddr, Protection)>,
 }
+
+/// The option that names a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    Bootstrap,
+    Target,
+}

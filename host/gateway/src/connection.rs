@@ -1,18 +1,15 @@
 //! Serves a client: one half forwards its requests to a broker, and the other half passes on the responses.
 
-mod expected;
 mod forwarding;
 mod hidden;
 mod responding;
 mod session;
-mod upstream;
 
 use tokio::sync::mpsc;
 use verbatim_net::server::relay::{Closed, Relay, Requests, Responses};
 use verbatim_net::server::{Event, RefusedBy, ScramKeys, ScramMechanism};
 
 use self::forwarding::{End, Forwarder};
-pub(crate) use self::upstream::Upstream;
 use crate::shared::Shared;
 
 impl Relay for Shared {

@@ -11,6 +11,7 @@ mod brokers;
 mod clients;
 mod config;
 mod connection;
+mod continued;
 mod counters;
 mod deployments;
 mod follower;
@@ -24,6 +25,7 @@ mod side;
 mod store;
 mod switching;
 mod translation;
+mod upstream;
 mod versions;
 
 use std::net::SocketAddr;

@@ -11,12 +11,12 @@ use verbatim_switch::{Era, Participant};
 
 use crate::brokers::Brokers;
 use crate::clients::Clients;
-use crate::config::Config;
+use crate::config::{Config, Role};
+use crate::continued::Continued;
 use crate::counters::Counters;
 use crate::problems::Problems;
 use crate::rules::Leased;
-use crate::side::{Role, Side};
-use crate::translation::producers::Continued;
+use crate::side::Side;
 
 pub(crate) struct Shared {
     /// Differs for each start.

@@ -4,20 +4,13 @@ use std::time::Duration;
 
 use verbatim_client::cluster::{Cluster, ClusterConfig};
 
-use crate::config::Access;
+use crate::config::{Access, Role};
 use crate::logins::Logins;
 use crate::store::Store;
 use crate::versions::Asked;
 
 /// The time limit of the gateway's own requests. A frozen broker must not use up the lease.
 const RESPONSE_MAX: Duration = Duration::from_secs(4);
-
-/// The option that names a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Role {
-    Bootstrap,
-    Target,
-}
 
 pub(crate) struct Side {
     pub(crate) role: Role,

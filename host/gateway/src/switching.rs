@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use tokio::time::{Instant, sleep};
-use verbatim_switch::{Login, Presence};
+use verbatim_switch::{Era, Login, Presence};
 
 use crate::shared::Shared;
 use crate::side::Side;
@@ -67,7 +67,7 @@ pub(crate) async fn keep_describing(shared: Arc<Shared>) {
         shared.problems.set("route", shared.switch.failure(), &remedy);
         let era = shared.switch.gate.era();
         if let Some(there) = shared.other_side(&era) {
-            shared.switch.describe(presence(&shared, shared.side(&era), there));
+            shared.switch.describe(presence(&shared, &era, there));
             let problems = shared.switch.problems().into_iter().reduce(|all, one| format!("{all}; {one}"));
             shared.problems.set(
                 "live migration",
@@ -79,7 +79,8 @@ pub(crate) async fn keep_describing(shared: Arc<Shared>) {
     }
 }
 
-fn presence(shared: &Shared, here: &Side, there: &Side) -> Presence {
+fn presence(shared: &Shared, era: &Era, there: &Side) -> Presence {
+    let here = shared.side(era);
     let connected = shared.clients.identities();
     let names = BTreeSet::from_iter(here.logins.names().into_iter().chain(connected.keys().cloned()));
     let logins = names.into_iter().map(|principal| {
@@ -90,5 +91,10 @@ fn presence(shared: &Shared, here: &Side, there: &Side) -> Presence {
     let unfit = there.versions.was_missed().then(|| {
         format!("it has offered versions to clients before it knew those of {}; restart it", there.address())
     });
-    Presence { clients: shared.clients.all(), logins: logins.collect(), problems: Vec::from_iter(unfit) }
+    Presence {
+        era: era.number,
+        clients: shared.clients.all(),
+        logins: logins.collect(),
+        problems: Vec::from_iter(unfit),
+    }
 }

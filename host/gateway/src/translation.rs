@@ -14,9 +14,10 @@ use verbatim_protocol::shape::transactions::{
 };
 use verbatim_switch::Era;
 
-use crate::connection::Upstream;
+use crate::upstream::Upstream;
 
 const ERROR: &str = "error_code";
+const TELEMETRY: [i16; 2] = [71, 72];
 
 /// The APIs whose responses the gateway awaits, because it may have to ask again or to answer in the coordinator's place.
 pub(crate) const COORDINATED: [i16; 12] = [
@@ -34,7 +35,8 @@ pub(crate) const COORDINATED: [i16; 12] = [
     CONSUMER_GROUP_HEARTBEAT,
 ];
 /// The other APIs with leader epochs or topic ids.
-const OF_LOGS: [i16; 7] = [
+const OF_LOGS: [i16; 8] = [
+    ApiKey::OffsetForLeaderEpoch.number(),
     ApiKey::Produce.number(),
     ApiKey::Fetch.number(),
     ApiKey::ListOffsets.number(),
@@ -43,6 +45,20 @@ const OF_LOGS: [i16; 7] = [
     ApiKey::DescribeTopicPartitions.number(),
     CONSUMER_GROUP_DESCRIBE,
 ];
+
+/// Returns true for the requests that a consumer sends beside Fetch. No switch waits for them: it may not read its connection for minutes.
+pub(crate) fn only_reads(key: i16) -> bool {
+    matches!(
+        ApiKey::from_number(key),
+        Some(
+            ApiKey::Fetch
+                | ApiKey::ListOffsets
+                | ApiKey::Metadata
+                | ApiKey::FindCoordinator
+                | ApiKey::OffsetForLeaderEpoch
+        )
+    ) || TELEMETRY.contains(&key)
+}
 
 /// Returns the shapes of an API that is translated.
 pub(crate) fn shapes(key: i16) -> Option<Shapes> {

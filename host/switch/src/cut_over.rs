@@ -3,6 +3,8 @@
 mod findings;
 mod handing_over;
 mod holding;
+mod limits;
+mod next_handover;
 mod roll_call;
 
 use std::collections::BTreeSet;
@@ -14,17 +16,15 @@ use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::{ClusterConfig, Topics};
-use verbatim_mirror::selection::Selection;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 pub use self::findings::Findings;
-use crate::era::Era;
+use crate::era::{Era, Settled};
 use crate::gate::only_while;
-use crate::groups::Settled;
 use crate::report::Report;
 use crate::route::{Route, Stage};
 use crate::site::Site;
-use crate::survey::Survey;
+use crate::survey::{Scope, Survey};
 use crate::{lock, named, settlement};
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -33,17 +33,6 @@ const PATIENCE: Duration = Duration::from_secs(30);
 const REPORTED_MAX: Duration = Duration::from_secs(6);
 /// The time in which the gateways settle all groups.
 const GROUPS_MAX: Duration = Duration::from_secs(330);
-
-/// What a migration moves.
-#[derive(Clone, Debug)]
-pub struct Scope {
-    pub topics: BTreeSet<String>,
-    /// Selects the topics that the operator has excluded, and the groups.
-    pub excluded: Selection,
-    pub groups: Selection,
-    /// The selected groups with offsets for the topics.
-    pub readers: BTreeSet<String>,
-}
 
 #[derive(Debug)]
 pub struct CutOver {
@@ -123,7 +112,9 @@ impl CutOver {
 
     async fn examine(&self, route: &Route, reports: &[Report], scope: &Scope) -> anyhow::Result<Findings> {
         let era = Era::of(&self.source, route)?;
-        let mut found = findings::of_clients(&Survey::read(&era, scope).await?, &era.handover, scope);
+        let survey = Survey::read(&era, scope).await?;
+        let mut found = findings::of_clients(&survey, &era.handover, scope);
+        found.problems.extend(limits::exceeded(&survey, &limits::read(&self.target).await));
         found.add_gateways(reports, self.target.id().await?);
         let moving = named(era.unsettled().iter().map(|moved| &moved.group.id));
         found
@@ -192,8 +183,27 @@ impl CutOver {
                 (id, Some(Settled::Dissolved { problem: Some(why) })) => Some(format!("the group {id} has continued at its last commits, and may have read records twice: {why}")),
                 _ => None,
             });
-            Ok(problems.collect())
+            let problems = Vec::from_iter(problems);
+            Ok(problems.into_iter().chain(self.await_gateways(route.era).await?).collect())
         })
+    }
+
+    /// Describes the gateways that have taken part in this command's hold, and do not arrive in this era.
+    async fn await_gateways(&self, era: u16) -> anyhow::Result<Option<String>> {
+        let (begun, own) = (Instant::now(), lock(&self.progress).route.clone());
+        let mut awaited = BTreeSet::from_iter(
+            self.reports(&own)?.into_iter().filter(|_| own.attempt.era == era).map(|report| report.address),
+        );
+        while !awaited.is_empty() && begun.elapsed() < PATIENCE / 2 {
+            sleep(PAUSE).await;
+            self.target.store.sync().await?;
+            self.target
+                .reports()?
+                .values()
+                .filter(|report| report.era >= era)
+                .for_each(|report| _ = awaited.remove(&report.address));
+        }
+        Ok(named(awaited).map(|late| format!("gateway {late} has not switched, and forwards nothing until it has; check its log, or restart it")))
     }
 
     /// Returns the reports of this era. A gateway of an earlier one forwards nothing before it has written another.

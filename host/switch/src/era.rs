@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::groups::{MovedGroup, Settled};
 use crate::handover::Handover;
 use crate::route::Route;
 use crate::site::Site;
@@ -24,7 +24,17 @@ pub struct Era {
     pub usage: Usage,
     /// The time at which this process has learned of the era, and of the result of each group.
     pub(crate) begun: Instant,
-    settled: Vec<OnceLock<(Settled, Instant)>>,
+    pub(crate) settled: Vec<OnceLock<(Settled, Instant)>>,
+}
+
+/// The end of a group's move.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Settled {
+    /// The coordinator has a member for each id that a client knows, with the same partitions.
+    Rebuilt { generation: i32, members: BTreeMap<String, String> },
+    /// The members join again. Without a problem, all have given up their partitions first.
+    Dissolved { problem: Option<String> },
 }
 
 impl Era {
@@ -47,28 +57,5 @@ impl Era {
             .map(|arrival| Handover::read(&site.store, &arrival.handover))
             .transpose()?;
         Ok(Self::new(site, route.era, handover.unwrap_or_default()))
-    }
-
-    /// Returns a group that had members at the switch.
-    pub fn group(&self, id: &str) -> Option<MovedGroup<'_>> {
-        self.group_at(self.handover.groups.binary_search_by(|group| group.id.as_str().cmp(id)).ok()?)
-    }
-
-    fn group_at(&self, index: usize) -> Option<MovedGroup<'_>> {
-        Some(MovedGroup {
-            era: self,
-            index,
-            group: self.handover.groups.get(index)?,
-            result: self.settled.get(index)?,
-        })
-    }
-
-    pub(crate) fn groups(&self) -> Vec<MovedGroup<'_>> {
-        (0..self.settled.len()).filter_map(|index| self.group_at(index)).collect()
-    }
-
-    /// Returns the groups that the cluster does not coordinate yet.
-    pub(crate) fn unsettled(&self) -> Vec<MovedGroup<'_>> {
-        self.groups().into_iter().filter(|group| group.settled().is_none()).collect()
     }
 }

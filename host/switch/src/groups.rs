@@ -5,7 +5,6 @@ mod removal;
 mod revoking;
 mod stand_ins;
 
-use std::collections::BTreeMap;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -15,7 +14,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 pub use self::revoking::Instruction;
-use crate::era::{ERAS, Era};
+use crate::era::{ERAS, Era, Settled};
 use crate::handover::{Group, Member};
 use crate::store::Current;
 
@@ -24,16 +23,6 @@ pub(crate) const CONSUMER: &str = "consumer";
 const INTERVAL: Duration = Duration::from_millis(20);
 /// The number of groups that one gateway rebuilds at a time. Each member takes a connection.
 const REBUILT_MAX: usize = 50;
-
-/// The end of a group's move.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Settled {
-    /// The coordinator has a member for each id that a client knows, with the same partitions.
-    Rebuilt { generation: i32, members: BTreeMap<String, String> },
-    /// The members join again. Without a problem, all have given up their partitions first.
-    Dissolved { problem: Option<String> },
-}
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -49,6 +38,31 @@ pub struct MovedGroup<'a> {
     pub(crate) index: usize,
     pub(crate) group: &'a Group,
     pub(crate) result: &'a OnceLock<(Settled, Instant)>,
+}
+
+impl Era {
+    /// Returns a group that had members at the switch.
+    pub fn group(&self, id: &str) -> Option<MovedGroup<'_>> {
+        self.group_at(self.handover.groups.binary_search_by(|group| group.id.as_str().cmp(id)).ok()?)
+    }
+
+    fn group_at(&self, index: usize) -> Option<MovedGroup<'_>> {
+        Some(MovedGroup {
+            era: self,
+            index,
+            group: self.handover.groups.get(index)?,
+            result: self.settled.get(index)?,
+        })
+    }
+
+    pub(crate) fn groups(&self) -> Vec<MovedGroup<'_>> {
+        (0..self.settled.len()).filter_map(|index| self.group_at(index)).collect()
+    }
+
+    /// Returns the groups that the cluster does not coordinate yet.
+    pub(crate) fn unsettled(&self) -> Vec<MovedGroup<'_>> {
+        self.groups().into_iter().filter(|group| group.settled().is_none()).collect()
+    }
 }
 
 impl<'a> MovedGroup<'a> {

@@ -1,13 +1,10 @@
 //! What running clients know of the cluster that they have left, and what corresponds to it in the next one.
 
-mod building;
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::building::build;
 use crate::store::{BATCH_BYTES, Entry, Store, decode};
 use crate::usage::Membership;
 

@@ -23,16 +23,17 @@ mod store;
 mod survey;
 mod usage;
 
-pub use cut_over::{CutOver, Findings, Scope};
-pub use era::Era;
+pub use cut_over::{CutOver, Findings};
+pub use era::{Era, Settled};
 pub use gate::{Gate, Pass, only_while};
-pub use groups::{Instruction, MovedGroup, Settled};
+pub use groups::{Instruction, MovedGroup};
 pub use handover::{Handover, Identity, Member, NextSequence, Transactor};
 pub use participant::{Login, Participant, Presence};
 pub use report::Client;
 pub use route::{Route, Stage};
 pub use site::Site;
 pub use store::PREFIX;
+pub use survey::Scope;
 pub use usage::{Membership, Resource, Usage};
 
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -53,6 +53,8 @@ pub struct Participant {
 /// What only the gateway itself knows.
 #[derive(Clone, Debug, Default)]
 pub struct Presence {
+    /// The era in which the logins have their places.
+    pub era: u16,
     pub clients: Vec<Client>,
     pub logins: Vec<Login>,
     /// Its own reasons against a switch, each with the remedy.

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use verbatim_client::cluster::{Partition, Producer, TopicInfo, Topics};
+use verbatim_mirror::selection::Selection;
 use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::describe_producers_request::TopicRequest;
 use verbatim_protocol::messages::{
@@ -15,13 +16,23 @@ use verbatim_protocol::messages::{
 use verbatim_protocol::shape::transactions::{DESCRIBE_TRANSACTIONS, DESCRIBED};
 
 pub(crate) use self::members::{FoundGroup, read as groups};
-use crate::cut_over::Scope;
 use crate::era::Era;
 use crate::handover::Identity;
 use crate::site::Site;
 use crate::usage::{Resource, Use};
 
 const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
+
+/// What a migration moves.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    pub topics: BTreeSet<String>,
+    /// Selects the topics that the operator has excluded, and the groups.
+    pub excluded: Selection,
+    pub groups: Selection,
+    /// The selected groups with offsets for the topics.
+    pub readers: BTreeSet<String>,
+}
 
 /// A cluster, as far as the clients of its gateways or the selection concern it.
 #[derive(Debug, Default)]

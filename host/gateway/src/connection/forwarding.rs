@@ -14,13 +14,13 @@ use verbatim_protocol::shape::fields::Shapes;
 use verbatim_protocol::{ApiKey, Request, response};
 use verbatim_switch::{Client, Era, Pass, Stage, only_while};
 
-use super::expected::{Expected, Forwarded, Queue};
 use super::session::Session;
-use super::upstream::{NO_LEASE, framed};
 use crate::clients::Listing;
 use crate::produce::{self, Judged};
 use crate::shared::Shared;
 use crate::translation::{self, Exchange, logs, offers, producers, transactions};
+use crate::upstream::expected::{Expected, Forwarded, Queue};
+use crate::upstream::{NO_LEASE, framed};
 use crate::versions;
 
 /// The time for which a request waits for the end of a hold, and otherwise for a new lease.
@@ -219,7 +219,7 @@ impl<'a> Forwarder<'a> {
     }
 
     async fn send(&mut self, frame: impl Buf, sent: Forwarded<'a>) -> Result<(), Closed> {
-        let (shared, pass) = (self.shared, sent.pass.clone().filter(|_| sent.key != ApiKey::Fetch.number()));
+        let (shared, pass) = (self.shared, sent.pass.clone().filter(|_| !translation::only_reads(sent.key)));
         let broker = self.session.upstream(&sent.era).await.map_err(upstream)?;
         shared.counters.requests.add(1);
         shared.counters.request_bytes.add(frame.remaining());
@@ -238,7 +238,7 @@ impl<'a> Forwarder<'a> {
 async fn admit(shared: &Shared, key: i16, transactional_id: &str) -> Result<Pass, Closed> {
     let (gate, limit) = (&shared.switch.gate, if shared.target.is_some() { HOLD_MAX } else { WAIT_MAX });
     let pass = match transactional_id {
-        "" => timeout(limit, gate.enter(key != ApiKey::Fetch.number())).await,
+        "" => timeout(limit, gate.enter(!translation::only_reads(key))).await,
         id => timeout(limit, gate.enter_transaction(id)).await,
     };
     pass.map_err(|_| {

@@ -9,16 +9,18 @@ use tokio::time::timeout;
 use verbatim_net::Reader;
 use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Responses};
 use verbatim_protocol::frame::LENGTH_BYTES;
-use verbatim_protocol::messages::{DescribeConfigsRequest, DescribeQuorumRequest, ProduceRequest};
+use verbatim_protocol::messages::{
+    DescribeConfigsRequest, DescribeQuorumRequest, FetchRequest, ProduceRequest,
+};
 use verbatim_protocol::protocol::Encodable;
 use verbatim_protocol::shape::{Limits, addresses};
 use verbatim_protocol::{ApiKey, RequestBody, response};
 
-use super::expected::{Expected, Forwarded};
 use super::hidden;
-use super::upstream::{NO_LEASE, framed};
 use crate::shared::Shared;
 use crate::translation;
+use crate::upstream::expected::{Expected, Forwarded};
+use crate::upstream::{NO_LEASE, framed};
 
 /// The most that a connection holds of a response that it need not change, such as that to Fetch.
 const PIECE_BYTES: usize = 256 << 10;
@@ -83,11 +85,8 @@ impl<'a> Responder<'a> {
             self.shared.side(&request.era).role,
             translation::shapes(request.key).filter(|_| self.shared.translates(&request.era)),
         );
-        if request
-            .pass
-            .as_ref()
-            .is_some_and(|pass| key != Some(ApiKey::Fetch) && !self.shared.switch.gate.honors(pass))
-        {
+        let is_late = request.pass.as_ref().is_some_and(|pass| !self.shared.switch.gate.honors(pass));
+        if is_late && !translation::only_reads(request.key) {
             return Err(Closed::because(NO_LEASE));
         }
         if shape.is_none()
@@ -125,6 +124,9 @@ impl<'a> Responder<'a> {
         let frame = match (key, &request.refused) {
             (_, Some((refused, _))) => {
                 edited::<ProduceRequest>(request, frame, |response| refused.restore(response))?
+            }
+            (Some(ApiKey::Fetch), _) if is_late => {
+                edited::<FetchRequest>(request, frame, translation::logs::remove_records)?
             }
             (Some(ApiKey::DescribeConfigs), _) => {
                 edited::<DescribeConfigsRequest>(request, frame, hidden::configs)?

@@ -9,9 +9,9 @@ use verbatim_net::server::relay::{Closed, Identity};
 use verbatim_protocol::messages::ApiVersionsResponse;
 use verbatim_switch::Era;
 
-use super::expected::{Expected, Queue};
-use super::upstream::Upstream;
 use crate::shared::Shared;
+use crate::upstream::Upstream;
+use crate::upstream::expected::{Expected, Queue};
 
 const NO_BROKER: &str = "no broker runs behind this port";
 const LOGIN_REMEDY: &str =

@@ -5,6 +5,7 @@
 
 use verbatim_batch::{OVERHEAD_LEN, Prefix};
 use verbatim_protocol::ApiKey;
+use verbatim_protocol::messages::FetchResponse;
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_switch::{Era, Resource};
 
@@ -33,6 +34,11 @@ pub(crate) fn for_client(era: &Era, key: i16, response: &mut Fields) {
         Some(ApiKey::Fetch) => response.change_bytes("records", hide_epochs),
         Some(ApiKey::ListOffsets) => response.set("leader_epoch", NO_EPOCH),
         Some(ApiKey::OffsetFetch) => response.change_numbers(&OF_RECORDS, |_| NO_EPOCH.into()),
+        // The client has its epoch from elsewhere, and a switch truncates nothing.
+        Some(ApiKey::OffsetForLeaderEpoch) if era.number > 0 => {
+            response.set("leader_epoch", 0);
+            response.set("end_offset", i64::MAX);
+        }
         _ => {}
     }
     if era.number > 0 {
@@ -57,6 +63,13 @@ pub(crate) fn note(era: &Era, key: i16, response: &Fields, mut producer: Option<
             era.usage.note(Resource::Topic, topic);
             producer.take().inspect(|id| era.usage.note(Resource::Producer, &id.to_string()));
         }
+    }
+}
+
+/// Empties a response of the former cluster. The copy may have other records at these offsets.
+pub(crate) fn remove_records(response: &mut FetchResponse) {
+    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.records = Some(Default::default());
     }
 }
 

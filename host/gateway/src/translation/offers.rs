@@ -14,8 +14,6 @@ const FETCH_MAX: i16 = 12;
 
 pub(crate) fn range(key: i16, era: u16) -> Option<RangeInclusive<i16>> {
     match (ApiKey::from_number(key), key) {
-        // Positions have no epochs.
-        (Some(ApiKey::OffsetForLeaderEpoch), _) => None,
         (Some(ApiKey::Fetch), _) => Some(ApiKey::Fetch.api().min..=FETCH_MAX),
         (Some(known), _) if super::shapes(key).is_some() => {
             Some(known.api().advertised_min..=known.api().max)

@@ -3,9 +3,6 @@
 //! A leader accepts any first sequence number of a producer. So the gateway does what the former leader would have done: it recognizes the
 //! retry of a stored batch, and lets no batch overtake the next one.
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use bytes::Bytes;
 use futures_util::future::join_all;
 use verbatim_batch::{Header, compute_crc};
@@ -18,33 +15,21 @@ use verbatim_protocol::messages::produce_request::PartitionProduceData;
 use verbatim_switch::{Era, Identity, NextSequence};
 
 use super::transactions::at_cluster;
-use crate::connection::Upstream;
+use crate::continued::{Continued, Key, Progress};
 use crate::produce::{DUPLICATE_SEQUENCE_NUMBER, Refused};
+use crate::upstream::Upstream;
 
 /// The most records that a producer has in flight for a partition.
 const IN_FLIGHT_MAX: i32 = 1 << 24;
 /// The time in which clients refresh their metadata. Later, a producer that the leader lacks has expired.
 const GUARDED_MS: i64 = 10 * 60_000;
 
-/// What the leaders have shown about the producers of the handover, by era, producer id and partition.
-#[derive(Default)]
-pub(crate) struct Continued(Mutex<Known>);
-
-type Known = BTreeMap<(u16, i64, Partition), Progress>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Progress {
-    /// The leader checks its sequence numbers.
-    Begun,
-    /// They are about to reach those from before the switch again.
-    Wrapped,
-}
-
 /// The place of a batch relative to the switch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Place {
     Fenced,
     Before,
+    /// Also any batch that only the leader can judge.
     First,
     Later,
 }
@@ -98,11 +83,11 @@ impl Continued {
     }
 
     fn is_doubtful(&self, era: &Era, batch: &Batch) -> bool {
-        let progress = || self.known().get(&batch.key(era)).copied();
+        let progress = || self.get(&batch.key(era));
         match batch.place {
             Place::Fenced | Place::First => false,
             Place::Before => progress() < Some(Progress::Wrapped),
-            Place::Later => now_ms().saturating_sub(era.handover.at_ms) < GUARDED_MS && progress().is_none(),
+            Place::Later => progress().is_none(),
         }
     }
 
@@ -115,18 +100,10 @@ impl Continued {
         if let Some(found) = producers.iter().find(|one| one.id == batch.header.producer_id) {
             let is_same = found.epoch == i32::from(batch.header.producer_epoch) && found.last_sequence >= 0;
             let has_wrapped = is_same && distance(batch.first, found.last_sequence) > i32::MAX / 2;
-            let mut known = self.known();
-            while known.first_key_value().is_some_and(|((its, ..), _)| *its < era.number) {
-                known.pop_first();
-            }
-            known.insert(batch.key(era), if has_wrapped { Progress::Wrapped } else { Progress::Begun });
+            self.set(batch.key(era), if has_wrapped { Progress::Wrapped } else { Progress::Begun });
         }
         if batch.place == Place::Before { Some(DUPLICATE_SEQUENCE_NUMBER) } else { again }
             .filter(|_| self.is_doubtful(era, batch))
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -147,20 +124,21 @@ impl Batch {
             partition,
             header,
             first,
-            place: next.map_or(Place::First, |next| place(next, client.epoch, sent.base_sequence)),
+            place: next.map_or(Place::First, |next| place(next, client.epoch, sent.base_sequence, now_ms())),
         }
     }
 
-    fn key(&self, era: &Era) -> (u16, i64, Partition) {
-        (era.number, self.header.producer_id, self.partition.clone())
+    fn key(&self, era: &Era) -> Key {
+        Key { era: era.number, producer: self.header.producer_id, partition: self.partition.clone() }
     }
 }
 
-fn place(next: NextSequence, epoch: i16, sequence: i32) -> Place {
+fn place(next: NextSequence, epoch: i16, sequence: i32, now_ms: i64) -> Place {
     match distance(sequence, if epoch == next.epoch { next.sequence } else { 0 }) {
         _ if epoch < next.epoch => Place::Fenced,
         0 => Place::First,
         ..=IN_FLIGHT_MAX if epoch == next.epoch => Place::Before,
+        _ if now_ms.saturating_sub(next.at_ms) > GUARDED_MS => Place::First,
         _ => Place::Later,
     }
 }
@@ -191,7 +169,11 @@ mod tests {
     fn a_batch_is_placed_by_its_epoch_and_sequence() {
         let next = NextSequence { epoch: 1, sequence: 5, at_ms: 0 };
         let places = [(0, 5), (1, i32::MAX), (1, 4), (1, 5), (1, 6), (2, 0), (2, 4)]
-            .map(|(epoch, sequence)| place(next, epoch, sequence));
+            .map(|(epoch, sequence)| place(next, epoch, sequence, 0));
+        assert_eq!(
+            [4, 6].map(|sequence| place(next, 1, sequence, GUARDED_MS + 1)),
+            [Place::Before, Place::First]
+        );
         assert_eq!(
             places,
             [

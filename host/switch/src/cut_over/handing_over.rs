@@ -10,10 +10,10 @@ use verbatim_client::BoxFuture;
 use verbatim_client::cluster::Topics;
 use verbatim_protocol::messages::{InitProducerIdRequest, TransactionalId};
 
-use super::{CutOver, Scope, findings};
+use super::{CutOver, Scope, findings, next_handover};
 use crate::era::{ERAS, Era};
 use crate::gate::only_while;
-use crate::handover::{self, Identity};
+use crate::handover::Identity;
 use crate::lock;
 use crate::route::Arrival;
 use crate::store::{PREFIX, number_after};
@@ -50,7 +50,8 @@ impl CutOver {
         let topic_ids = copies.into_iter().map(|topic| (topic.name, topic.id.as_u128())).collect();
         let era = route.era.max(target.route()?.era).saturating_add(1);
         let prefix = format!("{ERAS}{era}/handover/{}/", Uuid::new_v4().simple());
-        let mut entries = handover::build(&last.handover, &survey, &adopted, &topic_ids).entries(&prefix)?;
+        let mut entries =
+            next_handover::build(&last.handover, &survey, &adopted, &topic_ids).entries(&prefix)?;
         let outdated = target
             .store
             .under(ERAS)

@@ -19,6 +19,7 @@ use crate::{lock, named, settlement};
 /// The time limits for all of this, and for an obstacle that needs the operator.
 const CALL_MAX: Duration = Duration::from_secs(90);
 const PROBLEM_MAX: Duration = Duration::from_secs(10);
+const ANSWER_AGE_MAX: Duration = Duration::from_secs(5);
 /// The clocks of two machines do not run equally fast.
 const MARGIN: Duration = Duration::from_secs(1);
 
@@ -31,21 +32,28 @@ impl CutOver {
     pub fn call_roll<'a>(&'a self, scope: &'a Scope) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
             self.begin_attempt(scope).await?;
-            let (begun, mut lasting) = (Instant::now(), None);
+            let (begun, mut called, mut lasting) = (Instant::now(), Instant::now(), None);
             loop {
-                let has_expired = begun.elapsed() > LEASE + MARGIN;
+                let has_expired = called.elapsed() > LEASE + MARGIN;
                 let route = self.own_route().await?;
-                let reason;
-                (reason, lasting) = match self.prepare(&route, scope, has_expired).await {
+                // A gateway may have been killed since it answered.
+                if called.elapsed() > ANSWER_AGE_MAX
+                    && begun.elapsed() < CALL_MAX
+                    && self.reports(&route)?.iter().all(|report| report.step == route.step)
+                {
+                    self.advance(Stage::Preparing).await?;
+                    called = Instant::now();
+                    continue;
+                }
+                let (reason, is_final) = match self.prepare(&route, scope, has_expired).await {
                     Ok(None) => break,
-                    Ok(Some(Obstacle::Passing(reason))) => (reason, None),
-                    Ok(Some(Obstacle::Lasting(reason))) => (reason, lasting.or(Some(Instant::now()))),
-                    Err(error) => (format!("{error:#}"), None),
+                    Ok(Some(Obstacle::Passing(reason))) => (reason, false),
+                    Ok(Some(Obstacle::Lasting(reason))) => {
+                        (reason, lasting.get_or_insert_with(Instant::now).elapsed() > PROBLEM_MAX)
+                    }
+                    Err(error) => (format!("{error:#}"), false),
                 };
-                ensure!(
-                    begun.elapsed() < CALL_MAX && lasting.is_none_or(|since| since.elapsed() < PROBLEM_MAX),
-                    reason
-                );
+                ensure!(begun.elapsed() < CALL_MAX && !is_final, reason);
                 self.set_waits_for(Some(reason));
                 sleep(PAUSE).await;
             }
@@ -104,7 +112,7 @@ impl CutOver {
             named(reports.iter().filter(|report| !is_ready(report)).map(|report| &report.address))
         {
             let reason = format!(
-                "gateway {silent} has not answered; one that was killed is left out after {} seconds",
+                "gateway {silent} is not ready; one that was killed is left out after {} seconds",
                 LEASE.as_secs()
             );
             return Ok(Some(Obstacle::Passing(reason)));

@@ -13,6 +13,7 @@ use verbatim_net::client::Security;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::{GroupId, HeartbeatRequest, MetadataRequest, TopicName};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 use super::{BRISK, Participant};
 use crate::report::Checked;
@@ -64,7 +65,8 @@ impl Participant {
                 presence.logins.iter().map(|login| (login.principal.clone(), login.there.is_ok())),
             );
             let subject = Some((attempt.clone(), logins, presence.problems.clone()));
-            if route.stage > Stage::Preparing || subject == last && Instant::now() < due {
+            let is_outdated = presence.era != route.era && !presence.logins.is_empty();
+            if is_outdated || route.stage > Stage::Preparing || subject == last && Instant::now() < due {
                 continue;
             }
             // The copies and their ACLs exist only by the time of an attempt.
@@ -103,7 +105,7 @@ async fn check_own(
     there.store.sync().await?;
     let Some(used) = used else { return Ok(()) };
     here.used_transactions().await.context("its own user needs Describe on the transactional ids")?;
-    let state = [STATE_TOPIC.to_owned()];
+    let state = [STATE_TOPIC, GATEWAYS_TOPIC].map(str::to_owned);
     let mut lacking = there.with_address(denied_topics(&there.cluster, &state, &[READ, WRITE]).await)?;
     lacking.extend(there.with_address(denied_topics(&there.cluster, &used.topics, &[READ]).await)?);
     lacking.extend(there.with_address(denied_groups(&there.cluster, &used.groups).await)?);

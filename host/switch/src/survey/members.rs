@@ -11,8 +11,8 @@ use verbatim_protocol::messages::{
 };
 use verbatim_protocol::shape::consumer_groups::{CONSUMER_GROUP_DESCRIBE, DESCRIBED};
 
-use crate::era::Era;
-use crate::groups::{CONSUMER, Settled};
+use crate::era::{Era, Settled};
+use crate::groups::CONSUMER;
 use crate::handover::{Group, Member};
 use crate::site::Site;
 use crate::usage::Resource;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Handover, Identity, NextSequence, Transactor};
+use crate::handover::{Handover, Identity, NextSequence, Transactor};
 use crate::producer_ids::{at_client, is_carried};
 use crate::survey::Survey;
 use crate::usage::MINUTE_MS;
@@ -10,8 +10,8 @@ use crate::usage::MINUTE_MS;
 /// The time after a switch in which a further one still recognizes the retry of a batch from before the first.
 const RETRIED_MS: i64 = 60 * MINUTE_MS;
 
-/// `adopted` has the identity of each transactional id at the target, and `topic_ids` the ids of the copies by name.
-pub(crate) fn build(
+/// Builds it for a target with these identities of transactional ids, and these ids of the copies.
+pub(super) fn build(
     last: &Handover,
     source: &Survey,
     adopted: &BTreeMap<String, Identity>,

@@ -10,9 +10,9 @@ use verbatim_switch::{Era, Pass};
 
 use crate::produce::Refused;
 
-pub(super) type Queue<'a> = mpsc::Sender<Expected<'a>>;
+pub(crate) type Queue<'a> = mpsc::Sender<Expected<'a>>;
 
-pub(super) enum Expected<'a> {
+pub(crate) enum Expected<'a> {
     /// Later responses come from this connection to a broker.
     From(Reader),
     /// A connection that had to stay open for the responses before this entry.
@@ -27,16 +27,16 @@ pub(super) enum Expected<'a> {
     Ready(Bytes),
 }
 
-pub(super) struct Forwarded<'a> {
-    pub(super) key: i16,
-    pub(super) version: i16,
-    pub(super) correlation_id: i32,
+pub(crate) struct Forwarded<'a> {
+    pub(crate) key: i16,
+    pub(crate) version: i16,
+    pub(crate) correlation_id: i32,
     /// The refused batches keep the memory of their request.
-    pub(super) refused: Option<(Refused, Reserved<'a>)>,
-    pub(super) era: Arc<Era>,
-    pub(super) pass: Option<Pass>,
+    pub(crate) refused: Option<(Refused, Reserved<'a>)>,
+    pub(crate) era: Arc<Era>,
+    pub(crate) pass: Option<Pass>,
     /// The id of an idempotent producer, as the client knows it.
-    pub(super) producer: Option<i64>,
+    pub(crate) producer: Option<i64>,
     /// True if only the gateway has asked for an acknowledgement.
-    pub(super) is_unwanted: bool,
+    pub(crate) is_unwanted: bool,
 }

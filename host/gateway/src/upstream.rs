@@ -1,5 +1,7 @@
 //! A client's connection to a broker. The gateway logs in by itself, so that it needs the client neither to renew nor to replace it.
 
+pub(crate) mod expected;
+
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
@@ -15,7 +17,7 @@ use verbatim_protocol::messages::{
 use verbatim_protocol::shape::Limits;
 use verbatim_protocol::{RequestBody, api, response};
 
-use super::expected::{Expected, Queue};
+use self::expected::{Expected, Queue};
 
 const CONNECT_MAX: Duration = Duration::from_secs(10);
 /// The time for which a broker may read nothing. It does so during a quota's delay, and clients give up sooner.
@@ -27,12 +29,12 @@ const SESSION_MIN: Duration = Duration::from_millis(1_100);
 /// The first version with the lifetime of a session.
 const SASL_VERSION: i16 = 1;
 
-pub(super) const NO_LEASE: &str = "the gateway has not read its route in time";
+pub(crate) const NO_LEASE: &str = "the gateway has not read its route in time";
 
 pub(crate) struct Upstream<'a> {
     address: String,
-    pub(super) security: Security,
-    pub(super) writer: Writer,
+    pub(crate) security: Security,
+    pub(crate) writer: Writer,
     queue: Queue<'a>,
     /// The time from which on the session is renewed before a request.
     due: Option<Instant>,
@@ -40,7 +42,7 @@ pub(crate) struct Upstream<'a> {
 
 impl<'a> Upstream<'a> {
     /// Connects and logs in. `greeting` is the client's ApiVersions request, which tells the broker the name of its software.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         address: String,
         security: Security,
         greeting: Option<Bytes>,
@@ -66,7 +68,7 @@ impl<'a> Upstream<'a> {
     }
 
     /// Forwards a request of the client.
-    pub(super) async fn send(&mut self, frame: impl Buf, expected: Expected<'a>) -> Result<(), ClientError> {
+    pub(crate) async fn send(&mut self, frame: impl Buf, expected: Expected<'a>) -> Result<(), ClientError> {
         if self.due.is_some_and(|due| due <= Instant::now()) {
             Box::pin(within("authentication", RENEWAL_MAX, self.log_in())).await?;
         }
@@ -136,7 +138,7 @@ impl Channel for Upstream<'_> {
 }
 
 /// Puts the length before a frame.
-pub(super) fn framed(frame: Bytes) -> impl Buf {
+pub(crate) fn framed(frame: Bytes) -> impl Buf {
     std::io::Cursor::new(i32::try_from(frame.len()).unwrap_or(i32::MAX).to_be_bytes()).chain(frame)
 }
 
