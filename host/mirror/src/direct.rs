@@ -70,6 +70,9 @@ pub struct DirectConfig {
     /// The topics of the target that a dry run takes to be deleted first.
     #[doc(hidden)]
     pub replaced: BTreeSet<String>,
+    /// True to skip the records that Kafka Streams has processed and deleted from its repartition topics.
+    #[doc(hidden)]
+    pub skips_purged: bool,
     admission: Option<Shared<Arc<dyn Admission>>>,
     mandate: Option<Shared<Mandate>>,
 }
@@ -82,6 +85,7 @@ impl Default for DirectConfig {
             markers_max: 10_000_000,
             probes: true,
             replaced: BTreeSet::new(),
+            skips_purged: false,
             admission: None,
             mandate: None,
         }

@@ -72,7 +72,9 @@ impl MigrationConfig {
     #[doc(hidden)]
     #[must_use]
     pub fn into_standby(mut self) -> Self {
-        self.mirror.target_config.set_direct(self.direct().cloned().unwrap_or_default());
+        let mut direct = self.direct().cloned().unwrap_or_default();
+        direct.skips_purged = self.live.is_some();
+        self.mirror.target_config.set_direct(direct);
         (self.mirror.acls, self.mirror.users, self.mirror.quotas, self.replace) = Default::default();
         Self {
             is_back: !self.is_back,

@@ -67,6 +67,11 @@ pub struct MirrorConfig {
 }
 
 impl MirrorConfig {
+    pub(crate) fn on_deleted_records(&self, topic: &str) -> OnDataLost {
+        let skips = self.target_config.direct().is_some_and(|direct| direct.skips_purged);
+        if skips && topic.ends_with("-repartition") { OnDataLost::Skip } else { self.on_data_lost }
+    }
+
     /// Returns clients for source and target.
     pub(super) fn clusters(&self) -> (Cluster, Cluster) {
         match &self.target_config.direct {

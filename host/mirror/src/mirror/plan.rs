@@ -449,7 +449,7 @@ impl Planner<'_> {
             let lag = || format!("the source ends at {}, the copy at {}", one.source_end, one.end.max(0));
             // An empty copy begins at the source's log start offset.
             self.items.push(if one.end > 0 && one.source_start > one.end {
-                let (state, comes) = match self.config.on_data_lost {
+                let (state, comes) = match self.config.on_deleted_records(&planned.topic) {
                     OnDataLost::Stop => (State::Failed, "the partition would stop"),
                     OnDataLost::Skip => (State::Different, "they would be skipped"),
                 };

@@ -57,7 +57,7 @@ impl Task {
     /// Applies the policy for a source that has deleted offsets before they were copied.
     pub(super) fn data_lost(&self, end: i64, source_start: i64) -> Result<(), PartitionError> {
         let fatal = FatalError::data_lost(end, source_start);
-        if self.context.config.on_data_lost == OnDataLost::Stop {
+        if self.context.config.on_deleted_records(&self.topic.name) == OnDataLost::Stop {
             return Err(PartitionError::Fatal(fatal));
         }
         let text = format!("partition {}: offsets {end} to {source_start} are skipped", self.partition.index);
