@@ -37,7 +37,7 @@ fn the_runbooks_work() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "long: starts four brokers, and other tests cover its steps"]
+#[ignore = "long: starts two clusters, and other tests cover its steps"]
 fn the_demo_with_kafka_prints_the_transcript() -> anyhow::Result<()> {
     if !tools::fetched("bin/kafka-server")? {
         return Ok(());
