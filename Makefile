@@ -35,7 +35,7 @@ quick: setup ## build the command target/quick/verbatim, which is slower but com
 demo: quick ## demonstrate the main features with temporary data
 	target/quick/verbatim demo
 
-demo-kafka: quick ## migrate a topic between two Apache Kafka clusters on this machine; requires Java
+demo-kafka: quick ## move a running producer and consumer between two Apache Kafka clusters on this machine; requires Java
 	@sh tests/tools/kafka.sh
 	@VERBATIM_BIN="$(CURDIR)/target/quick/verbatim" bash docs/examples/demo-kafka.sh
 
@@ -64,7 +64,7 @@ fuzz: ## fuzz each parser for FUZZ_SECONDS, or some of them, as in `make fuzz FU
 	@sh tests/tools/fuzz.sh $(FUZZ_SECONDS) $(FUZZ)
 
 bench: build ## run the benchmarks, or one of them, as in `make bench BENCH=mirrormaker`
-	@for tool in kafka mirrormaker python; do sh tests/tools/$$tool.sh || exit; done
+	@for tool in kafka mirrormaker python applications go kcat; do sh tests/tools/$$tool.sh || exit; done
 	@sh tests/tools/kroxylicious.sh || true
 	$(CARGO) bench --locked --workspace --bench '$(BENCH)'
 

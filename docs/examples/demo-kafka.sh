@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Migrates a topic from one Apache Kafka cluster to another one and back, on this machine and with temporary data.
+# Moves a running producer and consumer from one Apache Kafka cluster to another one, on this machine and with temporary data.
 # Run it with `make demo-kafka`. VERBATIM_BIN selects the program.
 set -euo pipefail
 
@@ -30,71 +30,66 @@ await() {
     done
 }
 
+# Each cluster and the gateway need two ports in a row.
 ports=()
-for ((port = 19092; ${#ports[@]} < 6; port++)); do listens $port || ports+=("$port"); done
-old=127.0.0.1:${ports[0]} new=127.0.0.1:${ports[1]}
+for ((port = 19092; ${#ports[@]} < 3; port += 2)); do listens $port || listens $((port + 1)) || ports+=("$port"); done
+old=127.0.0.1:${ports[0]} new=127.0.0.1:${ports[1]} gateway=127.0.0.1:${ports[2]}
 
-# broker FOLDER CLUSTER-ID NODE-ID PORT CONTROLLER-PORT REPLICAS: starts a broker. Node 1 is also the controller.
-broker() {
-    local roles=broker listeners=PLAINTEXT://127.0.0.1:$4
-    [ "$3" != 1 ] || { roles+=,controller; listeners+=,CONTROLLER://127.0.0.1:$5; }
-    printf '%s\n' "process.roles=$roles" "node.id=$3" "listeners=$listeners" "log.dirs=$work/$1" \
-        "controller.quorum.voters=1@127.0.0.1:$5" controller.listener.names=CONTROLLER \
-        "default.replication.factor=$6" "offsets.topic.replication.factor=$6" offsets.topic.num.partitions=1 \
+# cluster FOLDER CLUSTER-ID PORT: starts a broker that is also its controller.
+cluster() {
+    local controller=127.0.0.1:$(($3 + 1))
+    printf '%s\n' process.roles=broker,controller node.id=1 "log.dirs=$work/$1" \
+        "listeners=PLAINTEXT://127.0.0.1:$3,CONTROLLER://$controller" "controller.quorum.voters=1@$controller" \
+        controller.listener.names=CONTROLLER offsets.topic.replication.factor=1 offsets.topic.num.partitions=1 \
         auto.create.topics.enable=false group.initial.rebalance.delay.ms=0 >"$1.properties"
     kafka-storage format --cluster-id "$2" --config "$1.properties" >"$1.log" 2>&1
     kafka-server "$1.properties" >>"$1.log" 2>&1 &
 }
 
-# produce SERVER FIRST LAST: writes these numbers with Kafka's own producer.
-produce() { seq "$2" "$3" | kafka-console-producer --bootstrap-server "$1" --topic orders >>producer.log 2>&1; }
+# Prints ten numbers a second until there is a file `stop`.
+count() { for ((number = 0; ; number++)); do [ ! -e stop ] || return 0; echo $number; sleep 0.1; done; }
 
-# consume SERVER COUNT: reads the next records of the group with Kafka's own consumer.
-consume() {
-    kafka-console-consumer --bootstrap-server "$1" --topic orders --group billing --from-beginning \
-        --max-messages "$2" --timeout-ms 120000 >>consumed 2>>consumer.log
+has_read() { [ "$(wc -l <consumed)" -ge "$1" ]; }
+
+# Waits until the consumer has read 20 records that are yet to be written.
+progress() {
+    await has_read $(($(wc -l <produced) + 20))
+    echo "the consumer has read $(wc -l <consumed) records"
 }
 
-migrate=("$program" migrate --source "$old" --target "$new" --topics orders --groups billing)
-
-echo "1. Two Apache Kafka clusters: the old one with one broker, the new one with three"
-broker old b2xkLWNsdXN0ZXItZGVtbw 1 "${ports[0]}" "${ports[4]}" 1
-for node in 1 2 3; do broker "new-$node" bmV3LWNsdXN0ZXItZGVtbw $node "${ports[node]}" "${ports[5]}" 3; done
-for node in 0 1 2 3; do await listens "${ports[node]}"; done
+echo "1. Two Apache Kafka clusters, and a gateway"
+cluster old b2xkLWNsdXN0ZXItZGVtbw "${ports[0]}"
+old_broker=$!
+cluster new bmV3LWNsdXN0ZXItZGVtbw "${ports[1]}"
+await listens "${ports[0]}"
+await listens "${ports[1]}"
 kafka-topics --bootstrap-server "$old" --create --topic orders >topics.log 2>&1
-produce "$old" 0 999
-consume "$old" 400
-echo "the topic orders of the old cluster has 1000 records, and the group billing has read 400"
+command=(gateway --bootstrap-server "$old" --target "$new" --listen "$gateway")
+echo "verbatim ${command[*]}"
+"$program" "${command[@]}" >gateway.log 2>&1 &
+await listens $((ports[2] + 1))
 
-echo -e "\n2. The migration copies the topic, and is killed while it waits for the confirmation"
-echo "\$ verbatim ${migrate[*]:1}"
-"${migrate[@]}" >migrate.log 2>&1 </dev/null &
-migrating=$!
-await grep -q 'The cut-over can begin' migrate.log
-kill -9 $migrating
-wait $migrating 2>/dev/null || true
-sed '/The cut-over can begin/q' migrate.log
-produce "$old" 1000 1999
-echo "the old cluster gets another 1000 records"
+echo -e "\n2. Kafka's console producer and consumer use the gateway, and are never restarted"
+touch produced consumed
+count | tee produced | kafka-console-producer --bootstrap-server "$gateway" --topic orders \
+    --request-timeout-ms 30000 >producer.log 2>&1 &
+producer=$!
+kafka-console-consumer --bootstrap-server "$gateway" --topic orders --group billing --from-beginning \
+    --command-property auto.commit.interval.ms=500 >consumed 2>consumer.log &
+progress
 
-echo -e "\n3. The same command continues, and cuts over"
-"${migrate[@]}" --yes --quiet-ms 1000
+echo -e "\n3. One command moves the topic, the group and both clients"
+command=(migrate --direct --live --source "$old" --target "$new" --topics orders --groups billing --yes)
+echo "verbatim ${command[*]}"
+"$program" "${command[@]}"
+progress
 
-echo -e "\n4. The SHA-256 of the log files"
-log=orders-0/00000000000000000000.log
-for folder in old new-1 new-2 new-3; do
-    printf '%-6s %s\n' $folder "$(sha256sum <"$folder/$log" | cut -d ' ' -f 1)"
-    cmp "old/$log" "$folder/$log"
-done
-echo "all replicas are identical to the source"
-
-echo -e "\n5. The applications continue in the new cluster"
-produce "$new" 2000 2999
-consume "$new" 2100
-echo "the topic has 3000 records, and the group has read $(wc -l <consumed)"
-
-echo -e "\n6. The way back copies only the new records"
-"${migrate[@]}" --yes --quiet-ms 1000 --back
-consume "$old" 500
-seq 0 2999 | cmp - consumed
-echo "the group has read 3000 records in order: none lost, none duplicated"
+echo -e "\n4. The old cluster is switched off"
+kill -9 $old_broker
+wait $old_broker 2>/dev/null || true
+progress
+touch stop
+wait $producer
+await has_read "$(wc -l <produced)"
+cmp produced consumed
+echo "all $(wc -l <produced) records have arrived in order: none lost, none duplicated"

@@ -10,7 +10,7 @@ mod operation;
 mod refusals;
 mod scene;
 mod versions;
-mod wire;
+pub(crate) mod wire;
 
 use scene::Scene;
 use verbatim_tests::parts::{Part, in_lanes};

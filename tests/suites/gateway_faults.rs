@@ -2,7 +2,6 @@
 //! The one exception is a defect of librdkafka: see [`load::MAY_REPEAT`].
 
 mod application;
-mod balancer;
 mod cases;
 mod faults;
 mod ledger;

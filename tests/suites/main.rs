@@ -36,6 +36,7 @@ mod inventory;
 mod kept;
 mod kerberos;
 mod limits;
+mod live;
 mod long_tests;
 mod membership;
 mod metrics;

@@ -78,7 +78,7 @@ impl Kafka {
     }
 
     /// Starts this number of brokers with these settings, and waits until all of them are available. The setting
-    /// `listeners` adds listeners to those of a broker, with a free port instead of port 0, `release.version` selects the features of an earlier release, and
+    /// `listeners` adds listeners to those of a broker, with a free port instead of port 0, `release.version` selects the features of an earlier release, `cluster.id` another id, and
     /// `version` another installed version of Kafka. `{address}` stands for a broker's own address. Returns `None` if Kafka is missing.
     ///
     /// # Errors
@@ -287,8 +287,14 @@ impl Kafka {
         let release = settings.iter().find_map(|setting| setting.strip_prefix("release.version="));
         let format = |broker: &Broker| {
             let (id, data) = (broker.id, self.data_of(broker.id));
-            let kind = (id, broker.controller.is_some(), release);
-            format::format(storage, kind, &self.properties_of(id), &data)
+            let kind = (broker.node(settings), broker.controller.is_some(), release);
+            format::format(storage, kind, &self.properties_of(id), &data)?;
+            let cluster = settings.iter().find_map(|setting| setting.strip_prefix("cluster.id="));
+            let meta = data.join("meta.properties");
+            Ok(fs::write(
+                &meta,
+                fs::read_to_string(&meta)?.replace(CLUSTER_ID, cluster.unwrap_or(CLUSTER_ID)),
+            )?)
         };
         self.brokers.iter().try_for_each(format)
     }
@@ -300,7 +306,7 @@ impl Kafka {
             Some(controller) => ("broker,controller", format!(",CONTROLLER://{controller}")),
             None => ("broker", String::new()),
         };
-        let voter = |broker: &Broker| Some(format!("{}@{}", broker.id, broker.controller?));
+        let voter = |broker: &Broker| Some(format!("{}@{}", broker.node(settings), broker.controller?));
         let voters: Vec<String> = self.brokers.iter().filter_map(voter).collect();
         let more = settings.iter().filter_map(|setting| setting.strip_prefix("listeners="));
         let more = more.flat_map(|listeners| listeners.split(',')).map(|listener| {
@@ -309,7 +315,7 @@ impl Kafka {
             port.unwrap_or_else(|| Ok(format!(",{listener}")))
         });
         let more = more.collect::<anyhow::Result<String>>()?;
-        let own = ["listeners=", "release.version=", "version=", "controllers="];
+        let own = ["listeners=", "release.version=", "version=", "controllers=", "cluster.id="];
         let is_own = |setting: &str| own.iter().any(|own| setting.starts_with(own));
         // A setting such as `2:broker.rack=a` applies to one broker.
         let settings =
@@ -377,6 +383,14 @@ impl Kafka {
             known.with_context(|| self.log())?;
         }
         Ok(())
+    }
+}
+
+impl Broker {
+    /// Returns its id in the cluster, which a setting such as `3:node.id=4` changes.
+    fn node(&self, settings: &[&str]) -> usize {
+        let key = format!("{}:node.id=", self.id);
+        settings.iter().find_map(|setting| setting.strip_prefix(&key)?.parse().ok()).unwrap_or(self.id)
     }
 }
 

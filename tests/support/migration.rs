@@ -2,6 +2,7 @@
 
 mod applications;
 mod command;
+pub mod live;
 
 pub use applications::{Applications, Ledger, Record};
 pub use command::{Ended, Migrating};

@@ -6,6 +6,8 @@
 //! behind it must advertise the proxy's address: bind the proxy first, start the broker, then call
 //! [`Proxy::forward_to`].
 
+pub mod balancer;
+
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Checks Python files with ruff and JavaScript files with ESLint, those that are not tests also with mypy and tsc, shell
-# scripts with ShellCheck, the format of rules in Go, and kfake with go vet. Leaves out the files in lint/exempt.txt.
+# scripts with ShellCheck, the format of rules in Go, and newer Go programs with go vet. Leaves out the files in lint/exempt.txt.
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 cd "$workspace"
@@ -37,6 +37,6 @@ echo "$here/lint/tsconfig.json" | each "$tools/lint-js/node_modules/.bin/tsc" --
 
 files '(ba)?sh' '(ba|da)?sh' | each shellcheck --external-sources
 
-unformatted=$(gofmt -l guest/templates/go tests/modules/rules tests/tools/go/kfake)
+unformatted=$(gofmt -l guest/templates/go tests/modules/rules tests/tools/go/kfake tests/tools/go/live)
 [ -z "$unformatted" ] || fail "run gofmt -w on: $unformatted"
-go vet -C "$here/go" ./kfake
+go vet -C "$here/go" ./kfake ./live

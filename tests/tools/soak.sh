@@ -3,7 +3,7 @@
 # shellcheck source=tests/tools/common.sh
 . "$(dirname "$0")/common.sh"
 
-all="api crates simulation migrate direct mirror sources cluster modules gateway packages host"
+all="api crates simulation migrate direct mirror sources cluster modules gateway live packages host"
 manual='(^|::)manual_'
 cd "$workspace" || exit
 export VERBATIM_SOAK=1
@@ -18,6 +18,7 @@ suites() {
     cluster) echo 'cluster' ;;
     modules) echo 'module_[a-z]*|rules|misbehaving|busy|no_compiler' ;;
     gateway) echo 'gateway[a-z_]*' ;;
+    live) echo 'live' ;;
     packages) echo 'packages' ;;
     esac
 }
@@ -62,7 +63,7 @@ run() {
     *)
         selected=$(names "$1") || fail "the part $1 has no tests"
         # Busy migrations need the machine for themselves.
-        [ "$1" != migrate ] || export RUST_TEST_THREADS=1
+        case $1 in migrate | live) export RUST_TEST_THREADS=1 ;; esac
         # shellcheck disable=SC2086
         tests --test suites -- --nocapture --include-ignored --exact $selected
         ;;

@@ -13,40 +13,40 @@ use verbatim_protocol::messages::{
 use verbatim_protocol::protocol::{Decodable, Encodable, HeaderVersion as _, Request};
 use verbatim_tests::exact::batch;
 
-pub(super) struct Wire {
-    pub(super) stream: TcpStream,
+pub(crate) struct Wire {
+    pub(crate) stream: TcpStream,
     sent: i32,
 }
 
 impl Wire {
-    pub(super) fn connect(address: SocketAddr) -> anyhow::Result<Self> {
+    pub(crate) fn connect(address: SocketAddr) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         Ok(Self { stream, sent: 0 })
     }
 
-    pub(super) fn call<R: Request>(&mut self, version: i16, request: &R) -> anyhow::Result<R::Response> {
+    pub(crate) fn call<R: Request>(&mut self, version: i16, request: &R) -> anyhow::Result<R::Response> {
         let id = self.send(version, request)?;
         self.receive::<R>(version, id)
     }
 
     /// Sends a request, and returns its correlation id.
-    pub(super) fn send<R: Request>(&mut self, version: i16, request: &R) -> anyhow::Result<i32> {
+    pub(crate) fn send<R: Request>(&mut self, version: i16, request: &R) -> anyhow::Result<i32> {
         self.send_body::<R>(version, &encoded(version, request)?)
     }
 
-    pub(super) fn send_body<R: Request>(&mut self, version: i16, body: &[u8]) -> anyhow::Result<i32> {
+    pub(crate) fn send_body<R: Request>(&mut self, version: i16, body: &[u8]) -> anyhow::Result<i32> {
         self.sent += 1;
         self.stream.write_all(&frame((R::KEY, version), R::header_version(version), self.sent, body)?)?;
         Ok(self.sent)
     }
 
     /// Reads the next response, which must have this correlation id.
-    pub(super) fn receive<R: Request>(&mut self, version: i16, id: i32) -> anyhow::Result<R::Response> {
+    pub(crate) fn receive<R: Request>(&mut self, version: i16, id: i32) -> anyhow::Result<R::Response> {
         decoded(version, self.receive_body::<R>(version, id)?)
     }
 
-    pub(super) fn receive_body<R: Request>(&mut self, version: i16, id: i32) -> anyhow::Result<Bytes> {
+    pub(crate) fn receive_body<R: Request>(&mut self, version: i16, id: i32) -> anyhow::Result<Bytes> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length)?;
         let mut frame = vec![0; i32::from_be_bytes(length).try_into()?];
@@ -58,14 +58,14 @@ impl Wire {
     }
 
     /// Returns true if the peer closes the connection without sending anything more.
-    pub(super) fn ends(&mut self) -> bool {
+    pub(crate) fn ends(&mut self) -> bool {
         self.stream
             .read(&mut [0])
             .map_or_else(|error| error.kind() == ErrorKind::ConnectionReset, |read| read == 0)
     }
 }
 
-pub(super) fn frame(
+pub(crate) fn frame(
     (key, version): (i16, i16),
     header_version: i16,
     id: i32,
@@ -76,24 +76,24 @@ pub(super) fn frame(
     Ok([&i32::try_from(header.len() + body.len())?.to_be_bytes(), &header[..], body].concat())
 }
 
-pub(super) fn encoded(version: i16, message: &impl Encodable) -> anyhow::Result<Vec<u8>> {
+pub(crate) fn encoded(version: i16, message: &impl Encodable) -> anyhow::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     message.encode(&mut bytes, version)?;
     Ok(bytes)
 }
 
-pub(super) fn decoded<T: Decodable>(version: i16, mut body: Bytes) -> anyhow::Result<T> {
+pub(crate) fn decoded<T: Decodable>(version: i16, mut body: Bytes) -> anyhow::Result<T> {
     let message = T::decode(&mut body, version)?;
     ensure!(body.is_empty(), "{} bytes follow the response", body.len());
     Ok(message)
 }
 
-pub(super) fn name(topic: &str) -> TopicName {
+pub(crate) fn name(topic: &str) -> TopicName {
     TopicName(topic.to_owned().into())
 }
 
 /// Returns a request with one value for each of the first partitions of a topic.
-pub(super) fn produce(topic: &str, values: &[&str]) -> anyhow::Result<ProduceRequest> {
+pub(crate) fn produce(topic: &str, values: &[&str]) -> anyhow::Result<ProduceRequest> {
     let mut topic = TopicProduceData::default().with_name(name(topic));
     for (index, value) in (0..).zip(values) {
         let records = Some(batch(0, -1, &[value])?.into());
@@ -103,7 +103,7 @@ pub(super) fn produce(topic: &str, values: &[&str]) -> anyhow::Result<ProduceReq
 }
 
 /// Returns the partitions of a response with their error codes, in ascending order.
-pub(super) fn codes(response: &ProduceResponse) -> Vec<(i32, i16)> {
+pub(crate) fn codes(response: &ProduceResponse) -> Vec<(i32, i16)> {
     let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let mut codes = Vec::from_iter(partitions.map(|one| (one.index, one.error_code)));
     codes.sort_unstable();
@@ -111,7 +111,7 @@ pub(super) fn codes(response: &ProduceResponse) -> Vec<(i32, i16)> {
 }
 
 /// Returns a request for the whole first partition of a topic.
-pub(super) fn fetch(topic: &str) -> FetchRequest {
+pub(crate) fn fetch(topic: &str) -> FetchRequest {
     let partitions = vec![FetchPartition::default().with_partition_max_bytes(i32::MAX)];
     FetchRequest::default()
         .with_topics(vec![FetchTopic::default().with_topic(name(topic)).with_partitions(partitions)])

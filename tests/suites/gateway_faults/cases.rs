@@ -1,6 +1,5 @@
 //! Single faults at a chosen moment.
 
-use super::balancer::port_after;
 use super::rules::{self, Generations};
 use super::site::{Site, eventually, leader};
 use super::{INPUT, PATIENCE, PROBED, RETRIED};
@@ -17,6 +16,7 @@ use verbatim_tests::bench;
 use verbatim_tests::client::Client;
 use verbatim_tests::exact::batch;
 use verbatim_tests::gateway::Gateway;
+use verbatim_tests::proxy::balancer::port_after;
 
 const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 const INVALID_RECORD: i16 = 87;

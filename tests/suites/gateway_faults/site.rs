@@ -1,6 +1,5 @@
 //! Three brokers, two gateways and their load balancer.
 
-use super::balancer::{Balancer, port_after};
 use super::{INPUT, OUTPUT, PARTITIONS, PATIENCE, PROBED, RETRIED};
 use anyhow::{Context as _, ensure};
 use std::net::SocketAddr;
@@ -11,6 +10,7 @@ use verbatim_protocol::messages::{CreateTopicsRequest, MetadataRequest, TopicNam
 use verbatim_tests::client::Client;
 use verbatim_tests::gateway::{Gateway, free_ports};
 use verbatim_tests::kafka::Kafka;
+use verbatim_tests::proxy::balancer::{Balancer, port_after};
 use verbatim_tests::{bench, soak, tools, wait_for};
 
 /// Leaders are replaced soon, and return to their broker before its next fault.

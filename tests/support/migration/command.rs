@@ -148,7 +148,13 @@ impl Migrating {
         Ok(Ended { code: status.code(), ..ended })
     }
 
-    fn output(&self) -> Ended {
+    /// Returns true while the command is running.
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Returns the messages so far, and the results that were awaited.
+    pub fn output(&self) -> Ended {
         Ended {
             code: None,
             values: self.values.clone(),

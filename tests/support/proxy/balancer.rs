@@ -8,11 +8,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::{Builder, Runtime};
 
-/// The bootstrap port, and one for each broker.
-const PORTS: u16 = 4;
+/// The bootstrap port, and one for each broker id.
+const PORTS: u16 = 5;
 
-pub(super) struct Balancer {
-    pub(super) address: SocketAddr,
+/// The running balancer.
+pub struct Balancer {
+    /// Its first port.
+    pub address: SocketAddr,
     backends: [Arc<Backend>; 2],
     _runtime: Runtime,
 }
@@ -23,7 +25,8 @@ struct Backend {
 }
 
 impl Balancer {
-    pub(super) fn start(address: SocketAddr, gateways: [SocketAddr; 2]) -> anyhow::Result<Self> {
+    /// Starts a balancer that gives the gateways new connections in turn.
+    pub fn start(address: SocketAddr, gateways: [SocketAddr; 2]) -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let backends =
             gateways.map(|address| Arc::new(Backend { address, is_muted: AtomicBool::new(false) }));
@@ -41,14 +44,15 @@ impl Balancer {
     }
 
     /// Begins or ceases to discard the responses of a gateway. A connection that has lost one stays silent.
-    pub(super) fn mute(&self, gateway: SocketAddr, is_muted: bool) {
+    pub fn mute(&self, gateway: SocketAddr, is_muted: bool) {
         for backend in self.backends.iter().filter(|backend| backend.address == gateway) {
             backend.is_muted.store(is_muted, Ordering::Relaxed);
         }
     }
 }
 
-pub(super) fn port_after(first: SocketAddr, slot: u16) -> SocketAddr {
+/// Returns the address with a later port.
+pub fn port_after(first: SocketAddr, slot: u16) -> SocketAddr {
     SocketAddr::new(first.ip(), first.port() + slot)
 }
 

@@ -1,0 +1,10 @@
+//! `verbatim migrate --live` moves the running clients of two gateways between secured clusters.
+
+mod cases;
+mod faults;
+mod kept;
+mod ledger;
+mod producers;
+mod raw;
+mod refusals;
+mod round_trips;

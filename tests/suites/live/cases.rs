@@ -1,0 +1,100 @@
+//! One migration between single brokers, with everything that can be in its way. Real applications run through all of it.
+
+use super::producers::Producers;
+use super::raw::{self, TIMEOUT_MS};
+use super::{ledger, refusals};
+use crate::gateway::wire::{Wire, fetch};
+use anyhow::{Context as _, ensure};
+use verbatim_protocol::messages::{FetchRequest, MetadataRequest};
+use verbatim_tests::migration::Mode;
+use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, Pace, Site, TLS};
+use verbatim_tests::{announce, not_run, run};
+
+const ROLES: [(Family, &str); 3] =
+    [(Family::Java, "produce copy eager"), (Family::Librdkafka, "copy"), (Family::FranzGo, "copy")];
+const FETCH_VERSION: i16 = 12;
+
+#[test]
+fn awkward_clients_move_from_an_older_kafka_or_are_named() -> anyhow::Result<()> {
+    migrate(&["version=3.7.2"], false)
+}
+
+#[test]
+#[ignore = "long: differs only in the version of transactions"]
+fn awkward_clients_move_from_the_latest_kafka_or_are_named() -> anyhow::Result<()> {
+    migrate(&[], true)
+}
+
+fn migrate(old: &[&str], raises_epoch: bool) -> anyhow::Result<()> {
+    let limits = ["group.max.session.timeout.ms", "transaction.max.timeout.ms"]
+        .map(|key| format!("{key}={TIMEOUT_MS}"));
+    let Some(site) = Site::start(1, old, &[TLS, &limits[0], &limits[1]])? else { return Ok(()) };
+    site.run(|site| {
+        let fleet = &mut Fleet::start(site, Pace { partitions: 2, interval_ms: 500 }, &ROLES)?;
+        site.active().run(&format!(
+            "create {} 1 1\n create limited-large 1 1\n create limited-idle 1 1",
+            raw::TOPIC
+        ))?;
+        refusals::the_plan_lists_the_clients(site, fleet)?;
+        refusals::the_plan_names_all_obstacles(site, fleet)?;
+        announce("live: the plan names all clients and obstacles");
+        refusals::a_missing_permission_is_named(site)?;
+        refusals::a_hanging_transaction_is_named(site, fleet)?;
+        announce("live: two cut-overs have fallen back");
+
+        let (mut producers, _stalled) =
+            (Producers::before_switch(site, raises_epoch)?, stalled_consumer(site)?);
+        let mut waiting = raw::connect(&site.gateways[0])?;
+        let id = waiting
+            .send(FETCH_VERSION, &fetch("limited-idle").with_min_bytes(1).with_max_wait_ms(TIMEOUT_MS))?;
+        site.switch("")?;
+        if site.gateways[1]
+            .log()
+            .split("now use this cluster")
+            .next()
+            .is_some_and(|before| before.contains("too few bytes"))
+        {
+            not_run("the stalled consumer, because it was disconnected before the switch");
+        }
+        producers.after_switch(site)?;
+        fleet.wait_for_progress()?;
+        a_stranded_record_reaches_no_consumer(site, waiting, id).context("a stranded record")?;
+
+        for log in site.gateways.iter().map(|gateway| gateway.log()) {
+            ensure!(!log.contains("limited cannot log in"), "a login has gone to the wrong cluster");
+        }
+
+        site.clusters.old.kafka.kill(1)?;
+        for gateway in &mut site.gateways {
+            gateway.stop()?;
+            gateway.start_again()?;
+            fleet.wait_for_progress().context("without the old cluster")?;
+        }
+        producers.after_restart(site)?;
+        ledger::check(site, fleet)
+    })
+}
+
+/// Returns a consumer that reads no responses, although they exceed the buffers of its socket. It must not delay the switch.
+fn stalled_consumer(site: &Site) -> anyhow::Result<Wire> {
+    site.active().run("write limited-large 0 20 900000")?;
+    let mut wire = raw::connect(&site.gateways[1])?;
+    wire.send(FETCH_VERSION, &fetch("limited-large"))?;
+    wire.send(9, &MetadataRequest::default())?;
+    Ok(wire)
+}
+
+/// Writes to the old cluster, where a fetch from before the switch still waits. The copy will have another record at that offset.
+fn a_stranded_record_reaches_no_consumer(site: &Site, mut waiting: Wire, id: i32) -> anyhow::Result<()> {
+    site.clusters.old.run("put limited-idle key stranded")?;
+    let response = waiting.receive::<FetchRequest>(FETCH_VERSION, id)?;
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    ensure!(
+        partitions.all(|one| one.records.as_ref().is_none_or(|records| records.is_empty())),
+        "{response:?}"
+    );
+    let output =
+        run::run(&mut site.clusters.command(Mode::Direct, &format!("{EVERYTHING} --live --yes"))?, b"")?;
+    ensure!(output.status.code() == Some(1) && output.to_string().contains("not acknowledged"), "{output}");
+    Ok(())
+}

@@ -1,0 +1,197 @@
+//! A gateway, the command or a broker is killed or paused in each step of a cut-over. Applications may then see errors, but no acknowledged
+//! record is lost or stored twice.
+
+use super::{ledger, round_trips};
+use anyhow::{Context as _, bail, ensure};
+use rustix::process::Signal;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_sim::Random;
+use verbatim_tests::kafka::Kafka;
+use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, Pace, Site, TOO_SLOW};
+use verbatim_tests::migration::{Migrating, PATIENCE};
+use verbatim_tests::{announce, not_run, parts, responses, wait_for};
+
+/// The actions of the command in their order. The last one follows the switch, while the groups arrive.
+const STEPS: [&str; 9] =
+    ["call-roll", "hold", "look", "stop", "seal", "announce", "promote", "switch", "complete"];
+/// The source and the target stand for one of their brokers.
+const FAULTS: [&str; 8] = [
+    "kill-command",
+    "kill-gateway",
+    "kill-source",
+    "pause-target",
+    "pause-command",
+    "pause-gateway",
+    "pause-source",
+    "kill-target",
+];
+/// The longest outages, which exceed a gateway's lease and a broker's session.
+const GATEWAY_OUTAGE: Duration = Duration::from_secs(40);
+const BROKER_OUTAGE: Duration = Duration::from_secs(12);
+
+#[test]
+fn no_record_suffers_from_a_fault_in_a_cut_over() -> anyhow::Result<()> {
+    let Some(site) = Site::start(1, &[], &[])? else { return Ok(()) };
+    let roles = [
+        (Family::Java, "produce copy consumer"),
+        (Family::Librdkafka, "produce cooperative"),
+        (Family::FranzGo, "produce copy"),
+    ];
+    let cases = [("kill-command", "switch"), ("pause-command", "seal"), ("kill-gateway", "promote")];
+    site.run(|site| {
+        let fleet = &mut Fleet::start(site, Pace { partitions: 2, interval_ms: 500 }, &roles)?;
+        survive(site, fleet, &cases)?;
+        fleet.stop(&fleet.instances(|_| true))?;
+        a_missing_gateway_is_named(site)
+    })
+}
+
+#[test]
+#[ignore = "long: 72 faults between clusters of three brokers"]
+fn no_record_suffers_from_any_fault_in_any_step() -> anyhow::Result<()> {
+    let Some(site) = Site::start(3, &["controllers=all"], &["controllers=all"])? else { return Ok(()) };
+    // The lengths have no common divisor, so each pair occurs once.
+    let cases = FAULTS.into_iter().cycle().zip(STEPS.into_iter().cycle()).take(FAULTS.len() * STEPS.len());
+    let pace = Pace { partitions: 3, interval_ms: 1_000 };
+    site.run(|site| {
+        let fleet = &mut Fleet::start(site, pace, &round_trips::SOME)?;
+        survive(site, fleet, &Vec::from_iter(cases))
+    })
+}
+
+fn a_missing_gateway_is_named(site: &mut Site) -> anyhow::Result<()> {
+    let ((command, _), [gateway, _]) = (stopped_at(site, "look")?, &mut site.gateways);
+    gateway.kill()?;
+    command.signal(Signal::CONT)?;
+    let ended = command.end(1)?;
+    if ended.never_says(&TOO_SLOW).is_err() {
+        not_run("the report of a missing gateway, because the hold was too short");
+        return Ok(());
+    }
+    ended.says(&[&format!("{} has not switched", gateway.address().port())]).map(drop)
+}
+
+/// Makes a switch for each case that `VERBATIM_PARTS` selects, as in `kill-gateway`, `seal` or `kill-gateway@seal`.
+fn survive(site: &mut Site, fleet: &mut Fleet, cases: &[(&str, &str)]) -> anyhow::Result<()> {
+    let mut random = Random::announced("live");
+    fleet.tolerated = Some(Vec::new());
+    for &(fault, step) in cases {
+        let (name, began) = (format!("{fault}@{step}"), Instant::now());
+        if ![fault, step, &name].into_iter().any(parts::is_selected) {
+            announce(&format!("NOT RUN live: the part {name}, which is not in VERBATIM_PARTS"));
+            continue;
+        }
+        let outcome = switch(site, fleet, (fault, step), &mut random).context(name.clone())?;
+        let errors = fleet.tolerated.replace(Vec::new()).unwrap_or_default();
+        announce(&format!(
+            "live: after {:.0?}, the part {name} passed: {outcome}; errors of applications: {:.1000}",
+            began.elapsed(),
+            format!("{errors:?}")
+        ));
+        ensure!(errors.is_empty() || !fault.ends_with("command"), "applications have noticed {name}");
+    }
+    ledger::check(site, fleet)
+}
+
+/// Makes one switch despite a fault, and describes its course.
+fn switch(
+    site: &mut Site,
+    fleet: &mut Fleet,
+    (fault, step): (&str, &str),
+    random: &mut Random,
+) -> anyhow::Result<String> {
+    let broker = choose_broker(cluster(site, fault), random)?;
+    let (mut command, reached) = stopped_at(site, step)?;
+    let kills = fault.starts_with("kill");
+    if fault.ends_with("command") {
+        command.signal(if kills { Signal::KILL } else { Signal::STOP })?;
+        fleet.wait_for_progress().context("without the command")?;
+        command.signal(Signal::CONT)?;
+    } else if fault.ends_with("gateway") {
+        let gateway = site.gateways.get_mut(random.index(2)).context("no gateway")?;
+        if kills { gateway.kill() } else { gateway.signal(Signal::STOP) }?;
+        resume(&mut command, if kills { Duration::from_secs(2) } else { GATEWAY_OUTAGE })?;
+        if kills { gateway.start_again() } else { gateway.signal(Signal::CONT) }?;
+    } else {
+        let kafka = cluster(site, fault);
+        if kills { kafka.kill(broker) } else { kafka.freeze(broker, true) }?;
+        resume(&mut command, BROKER_OUTAGE)?;
+        if kills { kafka.start_again(broker) } else { kafka.freeze(broker, false) }?;
+        kafka.wait_until_known()?;
+    }
+    let mut ended = if fault == "kill-command" { command.output() } else { command.end_with_any(&[0, 1])? };
+    let mut failures = Vec::new();
+    // A group whose members were cut off has moved all the same.
+    while ended.code != Some(0) && ended.says(&["may have read records twice"]).is_err() {
+        ensure!(failures.len() < 3, "the command fails after the fault: {failures:?}: {ended}");
+        failures.push(ended.code.and(ended.stderr.lines().last()).unwrap_or("killed").to_owned());
+        fleet.wait_for_progress().with_context(|| ended.to_string())?;
+        ended = site.migrate(&format!("{EVERYTHING} --yes"))?.end_with_any(&[0, 1])?;
+    }
+    site.count_switch(&ended)?;
+    fleet.wait_for_progress()?;
+    ledger::check_so_far(site, fleet)?;
+    Ok(format!(
+        "it struck in {reached}; failed commands: {failures:?}; problems: {}",
+        ended.last("migration")?["problems"]
+    ))
+}
+
+/// Starts a migration, and pauses it once it has begun a step. Returns the step that it has reached by then, which may be a later one.
+fn stopped_at(site: &Site, step: &str) -> anyhow::Result<(Migrating, String)> {
+    let pattern = regex::Regex::new(r#"a step of the migration begins.*action\W+([a-z-]+)"#)?;
+    let steps = |command: &Migrating| {
+        Vec::from_iter(
+            pattern
+                .captures_iter(&command.output().stderr)
+                .filter_map(|found| Some(found.get(1)?.as_str().to_owned())),
+        )
+    };
+    // The default hold is the shortest wait for a dead command, but a busy machine may not reach the step within it.
+    for options in [&EVERYTHING.replace("--hold-ms 25000", ""), EVERYTHING, EVERYTHING] {
+        let (mut command, began) = (site.migrate(&format!("{options} --yes"))?, Instant::now());
+        while command.is_running() {
+            if steps(&command).iter().any(|begun| begun == step) {
+                command.signal(Signal::STOP)?;
+                let reached = steps(&command).pop().unwrap_or_default();
+                return Ok((command, reached));
+            }
+            ensure!(began.elapsed() < PATIENCE, "no step {step} in time: {}", command.output());
+            sleep(Duration::from_millis(2));
+        }
+        announce(&format!(
+            "live: repeating a command that has ended before {step}: {}",
+            command.end(1)?.stderr
+        ));
+    }
+    bail!("no command has reached the step {step}")
+}
+
+/// Lets the command run until it ends, for at most this time.
+fn resume(command: &mut Migrating, outage: Duration) -> anyhow::Result<()> {
+    let began = Instant::now();
+    command.signal(Signal::CONT)?;
+    wait_for("end of the outage", PATIENCE, || {
+        Ok((!command.is_running() || began.elapsed() > outage).then_some(()))
+    })
+}
+
+fn cluster<'a>(site: &'a mut Site, fault: &str) -> &'a mut Kafka {
+    if fault.ends_with("source") == site.has_moved() {
+        &mut site.clusters.new.kafka
+    } else {
+        &mut site.clusters.old.kafka
+    }
+}
+
+/// Returns a broker, most often the one with the route.
+fn choose_broker(kafka: &Kafka, random: &mut Random) -> anyhow::Result<usize> {
+    let all = kafka.addresses();
+    let leader =
+        wait_for("leader of the route", PATIENCE, || Ok(responses::leader(&all, (GATEWAYS_TOPIC, 0)).ok()))?
+            .0;
+    let leading = all.iter().position(|broker| *broker == leader).filter(|_| random.one_in(2));
+    Ok(1 + leading.unwrap_or_else(|| random.index(all.len())))
+}

@@ -1,0 +1,92 @@
+//! Today's gateway continues with the records that a real switch has left in both clusters.
+
+use super::producers::{Producers, TRANSACTIONAL_ID};
+use super::raw::{self, DUPLICATE_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, Producer};
+use crate::gateway::wire::Wire;
+use anyhow::{Context as _, ensure};
+use std::fs;
+use std::path::PathBuf;
+use verbatim_protocol::messages::{GroupId, LeaveGroupRequest};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_tests::gateway::Gateway;
+use verbatim_tests::kafka::Kafka;
+use verbatim_tests::migration::live::{Family, Fleet, Pace, Site};
+use verbatim_tests::{bench, tools, workspace};
+
+/// The producers in the files, each of which has stored the sequence 0.
+const IDEMPOTENT: Producer = Producer { transactional_id: None, id: 500, epoch: 0, raises_epoch: false };
+const LATEST: Producer =
+    Producer { transactional_id: Some(TRANSACTIONAL_ID), id: 501, epoch: 2, ..IDEMPOTENT };
+
+#[test]
+fn the_records_of_an_earlier_switch_are_understood() -> anyhow::Result<()> {
+    let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
+    let Some(kafka) = Kafka::start()? else { return Ok(()) };
+    let (bootstrap, client) = (kafka.bootstrap(), bench::client(&kafka)?);
+    let restore = |side| {
+        kcat.succeed_with(
+            &["-P", "-b", &bootstrap, "-t", GATEWAYS_TOPIC, "-Z", "-K", " "],
+            &fs::read(file(side))?,
+        )
+    };
+    client.create_topic(raw::TOPIC, 1, &[])?;
+    Gateway::start(&bootstrap, &[])?.stop()?;
+    restore("target")?;
+    let mut gateway = Gateway::start(&bootstrap, &[])?;
+    let wire = &mut Wire::connect(gateway.broker(1)?)?;
+    ensure!(IDEMPOTENT.write(wire, 0, "again")? == DUPLICATE_SEQUENCE_NUMBER);
+    ensure!(IDEMPOTENT.write(wire, 1, "next")? == 0);
+    ensure!(LATEST.write(wire, 0, "again")? == DUPLICATE_SEQUENCE_NUMBER);
+    ensure!(Producer { epoch: 0, ..LATEST }.write(wire, 1, "zombie")? == INVALID_PRODUCER_EPOCH);
+    // This is answered only once the gateway knows that the group has arrived.
+    for role in ["static", "consumer"] {
+        wire.call(
+            1,
+            &LeaveGroupRequest::default().with_group_id(GroupId(Fleet::name(Family::Java, role).into())),
+        )?;
+    }
+    gateway.stop()?;
+    // Its route has the later step.
+    restore("source")?;
+    let refusal =
+        gateway.start_again().err().context("a gateway serves a cluster that its clients have left")?;
+    ensure!(format!("{refusal:#}").contains("have moved to"), "{refusal:#}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "manual: writes the files for a new format"]
+fn manual_keep_a_switch() -> anyhow::Result<()> {
+    Site::start(1, &[], &[])?.context("a tool is missing")?.run(|site| {
+        let _fleet = Fleet::start(
+            site,
+            Pace { partitions: 1, interval_ms: 500 },
+            &[(Family::Java, "produce copy static consumer")],
+        )?;
+        site.active().run(&format!("create {} 1 1", raw::TOPIC))?;
+        Producers::before_switch(site, false)?;
+        site.switch("")?;
+        let (kcat, machine) =
+            (tools::find("kcat")?.context("no kcat")?, fs::read_to_string("/proc/sys/kernel/hostname")?);
+        for (side, cluster) in [("source", &site.clusters.old), ("target", &site.clusters.new)] {
+            let all = kcat.succeed(&[
+                "-C",
+                "-e",
+                "-b",
+                &cluster.kafka.bootstrap(),
+                "-t",
+                GATEWAYS_TOPIC,
+                "-K",
+                " ",
+            ])?;
+            let kept =
+                String::from_iter(all.split_inclusive('\n').filter(|line| line.starts_with("switch/")));
+            fs::write(file(side), kept.replace(&format!("\"{}:", machine.trim()), "\"gateway:"))?;
+        }
+        Ok(())
+    })
+}
+
+fn file(side: &str) -> PathBuf {
+    workspace().join(format!("tests/kept/switch-1-{side}.txt"))
+}

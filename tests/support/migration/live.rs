@@ -1,0 +1,213 @@
+//! Two secured clusters behind two gateways and their load balancer, and `verbatim migrate --live` between them.
+//!
+//! The new cluster has other passwords, and its third broker has another id.
+
+mod fleet;
+mod programs;
+
+pub use fleet::{Application, Fleet, Pace, Seen};
+pub use programs::Family;
+
+use super::{Clusters, Ended, Migrating, Mode, PATIENCE, REPLICATED};
+use crate::gateway::{Gateway, free_ports};
+use crate::kafka::STEADY;
+use crate::kafka::secured::make_authority;
+use crate::kafka::target::{Target, User};
+use crate::proxy::balancer::Balancer;
+use crate::{BesideLog as _, announce, wait_for};
+use anyhow::{Context as _, anyhow, bail};
+use serde_json::Value;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use tempfile::TempDir;
+
+/// The topic that all applications write or read.
+pub const INPUT: &str = "limited-input";
+/// The options that move all applications, with the longest hold.
+pub const EVERYTHING: &str = "--topics limited.* --groups limited.* --acls --hold-ms 25000";
+/// The message about a hold that has reached its limit, from the command's clock or that of a gateway.
+pub const TOO_SLOW: [&str; 3] = ["within the hold", "have ended this attempt", "the hold has ended"];
+/// The setting that gives the new cluster TLS, whose handshakes cost a new broker much time.
+pub const TLS: &str =
+    "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,USERS:SASL_SSL";
+
+const LOGIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+const NEW_PASSWORD: &str = "another-secret";
+/// Spreads the coordinators over the brokers, and restores Kafka's delay of a group's first rebalance.
+const SETTINGS: [&str; 3] = [
+    "offsets.topic.num.partitions=3",
+    "transaction.state.log.num.partitions=3",
+    "group.initial.rebalance.delay.ms=3000",
+];
+
+/// The running servers.
+pub struct Site {
+    /// The gateways.
+    pub gateways: [Gateway; 2],
+    /// The balancer, whose address the applications know.
+    pub balancer: Balancer,
+    /// The clusters.
+    pub clusters: Clusters,
+    /// The number of completed switches.
+    pub switches: u64,
+}
+
+impl Site {
+    /// Starts clusters of one or three brokers with further settings. Returns `None` if a tool is missing.
+    pub fn start(brokers: usize, old: &[&str], new: &[&str]) -> anyhow::Result<Option<Self>> {
+        if !programs::are_installed()? {
+            return Ok(None);
+        }
+        let folder = TempDir::with_prefix("verbatim-live-")?;
+        let (secured, has_tls) = (secure(folder.path())?, new.contains(&TLS));
+        let start = |own: &[&str]| {
+            Target::start(
+                brokers,
+                &[&SETTINGS[..], if brokers > 1 { &REPLICATED[..] } else { STEADY }, own].concat(),
+                None,
+            )
+        };
+        let (old, new) = std::thread::scope(|scope| {
+            let new = scope.spawn(|| start(&[&Vec::from_iter(secured.lines()), new].concat()));
+            (start(old), new.join().unwrap_or_else(|_| Err(anyhow!("a panic"))))
+        });
+        let Some((old, new)) = old?.zip(new?) else { return Ok(None) };
+        old.run("acl ALLOW limited WRITE TRANSACTIONAL_ID limited+")?;
+        let clusters = Clusters { old, new, folder };
+        write_logins(&clusters, has_tls)?;
+        let front = free_ports()?;
+        let start = || {
+            let mut command = gateway(&clusters)?;
+            command.args(["--advertise", &front.to_string(), "--target-logins", "new"]);
+            command.args(["--target", clusters.new.bootstrap(), "--target-command-config"]);
+            command.arg(clusters.new.properties(User::Admin));
+            Gateway::start_command(command)
+        };
+        let gateways = [start()?, start()?];
+        let balancer = Balancer::start(front, gateways.each_ref().map(Gateway::address))?;
+        Ok(Some(Self { gateways, balancer, clusters, switches: 0 }))
+    }
+
+    /// Starts a further gateway that knows only the old cluster.
+    pub fn gateway_without_target(&self) -> anyhow::Result<Gateway> {
+        Gateway::start_command(gateway(&self.clusters)?)
+    }
+
+    /// Returns the file with which the gateways log in at the new cluster for the applications.
+    pub fn new_login(&self) -> PathBuf {
+        self.clusters.folder().join("new/limited.properties")
+    }
+
+    /// Returns true if the applications use the new cluster.
+    pub fn has_moved(&self) -> bool {
+        self.switches % 2 == 1
+    }
+
+    /// Returns the cluster that the applications use.
+    pub fn active(&self) -> &Target {
+        if self.has_moved() { &self.clusters.new } else { &self.clusters.old }
+    }
+
+    /// Starts a migration to the other cluster, which logs its steps.
+    pub fn migrate(&self, options: &str) -> anyhow::Result<Migrating> {
+        let mut command = self.clusters.command(Mode::Direct, options)?;
+        command.arg("--live").args(self.has_moved().then_some("--back"));
+        command.env("VERBATIM_LOG", "warn,verbatim_admin::migration=debug,verbatim_switch=debug");
+        Migrating::start(command)
+    }
+
+    /// Moves all applications. A busy machine can exceed any hold, so such a fall-back is announced and repeated twice.
+    pub fn switch(&mut self, options: &str) -> anyhow::Result<Ended> {
+        for _ in 0..3 {
+            let ended = self.migrate(&format!("{EVERYTHING} --yes {options}"))?.end_with_any(&[0, 1])?;
+            if ended.code == Some(0) {
+                return self.count_switch(&ended).map(|()| ended);
+            } else if ended.never_says(&TOO_SLOW).is_ok() {
+                bail!("switch {} has failed: {ended}", self.switches + 1);
+            }
+            announce(&format!("live: repeating a switch after a fall-back: {}", ended.stderr));
+        }
+        bail!("switch {} has fallen back three times", self.switches + 1)
+    }
+
+    /// Waits until both gateways have followed the switch of this command.
+    pub fn count_switch(&mut self, ended: &Ended) -> anyhow::Result<()> {
+        self.switches += 1;
+        fs::write(self.clusters.folder().join(format!("switch-{}.log", self.switches)), ended.to_string())?;
+        wait_for("switch of both gateways", PATIENCE, || {
+            Ok(self.status("switches")?.iter().all(|count| *count == self.switches).then_some(()))
+        })
+    }
+
+    /// Returns a field of each gateway's status.
+    pub fn status(&self, field: &str) -> anyhow::Result<Vec<Value>> {
+        let of = |gateway: &Gateway| {
+            let page: Value = serde_json::from_str(&gateway.get("/status.json")?.1)?;
+            page.pointer(&format!("/gateway/{field}"))
+                .cloned()
+                .with_context(|| format!("no {field} in {page}"))
+        };
+        self.gateways.iter().map(of).collect()
+    }
+
+    /// Runs a test, and keeps all logs if it fails.
+    pub fn run(mut self, test: impl FnOnce(&mut Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
+        let Err(error) = test(&mut self) else { return Ok(()) };
+        let (Clusters { old, new, folder }, [first, second]) =
+            (self.clusters, self.gateways.map(|one| one.log()));
+        let folder = folder.keep();
+        for (name, log) in [
+            ("gateway-1", &first),
+            ("gateway-2", &second),
+            ("old", &old.kafka.log()),
+            ("new", &new.kafka.log()),
+        ] {
+            fs::write(folder.join(name).with_extension("log"), log)?;
+        }
+        Err(error.context(format!("the logs are in {}", folder.display())))
+            .beside("each gateway", || first + &second)
+    }
+}
+
+/// Creates the certificates of the new cluster, and returns its settings.
+fn secure(folder: &Path) -> anyhow::Result<String> {
+    make_authority(folder)?;
+    Ok(format!(
+        "cluster.id=dGhlLW5ldy1jbHVzdGVyIQ\n3:node.id=4\n\
+         ssl.keystore.type=PEM\nssl.keystore.location={}/server.pem\n\
+         listener.name.users.plain.sasl.jaas.config={LOGIN} user_admin=\"{NEW_PASSWORD}\" user_limited=\"{NEW_PASSWORD}\";",
+        folder.display()
+    ))
+}
+
+fn write_logins(clusters: &Clusters, has_tls: bool) -> anyhow::Result<()> {
+    let folder = clusters.folder();
+    let tls =
+        format!("SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={}/ca.pem", folder.display());
+    for user in [User::Admin, User::Limited] {
+        let (name, protocol) = (user.name(), if has_tls { tls.as_str() } else { "SASL_PLAINTEXT" });
+        let properties = format!(
+            "security.protocol={protocol}\n\
+             sasl.mechanism=PLAIN\nsasl.jaas.config={LOGIN} username=\"{name}\" password=\"{NEW_PASSWORD}\";\n"
+        );
+        fs::write(clusters.new.properties(user), properties)?;
+    }
+    for (name, cluster) in [("old", &clusters.old), ("new", &clusters.new)] {
+        fs::create_dir(folder.join(name))?;
+        fs::copy(cluster.properties(User::Limited), folder.join(name).join("limited.properties"))?;
+    }
+    let listener =
+        format!("sasl.enabled.mechanisms=PLAIN\nplain.sasl.jaas.config={LOGIN} user_limited=\"secret\";\n");
+    Ok(fs::write(folder.join("listener.properties"), listener)?)
+}
+
+fn gateway(clusters: &Clusters) -> anyhow::Result<Command> {
+    let line = format!(
+        "gateway --listen SASL_PLAINTEXT://{} --listener-config listener.properties --logins old --metrics-listen 127.0.0.1:0",
+        free_ports()?
+    );
+    let mut command = clusters.old.verbatim(User::Admin, &line)?;
+    command.current_dir(clusters.folder());
+    Ok(command)
+}

@@ -1,0 +1,79 @@
+//! Compiles the programs that `tests/tools/live/README.md` describes.
+
+use crate::{programs, run, tools, workspace};
+use anyhow::{Context as _, anyhow};
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::OnceLock;
+
+/// A client library.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Family {
+    /// Kafka's own clients, and Kafka Streams.
+    Java,
+    /// librdkafka, through Python.
+    Librdkafka,
+    /// franz-go.
+    FranzGo,
+}
+
+impl Family {
+    /// All of them.
+    pub const ALL: [Self; 3] = [Self::Java, Self::Librdkafka, Self::FranzGo];
+
+    pub(super) fn command(self) -> anyhow::Result<Command> {
+        static COMPILED: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+        let folder = COMPILED.get_or_init(|| compile().map_err(|error| format!("{error:#}")));
+        let folder = folder.as_ref().map_err(|error| anyhow!("{error}"))?;
+        let mut command;
+        match self {
+            Self::Java => {
+                command = Command::new("java");
+                command.args(["-Xmx384m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Xlog:disable"]);
+                command.args(
+                    ["showDateTime=true", "dateTimeFormat=HH:mm:ss.SSS"]
+                        .map(|option| format!("-Dorg.slf4j.simpleLogger.{option}")),
+                );
+                command.args(["-cp", &format!("{}:{}", libraries().display(), folder.display()), "Live"]);
+            }
+            Self::Librdkafka => {
+                let python = tools::python("live.py")?.context("no Python")?;
+                command = Command::new(python.program());
+                command.args(python.script());
+            }
+            Self::FranzGo => command = Command::new(folder.join("go-live")),
+        }
+        Ok(command)
+    }
+}
+
+pub(super) fn are_installed() -> anyhow::Result<bool> {
+    for tool in ["kafka-server", "streams-count", "go-client", "go", "kcat"] {
+        if tools::find(tool)?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(tools::python("live.py")?.is_some())
+}
+
+fn libraries() -> PathBuf {
+    workspace().join("target/tools/applications/*")
+}
+
+fn compile() -> anyhow::Result<PathBuf> {
+    let (folder, sources) = (programs::profile_folder()?.join("live"), workspace().join("tests/tools"));
+    let (mut javac, mut go) = (Command::new("javac"), Command::new("go"));
+    javac.args([
+        "-J-XX:TieredStopAtLevel=1",
+        "-J-XX:+UseSerialGC",
+        "-Xlint:all,-path,-classfile",
+        "-Werror",
+        "-proc:none",
+    ]);
+    javac.arg("-d").arg(&folder).arg("-cp").arg(libraries()).arg("live/Live.java");
+    go.args(["build", "-C", "go", "-buildvcs=false", "-o"]).arg(folder.join("go-live")).arg("./live");
+    for mut compiler in [javac, go] {
+        run::run(compiler.current_dir(&sources), b"")?.success()?;
+    }
+    Ok(folder)
+}
