@@ -91,7 +91,7 @@ impl CutOver {
         }
     }
 
-    /// `has_expired` is true if no gateway has a lease without having answered.
+    /// Returns what stands in the way. `has_expired` is true if no gateway has a lease without having answered.
     async fn prepare(
         &self,
         route: &Route,
