@@ -6,6 +6,8 @@ pub(crate) mod offers;
 pub(crate) mod producers;
 pub(crate) mod transactions;
 
+use std::time::Duration;
+
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::shape::consumer_groups::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
 use verbatim_protocol::shape::fields::{Fields, Shapes};
@@ -76,7 +78,8 @@ pub(crate) struct Exchange<'a, 'b> {
 
 impl Exchange<'_, '_> {
     async fn ask(&mut self, request: Fields) -> anyhow::Result<Fields> {
-        Ok(self.shapes.response(self.version, self.upstream.ask(request.into_frame()).await?)?)
+        let delay = Duration::from_millis(request.number("rebalance_timeout_ms").unwrap_or(0));
+        Ok(self.shapes.response(self.version, self.upstream.ask(request.into_frame(), delay).await?)?)
     }
 }
 

@@ -75,11 +75,13 @@ impl<'a> Upstream<'a> {
         self.write(frame, expected).await
     }
 
-    /// Forwards a request of the client, and returns the response to the caller.
-    pub(crate) async fn ask(&mut self, frame: Bytes) -> Result<Bytes, ClientError> {
+    /// Forwards a request of the client, and returns the response to the caller. The broker may have to wait for `delay` first.
+    pub(crate) async fn ask(&mut self, frame: Bytes, delay: Duration) -> Result<Bytes, ClientError> {
         let (sender, response) = oneshot::channel();
         self.send(framed(frame), Expected::Own(sender)).await?;
-        response.await.map_err(|_| closed("by the broker"))
+        // Meanwhile, no one notices that the client has gone.
+        within("response", WRITE_MAX + delay, async { response.await.map_err(|_| closed("by the broker")) })
+            .await
     }
 
     /// Waits until all earlier requests are answered.

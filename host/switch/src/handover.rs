@@ -67,6 +67,13 @@ pub struct Member {
     pub(crate) has_partitions: bool,
 }
 
+impl Member {
+    /// Names it in messages.
+    pub(crate) fn name(&self) -> &str {
+        if self.client_id.is_empty() { &self.former_id } else { &self.client_id }
+    }
+}
+
 impl Handover {
     pub fn next_sequence(&self, producer: i64, topic: &str, partition: i32) -> Option<NextSequence> {
         self.sequences.get(&producer)?.get(topic)?.get(&partition).copied()

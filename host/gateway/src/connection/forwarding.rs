@@ -131,7 +131,7 @@ impl<'a> Forwarder<'a> {
         let pass = admit(self.shared, *key, "").await?;
         if offers::IMMOVABLE_HEARTBEATS.contains(key) {
             let broker = self.session.upstream(&pass.era).await.map_err(upstream)?;
-            let response = broker.ask(frame.bytes.clone()).await.map_err(upstream)?;
+            let response = broker.ask(frame.bytes.clone(), Duration::ZERO).await.map_err(upstream)?;
             offers::note_immovable(&pass.era, &frame.bytes, &response);
             return self.respond(whole(response)).await;
         }

@@ -52,7 +52,7 @@ impl MovedGroup<'_> {
         // This gateway may have been paused or cut off.
         self.era.site.store.sync().await?;
         if self.era.begun.elapsed() >= REBALANCE || self.awaited().all(|one| self.is_silent(one)) {
-            let problem = named(self.awaited().map(|one| &one.client_id))
+            let problem = named(self.awaited().map(Member::name))
                 .map(|late| format!("{late} did not give up its partitions in time"));
             self.propose(1, &State::Settled(Settled::Dissolved { problem })).await?;
         }

@@ -60,7 +60,7 @@ pub(crate) async fn read(
                 .or_else(|| seen.get_key_value(*stand_ins.get(&member.former_id)?))
             {
                 Some((id, used)) => (member.id, member.classic) = (id.clone(), used.classic),
-                None => bypassing.push(member.client_id.clone()),
+                None => bypassing.push(member.name().to_owned()),
             }
         }
     }
