@@ -1,10 +1,12 @@
 //! Chooses the faults, each at a request, and applies those that concern processes and clusters.
 
 use verbatim_admin::migration::Phase;
-use verbatim_protocol::names::STATE_TOPIC;
+use verbatim_protocol::names::{GATEWAYS_TOPIC, STATE_TOPIC};
 use verbatim_sim::Random;
+use verbatim_switch::Stage;
 
 use crate::kafka::Side;
+use crate::kafka::wire::Call;
 use crate::process::{Action, Exit};
 use crate::scenario::{pick, within};
 use crate::sockets::{self, Packet};
@@ -16,6 +18,19 @@ const BACKOFF: Ms = 2_000;
 /// No client gives up on a response earlier, and no undisturbed one takes longer.
 const TIMEOUT_MIN: Ms = 9_000;
 const ROUND_TRIP_MAX: Ms = 15;
+/// The time in which a process notices that a request has got no response.
+const UNANSWERED: Ms = 10_000;
+/// The stages of a switch, each with a number of requests that a process may well make in it.
+const STAGES: [(Stage, u64); 8] = [
+    (Stage::Preparing, 15),
+    (Stage::Draining, 6),
+    (Stage::Holding, 8),
+    (Stage::Holding, 60),
+    (Stage::Promoting, 6),
+    (Stage::Promoting, 12),
+    (Stage::Promoting, 30),
+    (Stage::Left, 40),
+];
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Fault {
@@ -41,6 +56,9 @@ pub(crate) enum Signal {
     Pause,
     /// Until other commands have finished.
     Suspend,
+    /// For longer than a gateway's lease.
+    LongPause,
+    CutOff(Side),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -58,6 +76,8 @@ pub(crate) enum Mishap {
 #[derive(Clone, Copy)]
 pub(crate) struct Strike {
     from: Phase,
+    /// The only stage of the route in which it comes. Reads are then struck as often as changes.
+    stage: Option<Stage>,
     /// The only kind of change at which it comes.
     aim: Option<&'static str>,
     rarity: u64,
@@ -85,14 +105,56 @@ impl Strike {
         let signal = pick(random, &[Kill, Kill, Stop, Pause, Pause, Suspend, Suspend, Suspend]);
         Self {
             from: if action == Action::Abort { Checking } else { from },
+            stage: None,
             aim: None,
             rarity: pick(random, &[2, 4, 8]),
             fault: if random.one_in(2) { Fault::Before(signal) } else { Fault::After(signal) },
         }
     }
 
+    pub(crate) fn in_switch(random: &mut Random, signals: &[Signal]) -> Self {
+        let ((stage, rarity), signal) = (pick(random, &STAGES), pick(random, signals));
+        let fault = pick(random, &[Fault::Before(signal), Fault::After(signal)]);
+        Self { from: Phase::Checking, stage: Some(stage), aim: None, rarity, fault }
+    }
+
+    pub(crate) fn of_gateway(random: &mut Random, may_suspend: bool) -> Self {
+        use Signal::{CutOff, Kill, LongPause, Pause, Suspend};
+        let longest = if may_suspend { Suspend } else { LongPause };
+        let strike =
+            Self::in_switch(random, &[Kill, Kill, Pause, longest, CutOff(Side::Old), CutOff(Side::New)]);
+        if random.one_in(3) {
+            Self {
+                stage: Some(Stage::Left),
+                aim: Some(pick(random, &["JoinGroup", "SyncGroup"])),
+                rarity: 2,
+                ..strike
+            }
+        } else {
+            strike
+        }
+    }
+
+    pub(crate) const fn stranding() -> Self {
+        Self {
+            from: Phase::Checking,
+            stage: Some(Stage::Serving),
+            aim: Some("IdempotentWrite"),
+            rarity: 1,
+            fault: Fault::Before(Signal::Suspend),
+        }
+    }
+
+    fn hits(&self, call: &Call, stage: Stage, rarity: u64, random: &mut Random) -> bool {
+        self.aim.is_none_or(|aim| aim == call.kind())
+            && match self.stage {
+                Some(meant) => meant == stage && random.one_in(self.rarity),
+                None => (self.aim.is_none() || call.is_change()) && random.one_in(self.rarity * rarity),
+            }
+    }
+
     pub(crate) const fn kill(from: Phase) -> Self {
-        Self { from, aim: None, rarity: 1, fault: Fault::After(Signal::Kill) }
+        Self { from, aim: None, stage: None, rarity: 1, fault: Fault::After(Signal::Kill) }
     }
 
     pub(crate) fn suspension(random: &mut Random, action: Action) -> Self {
@@ -107,13 +169,14 @@ impl Strike {
         let (from, aims): (_, &[_]) = match action {
             Action::Abort => (Phase::Checking, &["DeleteTopics", "DeleteGroups", "DeleteAcls", "Proposal"]),
             Action::Run if random.one_in(2) => (Phase::Copying, &early),
-            Action::Run => (
+            _ => (
                 Phase::CuttingOver,
                 &["Proposal", "Proposal", "CreateAcls", "DeleteAcls", "IncrementalAlterConfigs"],
             ),
         };
         Self {
             from,
+            stage: None,
             aim: Some(pick(random, aims)),
             rarity: pick(random, &[1, 2]),
             fault: Fault::Before(Signal::Suspend),
@@ -123,6 +186,7 @@ impl Strike {
 
 impl World {
     pub(crate) fn draw_fault(&mut self, id: usize, packet: &Packet) -> Option<Fault> {
+        let stage = self.stage();
         let (process, random, call) = (&mut self.processes[id], &mut self.random, packet.calls.last()?);
         let rarity = match call.kind() {
             _ if !process.is_running() => return None,
@@ -130,13 +194,17 @@ impl World {
             "State" => 5,
             _ => 1,
         };
-        let fault = match process.strike.take_if(|strike| {
-            process.phase >= strike.from
-                && strike.aim.is_none_or(|aim| call.is_change() && aim == call.kind())
-                && random.one_in(strike.rarity * rarity)
-        }) {
+        let distance = match stage {
+            Stage::Draining | Stage::Holding => rarity.min(8) * 12,
+            Stage::Promoting => rarity.min(8) * 4,
+            _ => rarity * spacing(process.phase, call.kind()) * if self.scenario.is_live { 4 } else { 1 },
+        };
+        let fault = match process
+            .strike
+            .take_if(|strike| process.phase >= strike.from && strike.hits(call, stage, rarity, random))
+        {
             Some(strike) => strike.fault,
-            None if self.failures > 0 && random.one_in(rarity * spacing(process.phase, call.kind())) => {
+            None if self.failures > 0 && random.one_in(distance) => {
                 self.failures -= 1;
                 process.delays.push(now()..now() + BACKOFF);
                 if call.kind() == "EndTxn" && random.one_in(2) {
@@ -152,18 +220,32 @@ impl World {
         self.journal.note(format_args!("p{id} FAULT {fault:?} at {} {call}", packet.connection));
         self.journal.count(format!("faults: {fault:?}"));
         self.journal.count(format!("faults at: {}", if call.is_change() { call.kind() } else { "a read" }));
-        self.journal.count(format!("faults in: {:?}", process.phase));
+        self.journal.count(match process.gateway {
+            Some(_) => format!("faults of gateways in: {stage:?}"),
+            None if self.scenario.is_live => format!("faults of commands in: {stage:?}"),
+            None => format!("faults in: {:?}", process.phase),
+        });
         Some(fault)
     }
 
     pub(crate) fn signal(&mut self, id: usize, signal: Signal) {
         match signal {
             Signal::Kill => self.end(id, Exit::Killed),
-            Signal::Stop => self.processes[id].migration.stop(),
+            Signal::Stop => self.processes[id].stop(),
             Signal::Suspend => self.processes[id].is_paused = true,
-            Signal::Pause => {
+            Signal::CutOff(side) => {
+                let until = now() + pick(&mut self.random, &[2_000, 12_000, 40_000]);
+                self.processes[id].cut_off = Some(side);
+                self.processes[id].delays.push(now()..until + UNANSWERED);
+                self.schedule(until, Event::Reconnection { process: id });
+            }
+            Signal::Pause | Signal::LongPause => {
                 self.processes[id].is_paused = true;
-                let at = now() + within(&mut self.random, 100..12_000);
+                let at = now()
+                    + within(
+                        &mut self.random,
+                        if matches!(signal, Signal::Pause) { 100..12_000 } else { 29_000..45_000 },
+                    );
                 self.schedule(at, Event::Wake { process: id });
             }
         }
@@ -174,11 +256,11 @@ impl World {
         if !std::mem::take(&mut process.is_paused) {
             return;
         }
-        let is_stopped = self.random.one_in(3);
+        let is_stopped = process.gateway.is_none() && self.random.one_in(3);
         self.journal.note(format_args!("p{id} wakes{}", if is_stopped { " and is stopped" } else { "" }));
         process.delays.push(process.clock..now());
         if is_stopped {
-            process.migration.stop();
+            process.stop();
         }
         process
             .sent_late
@@ -200,7 +282,9 @@ impl World {
             // Only the records from before the simulation are old enough.
             Mishap::ExpiredProducers => logs.for_each(|log| log.expire_producers(START)),
             Mishap::Compaction => {
-                cluster.log(STATE_TOPIC, 0).into_iter().for_each(|log| log.compact(log.end))
+                for topic in [STATE_TOPIC, GATEWAYS_TOPIC] {
+                    cluster.log(topic, 0).into_iter().for_each(|log| log.compact(log.end));
+                }
             }
             Mishap::Crash => logs.for_each(|log| log.crash()),
             Mishap::Outage if sockets::is_down(side) => {}

@@ -1,6 +1,7 @@
 //! A Kafka cluster in memory. All brokers share one state, and each request takes effect at one instant.
 
 pub(crate) mod acls;
+pub(crate) mod clients;
 pub(crate) mod configs;
 mod fetch;
 mod groups;
@@ -18,6 +19,7 @@ pub(crate) mod wire;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Index, IndexMut};
 
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::protocol::StrBytes;
@@ -74,6 +76,7 @@ pub(crate) struct Cluster {
     pub(crate) changes: Vec<Change>,
     transactors: BTreeMap<String, Transactor>,
     last_id: i64,
+    last_requests: BTreeMap<clients::Role, u64>,
 }
 
 pub(crate) struct Topic {
@@ -82,7 +85,7 @@ pub(crate) struct Topic {
     pub(crate) logs: Vec<Log>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Partition {
     pub(crate) topic: String,
     pub(crate) index: i32,
@@ -105,6 +108,7 @@ pub(crate) enum Change {
         name: String,
         topic: Topic,
     },
+    Client(clients::Request),
     /// A change of which only the final result is judged.
     Other(String),
 }
@@ -188,6 +192,7 @@ impl Cluster {
             coordinator: 0,
             refuses_writes: false,
             last_id: 0,
+            last_requests: BTreeMap::new(),
         }
     }
 

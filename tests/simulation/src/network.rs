@@ -3,6 +3,7 @@
 use crate::faults::Fault;
 use crate::journal::Detail;
 use crate::kafka::wire::Call;
+use crate::mutants::Flaw;
 use crate::oracle::limits::Culprit;
 use crate::process::Exit;
 use crate::scenario::{pick, within};
@@ -36,6 +37,11 @@ impl World {
             return self.processes[process].held.push(packet);
         } else if self.processes[process].exit == Some(Exit::Killed) || connection.is_closed() {
             return;
+        } else if self.is_blocked(process, &packet) {
+            // Otherwise, the request times out.
+            return if self.random.one_in(2) {
+                connection.close()
+            };
         }
         let mut arrival = self.arrival(connection);
         match fault {
@@ -57,6 +63,12 @@ impl World {
         let (at, requests) =
             (link.request, packet.calls.into_iter().map(|call| Sent { process, call, fault }).collect());
         self.schedule(at, Event::Arrival { connection, requests });
+    }
+
+    fn is_blocked(&self, id: usize, packet: &Packet) -> bool {
+        let process = &self.processes[id];
+        process.cut_off == Some(packet.connection.side)
+            || Flaw::EndlessHold.is_active() && process.gateway.is_some() && packet.calls[0].kind() == "Route"
     }
 
     pub(crate) fn receive(&mut self, connection: Connection, requests: Vec<Sent>) {

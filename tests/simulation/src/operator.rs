@@ -2,7 +2,7 @@
 
 use verbatim_admin::migration::Phase;
 
-use crate::faults::{Mishap, Strike};
+use crate::faults::{Mishap, Signal, Strike};
 use crate::kafka::Side;
 use crate::ledger::Stage;
 use crate::oracle::{Violation, difference};
@@ -24,6 +24,8 @@ impl World {
         self.populate();
         if self.scenario.weather == Weather::Restricted {
             return self.play_restricted();
+        } else if self.scenario.is_live {
+            self.start_gateways();
         }
         self.migrate();
         if self.scenario.returns && self.can_return() {
@@ -31,8 +33,12 @@ impl World {
             self.migrate();
         }
         self.wake_all(|_| true);
-        // The coordinator ends the transactions of killed commands.
-        self.run_until(PATIENCE, |world| world.clusters.0.iter().all(|cluster| !cluster.has_transactions()));
+        if !self.scenario.is_live {
+            // The coordinator ends the transactions of killed commands.
+            self.run_until(PATIENCE, |world| {
+                world.clusters.0.iter().all(|cluster| !cluster.has_transactions())
+            });
+        }
         self.excuse_limits();
     }
 
@@ -43,6 +49,9 @@ impl World {
         (self.applications.may_move, self.applications.errands) = (false, 8);
         if matches!(weather, Weather::Failures | Weather::Storm) {
             self.failures = 1 + self.random.below(8);
+        }
+        if self.scenario.is_live {
+            self.disturb_gateways();
         }
         match weather {
             Weather::Steady => self.watch_offer(),
@@ -60,7 +69,7 @@ impl World {
 
     pub(crate) fn launch(&mut self, action: Action, timeout: Option<Ms>) -> usize {
         let id = self.start(Command { action, source: self.source, timeout });
-        self.processes[id].migration.confirm();
+        self.processes[id].confirm();
         id
     }
 
@@ -77,7 +86,7 @@ impl World {
             );
         }
         self.applications.busy_until = now() + within(&mut self.random, 0..500);
-        self.processes[id].migration.confirm();
+        self.processes[id].confirm();
     }
 
     /// Starts a command that gets a signal. Sometimes, the next one does not wait for that.
@@ -85,9 +94,19 @@ impl World {
         let action = if round > 0 && self.random.one_in(3) { Action::Abort } else { Action::Run };
         let timeout = self.random.one_in(5).then(|| within(&mut self.random, 100..5_000));
         let id = self.launch(action, timeout);
-        self.processes[id].strike = Some(Strike::new(&mut self.random, action));
+        self.processes[id].strike = Some(if self.strikes_in_switch(action) {
+            use Signal::{CutOff, Kill, Pause, Stop, Suspend};
+            let side = pick(&mut self.random, &Side::ALL);
+            Strike::in_switch(&mut self.random, &[Kill, Kill, Stop, Pause, Suspend, CutOff(side)])
+        } else {
+            Strike::new(&mut self.random, action)
+        });
         let limit = if self.random.one_in(4) { within(&mut self.random, 0..4_000) } else { PATIENCE };
         self.run_until(limit, |world| !world.processes[id].is_running());
+    }
+
+    fn strikes_in_switch(&mut self, action: Action) -> bool {
+        self.scenario.is_live && action == Action::Run && !self.random.one_in(6)
     }
 
     /// Lets an intruder come early, because no command could notice a record between its last check and its deletion or promotion.
@@ -116,7 +135,11 @@ impl World {
             self.await_all();
         }
         let id = self.launch(action, None);
-        self.processes[id].strike = Some(Strike::suspension(&mut self.random, action));
+        self.processes[id].strike = Some(if self.strikes_in_switch(action) {
+            Strike::in_switch(&mut self.random, &[Signal::Suspend])
+        } else {
+            Strike::suspension(&mut self.random, action)
+        });
         self.await_all();
         // Otherwise, the calm command would have to abort too.
         if action == Action::Abort {
@@ -138,10 +161,10 @@ impl World {
 
     pub(crate) fn await_all(&mut self) {
         let limit = PATIENCE + if self.scenario.weather == Weather::Restricted { HOUSEKEEPING } else { 0 };
-        if !self.run_until(limit, |world| !world.processes.iter().any(Process::is_running))
+        if !self.run_until(limit, |world| !world.processes.iter().any(Process::is_running_command))
             && self.journal.finding.is_none()
         {
-            let id = self.processes.iter().position(Process::is_running).unwrap();
+            let id = self.processes.iter().position(Process::is_running_command).unwrap();
             let Process { command, phase, obstacle, .. } = &self.processes[id];
             self.journal.report(
                 Violation::Hang,
@@ -153,6 +176,9 @@ impl World {
     /// Ends the faults, and completes or aborts the migration. Suspended commands sleep on.
     fn settle(&mut self) {
         (self.failures, self.applications.stragglers, self.applications.busy_until) = (0, 0, 0);
+        if self.scenario.is_live {
+            self.calm_gateways();
+        }
         self.run_until(PATIENCE, Self::is_undisturbed);
         self.await_all();
         let Some(action) = self.choose().filter(|_| self.journal.finding.is_none()) else { return };
@@ -183,7 +209,7 @@ impl World {
             }
         }
         self.judge_rest();
-        self.use_target();
+        if self.scenario.is_live { self.check_clients() } else { self.use_target() }
     }
 
     /// Returns the command that must succeed. First deletes the copies that only the operator can give up.
@@ -209,6 +235,10 @@ impl World {
     }
 
     fn has_late_changes(&self) -> bool {
+        if self.scenario.is_live {
+            return self.has_stranded_requests();
+        }
+
         self.ledgers.values().any(|ledger| ledger.promotion.is_some_and(|last| ledger.changed >= last.look))
     }
 
@@ -261,5 +291,8 @@ impl World {
         self.launch(action, None);
         self.await_all();
         self.judge_rest();
+        if self.scenario.is_live {
+            self.check_clients();
+        }
     }
 }

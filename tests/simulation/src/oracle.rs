@@ -54,6 +54,18 @@ pub(crate) enum Violation {
     /// A command has failed although its checks have passed, or it was refused and has changed something.
     FalseApproval,
     LateRefusal,
+    /// A gateway has changed the target before the promotion, or acknowledged a change of the source after it.
+    EarlyWrite,
+    LateWrite,
+    /// The acknowledged records of a client are lost, repeated or reordered.
+    WrongRecords,
+    /// A route or a gateway leads to the cluster that does not have the topics.
+    WrongEra,
+    /// A producer has got a wrong sequence number, or a member a wrong assignment.
+    WrongHandover,
+    ClientError,
+    /// An undisturbed gateway has held its clients beyond the limit.
+    LongHold,
     /// The run has panicked, or its time has stood still.
     Crash,
 }

@@ -1,4 +1,4 @@
-//! One command, with a runtime and a clock of its own.
+//! One command or gateway, with a runtime and a clock of its own.
 
 use std::future::poll_fn;
 use std::ops::Range;
@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, advance, timeout};
 use verbatim_admin::connect::{self, Bootstrap};
-use verbatim_admin::migration::{Migration, MigrationConfig, Phase, Status};
+use verbatim_admin::migration::{LiveOptions, Migration, MigrationConfig, Phase, Status};
 use verbatim_mirror::direct::DirectConfig;
 use verbatim_mirror::mirror::MirrorConfig;
 use verbatim_net::client::Security;
@@ -18,6 +18,7 @@ use verbatim_net::client::Security;
 use crate::applications::{GROUP, TOPICS};
 use crate::faults::Strike;
 use crate::kafka::{FIRST_PORT, Side};
+use crate::live::gateway::Gateway;
 use crate::scenario::{Scenario, Weather};
 use crate::sockets::{self, Packet};
 use crate::system::{Ms, now, set_now};
@@ -29,6 +30,8 @@ const LOOK: Ms = 400;
 pub(crate) enum Action {
     Run,
     Abort,
+    /// Runs the gateway with this number.
+    Gateway(usize),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -48,7 +51,10 @@ pub(crate) enum Exit {
 
 pub(crate) struct Process {
     pub(crate) command: Command,
-    pub(crate) migration: Arc<Migration>,
+    migration: Option<Arc<Migration>>,
+    pub(crate) gateway: Option<Gateway>,
+    /// The cluster that its requests do not reach.
+    pub(crate) cut_off: Option<Side>,
     pub(crate) phase: Phase,
     pub(crate) obstacle: Option<String>,
     pub(crate) started: Ms,
@@ -70,7 +76,7 @@ pub(crate) struct Process {
     pub(crate) stray_configs: Vec<Range<Ms>>,
     /// The times in which a fault has held it up.
     pub(crate) delays: Vec<Range<Ms>>,
-    status: watch::Receiver<Status>,
+    status: Option<watch::Receiver<Status>>,
     result: oneshot::Receiver<Exit>,
     runtime: Option<Runtime>,
 }
@@ -86,17 +92,28 @@ impl Process {
             .on_thread_start(|| panic!("a blocking task would leave the simulation"))
             .build()
             .unwrap();
-        let migration = runtime.block_on(async { Arc::new(Migration::new(config(scenario, command))) });
-        let ((sender, result), running) = (oneshot::channel(), Arc::clone(&migration));
+        let (migration, gateway) = runtime.block_on(async {
+            match command.action {
+                Action::Gateway(number) => (None, Some(Gateway::start(number))),
+                _ => (Some(Arc::new(Migration::new(config(scenario, command)))), None),
+            }
+        });
+        let (sender, result) = oneshot::channel();
         let approval = Arc::default();
         let asked = (scenario.weather == Weather::Restricted).then(|| Arc::clone(&approval));
-        runtime.spawn(async move { sender.send(execute(&running, command.action, asked.as_deref()).await) });
+        if let Some(running) = migration.clone() {
+            runtime
+                .spawn(async move { sender.send(execute(&running, command.action, asked.as_deref()).await) });
+        }
         let (obstacle, planned, exit, strike, is_paused, held, delays) = Default::default();
-        let (status, phase, runtime) = (migration.status(), Phase::Checking, Some(runtime));
+        let (status, phase, runtime) =
+            (migration.as_deref().map(Migration::status), Phase::Checking, Some(runtime));
         Self {
             started: clock,
             command,
             migration,
+            gateway,
+            cut_off: None,
             phase,
             obstacle,
             planned,
@@ -120,6 +137,24 @@ impl Process {
         self.exit.is_none() && !self.is_paused
     }
 
+    pub(crate) const fn is_running_command(&self) -> bool {
+        self.is_running() && self.gateway.is_none()
+    }
+
+    pub(crate) fn confirm(&self) {
+        self.migration.iter().for_each(|migration| migration.confirm());
+    }
+
+    pub(crate) fn stop(&self) {
+        self.migration.iter().for_each(|migration| migration.stop());
+    }
+
+    /// Returns the time since a fault has last held it up.
+    pub(crate) fn undisturbed_for(&self) -> Ms {
+        let since = self.delays.iter().map(|delay| delay.end).max().unwrap_or(self.started);
+        if self.is_running() { now() - since } else { 0 }
+    }
+
     /// Runs until it writes a request, or until this time.
     pub(crate) fn step(&mut self, until: Ms) -> Vec<Packet> {
         let outside = now();
@@ -137,7 +172,7 @@ impl Process {
 
     /// Returns true if the phase or the obstacle has changed.
     pub(crate) fn read_status(&mut self) -> bool {
-        let status = self.status.borrow();
+        let Some(status) = self.status.as_ref().map(watch::Receiver::borrow) else { return false };
         let has_changed = (status.phase, &status.obstacle) != (self.phase, &self.obstacle);
         if has_changed {
             (self.phase, self.obstacle) = (status.phase, status.obstacle.clone());
@@ -174,7 +209,7 @@ async fn execute(migration: &Migration, action: Action, approval: Option<&OnceLo
             }
             migration.run(plan).await
         }
-        Action::Abort => migration.abort().await,
+        _ => migration.abort().await,
     };
     match result {
         Ok(report) if report.problems.is_empty() => Exit::Success,
@@ -183,11 +218,12 @@ async fn execute(migration: &Migration, action: Action, approval: Option<&OnceLo
     }
 }
 
+pub(crate) fn bootstrap(side: Side) -> Bootstrap {
+    Bootstrap::new(format!("{}:{FIRST_PORT}", side.host()), Security::default(), connect::Side::CLUSTER)
+}
+
 fn config(scenario: &Scenario, command: Command) -> MigrationConfig {
-    let [old, new] = Side::ALL.map(|side| {
-        Bootstrap::new(format!("{}:{FIRST_PORT}", side.host()), Security::default(), connect::Side::CLUSTER)
-            .cluster()
-    });
+    let [old, new] = Side::ALL.map(|side| bootstrap(side).cluster());
     let mut mirror = MirrorConfig::new(old, new);
     mirror.topics = vec![Regex::new(&TOPICS.join("|")).unwrap()];
     mirror.groups = vec![Regex::new(GROUP).unwrap()];
@@ -196,6 +232,9 @@ fn config(scenario: &Scenario, command: Command) -> MigrationConfig {
     let mut config = MigrationConfig::new(mirror);
     (config.is_back, config.fences) = (command.source == Side::New, scenario.fences);
     (config.quiet, config.timeout) = (Some(duration(scenario.quiet)), command.timeout.map(duration));
+    if scenario.is_live {
+        (config.live, config.quiet) = (Some(LiveOptions::default()), None);
+    }
     config
 }
 

@@ -8,9 +8,9 @@ use std::sync::Mutex;
 use std::thread;
 
 use rustix::process::{Resource, Rlimit, setrlimit};
-use verbatim_mirror::mutant::Mutant;
 
 use crate::journal::{Finding, Journal};
+use crate::mutants::Mutant;
 use crate::oracle::Violation;
 use crate::world::World;
 use crate::{sockets, system};
@@ -60,11 +60,8 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>) -> Journal {
         .args(["--exact", TEST, "--nocapture", "--test-threads=1"])
         .env(CHILD, seed.to_string())
         .env_remove(MUTANT);
-    let output = child
-        .envs(mutant.map(|mutant| (MUTANT, format!("{mutant:?}"))))
-        .stderr(Stdio::inherit())
-        .output()
-        .unwrap();
+    let output =
+        child.envs(mutant.map(|mutant| (MUTANT, mutant.name()))).stderr(Stdio::inherit()).output().unwrap();
     match String::from_utf8_lossy(&output.stdout).split_once(JOURNAL) {
         Some((_, journal)) => serde_json::from_str(journal.lines().next().unwrap()).unwrap(),
         None => crashed(output.status.to_string()),
@@ -93,8 +90,10 @@ pub(crate) fn given_seeds(first: u64, count: u64) -> Range<u64> {
 
 pub(crate) fn given_mutant() -> Option<Mutant> {
     let name = env::var(MUTANT).ok()?;
-    let found = Mutant::ALL.into_iter().find(|mutant| format!("{mutant:?}") == name);
-    Some(found.unwrap_or_else(|| panic!("{MUTANT} must be one of {:?}", Mutant::ALL)))
+    let found = Mutant::all().find(|mutant| mutant.name() == name);
+    Some(found.unwrap_or_else(|| {
+        panic!("{MUTANT} must be one of {:?}", Vec::from_iter(Mutant::all().map(Mutant::name)))
+    }))
 }
 
 pub(crate) fn replay(seed: u64) -> String {

@@ -7,10 +7,13 @@ use crate::system::Ms;
 
 /// The first seed with [`Weather::Restricted`].
 pub(crate) const RESTRICTED_FROM: u64 = 1_000_000;
+/// The first seed with gateways.
+pub(crate) const LIVE_FROM: u64 = 2_000_000;
 
 #[derive(Debug)]
 pub(crate) struct Scenario {
     pub(crate) weather: Weather,
+    pub(crate) is_live: bool,
     pub(crate) setups: Both<Setup>,
     pub(crate) fences: bool,
     pub(crate) copies_acls: bool,
@@ -42,11 +45,13 @@ pub(crate) enum Weather {
     Intrusion,
     /// No faults, but a target with restrictions, and unusual topics and groups.
     Restricted,
+    /// A gateway is suspended with a write of a client, until the other one has switched.
+    Stranding,
 }
 
 impl Scenario {
     pub(crate) fn new(seed: u64, random: &mut Random) -> Self {
-        use Weather::{Failures, Fair, Intrusion, Overtaking, Signals, Steady, Storm};
+        use Weather::{Failures, Fair, Intrusion, Overtaking, Signals, Steady, Storm, Stranding};
         let weather = pick(
             random,
             &[
@@ -54,11 +59,17 @@ impl Scenario {
                 Overtaking, Overtaking,
             ],
         );
-        let weather = if seed < RESTRICTED_FROM { weather } else { Weather::Restricted };
+        let is_live = seed >= LIVE_FROM;
+        let weather = match weather {
+            Steady if is_live => Fair,
+            Intrusion if is_live => Stranding,
+            _ if (RESTRICTED_FROM..LIVE_FROM).contains(&seed) => Weather::Restricted,
+            _ => weather,
+        };
         let has_authorizer = !random.one_in(5);
         let setups = Side::ALL.map(|_| Setup {
             brokers: pick(random, &[1, 2, 3]),
-            has_topic_ids: !random.one_in(4),
+            has_topic_ids: !random.one_in(4) || is_live,
             allows_markers: !random.one_in(4),
             has_authorizer,
             is_super_user: random.one_in(2),
@@ -66,6 +77,7 @@ impl Scenario {
         });
         Self {
             weather,
+            is_live,
             setups: Both(setups),
             fences: has_authorizer && !random.one_in(3),
             copies_acls: has_authorizer && random.one_in(2),

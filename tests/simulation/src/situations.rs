@@ -108,7 +108,7 @@ impl World {
                 let id = self.start(Command { action: Action::Run, source: Side::Old, timeout: None });
                 let limit = within(&mut self.random, 500..5_000);
                 self.run_until(limit, |world| world.processes[id].phase == Phase::Waiting);
-                self.processes[id].migration.stop();
+                self.processes[id].stop();
                 self.await_all();
             }
             Situation::EarlyConsumer => {

@@ -48,17 +48,21 @@ pub(crate) fn install() {
     verbatim_net::client::dial_with(|address| {
         let (host, port) = address.split_once(':').unwrap();
         let side = Side::ALL.into_iter().find(|side| side.host() == host).unwrap();
-        if is_down(side) {
-            return Err(io::ErrorKind::ConnectionRefused.into());
-        }
-        let (sending, received, reader, is_closed) = Default::default();
-        let id = SOCKETS.with_borrow_mut(|sockets| {
-            sockets.all.push(Socket { side, sending, received, reader, is_closed });
-            sockets.all.len() - 1
-        });
-        let connection = Connection { id, side, node: port.parse::<i32>().unwrap() - FIRST_PORT };
+        let connection = dial(side, port.parse::<i32>().unwrap() - FIRST_PORT)?;
         Ok((Box::new(connection), Box::new(connection)))
     });
+}
+
+pub(crate) fn dial(side: Side, node: i32) -> io::Result<Connection> {
+    if is_down(side) {
+        return Err(io::ErrorKind::ConnectionRefused.into());
+    }
+    let (sending, received, reader, is_closed) = Default::default();
+    let id = SOCKETS.with_borrow_mut(|sockets| {
+        sockets.all.push(Socket { side, sending, received, reader, is_closed });
+        sockets.all.len() - 1
+    });
+    Ok(Connection { id, side, node })
 }
 
 pub(crate) fn is_down(side: Side) -> bool {

@@ -10,9 +10,10 @@ use crate::applications::Applications;
 use crate::journal::Journal;
 use crate::kafka::{Both, Cluster, Side};
 use crate::ledger::Ledger;
+use crate::live::Live;
 use crate::network::{Link, Sent};
 use crate::oracle::limits::Culprit;
-use crate::process::{Command, Exit, Process};
+use crate::process::{Action, Command, Exit, Process};
 use crate::scenario::Scenario;
 use crate::sockets::{self, Connection, Packet};
 use crate::system::{Ms, now, set_now};
@@ -28,6 +29,7 @@ pub(crate) struct World {
     pub(crate) processes: Vec<Process>,
     pub(crate) links: BTreeMap<Connection, Link>,
     pub(crate) applications: Applications,
+    pub(crate) live: Live,
     pub(crate) ledgers: BTreeMap<String, Ledger>,
     pub(crate) outages: Both<Vec<Range<Ms>>>,
     /// The cluster that the operator wants to leave.
@@ -47,6 +49,8 @@ pub(crate) enum Event {
     Response { connection: Connection, frame: Bytes },
     Wake { process: usize },
     Recovery(Side),
+    Restart { gateway: usize },
+    Reconnection { process: usize },
 }
 
 impl World {
@@ -72,6 +76,7 @@ impl World {
             failures,
             waiting,
             culprit: None,
+            live: Live::default(),
             events,
         }
     }
@@ -95,9 +100,14 @@ impl World {
     pub(crate) fn end(&mut self, id: usize, exit: Exit) {
         let action = self.processes[id].command.action;
         self.journal.note(format_args!("p{id} ends: {exit:?}"));
-        self.journal.count(format!("{action:?}: {}", format!("{exit:?}").split('(').next().unwrap()));
+        if self.processes[id].gateway.is_none() {
+            self.journal.count(format!("{action:?}: {}", format!("{exit:?}").split('(').next().unwrap()));
+        }
         self.processes[id].end(exit);
-        self.judge_exit(id);
+        match action {
+            Action::Gateway(number) => self.restart_gateway(number),
+            _ => self.judge_exit(id),
+        }
     }
 
     pub(crate) fn pass(&mut self, time: Ms) {
@@ -150,7 +160,11 @@ impl World {
         match event {
             Event::Tick => {
                 self.schedule(now() + TICK, Event::Tick);
-                self.run_applications();
+                if self.scenario.is_live {
+                    self.run_clients();
+                } else {
+                    self.run_applications();
+                }
                 for side in Side::ALL {
                     self.clusters[side].expire();
                     self.judge_changes(side, None);
@@ -161,6 +175,8 @@ impl World {
             Event::Arrival { connection, requests } => self.receive(connection, requests),
             Event::Response { connection, frame } => connection.deliver(&frame),
             Event::Wake { process } => self.wake(process),
+            Event::Restart { gateway } => self.start_gateway(gateway),
+            Event::Reconnection { process } => self.processes[process].cut_off = None,
             Event::Recovery(side) => {
                 self.journal.note(format_args!("{} is back", side.host()));
                 sockets::set_down(side, false);

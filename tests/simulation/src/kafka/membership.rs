@@ -9,7 +9,7 @@ use verbatim_protocol::messages::{JoinGroupRequest, JoinGroupResponse, SyncGroup
 use verbatim_protocol::protocol::StrBytes;
 
 use super::offsets::Committed;
-use super::{Partition, message, require};
+use super::{Partition, message, require, text};
 use crate::system::{Ms, now};
 
 #[derive(Default)]
@@ -49,6 +49,25 @@ pub(super) struct Member {
 }
 
 impl Group {
+    /// Adds members whose subscriptions and assignments are their ids.
+    pub(crate) fn populate(&mut self, ids: &[&'static str], generation: i32, session_timeout: Ms) {
+        (self.protocol, self.generation) = ("range".into(), generation);
+        self.members.extend(ids.iter().map(|&id| Member {
+            id: text(id),
+            metadata: id.into(),
+            assignment: id.into(),
+            session_timeout,
+            ..Member::default()
+        }));
+    }
+
+    pub(crate) fn assignments(&self) -> BTreeMap<String, String> {
+        self.members
+            .iter()
+            .map(|one| (one.id.to_string(), String::from_utf8_lossy(&one.assignment).into_owned()))
+            .collect()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.members.is_empty() && !self.has_consumer
     }

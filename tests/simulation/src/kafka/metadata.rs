@@ -13,9 +13,10 @@ use verbatim_protocol::messages::{
     ApiVersionsResponse, DescribeClusterResponse, DescribeLogDirsResponse, FindCoordinatorRequest,
     FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
+use verbatim_protocol::shape::transactions::{ADD_PARTITIONS_TO_TXN, DESCRIBE_TRANSACTIONS, END_TXN};
 use verbatim_protocol::{ApiKey, ErrorCode, response};
 
-use super::wire::{ADD_PARTITIONS_TO_TXN, END_TXN, TRANSACTIONS_VERSION};
+use super::wire::TRANSACTIONS_VERSION;
 use super::{Cluster, FIRST_PORT, Operation, message, text};
 
 /// The bits of all operations.
@@ -38,6 +39,7 @@ impl Cluster {
                 _ => api.max_version,
             };
         }
+        response.api_keys.push(message!(ApiVersion { api_key: DESCRIBE_TRANSACTIONS }));
         response.api_keys.extend(
             [ADD_PARTITIONS_TO_TXN, END_TXN]
                 .map(|key| message!(ApiVersion { api_key: key, max_version: TRANSACTIONS_VERSION })),

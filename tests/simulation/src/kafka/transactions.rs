@@ -6,17 +6,22 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::add_partitions_to_txn_response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnTopicResult,
 };
+use verbatim_protocol::messages::describe_transactions_response::TransactionState;
 use verbatim_protocol::messages::{
-    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, EndTxnRequest, EndTxnResponse,
-    InitProducerIdRequest, InitProducerIdResponse,
+    AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, DescribeTransactionsRequest,
+    DescribeTransactionsResponse, EndTxnRequest, EndTxnResponse, InitProducerIdRequest,
+    InitProducerIdResponse,
 };
+use verbatim_switch::Identity;
 
-use super::log::Marker;
+use super::clients::TRANSACTIONAL_ID;
+use super::log::{Author, Marker};
 use super::{Cluster, Context, Operation, Partition, Restriction, code, message, require};
 use crate::system::{Ms, now};
 
 /// The time in which the coordinator completes a transaction.
 const COMPLETION: Ms = 20;
+const TRANSACTIONAL_ID_NOT_FOUND: i16 = 105;
 
 /// The state of a transactional id.
 #[derive(Default)]
@@ -25,9 +30,22 @@ pub(super) struct Transactor {
     epoch: i16,
     timeout: Ms,
     begun: Option<Ms>,
+    /// The result of the last transaction of a client in this epoch.
+    has_committed: Option<bool>,
     partitions: BTreeSet<Partition>,
     /// The markers of a commit that is not recorded as complete, with their time.
     unconfirmed: Vec<(Partition, Marker, Ms)>,
+}
+
+impl Transactor {
+    const fn state(&self) -> &'static str {
+        match self.has_committed {
+            _ if self.begun.is_some() => "Ongoing",
+            Some(true) => "CompleteCommit",
+            Some(false) => "CompleteAbort",
+            None => "Empty",
+        }
+    }
 }
 
 impl Cluster {
@@ -45,16 +63,66 @@ impl Cluster {
         if let Err(error) = allowed.and(self.check_coordinator(context)) {
             return message!(InitProducerIdResponse { error_code: error.number() });
         }
-        let new = Transactor {
-            producer,
-            epoch: -1,
-            timeout: request.transaction_timeout_ms.into(),
-            ..Transactor::default()
-        };
-        self.transactors.entry(id.to_string()).or_insert(new);
+        let Identity { id, epoch } =
+            self.init_transactor(id, producer, request.transaction_timeout_ms.into());
+        message!(InitProducerIdResponse { producer_id: id.into(), producer_epoch: epoch })
+    }
+
+    pub(super) fn init_transactor(&mut self, id: &str, producer: i64, timeout: Ms) -> Identity {
+        let new = Transactor { producer, epoch: -1, timeout, ..Transactor::default() };
+        self.transactors.entry(id.to_owned()).or_insert(new).has_committed = None;
         self.fence_transactor(id);
-        let Transactor { producer, epoch, .. } = self.transactors[id.as_str()];
-        message!(InitProducerIdResponse { producer_id: producer.into(), producer_epoch: epoch })
+        let Transactor { producer, epoch, .. } = self.transactors[id];
+        Identity { id: producer, epoch }
+    }
+
+    pub(super) fn describe_transactions(
+        &self,
+        context: Context,
+        request: &DescribeTransactionsRequest,
+    ) -> DescribeTransactionsResponse {
+        let states = request.transactional_ids.iter().map(|id| {
+            let state = match (self.check_coordinator(context), self.transactors.get(id.as_str())) {
+                (Err(error), _) => message!(TransactionState { error_code: error.number() }),
+                (_, None) => message!(TransactionState { error_code: TRANSACTIONAL_ID_NOT_FOUND }),
+                (_, Some(one)) => message!(TransactionState {
+                    transaction_state: one.state().into(),
+                    transaction_timeout_ms: one.timeout.try_into().unwrap(),
+                    producer_id: one.producer.into(),
+                    producer_epoch: one.epoch
+                }),
+            };
+            state.with_transactional_id(id.clone())
+        });
+        message!(DescribeTransactionsResponse { transaction_states: states.collect() })
+    }
+
+    pub(super) fn add_for_client(
+        &mut self,
+        producer: Identity,
+        partition: &Partition,
+    ) -> Result<(), ErrorCode> {
+        let transactor = self.client(producer)?;
+        transactor.begun.get_or_insert(now());
+        transactor.partitions.insert(partition.clone());
+        Ok(())
+    }
+
+    pub(super) fn end_for_client(&mut self, producer: Identity, commits: bool) -> Result<(), ErrorCode> {
+        let transactor = self.client(producer)?;
+        require(
+            transactor.begun.is_some() || transactor.has_committed == Some(commits),
+            ErrorCode::InvalidTxnState,
+        )?;
+        transactor.has_committed = Some(commits);
+        self.end_transaction(TRANSACTIONAL_ID, commits);
+        Ok(())
+    }
+
+    fn client(&mut self, producer: Identity) -> Result<&mut Transactor, ErrorCode> {
+        let known = self.transactors.get_mut(TRANSACTIONAL_ID).filter(|one| one.producer == producer.id);
+        let transactor = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        require(transactor.epoch == producer.epoch, ErrorCode::InvalidProducerEpoch).map(|()| transactor)
     }
 
     pub(super) fn add_partitions_to_txn(
@@ -147,12 +215,18 @@ impl Cluster {
         transactor.unconfirmed = transactor
             .partitions
             .iter()
-            .filter(|_| commits)
+            .filter(|_| commits && id != TRANSACTIONAL_ID)
             .map(|one| (one.clone(), marker, now()))
             .collect();
         for partition in std::mem::take(&mut transactor.partitions) {
             // The topic may have been deleted.
-            let _ = self.mark(partition, marker);
+            let _ = match id {
+                TRANSACTIONAL_ID => self
+                    .log(&partition.topic, partition.index)
+                    .and_then(|log| log.mark(marker, Author::Application))
+                    .map(drop),
+                _ => self.mark(partition, marker),
+            };
         }
     }
 }

@@ -2,19 +2,18 @@
 
 use bytes::{BufMut as _, Bytes};
 use verbatim_protocol::messages::{
-    AddPartitionsToTxnRequest, DescribeClientQuotasResponse, DescribeUserScramCredentialsResponse,
-    EndTxnRequest, RequestHeader, SaslHandshakeResponse,
+    AddPartitionsToTxnRequest, DescribeClientQuotasResponse, DescribeTransactionsRequest,
+    DescribeUserScramCredentialsResponse, EndTxnRequest, RequestHeader, SaslHandshakeResponse,
 };
 use verbatim_protocol::protocol::{Decodable, Encodable};
 use verbatim_protocol::shape::Limits;
+use verbatim_protocol::shape::transactions::{ADD_PARTITIONS_TO_TXN, DESCRIBE_TRANSACTIONS, END_TXN};
 use verbatim_protocol::{ApiKey, ErrorCode, Request, Response, request, response};
 
-use super::{Cluster, Context, log};
+use super::{Cluster, Context, clients, log};
 use crate::system::{Ms, now};
 
-/// The APIs that [`Request`] lacks.
-pub(super) const ADD_PARTITIONS_TO_TXN: i16 = 24;
-pub(super) const END_TXN: i16 = 26;
+/// The version of AddPartitionsToTxn and EndTxn, which [`Request`] lacks.
 pub(super) const TRANSACTIONS_VERSION: i16 = 3;
 
 /// A request on its way to its response.
@@ -29,6 +28,8 @@ enum Body {
     Listed(Box<Request>),
     AddPartitionsToTxn(AddPartitionsToTxnRequest),
     EndTxn(EndTxnRequest),
+    DescribeTransactions(DescribeTransactionsRequest),
+    Client(clients::Request),
 }
 
 impl Call {
@@ -37,14 +38,19 @@ impl Call {
             Ok(request::Decoded { head, request }) => {
                 (head.version, head.correlation_id, Body::Listed(request.into()))
             }
+            Err(_) if frame.starts_with(b"{") => (0, 0, Body::Client(serde_json::from_slice(frame).unwrap())),
             Err(error) => {
-                let (rest, version) = (&mut frame.clone(), TRANSACTIONS_VERSION);
+                let rest = &mut frame.clone();
                 let header = RequestHeader::decode(rest, 2).unwrap();
+                let version = header.request_api_version;
                 let body = match header.request_api_key {
                     ADD_PARTITIONS_TO_TXN => {
                         Body::AddPartitionsToTxn(Decodable::decode(rest, version).unwrap())
                     }
                     END_TXN => Body::EndTxn(Decodable::decode(rest, version).unwrap()),
+                    DESCRIBE_TRANSACTIONS => {
+                        Body::DescribeTransactions(Decodable::decode(rest, version).unwrap())
+                    }
                     _ => panic!("{error}"),
                 };
                 (version, header.correlation_id, body)
@@ -58,12 +64,20 @@ impl Call {
             Body::Listed(request) => request.key().name(),
             Body::AddPartitionsToTxn(_) => "AddPartitionsToTxn",
             Body::EndTxn(_) => "EndTxn",
+            Body::DescribeTransactions(_) => "DescribeTransactions",
+            Body::Client(clients::Request {
+                role: clients::Role::Idempotent,
+                body: clients::Body::Write { .. },
+                ..
+            }) => "IdempotentWrite",
+            Body::Client(_) => "Client",
         }
     }
 
-    /// Returns its name, except for writes to the state topic, which are `Proposal` or `State`.
+    /// Returns its name, except for writes to Verbatim's topics, which are `Route`, `Proposal` or `State`.
     pub(crate) fn kind(&self) -> &'static str {
         match self.keys() {
+            keys if keys.iter().any(|key| key.starts_with("switch/route/")) => "Route",
             keys if keys.iter().any(|key| key.ends_with("/claim")) => "Proposal",
             keys if keys.iter().any(|key| key.contains('/')) => "State",
             _ => self.name(),
@@ -81,7 +95,9 @@ impl Call {
 
     /// Returns true if it is meant to change the cluster, and not only to test a permission.
     pub(crate) fn is_change(&self) -> bool {
-        let Body::Listed(request) = &self.body else { return true };
+        let Body::Listed(request) = &self.body else {
+            return !matches!(self.body, Body::DescribeTransactions(_));
+        };
         match &**request {
             Request::CreateTopics(request) => !request.validate_only,
             Request::CreatePartitions(request) => !request.validate_only,
@@ -130,6 +146,8 @@ impl Cluster {
             }
             Body::AddPartitionsToTxn(request) => frame(call, &self.add_partitions_to_txn(context, request)),
             Body::EndTxn(request) => frame(call, &self.end_txn(context, request)),
+            Body::DescribeTransactions(request) => frame(call, &self.describe_transactions(context, request)),
+            Body::Client(request) => serde_json::to_vec(&self.serve_client(request)).unwrap().into(),
         })
     }
 

@@ -1,7 +1,7 @@
 //! Judges the changes that cannot be taken back, at the moment at which they happen.
 
 use serde_json::Value;
-use verbatim_protocol::names::STATE_TOPIC;
+use verbatim_protocol::names::{GATEWAYS_TOPIC, STATE_TOPIC};
 
 use super::{Violation, difference};
 use crate::kafka::log::Record;
@@ -23,6 +23,10 @@ impl World {
                 side.host()
             );
             match change {
+                Change::Client(request) => self.judge_effect(side, process.unwrap(), &request),
+                Change::Records { partition, records } if partition.topic == GATEWAYS_TOPIC => {
+                    records.into_iter().for_each(|record| self.judge_route(side, process.unwrap(), record));
+                }
                 Change::Records { partition, records } if partition.topic == STATE_TOPIC => {
                     for record in records {
                         let verb = if record.value.is_some() { "stores" } else { "removes" };
@@ -140,7 +144,7 @@ impl World {
         if ledger
             .promotion
             .replace(Promotion { at: now(), look })
-            .is_some_and(|last| Some(last.at) > process.planned)
+            .is_some_and(|last| Some(last.at) > process.planned && process.gateway.is_none())
         {
             self.journal.report(Violation::StalePromotion, format!("p{id} promotes {name} again"));
         }
@@ -178,7 +182,7 @@ impl World {
             silent = silent.max(outage.end);
         }
         longest = longest.max(now() - silent);
-        if longest < self.scenario.quiet {
+        if longest < self.scenario.quiet && !self.scenario.is_live {
             self.journal
                 .report(Violation::NotQuiet, format!("p{id} promotes {name} after {longest} ms of silence"));
         }

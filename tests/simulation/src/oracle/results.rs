@@ -54,6 +54,9 @@ impl World {
                 self.journal.report(Violation::FalseSuccess, format!("p{id} succeeds, but {text}"));
             }
         }
+        if self.scenario.is_live {
+            self.judge_arrival(id);
+        }
     }
 
     fn missing(&self, name: &str, look: Ms) -> Option<String> {
