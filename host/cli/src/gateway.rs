@@ -69,7 +69,7 @@ async fn check(config: &Config, output: Output) -> anyhow::Result<()> {
     if let Some(target) = &config.target {
         reach(&target.own, options::target_side()).await?;
     }
-    let text = "the options are valid, and the gateway can log in; nothing was changed";
+    let text = "the options are valid, and the gateway can log in; the logins of clients were not tried; nothing was changed";
     output.write("checked", &serde_json::json!({ "started": false }), || text.to_owned())
 }
 

@@ -154,6 +154,13 @@ impl Brokers {
         Some(Broker { id, address: state.nodes.get(&(role, id))?.address.clone() })
     }
 
+    /// Returns the ids that a cluster has never named, with the ports that clients are told.
+    pub(crate) fn absent_from(&self, role: Role) -> BTreeMap<i32, u16> {
+        let state = self.state();
+        let absent = state.slots.iter().filter(|(_, id)| !state.nodes.contains_key(&(role, **id)));
+        absent.filter_map(|(slot, id)| Some((*id, self.shifted(*state.ports.get(slot)?)?))).collect()
+    }
+
     /// Returns the running brokers, each time with another one first.
     pub(crate) fn in_turn(&self, role: Role) -> Vec<Broker> {
         let state = &mut *self.state();

@@ -110,6 +110,11 @@ impl Logins {
         let _file = tracing::warn_span!("read", file = %shown).entered();
         match Security::read(file) {
             Ok(security) if security.protocol() == expected => Ok(security),
+            Ok(security) if expected == "PLAINTEXT" => Err(format!(
+                "{shown} has security.protocol={}: give the gateway its own properties with the same in --{}command-config",
+                security.protocol(),
+                self.options
+            )),
             Ok(_) => Err(format!(
                 "{shown}: security.protocol must be {expected}, as in --{}command-config",
                 self.options
@@ -129,7 +134,8 @@ impl Logins {
         }
     }
 
-    pub(crate) fn names(&self) -> Vec<String> {
+    /// Returns the users with a file.
+    pub fn names(&self) -> Vec<String> {
         self.all().keys().cloned().collect()
     }
 

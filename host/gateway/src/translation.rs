@@ -1,5 +1,6 @@
 //! Lets running clients go on at another cluster with the ids and epochs that they know. To them, all leaders and coordinators have moved.
 
+pub(crate) mod brokers;
 pub(crate) mod logs;
 mod members;
 pub(crate) mod offers;

@@ -25,6 +25,7 @@ use crate::report::Report;
 use crate::route::{Route, Stage};
 use crate::site::Site;
 use crate::survey::{Scope, Survey};
+use crate::usage::Resource;
 use crate::{lock, named, settlement};
 
 const PAUSE: Duration = Duration::from_millis(200);
@@ -108,6 +109,17 @@ impl CutOver {
                 sleep(PAUSE).await;
             }
         })
+    }
+
+    /// Returns the topics whose clients wait at running gateways for a switch to the target.
+    pub async fn awaiting_switch(&self) -> anyhow::Result<BTreeSet<String>> {
+        let (route, target) = (self.source.read_route().await?, self.target.id().await?);
+        let waits = |report: &Report| {
+            report.is_recent()
+                && report.checked.as_ref().is_some_and(|checked| checked.target.as_ref() == Some(target))
+        };
+        let is_awaited = route.stage != Stage::Left && self.reports(&route)?.iter().any(waits);
+        Ok(self.source.used(Resource::Topic).into_keys().filter(|_| is_awaited).collect())
     }
 
     async fn examine(&self, route: &Route, reports: &[Report], scope: &Scope) -> anyhow::Result<Findings> {

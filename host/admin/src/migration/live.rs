@@ -6,6 +6,7 @@ use verbatim_mirror::selection::Selection;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_switch::{Client, CutOver, Scope};
 
+use super::clusters::named;
 use super::config::{LiveOptions, MigrationConfig};
 use super::plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan};
 use super::report::Report;
@@ -25,6 +26,16 @@ pub(super) async fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Pl
     let pending = BTreeSet::from_iter(plan.pending().into_iter().map(str::to_owned));
     let Some(options) = config.live else {
         if roles.unselected.contains(GATEWAYS_TOPIC) && !pending.is_empty() && !config.is_standby {
+            let gateways =
+                CutOver::new(&config.mirror.source, &config.mirror.target, LiveOptions::default().hold);
+            // Without --live, this user needs no permission for their topic.
+            let used = Vec::from_iter(&gateways.awaiting_switch().await.unwrap_or_default() & &pending);
+            anyhow::ensure!(
+                used.is_empty(),
+                "the clients of gateways would go on using {} at {}; add --direct --live, or stop the gateways",
+                named(&used),
+                plan.source
+            );
             plan.warn(format!("without --live, any gateways of {} go on forwarding to it", plan.source));
         }
         return Ok(());
@@ -50,6 +61,9 @@ pub(super) async fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Pl
     plan.waits_for.extend(found.waits);
     plan.cut_over = Some(cut_over);
     if !scope.topics.is_empty() {
+        if !config.mirror.acls && !config.is_back && !config.mirror.target.client.security.is_anonymous() {
+            plan.notes.push(format!("warning: the cut-over is refused if the clients lack permissions at {} by then; --acls copies them", plan.target));
+        }
         let text = format!(
             "hold the clients of the gateways for up to {:?}, switch them, and remove their members from the groups",
             options.hold

@@ -120,6 +120,16 @@ impl GatewayOptions {
         let cluster = access(cluster, &self.logins, "")?;
         let target =
             self.target(&cluster.own)?.map(|own| access(own, &self.target_logins, "target-")).transpose()?;
+        if let Some(theirs) =
+            target.as_ref().filter(|_| self.target_logins.is_some()).map(|target| target.logins.names())
+        {
+            for name in cluster.logins.names().iter().filter(|name| !theirs.contains(name)) {
+                tracing::warn!(
+                    user = name,
+                    "the folder --target-logins has no file NAME.properties for this user"
+                );
+            }
+        }
         Ok(Config {
             cluster,
             target,

@@ -10,7 +10,7 @@ use verbatim_net::Reader;
 use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Responses};
 use verbatim_protocol::frame::LENGTH_BYTES;
 use verbatim_protocol::messages::{
-    DescribeConfigsRequest, DescribeQuorumRequest, FetchRequest, ProduceRequest,
+    DescribeConfigsRequest, DescribeQuorumRequest, FetchRequest, MetadataRequest, ProduceRequest,
 };
 use verbatim_protocol::protocol::Encodable;
 use verbatim_protocol::shape::{Limits, addresses};
@@ -127,6 +127,11 @@ impl<'a> Responder<'a> {
             }
             (Some(ApiKey::Fetch), _) if is_late => {
                 edited::<FetchRequest>(request, frame, translation::logs::remove_records)?
+            }
+            (Some(ApiKey::Metadata), _) if translation::brokers::has_former(&request.era) => {
+                edited::<MetadataRequest>(request, frame, |response| {
+                    translation::brokers::add_former(self.shared, &request.era, response)
+                })?
             }
             (Some(ApiKey::DescribeConfigs), _) => {
                 edited::<DescribeConfigsRequest>(request, frame, hidden::configs)?

@@ -40,7 +40,7 @@ pub(super) fn of_earlier_run(route: &Route, scope: &Scope, target: &str) -> Find
         Stage::Promoting | Stage::Left if route.attempt.target != target => Some(format!("the clients of the source's gateways have moved to {to}")),
         Stage::Promoting => None,
         Stage::Left => left.map(|topics| format!("the clients have moved to {to} already; move {topics} without --live")),
-        _ => Some("the topics have moved without --live, and the gateways still serve the source; restart the applications at the target".to_owned()),
+        _ => Some("the topics have moved without --live, and the gateways still serve the source; restart the applications at the target, and repeat the command without --live to find the records that they have written since".to_owned()),
     };
     Findings { problems: Vec::from_iter(problem), ..Findings::default() }
 }
@@ -84,7 +84,7 @@ impl Findings {
         });
         let lacking = Vec::from_iter(lacking.map(|(name, _)| name.as_str())).join(", ");
         self.problems.extend((!lacking.is_empty()).then(|| format!(
-            "all clients of the gateways move together, and they also use {lacking}; add it to --topics, or to --exclude once no client has used it for two minutes"
+            "all clients of the gateways move together, and they also use {lacking}; add it to --topics, or to --exclude once no client has used it for two minutes; if it is new and --topics matches it, repeat the command"
         )));
         let selected = scope.groups.select(survey.used_groups.iter().map(|id| (id.as_str(), false))).topics;
         let lacking = Vec::from_iter(&survey.used_groups - &selected).join(", ");

@@ -54,7 +54,10 @@ impl CutOver {
                     Err(error) => (format!("{error:#}"), false),
                 };
                 ensure!(begun.elapsed() < CALL_MAX && !is_final, reason);
-                self.set_waits_for(Some(reason));
+                // Healthy gateways need a moment to answer.
+                if called.elapsed() > ANSWER_AGE_MAX / 5 {
+                    self.set_waits_for(Some(reason));
+                }
                 sleep(PAUSE).await;
             }
             self.set_waits_for(None);
