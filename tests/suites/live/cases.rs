@@ -36,6 +36,7 @@ fn migrate(old: &[&str], raises_epoch: bool) -> anyhow::Result<()> {
             raw::TOPIC
         ))?;
         refusals::the_plan_lists_the_clients(site, fleet)?;
+        refusals::a_migration_without_live_is_refused(site)?;
         refusals::the_plan_names_all_obstacles(site, fleet)?;
         announce("live: the plan names all clients and obstacles");
         refusals::a_missing_permission_is_named(site)?;

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_sim::Random;
 use verbatim_tests::kafka::Kafka;
+use verbatim_tests::load::setting;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, Pace, Site, TOO_SLOW};
 use verbatim_tests::migration::{Migrating, PATIENCE};
 use verbatim_tests::{announce, not_run, parts, responses, wait_for};
@@ -49,9 +50,11 @@ fn no_record_suffers_from_a_fault_in_a_cut_over() -> anyhow::Result<()> {
 }
 
 #[test]
-#[ignore = "long: 72 faults between clusters of three brokers"]
+#[ignore = "long: 72 faults between clusters of three brokers, or of one with VERBATIM_BROKERS=1"]
 fn no_record_suffers_from_any_fault_in_any_step() -> anyhow::Result<()> {
-    let Some(site) = Site::start(3, &["controllers=all"], &["controllers=all"])? else { return Ok(()) };
+    let (brokers, settings) =
+        (setting("VERBATIM_BROKERS", 3)?, ["controllers=all", "broker.session.timeout.ms=9000"]);
+    let Some(site) = Site::start(brokers.try_into()?, &settings, &settings)? else { return Ok(()) };
     // The lengths have no common divisor, so each pair occurs once.
     let cases = FAULTS.into_iter().cycle().zip(STEPS.into_iter().cycle()).take(FAULTS.len() * STEPS.len());
     let pace = Pace { partitions: 3, interval_ms: 1_000 };

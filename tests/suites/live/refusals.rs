@@ -7,7 +7,7 @@ use std::time::Instant;
 use verbatim_tests::announce;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, INPUT, Site, TOO_SLOW};
-use verbatim_tests::migration::{Ended, PATIENCE};
+use verbatim_tests::migration::{Ended, Migrating, Mode, PATIENCE};
 
 pub(super) fn the_plan_lists_the_clients(site: &Site, fleet: &Fleet) -> anyhow::Result<()> {
     let ports = site.gateways.iter().map(|gateway| format!(":{}\"", gateway.address().port()));
@@ -55,6 +55,14 @@ pub(super) fn the_plan_names_all_obstacles(site: &Site, fleet: &mut Fleet) -> an
     }
     Producer::start(wire, Some("limited-long-transaction"), TIMEOUT_MS)?;
     plan(site, EVERYTHING, 0, &[]).map(drop)
+}
+
+pub(super) fn a_migration_without_live_is_refused(site: &Site) -> anyhow::Result<()> {
+    let command = site.clusters.command(Mode::Direct, "--topics limited.* --groups limited.* --yes")?;
+    Migrating::start(command)?
+        .end(1)?
+        .says(&["add --direct --live, or stop the gateways", "nothing was changed"])
+        .map(drop)
 }
 
 /// Checks a cut-over without `--acls`. No earlier one must have copied them.

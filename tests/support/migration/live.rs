@@ -120,7 +120,11 @@ impl Site {
     /// Moves all applications. A busy machine can exceed any hold, so such a fall-back is announced and repeated twice.
     pub fn switch(&mut self, options: &str) -> anyhow::Result<Ended> {
         for _ in 0..3 {
-            let ended = self.migrate(&format!("{EVERYTHING} --yes {options}"))?.end_with_any(&[0, 1])?;
+            let mut command = self.migrate(&format!("{EVERYTHING} --yes {options}"))?;
+            // On a busy machine, the copy gains only slowly on the producers.
+            wait_for("end of the command", 3 * PATIENCE, || Ok((!command.is_running()).then_some(())))
+                .with_context(|| command.output())?;
+            let ended = command.end_with_any(&[0, 1])?;
             if ended.code == Some(0) {
                 return self.count_switch(&ended).map(|()| ended);
             } else if ended.never_says(&TOO_SLOW).is_ok() {
