@@ -8,7 +8,7 @@ use verbatim_switch::{Client, CutOver, Scope};
 
 use super::clusters::named;
 use super::config::{LiveOptions, MigrationConfig};
-use super::plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan};
+use super::plan::{Change, ChangeKind, GatewayClient, LivePlan, Plan, Step};
 use super::report::Report;
 use super::roles::Roles;
 use crate::patience::Patience;
@@ -48,7 +48,10 @@ pub(super) async fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Pl
         return Ok(());
     }
     let cut_over = CutOver::new(&config.mirror.source, &config.mirror.target, options.hold);
-    let scope = scope(config, pending, plan.groups.iter().cloned().collect());
+    // A topic with another problem is not missing from the selection.
+    let refused = plan.with(&[Step::Refuse]).into_iter().map(str::to_owned);
+    let scope =
+        scope(config, pending.into_iter().chain(refused).collect(), plan.groups.iter().cloned().collect());
     let found = cut_over.plan(&scope).await?;
     let clients = found.clients.into_iter().map(|Client { principal, client_id, host }| GatewayClient {
         principal,

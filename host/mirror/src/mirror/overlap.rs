@@ -15,6 +15,8 @@ use crate::verify::{Both, Verdict, compare_partition};
 
 /// The number of offsets that are compared before a promotion.
 const LAST: i64 = 1_000;
+/// Retention or an application may delete records while they are compared.
+const REPETITIONS_MAX: u32 = 3;
 
 /// A partition of the source, and the existing one that could become its copy.
 pub(super) struct Candidate<'a> {
@@ -43,6 +45,16 @@ pub(super) struct Overlap {
 
 impl Candidate<'_> {
     pub(super) async fn compare(&self) -> Result<Overlap, PartitionError> {
+        let mut repetitions = 0..REPETITIONS_MAX;
+        loop {
+            match self.compare_once().await {
+                Err(PartitionError::Realign(_)) if repetitions.next().is_some() => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn compare_once(&self) -> Result<Overlap, PartitionError> {
         let (Both { source, target }, copy) = (self.clusters, self.rename.target(&self.partition));
         let ours = stable(Side::Target, target, &copy).await?;
         let theirs = stable(Side::Source, source, &self.partition).await?;
