@@ -36,7 +36,11 @@ pub(super) struct Producer {
 }
 
 pub(super) fn connect(gateway: &Gateway) -> anyhow::Result<Wire> {
-    let mut wire = Wire::connect(gateway.broker(1)?)?;
+    connect_to(gateway, 1)
+}
+
+pub(super) fn connect_to(gateway: &Gateway, broker: i32) -> anyhow::Result<Wire> {
+    let mut wire = Wire::connect(gateway.broker(broker)?)?;
     wire.call(1, &SaslHandshakeRequest::default().with_mechanism("PLAIN".into()))?;
     let response =
         wire.call(1, &SaslAuthenticateRequest::default().with_auth_bytes("\0limited\0secret".into()))?;

@@ -1,11 +1,13 @@
 //! Applications of every kind move there and back between clusters of three brokers, and notice nothing but a pause.
 
-use super::ledger;
+use super::{ledger, raw};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
-use verbatim_protocol::messages::ListGroupsRequest;
+use verbatim_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, GroupId, ListGroupsRequest, TopicName,
+};
 use verbatim_tests::client::Client;
 use verbatim_tests::kafka::STEADY;
 use verbatim_tests::kafka::target::User;
@@ -67,6 +69,7 @@ fn running_applications_move_there_and_back() -> anyhow::Result<()> {
             }
         }
         have_their_protocols(site, fleet)?;
+        static_member_can_repeat_its_join(site)?;
         leave(site, fleet)?;
         ledger::check(site, fleet)
     })
@@ -106,6 +109,29 @@ fn switch(site: &mut Site, fleet: &mut Fleet, options: &str) -> anyhow::Result<(
     let after = classic_assignments(fleet);
     ensure!(before == after, "a classic group has rebalanced: {before:?}, then {after:?}");
     rule_judges(site)
+}
+
+fn static_member_can_repeat_its_join(site: &Site) -> anyhow::Result<()> {
+    const UNRELEASED_INSTANCE_ID: i16 = 111;
+    let (gateway, group) = (&site.gateways[0], GroupId("limited-repeated".into()));
+    let found =
+        raw::connect(gateway)?.call(3, &FindCoordinatorRequest::default().with_key(group.0.clone()))?;
+    let mut wire = raw::connect_to(gateway, found.node_id.0)?;
+    let request = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(group)
+        .with_instance_id(Some("one".into()))
+        .with_rack_id(None)
+        .with_server_assignor(None)
+        .with_subscribed_topic_regex(None)
+        .with_rebalance_timeout_ms(60_000)
+        .with_subscribed_topic_names(Some(vec![TopicName(INPUT.into())]))
+        .with_topic_partitions(Some(Vec::new()));
+    for (member, epoch, code) in [("a", 0, 0), ("a", 0, 0), ("b", 0, UNRELEASED_INSTANCE_ID), ("a", -1, 0)] {
+        let response =
+            wire.call(1, &request.clone().with_member_id(member.into()).with_member_epoch(epoch))?;
+        ensure!(response.error_code == code, "{member} in epoch {epoch}: {response:?}");
+    }
+    Ok(())
 }
 
 fn classic_assignments(fleet: &Fleet) -> BTreeMap<String, usize> {

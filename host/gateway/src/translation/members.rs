@@ -15,6 +15,7 @@ const MEMBER: &str = "member_id";
 const GENERATION: [&str; 3] = ["generation_id", "generation_id_or_member_epoch", "member_epoch"];
 const INTERVAL: &str = "heartbeat_interval_ms";
 const FENCED_MEMBER_EPOCH: i16 = 110;
+const UNRELEASED_INSTANCE_ID: i16 = 111;
 /// The responses to a member that the coordinator does not have.
 const UNKNOWN: [i16; 3] = [
     ErrorCode::UnknownMemberId.number(),
@@ -29,7 +30,7 @@ const EMPTY: &[u8] = &[1];
 
 impl Exchange<'_, '_> {
     pub(super) async fn with_member(&mut self, request: Fields) -> anyhow::Result<Fields> {
-        let response = match self.era.group(request.text("group_id")) {
+        let mut response = match self.era.group(request.text("group_id")) {
             None => self.ask(request.clone()).await?,
             Some(group) if self.key == CONSUMER_GROUP_HEARTBEAT => {
                 self.consumer_heartbeat(group, &request).await?
@@ -39,6 +40,9 @@ impl Exchange<'_, '_> {
                 None => self.ask(translated(group, group.until_settled().await, request.clone())).await?,
             },
         };
+        if self.era.number > 0 && errors(&response).eq([UNRELEASED_INSTANCE_ID]) {
+            response = self.join_again(&request).await?;
+        }
         if errors(&response).any(|code| code == 0) {
             self.note(&request, &response);
         }
@@ -128,6 +132,15 @@ impl Exchange<'_, '_> {
             }
         }
         Ok(response)
+    }
+
+    /// Repeats the join of a static member in place of its first one. librdkafka awaits a response only for the interval of heartbeats,
+    /// which a switch shortens. The coordinator refuses both requests if another member has the instance id.
+    async fn join_again(&mut self, join: &Fields) -> anyhow::Result<Fields> {
+        let mut leave = join.clone();
+        leave.change_numbers(&GENERATION, |_| -1);
+        self.ask(leave).await?;
+        self.ask(join.clone()).await
     }
 
     /// Notes the group and the member of an accepted request.
