@@ -16,7 +16,7 @@ use super::super::control::server::Remote;
 use super::super::exposure::{metrics_protection, warn_of_unused};
 use super::super::serve::{parse_listeners, protect, warn_of_plaintext};
 use super::super::values::address::listening;
-use super::super::values::{Size, missing, path, wrong};
+use super::super::values::{Size, joined, missing, path, wrong};
 
 const PLACE: &str = "gateway";
 const LISTEN: &str = "127.0.0.1:9192";
@@ -46,6 +46,7 @@ pub(crate) struct GatewayOptions {
     logins: Option<PathBuf>,
     /// Bootstrap servers of the cluster to which `migrate --live` can move the clients [default: none]
     #[arg(long, env = "VERBATIM_GATEWAY_TARGET", value_name = "HOST:PORT,..")]
+    #[serde(deserialize_with = "joined")]
     target: Option<String>,
     /// File with the gateway's own client properties for that cluster
     #[arg(long, env = "VERBATIM_GATEWAY_TARGET_COMMAND_CONFIG", value_name = "FILE")]
