@@ -4,6 +4,7 @@ mod members;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::ensure;
 use futures_util::future::try_join_all;
 use verbatim_client::cluster::{Partition, Producer, TopicInfo, Topics};
 use verbatim_mirror::selection::Selection;
@@ -155,7 +156,7 @@ impl Site {
             let request = DescribeProducersRequest::default().with_topics(topics.collect());
             self.cluster.call_broker(leader, "DescribeProducers", 0, &request, |_| 0).await
         });
-        let mut all = Vec::new();
+        let (mut all, mut answered) = (Vec::new(), BTreeSet::new());
         for topic in
             self.with_address(try_join_all(asked).await)?.into_iter().flat_map(|response| response.topics)
         {
@@ -171,8 +172,16 @@ impl Site {
                     transaction_start: one.current_txn_start_offset,
                 });
                 all.extend(producers.map(|producer| (partition.clone(), producer)));
+                answered.insert(partition);
             }
         }
+        // Without the sequences of a partition, a retry would be stored twice.
+        let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
+        ensure!(
+            answered.len() == partitions,
+            "{} has not described the producers of all partitions",
+            self.address()
+        );
         Ok(all)
     }
 }
