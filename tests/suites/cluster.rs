@@ -299,7 +299,7 @@ fn partitions(broker: &Client, topic: &str) -> anyhow::Result<Vec<MetadataRespon
 }
 
 /// Assigns replicas to the first partition of a topic.
-fn reassign(broker: &Client, topic: &'static str, replicas: &[BrokerId]) -> anyhow::Result<()> {
+pub(crate) fn reassign(broker: &Client, topic: &'static str, replicas: &[BrokerId]) -> anyhow::Result<()> {
     let partition = ReassignablePartition::default().with_replicas(Some(replicas.to_vec()));
     let name = TopicName(StrBytes::from_static_str(topic));
     let topic = ReassignableTopic::default().with_name(name).with_partitions(vec![partition]);

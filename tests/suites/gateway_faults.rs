@@ -6,6 +6,7 @@ mod cases;
 mod faults;
 mod ledger;
 mod load;
+mod overtaking;
 mod rules;
 mod site;
 
@@ -38,6 +39,7 @@ fn no_acknowledged_record_is_lost_repeated_or_unjudged() -> anyhow::Result<()> {
     let (mut random, generations) = (Random::announced("gateway_faults"), Generations::default());
     at_a_site(|site| {
         cases::a_newer_rule_does_not_refuse_a_stored_batch(site)?;
+        overtaking::a_refusal_makes_java_repeat_nothing(site)?;
         generations.swap(site.gateways[0].address().port())?;
         let (load, mut values) = (Load::start(&site.balancer.address.to_string())?, random.fork());
         let feed = || load.feed(generations.confirmed(), &mut values);

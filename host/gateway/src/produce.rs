@@ -1,8 +1,11 @@
 //! Lets the modules of each topic judge a Produce request.
 
+mod gaps;
 mod judged;
 mod refused;
 mod retries;
+mod sequences;
+mod turns;
 
 use std::time::Duration;
 
@@ -14,8 +17,11 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_switch::Era;
 
+pub(crate) use self::gaps::Gaps;
 pub(crate) use self::judged::Judged;
 pub(crate) use self::refused::Refused;
+pub(crate) use self::sequences::Sequences;
+pub(crate) use self::turns::Turns;
 use crate::shared::Shared;
 
 /// Tells a producer that its batch was stored earlier.
@@ -48,17 +54,15 @@ pub(crate) async fn judge(
     shared.counters.accepted.add(judged.accepted);
     shared.counters.changed.add(judged.changed);
     shared.counters.refused.add(judged.refused.batches.len() - earlier);
-    if !judged.is_changed() {
-        return Ok(judged);
-    }
-    if judged.request.acks == 0 {
+    if judged.request.acks != 0 {
+        Box::pin(recognize_retries(shared, era, &mut judged.refused)).await;
+        judged.sequences = Sequences::of(&judged.request, &judged.refused, &judged.rules);
+    } else if judged.is_changed() {
         // A broker would report the error by closing the connection, which loses later batches.
         for topic in &mut judged.request.topic_data {
             topic.partition_data.retain(|data| !judged.refused.batches.contains_key(&data.index));
         }
         judged.request.topic_data.retain(|topic| !topic.partition_data.is_empty());
-    } else {
-        Box::pin(recognize_retries(shared, era, &mut judged.refused)).await;
     }
     Ok(judged)
 }
@@ -66,8 +70,8 @@ pub(crate) async fn judge(
 async fn recognize_retries(shared: &Shared, era: &Era, refused: &mut Refused) {
     let deadline = Instant::now() + LOOK_MAX;
     for batch in refused.batches.values_mut() {
-        let is_final = !ErrorCode::from_number(batch.refusal.code).is_some_and(ErrorCode::is_retriable);
-        let Some(header) = Header::read(&batch.records).filter(|header| is_final && header.has_producer())
+        let Some(header) = Header::read(&batch.records)
+            .filter(|header| is_final(batch.refusal.code) && header.has_producer())
         else {
             continue;
         };
@@ -95,4 +99,8 @@ async fn recognize_retries(shared: &Shared, era: &Era, refused: &mut Refused) {
             }
         }
     }
+}
+
+fn is_final(code: i16) -> bool {
+    !ErrorCode::from_number(code).is_some_and(ErrorCode::is_retriable)
 }

@@ -1,11 +1,13 @@
 //! Lets running clients go on at another cluster with the ids and epochs that they know. To them, all leaders and coordinators have moved.
 
 pub(crate) mod brokers;
+mod commits;
 pub(crate) mod logs;
 mod members;
 pub(crate) mod offers;
 pub(crate) mod producers;
 pub(crate) mod transactions;
+pub(crate) mod uses;
 
 use std::time::Duration;
 

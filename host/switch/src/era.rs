@@ -1,7 +1,7 @@
 //! The time between two switches.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -12,6 +12,9 @@ use crate::site::Site;
 use crate::usage::Usage;
 
 pub(crate) const ERAS: &str = "switch/era/";
+
+/// The offsets of a member, by topic and partition.
+pub(crate) type Commits = BTreeMap<String, BTreeMap<i64, i64>>;
 
 #[derive(Debug)]
 pub struct Era {
@@ -25,6 +28,8 @@ pub struct Era {
     /// The time at which this process has learned of the era, and of the result of each group.
     pub(crate) begun: Instant,
     pub(crate) settled: Vec<OnceLock<(Settled, Instant)>>,
+    /// What this gateway has tried to store about revoking members, by its key.
+    pub(crate) commits: Mutex<BTreeMap<String, Commits>>,
 }
 
 /// The end of a group's move.
@@ -46,6 +51,7 @@ impl Era {
             usage: Usage::new(Arc::clone(site)),
             begun: Instant::now(),
             settled: vec![OnceLock::new(); handover.groups.len()],
+            commits: Mutex::default(),
             handover,
         }
     }

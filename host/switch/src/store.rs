@@ -7,7 +7,7 @@
 //! | `used/KIND/NAME` | the last use of a [`Resource`](crate::Resource) |
 //! | `era/ERA/handover/ATTEMPT/PIECE` | a piece of the [`Handover`](crate::Handover) |
 //! | `era/ERA/group/GROUP/state/STEP/TRY` | the register with the progress of a group |
-//! | `era/ERA/group/GROUP/present/MEMBER`, `../revoked/MEMBER` | the progress of its members |
+//! | `era/ERA/group/GROUP/present/MEMBER`, `../committed/MEMBER`, `../revoked/MEMBER` | the progress of its members |
 //!
 //! In a register, the first record of the highest step is current. No key of it is written twice, so compaction keeps this order.
 
@@ -130,6 +130,12 @@ impl Store {
             }
         }
         Ok(())
+    }
+
+    /// Returns true if the cluster denies this user the topic.
+    pub(crate) async fn is_denied(&self) -> bool {
+        let read = table::read::<Changes>(&self.reading, &partition(), Position::default()).await;
+        read.is_err_and(|error| error.is_unauthorized())
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, key: &str) -> Option<T> {

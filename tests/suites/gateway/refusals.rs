@@ -5,6 +5,7 @@ use super::wire::{Wire, codes, produce};
 use crate::rules::{fails, write};
 use anyhow::ensure;
 use std::fs;
+use verbatim_batch::{BatchBuilder, NewRecord};
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_tests::client::{Response, Write};
 use verbatim_tests::exact::batch;
@@ -17,12 +18,12 @@ const REASON: &str = "`required`";
 const DROPS: &str = "drops records";
 
 pub(super) fn only_invalid_batches_fail(scene: &Scene) -> anyhow::Result<()> {
-    for topic in ["orders", "orders-versions", "orders-unanswered", "free"] {
+    for topic in ["orders", "orders-versions", "orders-unanswered", "orders-new", "free"] {
         scene.create(topic, &[1, 1])?;
     }
     scene.create("orders-java", &[2])?;
     fs::write(scene.folder.0.path().join("order.json"), r#"{"required": ["id"]}"#)?;
-    shows(scene.module("deploy bundled:json-schema --schema order.json --topics orders.*"), "4 topics")?;
+    shows(scene.module("deploy bundled:json-schema --schema order.json --topics orders.*"), "5 topics")?;
 
     let (client, mixed, valid) = (scene.client()?, batch(0, -1, &[VALID, INVALID])?, batch(0, -1, &[VALID])?);
     let writes = [(("orders", 0), &mixed), (("orders", 1), &valid), (("free", 0), &mixed)];
@@ -42,7 +43,32 @@ pub(super) fn only_invalid_batches_fail(scene: &Scene) -> anyhow::Result<()> {
     scene.has(("free", 0), &[VALID, INVALID])?;
     in_each_version(scene)?;
     without_acknowledgements(scene)?;
+    of_a_new_producer(scene)?;
     of_java(scene)
+}
+
+/// Sends further batches before the first one is refused. The leader would accept any of them.
+fn of_a_new_producer(scene: &Scene) -> anyhow::Result<()> {
+    const AGAIN: i16 = 56;
+    let (client, partition) = (scene.client()?, ("orders-new", 0));
+    let writes = [
+        (0, 0, INVALID, INVALID_RECORD),
+        (0, 1, INVALID, AGAIN),
+        (0, 2, VALID, AGAIN),
+        (1, 0, INVALID, INVALID_RECORD),
+        (1, 1, VALID, AGAIN),
+        // Some clients go on without a new epoch.
+        (1, 1, VALID, 0),
+        (2, 0, VALID, 0),
+        (2, 1, INVALID, INVALID_RECORD),
+    ];
+    for (epoch, sequence, value, code) in writes {
+        let record = NewRecord::new(0, 0).value(value.as_bytes());
+        let batch = BatchBuilder::new(0).producer(1 << 40, epoch, sequence).record(record).build()?;
+        let response = client.produce(partition, None, &batch)?;
+        ensure!(response.error_code == code, "sequence {sequence} of epoch {epoch}: {response:?}");
+    }
+    scene.has(partition, &[VALID; 2])
 }
 
 /// Sends all requests before it reads a response.

@@ -132,12 +132,14 @@ fn write_idempotent(gateway: &Gateway, (producer, sequence): (i64, i32), value: 
 
 /// Repeats a write to partition 0 as a producer does, and returns the final error code.
 fn write(gateway: &Gateway, topic: &str, batch: &[u8]) -> anyhow::Result<i16> {
+    let is_retriable = |code| ErrorCode::from_number(code).is_some_and(ErrorCode::is_retriable);
     eventually("final response", || {
-        let response = leader(gateway, topic)?.1.produce((topic, 0), None, batch)?;
-        ensure!(
-            !ErrorCode::from_number(response.error_code).is_some_and(ErrorCode::is_retriable),
-            "{response:?}"
-        );
+        let (_, client) = leader(gateway, topic)?;
+        let mut response = client.produce((topic, 0), None, batch)?;
+        if is_retriable(response.error_code) {
+            response = client.produce((topic, 0), None, batch)?;
+        }
+        ensure!(!is_retriable(response.error_code), "{response:?}");
         Ok(response.error_code)
     })
 }

@@ -32,28 +32,17 @@ impl Load {
     }
 
     pub(super) fn start(bootstrap: &str) -> anyhow::Result<Self> {
-        let start = |name, tool: Option<Tool>, options: &[&str], topics: &[&str]| {
-            let tool = tool.with_context(|| format!("no program for {name}"))?;
-            let mut command = Command::new(tool.program());
-            command.args(tool.script()).args(options).arg(bootstrap).args(topics);
-            Application::start(name, command.current_dir(workspace()))
-        };
-        let java = [
-            "-Xmx128m",
-            "-XX:+UseSerialGC",
-            "-XX:TieredStopAtLevel=1",
-            "-cp",
-            "target/tools/kafka/libs/*",
-            "tests/tools/gateway/Fed.java",
-        ];
         let producers = vec![
-            start("Java", tools::find("java")?, &java, &[INPUT])?,
-            start(MAY_REPEAT, tools::python("fed.py")?, &[], &[INPUT])?,
-            start(NEVER_REFUSED, tools::python("fed.py")?, &[], &[INPUT])?,
-            start("franz-go", tools::find("go-fed")?, &[], &[INPUT])?,
+            java(bootstrap, INPUT)?,
+            start(MAY_REPEAT, tools::python("fed.py")?, &[bootstrap, INPUT])?,
+            start(NEVER_REFUSED, tools::python("fed.py")?, &[bootstrap, INPUT])?,
+            start("franz-go", tools::find("go-fed")?, &[bootstrap, INPUT])?,
         ];
-        let copier =
-            start("the transactional loop", tools::python("transactional_loop.py")?, &[], &[INPUT, OUTPUT])?;
+        let copier = start(
+            "the transactional loop",
+            tools::python("transactional_loop.py")?,
+            &[bootstrap, INPUT, OUTPUT],
+        )?;
         Ok(Self { producers, copier, sent: AtomicUsize::new(0) })
     }
 
@@ -111,4 +100,17 @@ impl Load {
             Ok(())
         })
     }
+}
+
+pub(super) fn java(bootstrap: &str, topic: &str) -> anyhow::Result<Application> {
+    let line = format!(
+        "-Xmx128m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp target/tools/kafka/libs/* tests/tools/gateway/Fed.java {bootstrap} {topic}"
+    );
+    start("Java", tools::find("java")?, &Vec::from_iter(line.split(' ')))
+}
+
+fn start(name: &'static str, tool: Option<Tool>, arguments: &[&str]) -> anyhow::Result<Application> {
+    let tool = tool.with_context(|| format!("no program for {name}"))?;
+    let mut command = Command::new(tool.program());
+    Application::start(name, command.args(tool.script()).args(arguments).current_dir(workspace()))
 }

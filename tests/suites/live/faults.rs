@@ -1,7 +1,7 @@
 //! A gateway, the command or a broker is killed or paused in each step of a cut-over. Applications may then see errors, but no acknowledged
 //! record is lost or stored twice.
 
-use super::{ledger, round_trips};
+use super::{commits, ledger, round_trips};
 use anyhow::{Context as _, bail, ensure};
 use rustix::process::Signal;
 use std::thread::sleep;
@@ -45,6 +45,7 @@ fn no_record_suffers_from_a_fault_in_a_cut_over() -> anyhow::Result<()> {
         let fleet = &mut Fleet::start(site, Pace { partitions: 2, interval_ms: 500 }, &roles)?;
         survive(site, fleet, &cases)?;
         fleet.stop(&fleet.instances(|_| true))?;
+        commits::a_late_retry_does_not_undo_the_last_commit(site)?;
         a_missing_gateway_is_named(site)
     })
 }
@@ -164,10 +165,7 @@ fn stopped_at(site: &Site, step: &str) -> anyhow::Result<(Migrating, String)> {
             ensure!(began.elapsed() < PATIENCE, "no step {step} in time: {}", command.output());
             sleep(Duration::from_millis(2));
         }
-        announce(&format!(
-            "live: repeating a command that has ended before {step}: {}",
-            command.end(1)?.stderr
-        ));
+        announce(&format!("live: repeating a command that has ended before {step}: {}", command.end(1)?));
     }
     bail!("no command has reached the step {step}")
 }

@@ -70,6 +70,8 @@ class Application:
             "group.id": self.group,
             "auto.offset.reset": "earliest",
             "enable.auto.commit": self.role not in ("copy", "eager"),
+            # Each switch then meets a commit, which fails and is repeated after later ones.
+            "auto.commit.interval.ms": INTERVAL_MS,
             "fetch.min.bytes": 100_000,
             "fetch.wait.max.ms": INTERVAL_MS,
             "on_commit": self.committed,

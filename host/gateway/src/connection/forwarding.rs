@@ -16,7 +16,7 @@ use verbatim_switch::{Client, Era, Pass, Stage, only_while};
 
 use super::session::Session;
 use crate::clients::Listing;
-use crate::produce::{self, Judged};
+use crate::produce::{self, Gaps, Judged};
 use crate::shared::Shared;
 use crate::translation::{self, Exchange, logs, offers, producers, transactions};
 use crate::upstream::expected::{Expected, Forwarded, Queue};
@@ -39,12 +39,13 @@ pub(super) struct Forwarder<'a> {
     queue: Queue<'a>,
     session: Session<'a>,
     listing: Option<Listing<'a>>,
+    gaps: Gaps,
 }
 
 impl<'a> Forwarder<'a> {
     pub(super) fn new(shared: &'a Shared, requests: Requests<'a, Shared>, queue: Queue<'a>) -> Self {
         let session = Session::new(shared, requests.port(), requests.identity(), queue.clone());
-        Self { shared, requests, queue, session, listing: None }
+        Self { shared, requests, queue, session, listing: None, gaps: Gaps::default() }
     }
 
     pub(super) async fn run(&mut self) -> Result<End, Closed> {
@@ -196,9 +197,11 @@ impl<'a> Forwarder<'a> {
             0 => Default::default(),
             _ => Box::pin(self.shared.continued.translate(&era, &mut request, broker)).await,
         };
-        let judged = produce::judge(self.shared, &era, request, frame.version, refused)
+        let mut judged = produce::judge(self.shared, &era, request, frame.version, refused)
             .await
             .map_err(Closed::because)?;
+        self.gaps.withhold(&mut judged);
+        sent.sequences = std::mem::take(&mut judged.sequences);
         // A cut-over must know that the broker has the records.
         let asks = is_unwanted && self.shared.translates(&era);
         if !judged.is_changed() && era.number == 0 && !asks {
@@ -250,7 +253,17 @@ async fn admit(shared: &Shared, key: i16, transactional_id: &str) -> Result<Pass
 
 fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwarded<'a> {
     let Frame { key, version, correlation_id, .. } = *frame;
-    Forwarded { key, version, correlation_id, refused: None, era, pass, producer: None, is_unwanted: false }
+    Forwarded {
+        key,
+        version,
+        correlation_id,
+        refused: None,
+        sequences: Default::default(),
+        era,
+        pass,
+        producer: None,
+        is_unwanted: false,
+    }
 }
 
 fn whole(response: Bytes) -> Bytes {

@@ -17,8 +17,10 @@ use verbatim_protocol::shape::{Limits, addresses};
 use verbatim_protocol::{ApiKey, RequestBody, response};
 
 use super::hidden;
+use crate::produce::Turns;
 use crate::shared::Shared;
 use crate::translation;
+use crate::translation::uses::{self, FetchSession};
 use crate::upstream::expected::{Expected, Forwarded};
 use crate::upstream::{NO_LEASE, framed};
 
@@ -29,6 +31,8 @@ struct Responder<'a> {
     shared: &'a Shared,
     client: Responses<'a, Shared>,
     broker: Option<BufReader<Reader>>,
+    turns: Turns,
+    fetched: FetchSession,
 }
 
 /// Writes the responses in order, until the queue ends or the broker closes the connection.
@@ -37,7 +41,8 @@ pub(super) async fn respond<'a>(
     client: Responses<'a, Shared>,
     mut queue: mpsc::Receiver<Expected<'a>>,
 ) -> Result<(), Closed> {
-    let mut responder = Responder { shared, client, broker: None };
+    let mut responder =
+        Responder { shared, client, broker: None, turns: Turns::default(), fetched: FetchSession::default() };
     // A broker closes the connection after a refused login, of which the client must still learn.
     let mut is_watching = false;
     loop {
@@ -91,7 +96,7 @@ impl<'a> Responder<'a> {
         }
         if shape.is_none()
             && translated.is_none()
-            && request.refused.is_none()
+            && !request.is_judged()
             && !matches!(key, Some(ApiKey::DescribeConfigs | ApiKey::DescribeQuorum))
         {
             return self.stream(request, length).await;
@@ -110,7 +115,11 @@ impl<'a> Responder<'a> {
         }
         if let Some(shapes) = translated {
             let mut response = shapes.response(request.version, frame).map_err(Closed::because)?;
-            translation::logs::note(&request.era, request.key, &response, request.producer);
+            match key {
+                Some(ApiKey::Produce) => uses::note_write(&request.era, &response, request.producer),
+                Some(ApiKey::Fetch) => self.fetched.note(&request.era, &response),
+                _ => {}
+            }
             if request.is_unwanted {
                 // A broker tells such a producer in the same way that it needs new metadata.
                 return translation::errors(&response)
@@ -121,27 +130,33 @@ impl<'a> Responder<'a> {
             translation::logs::for_client(&request.era, request.key, &mut response);
             frame = response.into_frame();
         }
-        let frame = match (key, &request.refused) {
-            (_, Some((refused, _))) => {
-                edited::<ProduceRequest>(request, frame, |response| refused.restore(response))?
+        let frame = self.edit(request, frame, is_late)?;
+        self.client.write(framed(frame)).await
+    }
+
+    /// Makes the changes for which a response must be decoded.
+    fn edit(&mut self, request: &Forwarded<'a>, frame: Bytes, is_late: bool) -> Result<Bytes, Closed> {
+        match ApiKey::from_number(request.key) {
+            _ if request.is_judged() => edited::<ProduceRequest>(request, frame, |response| {
+                request.refused.iter().for_each(|(refused, _)| refused.restore(response));
+                self.turns.apply(&request.sequences, response);
+            }),
+            Some(ApiKey::Fetch) if is_late => {
+                edited::<FetchRequest>(request, frame, translation::logs::remove_records)
             }
-            (Some(ApiKey::Fetch), _) if is_late => {
-                edited::<FetchRequest>(request, frame, translation::logs::remove_records)?
-            }
-            (Some(ApiKey::Metadata), _) if translation::brokers::has_former(&request.era) => {
+            Some(ApiKey::Metadata) if translation::brokers::has_former(&request.era) => {
                 edited::<MetadataRequest>(request, frame, |response| {
                     translation::brokers::add_former(self.shared, &request.era, response)
-                })?
+                })
             }
-            (Some(ApiKey::DescribeConfigs), _) => {
-                edited::<DescribeConfigsRequest>(request, frame, hidden::configs)?
+            Some(ApiKey::DescribeConfigs) => {
+                edited::<DescribeConfigsRequest>(request, frame, hidden::configs)
             }
-            (Some(ApiKey::DescribeQuorum), _) => {
-                edited::<DescribeQuorumRequest>(request, frame, hidden::controllers)?
+            Some(ApiKey::DescribeQuorum) => {
+                edited::<DescribeQuorumRequest>(request, frame, hidden::controllers)
             }
-            _ => frame,
-        };
-        self.client.write(framed(frame)).await
+            _ => Ok(frame),
+        }
     }
 
     /// Passes on a response piece by piece, so that a slow client slows down its broker's connection instead of using memory.

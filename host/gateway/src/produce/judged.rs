@@ -9,6 +9,7 @@ use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::ProduceRequest;
 
 use super::refused::Refused;
+use super::sequences::Sequences;
 use crate::rules::Rules;
 
 const TURN: Duration = Duration::from_millis(5);
@@ -19,10 +20,11 @@ const GROWTH_MAX: (usize, usize) = (4, 1 << 20);
 pub(crate) struct Judged {
     pub(crate) request: ProduceRequest,
     pub(crate) refused: Refused,
+    pub(crate) sequences: Sequences,
     pub(super) accepted: usize,
     pub(super) changed: usize,
     api_version: i16,
-    rules: Arc<Rules>,
+    pub(super) rules: Arc<Rules>,
     /// The places of the next topic and of its next partition.
     next: (usize, usize),
     /// The bytes that further changed batches may have.
@@ -37,6 +39,7 @@ impl Judged {
         refused: Refused,
     ) -> Self {
         Self {
+            sequences: Sequences::default(),
             request,
             refused,
             accepted: 0,

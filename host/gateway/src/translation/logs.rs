@@ -7,9 +7,7 @@ use verbatim_batch::{OVERHEAD_LEN, Prefix};
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::messages::FetchResponse;
 use verbatim_protocol::shape::fields::Fields;
-use verbatim_switch::{Era, Resource};
-
-use super::ERROR;
+use verbatim_switch::Era;
 
 const EPOCHS_OF_ERA: i64 = 1 << 20;
 const NO_EPOCH: i32 = -1;
@@ -47,22 +45,6 @@ pub(crate) fn for_client(era: &Era, key: i16, response: &mut Fields) {
             &["leader_epoch"],
             |epoch| if epoch < 0 { epoch } else { epoch + first_epoch(era) },
         );
-    }
-}
-
-/// Notes the topics that a client has written to or read.
-pub(crate) fn note(era: &Era, key: i16, response: &Fields, mut producer: Option<i64>) {
-    if !matches!(ApiKey::from_number(key), Some(ApiKey::Produce | ApiKey::Fetch)) {
-        return;
-    }
-    let mut topic = None;
-    for field in response.all(&["name", "topic", ERROR]) {
-        if field.name != ERROR {
-            topic = Some(field.text());
-        } else if let Some(topic) = topic.take_if(|_| field.number() == 0) {
-            era.usage.note(Resource::Topic, topic);
-            producer.take().inspect(|id| era.usage.note(Resource::Producer, &id.to_string()));
-        }
     }
 }
 

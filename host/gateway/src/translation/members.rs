@@ -61,11 +61,12 @@ impl Exchange<'_, '_> {
         {
             return Ok(None);
         }
-        match group.member(request.text(MEMBER)) {
+        let member = match group.member(request.text(MEMBER)) {
             None => return self.ask(request).await.map(Some),
             Some(member) if !is_current(member, &request) => return Ok(None),
-            Some(_) => request.change_texts("group_instance_id", |_| None),
-        }
+            Some(member) => member,
+        };
+        request.change_texts("group_instance_id", |_| None);
         if key == Some(ApiKey::Heartbeat) {
             let mut response = self.ask(request).await?;
             replace_errors(&mut response, &UNKNOWN, 0);
@@ -75,7 +76,12 @@ impl Exchange<'_, '_> {
         request.change_texts(MEMBER, |_| (key != Some(ApiKey::OffsetFetch)).then(String::new));
         request.change_numbers(&GENERATION, |_| -1);
         let is_refusal = |code| UNKNOWN.contains(&code) || code == ErrorCode::RebalanceInProgress.number();
-        Ok(Some(self.ask(request).await?).filter(|response| !errors(response).any(is_refusal)))
+        let response = if key == Some(ApiKey::OffsetCommit) && member.classic.is_none() {
+            self.commit_forwards(group, member, request).await?
+        } else {
+            self.ask(request).await?
+        };
+        Ok(Some(response).filter(|response| !errors(response).any(is_refusal)))
     }
 
     async fn consumer_heartbeat(

@@ -8,7 +8,7 @@ use verbatim_net::server::relay::Reserved;
 use verbatim_net::{Reader, Writer};
 use verbatim_switch::{Era, Pass};
 
-use crate::produce::Refused;
+use crate::produce::{Refused, Sequences};
 
 pub(crate) type Queue<'a> = mpsc::Sender<Expected<'a>>;
 
@@ -33,10 +33,18 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) correlation_id: i32,
     /// The refused batches keep the memory of their request.
     pub(crate) refused: Option<(Refused, Reserved<'a>)>,
+    pub(crate) sequences: Sequences,
     pub(crate) era: Arc<Era>,
     pub(crate) pass: Option<Pass>,
     /// The id of an idempotent producer, as the client knows it.
     pub(crate) producer: Option<i64>,
     /// True if only the gateway has asked for an acknowledgement.
     pub(crate) is_unwanted: bool,
+}
+
+impl Forwarded<'_> {
+    /// Returns true if verdicts depend on the response, or belong into it.
+    pub(crate) fn is_judged(&self) -> bool {
+        self.refused.is_some() || !self.sequences.is_empty()
+    }
 }

@@ -5,18 +5,24 @@
 
 use std::time::Duration;
 
+use tokio::time::timeout;
+
 use super::{MovedGroup, Settled, State};
+use crate::era::Commits;
 use crate::handover::Member;
-use crate::named;
 use crate::store::entry;
+use crate::{lock, named};
 
 const PRESENT: &str = "present";
+const COMMITTED: &str = "committed";
 const REVOKED: &str = "revoked";
 /// The interval at which a member's heartbeat is stored for the other gateways.
 const STORED: Duration = Duration::from_secs(10);
 /// Kafka's defaults for the end of a session, and for giving up partitions.
 const SESSION: Duration = Duration::from_secs(45);
 const REBALANCE: Duration = Duration::from_secs(300);
+/// The time for which a commit waits for news of other gateways. Its client would soon give it up.
+const SYNC_MAX: Duration = Duration::from_millis(200);
 
 /// The response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +36,7 @@ impl MovedGroup<'_> {
         if self.age_of(PRESENT, member).is_none_or(|age| age > STORED) {
             self.mark(PRESENT, member).await?;
         }
-        if self.awaited().any(|one| self.age_of(PRESENT, one).is_none() && !self.is_silent(one)) {
+        if !self.are_all_heard() {
             return Ok(Instruction::Keep);
         }
         if owns_nothing || !member.has_partitions {
@@ -42,6 +48,27 @@ impl MovedGroup<'_> {
     /// Records that a member owns no partition.
     pub async fn release(self, member: &Member) -> anyhow::Result<()> {
         if self.age_of(REVOKED, member).is_some() { Ok(()) } else { self.mark(REVOKED, member).await }
+    }
+
+    /// Returns the offsets that a member has committed since the revocation began, through any gateway. Returns `None` before it.
+    pub async fn commits(self, member: &Member) -> Option<Commits> {
+        let (store, key) = (&self.era.site.store, self.key(COMMITTED) + &member.id);
+        _ = timeout(SYNC_MAX, store.sync()).await;
+        let mut all: Commits = store.get(&key).unwrap_or_default();
+        for (topic, offsets) in lock(&self.era.commits).get(&key).into_iter().flatten() {
+            let known = all.entry(topic.clone()).or_default();
+            for (index, offset) in offsets {
+                known.entry(*index).and_modify(|known| *known = *offset.max(known)).or_insert(*offset);
+            }
+        }
+        self.are_all_heard().then_some(all)
+    }
+
+    pub async fn store_commits(self, member: &Member, commits: Commits) {
+        let stored = entry(self.key(COMMITTED) + &member.id, &commits);
+        lock(&self.era.commits).insert(stored.0.clone(), commits);
+        // The coordinator has them, and the participant reports problems of the topic.
+        _ = self.era.site.store.write(&[stored]).await;
     }
 
     /// Lets the members join if none is left to wait for.
@@ -57,6 +84,10 @@ impl MovedGroup<'_> {
             self.propose(1, &State::Settled(Settled::Dissolved { problem })).await?;
         }
         Ok(())
+    }
+
+    fn are_all_heard(self) -> bool {
+        self.awaited().all(|one| self.age_of(PRESENT, one).is_some() || self.is_silent(one))
     }
 
     fn awaited(&self) -> impl Iterator<Item = &Member> {

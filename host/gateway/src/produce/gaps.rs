@@ -1,0 +1,53 @@
+//! Lets no batch overtake one that the gateway has not forwarded.
+//!
+//! A leader accepts any first sequence of a producer. librdkafka would then report the earlier batches as stored too, and Java could repeat
+//! the later one under a new epoch.
+
+use std::collections::BTreeMap;
+
+use verbatim_client::cluster::Partition;
+use verbatim_modules::forwarded::Refusal;
+
+use super::sequences::{PARTITIONS_MAX, next};
+use super::{DUPLICATE_SEQUENCE_NUMBER, Judged};
+
+/// The epoch and the sequence that follow the last batch of a partition and producer id, if this connection has not forwarded it.
+#[derive(Default)]
+pub(crate) struct Gaps(BTreeMap<(Partition, i64), (i16, i32)>);
+
+impl Gaps {
+    /// Gives the batches behind a gap a retriable error. A retry passes unless the gap is repeated before it.
+    pub(crate) fn withhold(&mut self, Judged { request, refused, sequences, .. }: &mut Judged) {
+        if self.0.is_empty() && refused.is_empty() {
+            return;
+        } else if self.0.len() > PARTITIONS_MAX {
+            self.0.retain(|(partition, id), _| sequences.has(partition, *id));
+        }
+        for topic in &mut request.topic_data {
+            for data in &mut topic.partition_data {
+                let partition = Partition { topic: topic.name.to_string(), index: data.index };
+                let Some(batch) = sequences.0.get_mut(&partition).filter(|batch| batch.refusal.is_none())
+                else {
+                    continue;
+                };
+                let (header, gap) = (batch.header, self.0.remove(&(partition, batch.header.producer_id)));
+                if gap.is_some_and(|(epoch, sequence)| {
+                    header.producer_epoch == epoch && header.base_sequence >= sequence
+                }) {
+                    let refusal = Refusal::retriable("an earlier batch of this producer was not stored");
+                    batch.refusal = Some(refusal.code);
+                    refused.take(&topic.name, data, refusal);
+                }
+            }
+        }
+        let missing = sequences
+            .0
+            .iter()
+            .filter(|(_, batch)| batch.refusal.is_some_and(|code| code != DUPLICATE_SEQUENCE_NUMBER));
+        self.0.extend(
+            missing.map(|(partition, batch)| {
+                ((partition.clone(), batch.header.producer_id), next(&batch.header))
+            }),
+        );
+    }
+}

@@ -1,0 +1,83 @@
+//! Notes the topics that clients write to or read, so that no migration leaves one out.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use verbatim_protocol::shape::fields::Fields;
+use verbatim_switch::{Era, Resource};
+
+use super::ERROR;
+
+/// The interval at which all topics of a session are noted.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// The topics that a fetch session has had. Its responses omit those without new records.
+#[derive(Default)]
+pub(crate) struct FetchSession {
+    id: i32,
+    topics: BTreeSet<String>,
+    noted: Option<Instant>,
+}
+
+impl FetchSession {
+    pub(crate) fn note(&mut self, era: &Era, response: &Fields) {
+        let id = response.number("session_id").unwrap_or(0);
+        self.update(id, accepted(response), Instant::now(), |topic| era.usage.note(Resource::Topic, topic));
+    }
+
+    fn update<'a>(
+        &mut self,
+        id: i32,
+        named: impl Iterator<Item = &'a str>,
+        now: Instant,
+        mut note: impl FnMut(&str),
+    ) {
+        // A response without a session may also be a throttled one.
+        if id == 0 {
+            return named.for_each(note);
+        } else if id != self.id {
+            *self = Self { id, ..Self::default() };
+        }
+        if self.noted.is_none_or(|noted| now >= noted + INTERVAL) {
+            self.topics.iter().for_each(|topic| note(topic));
+            self.noted = Some(now);
+        }
+        named.filter(|topic| self.topics.insert((*topic).to_owned())).for_each(note);
+    }
+}
+
+pub(crate) fn note_write(era: &Era, response: &Fields, mut producer: Option<i64>) {
+    for topic in accepted(response) {
+        era.usage.note(Resource::Topic, topic);
+        producer.take().inspect(|id| era.usage.note(Resource::Producer, &id.to_string()));
+    }
+}
+
+/// Returns the topics that have a partition without an error.
+fn accepted(response: &Fields) -> impl Iterator<Item = &str> {
+    let mut topic = None;
+    response.all(&["name", "topic", ERROR]).filter_map(move |field| {
+        if field.name != ERROR {
+            topic = Some(field.text());
+        }
+        topic.take_if(|_| field.name == ERROR && field.number() == 0)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_idle_topic_is_used_as_long_as_its_session() {
+        let (mut session, begun) = (FetchSession::default(), Instant::now());
+        let responses = [(0, 7, "a b"), (1, 7, "b c"), (2, 0, "d"), (60, 7, ""), (120, 8, "b"), (180, 8, "")];
+        let noted = responses.map(|(seconds, id, topics)| {
+            let (mut noted, now) = (String::new(), begun + Duration::from_secs(seconds));
+            session.update(id, topics.split_whitespace(), now, |topic| noted += topic);
+            noted
+        });
+        assert_eq!(noted, ["ab", "c", "d", "abc", "b", "b"]);
+    }
+}

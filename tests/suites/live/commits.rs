@@ -1,0 +1,91 @@
+//! A member with `group.protocol=consumer` repeats an early commit after its last one, as librdkafka does after an error.
+
+use super::raw;
+use crate::gateway::wire::{Wire, name};
+use anyhow::{Context as _, ensure};
+use std::thread;
+use std::time::Duration;
+use verbatim_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
+use verbatim_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use verbatim_protocol::messages::{
+    ConsumerGroupHeartbeatRequest, GroupId, OffsetCommitRequest, OffsetFetchRequest,
+};
+use verbatim_tests::migration::PATIENCE;
+use verbatim_tests::migration::live::{INPUT, Site};
+use verbatim_tests::wait_for;
+
+const GROUP: &str = "limited-retried";
+
+struct Member(ConsumerGroupHeartbeatRequest);
+
+pub(super) fn a_late_retry_does_not_undo_the_last_commit(site: &mut Site) -> anyhow::Result<()> {
+    let (first, second) = (&mut raw::connect(&site.gateways[0])?, &mut raw::connect(&site.gateways[1])?);
+    let mut member = Member::new();
+    member.wait_for_topics(first, 1)?;
+    member.commit(first, [4, 4])?;
+    thread::scope(|scope| {
+        let switching = scope.spawn(|| site.switch(""));
+        member.wait_for_topics(first, 0)?;
+        // The application has gone back before the switch, which must be possible.
+        member.commit(first, [2, 2])?;
+        // On a busy machine, the other gateway does not wait for the news.
+        thread::sleep(Duration::from_secs(3));
+        member.commit(second, [1, 3])?;
+        first.call(1, &member.0.clone().with_member_epoch(-1))?;
+        switching.join().ok().context("the switch has panicked")?
+    })?;
+    let request = OffsetFetchRequest::default().with_group_id(GroupId(GROUP.into())).with_topics(None);
+    let found = first.call(7, &request)?.topics.into_iter().flat_map(|topic| topic.partitions);
+    let mut found = Vec::from_iter(found.map(|one| (one.partition_index, one.committed_offset)));
+    found.sort_unstable();
+    ensure!(found == [(0, 2), (1, 3)], "the group continues at {found:?}");
+    // No migration would return to a cluster where the group is ahead.
+    Member(member.0.with_member_id("".into()).with_member_epoch(-1)).commit(first, [4, 4])
+}
+
+impl Member {
+    fn new() -> Self {
+        let request = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(GroupId(GROUP.into()))
+            .with_member_id("retrying".into())
+            .with_rebalance_timeout_ms(60_000)
+            .with_subscribed_topic_names(Some(vec![name(INPUT)]))
+            .with_topic_partitions(Some(Vec::new()));
+        Self(request)
+    }
+
+    /// Sends heartbeats until it is assigned this number of topics. The next one confirms them.
+    fn wait_for_topics(&mut self, wire: &mut Wire, count: usize) -> anyhow::Result<()> {
+        wait_for("assignment", 3 * PATIENCE, || {
+            thread::sleep(Duration::from_millis(200));
+            let response = wire.call(1, &self.0)?;
+            ensure!(response.error_code == 0, "{response:?}");
+            self.0.member_epoch = response.member_epoch;
+            let Some(assigned) = response.assignment else { return Ok(None) };
+            let owned = assigned.topic_partitions.into_iter().map(|topic| {
+                TopicPartitions::default().with_topic_id(topic.topic_id).with_partitions(topic.partitions)
+            });
+            Ok((self.0.topic_partitions.insert(owned.collect()).len() == count).then_some(()))
+        })
+    }
+
+    fn commit(&self, wire: &mut Wire, offsets: [i64; 2]) -> anyhow::Result<()> {
+        let partitions = (0..).zip(offsets).map(|(index, offset)| {
+            OffsetCommitRequestPartition::default().with_partition_index(index).with_committed_offset(offset)
+        });
+        let topic =
+            OffsetCommitRequestTopic::default().with_name(name(INPUT)).with_partitions(partitions.collect());
+        let request = OffsetCommitRequest::default()
+            .with_group_id(self.0.group_id.clone())
+            .with_member_id(self.0.member_id.clone())
+            .with_generation_id_or_member_epoch(self.0.member_epoch)
+            .with_topics(vec![topic]);
+        let results = wire.call(9, &request)?.topics.into_iter().flat_map(|topic| topic.partitions);
+        let mut results = Vec::from_iter(results.map(|one| (one.partition_index, one.error_code)));
+        results.sort_unstable();
+        ensure!(results == [(0, 0), (1, 0)], "the commit of {offsets:?}: {results:?}");
+        Ok(())
+    }
+}
