@@ -111,12 +111,16 @@ impl CutOver {
         })
     }
 
-    /// Returns the topics whose clients wait at running gateways for a switch to the target.
+    /// Returns the topics whose clients wait at running gateways for a switch to the target, if this user may know them.
     pub async fn awaiting_switch(&self) -> anyhow::Result<BTreeSet<String>> {
-        let (route, target) = (self.source.read_route().await?, self.target.id().await?);
+        let route = match self.source.read_route().await {
+            Err(_) if self.source.store.is_denied().await => return Ok(BTreeSet::new()),
+            route => route?,
+        };
+        let target = self.target.with_address(self.target.cluster.id().await)?;
         let waits = |report: &Report| {
             report.is_recent()
-                && report.checked.as_ref().is_some_and(|checked| checked.target.as_ref() == Some(target))
+                && report.checked.as_ref().is_some_and(|checked| target.is_some() && checked.target == target)
         };
         let is_awaited = route.stage != Stage::Left && self.reports(&route)?.iter().any(waits);
         Ok(self.source.used(Resource::Topic).into_keys().filter(|_| is_awaited).collect())

@@ -29,7 +29,7 @@ const BRISK: Duration = Duration::from_millis(50);
 const FAST: Duration = Duration::from_millis(15);
 /// The time after which the preparation of an attempt counts as abandoned.
 const PREPARING_MAX: Duration = Duration::from_secs(180);
-/// The time for which a starting gateway waits for the second cluster.
+/// The time for which a gateway waits for the other cluster at its start and at a switch.
 const FIRST_LOOK_MAX: Duration = Duration::from_secs(5);
 const FORGETTING_INTERVAL: Duration = Duration::from_secs(600);
 /// A report is one record.
@@ -193,6 +193,10 @@ impl Participant {
             );
         }
         self.gate.follow(&route);
+        if route.stage == Stage::Left && there.is_some() {
+            // In a normal switch, the arrival at the other cluster ends this.
+            sleep(FIRST_LOOK_MAX).await;
+        }
         let remedy = if there.is_some() {
             "check that the gateway can reach it"
         } else {

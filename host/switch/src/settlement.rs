@@ -3,9 +3,8 @@
 //! The promotion is the only decision. Unsealing the copies excludes it, and the route follows whichever has happened first.
 
 use anyhow::{Context as _, ensure};
-use verbatim_client::cluster::{Acl, Topics};
+use verbatim_client::cluster::Topics;
 use verbatim_mirror::direct::{Role, STATE_TOPIC};
-use verbatim_protocol::ErrorCode;
 
 use crate::route::{Route, Stage};
 use crate::site::Site;
@@ -52,7 +51,7 @@ async fn follow_promotion(source: &Site, target: &Site, route: &Route) -> anyhow
         .into_values()
         .try_for_each(|result| result.map(drop));
     // Clients need not wait for a config.
-    if completed.is_err() && is_protected(target, &topics).await? {
+    if completed.is_err() && target.with_address(promoter.protects(&topics).await)? {
         completed?;
     }
     loop {
@@ -96,17 +95,4 @@ async fn unpromoted<'a>(target: &Site, topics: &[&'a str]) -> anyhow::Result<Vec
         .copied()
         .filter(|topic| described.get(*topic).is_none_or(|copy| copy.promoted_at.is_none()))
         .collect())
-}
-
-/// Returns true if an ACL denies writes to one of these topics.
-pub(crate) async fn is_protected(target: &Site, topics: &[&str]) -> anyhow::Result<bool> {
-    let denies = |acl: &Acl| {
-        !acl.allows
-            && (acl.resource, acl.operation) == (Acl::TOPIC, Acl::WRITE)
-            && topics.contains(&acl.name.as_str())
-    };
-    match target.cluster.acls().await {
-        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled.number()) => Ok(false),
-        acls => Ok(target.with_address(acls)?.iter().any(denies)),
-    }
 }

@@ -4,6 +4,9 @@ use super::{PATIENCE, Scene};
 use anyhow::{Context, ensure};
 use std::thread;
 use std::time::{Duration, Instant};
+use tokio::runtime::Runtime;
+use verbatim_client::cluster::ClusterConfig;
+use verbatim_mirror::direct::Promoter;
 use verbatim_tests::kafka::operator::Operator;
 use verbatim_tests::kafka::target::User::{Admin, Fixed, Limited};
 use verbatim_tests::{announce, soak, wait_for};
@@ -80,6 +83,11 @@ pub(super) fn a_running_mirror_stops_and_a_failed_promotion_continues(
     // Without the validation, the promotion begins, but this user cannot remove the protection either.
     scene.expect(Fixed, &format!("promote {COPY} --force"), 1, &["in progress", "kafka-acls.sh"])?;
     ensure!(scene.write(Fixed, COPY)? == DENIED, "the copy stays protected");
+    let is_protected = || {
+        let config = ClusterConfig::new([scene.target.kafka.bootstrap()]);
+        anyhow::Ok(Runtime::new()?.block_on(async { Promoter::new(&config).protects(&[COPY]).await })?)
+    };
+    ensure!(is_protected()?);
 
     script.add(1, 1, None)?;
     script.send(&scene.source)?;
@@ -89,6 +97,7 @@ pub(super) fn a_running_mirror_stops_and_a_failed_promotion_continues(
     scene.until_end(COPY, end)?;
     ensure!(scene.target.run(&format!("setting {COPY} max.message.bytes"))? == BYTES.1);
     ensure!(scene.acls(COPY)? == before && scene.write(Fixed, COPY)? == 0);
+    ensure!(!is_protected()?, "an operator's denial must not keep the clients of gateways waiting");
     Ok(())
 }
 

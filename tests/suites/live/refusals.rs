@@ -4,10 +4,13 @@ use super::raw::{self, Producer, TIMEOUT_MS};
 use anyhow::{bail, ensure};
 use std::fs;
 use std::time::Instant;
-use verbatim_tests::announce;
+use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_protocol::clock::now_ms;
+use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::kafka::target::User;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, INPUT, Site, TOO_SLOW};
 use verbatim_tests::migration::{Ended, Migrating, Mode, PATIENCE};
+use verbatim_tests::{announce, bench};
 
 pub(super) fn the_plan_lists_the_clients(site: &Site, fleet: &Fleet) -> anyhow::Result<()> {
     let ports = site.gateways.iter().map(|gateway| format!(":{}\"", gateway.address().port()));
@@ -58,11 +61,22 @@ pub(super) fn the_plan_names_all_obstacles(site: &Site, fleet: &mut Fleet) -> an
 }
 
 pub(super) fn a_migration_without_live_is_refused(site: &Site) -> anyhow::Result<()> {
-    let command = site.clusters.command(Mode::Direct, "--topics limited.* --groups limited.* --yes")?;
-    Migrating::start(command)?
-        .end(1)?
-        .says(&["add --direct --live, or stop the gateways", "nothing was changed"])
-        .map(drop)
+    let is_refused = |text| {
+        let command = site.clusters.command(Mode::Direct, "--topics limited.* --groups limited.* --yes")?;
+        Migrating::start(command)?.end(1)?.says(&[text, "nothing was changed"]).map(drop)
+    };
+    is_refused("add --direct --live, or stop the gateways")?;
+    let report = |value: Option<&[u8]>| {
+        let record = NewRecord { value, ..NewRecord::new(0, now_ms()).key(b"switch/gateway/other/0") };
+        let batch = BatchBuilder::new(0).record(record).build()?;
+        ensure!(
+            bench::client(&site.active().kafka)?.produce((GATEWAYS_TOPIC, 0), None, &batch)?.error_code == 0
+        );
+        Ok(())
+    };
+    report(Some(b"damaged"))?;
+    is_refused("it is unknown whether clients of gateways use")?;
+    report(None)
 }
 
 /// Checks a cut-over without `--acls`. No earlier one must have copied them.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use anyhow::Context as _;
 use verbatim_mirror::selection::Selection;
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_switch::{Client, CutOver, Scope};
@@ -28,8 +29,10 @@ pub(super) async fn check(config: &MigrationConfig, roles: &Roles, plan: &mut Pl
         if roles.unselected.contains(GATEWAYS_TOPIC) && !pending.is_empty() && !config.is_standby {
             let gateways =
                 CutOver::new(&config.mirror.source, &config.mirror.target, LiveOptions::default().hold);
-            // Without --live, this user needs no permission for their topic.
-            let used = Vec::from_iter(&gateways.awaiting_switch().await.unwrap_or_default() & &pending);
+            let awaiting = gateways.awaiting_switch().await.context(
+                "it is unknown whether clients of gateways use these topics; remove the cause, and repeat the command",
+            )?;
+            let used = Vec::from_iter(&awaiting & &pending);
             anyhow::ensure!(
                 used.is_empty(),
                 "the clients of gateways would go on using {} at {}; add --direct --live, or stop the gateways",

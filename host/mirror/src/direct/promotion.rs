@@ -159,6 +159,15 @@ impl Promoter {
         })
     }
 
+    /// Returns true if an ACL that a promotion removes denies writes to one of these topics.
+    ///
+    /// # Errors
+    /// The ACLs or the state topic cannot be read.
+    #[doc(hidden)]
+    pub async fn protects(&self, topics: &[&str]) -> Result<bool, ClusterError> {
+        protection::is_left(&self.claims, topics).await
+    }
+
     /// Takes the steps of a promotion that can be taken back, so that the caller can look at the source once more.
     ///
     /// # Errors

@@ -72,7 +72,7 @@ impl CutOver {
             target: self.target.id().await?.clone(),
             address: self.target.address(),
             // A user who cannot read ACLs has created none.
-            is_protected: settlement::is_protected(&self.target, &topics).await.unwrap_or(false),
+            is_protected: self.target.copies.promoter().protects(&topics).await.unwrap_or(false),
             ..Attempt::default()
         };
         let begun = Instant::now();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use verbatim_client::cluster::{Acl, ClusterError};
 
-use super::{Protection, owner, put};
+use super::{Protection, owner, put, recorded};
 use crate::denials::{CHANGES_MAX, EVERYONE, change, denial, lacks_authorizer, probe};
 use crate::direct::claims::Claims;
 use crate::direct::mandate::StatePermit;
@@ -46,6 +46,21 @@ pub(crate) async fn remove(claims: &Claims, states: &[Arc<CopyState>]) -> Result
     }
     probe::await_change(&claims.cluster, &[denials, markers].concat(), false).await;
     concurrently(CHANGES_MAX, removals).await.into_iter().collect()
+}
+
+/// Returns true if one of these topics has a denial of a mirror or a fence. Those of operators stay.
+pub(crate) async fn is_left(claims: &Claims, topics: &[&str]) -> Result<bool, ClusterError> {
+    // A record outlasts its denial.
+    claims.store.sync().await?;
+    let found = match claims.cluster.acls().await {
+        Err(error) if lacks_authorizer(&error) => return Ok(false),
+        found => found?,
+    };
+    topics.iter().try_fold(false, |is_left, topic| {
+        let mut denied = recorded(claims, topic)?.denied;
+        denied.extend(found.contains(&fence::marker(topic)).then(|| EVERYONE.to_owned()));
+        Ok(is_left || denied.iter().any(|principal| found.contains(&denial(topic, principal))))
+    })
 }
 
 async fn delete(claims: &Claims, states: &[Arc<CopyState>], acls: &[Acl]) -> Result<(), ClusterError> {
