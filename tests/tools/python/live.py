@@ -72,6 +72,8 @@ class Application:
             "enable.auto.commit": self.role not in ("copy", "eager"),
             # Each switch then meets a commit, which fails and is repeated after later ones.
             "auto.commit.interval.ms": INTERVAL_MS,
+            # Otherwise close() commits the transaction markers in its queue, and skips the records before them.
+            "enable.auto.offset.store": False,
             "fetch.min.bytes": 100_000,
             "fetch.wait.max.ms": INTERVAL_MS,
             "on_commit": self.committed,
@@ -107,6 +109,8 @@ class Application:
                     self.report(record.error(), record)
                     if self.role == "eager" and not record.error():
                         consumer.commit(record, asynchronous=False)
+                    elif not record.error():
+                        consumer.store_offsets(record)
 
     def copy(self) -> None:
         producer = Producer(self.common | {"transactional.id": self.group})
