@@ -40,7 +40,12 @@ fn no_record_suffers_from_a_fault_in_a_cut_over() -> anyhow::Result<()> {
         (Family::Librdkafka, "produce cooperative"),
         (Family::FranzGo, "produce copy"),
     ];
-    let cases = [("kill-command", "switch"), ("pause-command", "seal"), ("kill-gateway", "promote")];
+    let cases = [
+        ("kill-command", "switch"),
+        ("pause-command", "seal"),
+        ("kill-gateway", "promote"),
+        ("pause-target", "stop"),
+    ];
     site.run(|site| {
         let fleet = &mut Fleet::start(site, Pace { partitions: 2, interval_ms: 500 }, &roles)?;
         survive(site, fleet, &cases)?;
@@ -126,6 +131,10 @@ fn switch(
         kafka.wait_until_known()?;
     }
     let mut ended = if fault == "kill-command" { command.output() } else { command.end_with_any(&[0, 1])? };
+    if ["pause-source", "pause-target"].contains(&fault) {
+        // The outage outlasts this hold, so the command can name the broker.
+        ended.never_says(&["hold of 8s: the rest was still being copied"])?;
+    }
     let mut failures = Vec::new();
     // A group whose members were cut off has moved all the same.
     while ended.code != Some(0) && ended.says(&["may have read records twice"]).is_err() {

@@ -1,6 +1,7 @@
 //! The actions of the state machine that change a cluster. None relies on how long ago it was decided.
 
 mod gateways;
+mod silence;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -162,10 +163,15 @@ impl Actions<'_> {
     ) -> anyhow::Result<Outcome> {
         let (target, topics) = (&self.target.client, source.topics());
         let Some(sealed) = sealed else { return self.target.promote(&topics).await.map(|()| Outcome::Done) };
+        let other = if self.plan.cut_over.is_some() {
+            "a gateway at the limit of the hold, or another command,"
+        } else {
+            "another command"
+        };
         match target.with_address(target.copies.promoter().commit(sealed).await)? {
-            0 => Ok(Outcome::Blocked("another command has changed the copies".into())),
+            0 => Ok(Outcome::Blocked(format!("{other} has changed the copies").into())),
             count if count == topics.len() => Ok(Outcome::Done),
-            _ => bail!("another command has changed some of the copies"),
+            _ => bail!("{other} has changed some of the copies"),
         }
     }
 
@@ -177,7 +183,7 @@ impl Actions<'_> {
     pub(super) async fn undo(self, undo: Undo) -> anyhow::Error {
         let (Migration { config, clusters, .. }, topics) = (self.migration, names(&undo.topics));
         let Clusters { source, target } = clusters;
-        let clients = self.release_clients().await;
+        let (clients, cause) = tokio::join!(self.release_clients(), silence::explain(undo.cause, clusters));
         // The next run does both again.
         let _ = self.clone().stop(undo.mirror).await;
         if undo.unseals {
@@ -196,7 +202,7 @@ impl Actions<'_> {
             .map(|(overtaken, copies)| (overtaken.ok().flatten(), copies.unwrap_or_default()))
             .unwrap_or_default();
         let rest = copies.iter().filter(|(_, copy)| copy.promoted_at.is_none() && !copy.is_aborted);
-        let mut error = explain(undo.cause, overtaken, &names(rest.map(|(topic, _)| topic)));
+        let mut error = explain(cause, overtaken, &names(rest.map(|(topic, _)| topic)));
         if let Some(repeated) = finish::repeated(&copies, target) {
             error = error.context(repeated);
         }
@@ -228,7 +234,7 @@ fn explain(cause: Cause, overtaken: Option<Overtaken>, rest: &[&str]) -> anyhow:
         (Cause::Late(obstacle), _) => anyhow!("nothing was promoted within --timeout-ms: {}", why(obstacle)),
         (Cause::HeldTooLong(limit, obstacle), _) => anyhow!(
             "nothing was promoted within the hold of {limit:?}: {}; remove the cause, or raise --hold-ms",
-            why(obstacle)
+            why(obstacle).trim_end_matches('.')
         ),
     }
 }
