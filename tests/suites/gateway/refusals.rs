@@ -55,6 +55,7 @@ fn of_a_new_producer(scene: &Scene) -> anyhow::Result<()> {
         (0, 0, INVALID, INVALID_RECORD),
         (0, 1, INVALID, AGAIN),
         (0, 2, VALID, AGAIN),
+        (1, 2, VALID, AGAIN),
         (1, 0, INVALID, INVALID_RECORD),
         (1, 1, VALID, AGAIN),
         // Some clients go on without a new epoch.

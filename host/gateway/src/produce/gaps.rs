@@ -31,9 +31,10 @@ impl Gaps {
                     continue;
                 };
                 let (header, gap) = (batch.header, self.0.remove(&(partition, batch.header.producer_id)));
-                if gap.is_some_and(|(epoch, sequence)| {
-                    header.producer_epoch == epoch && header.base_sequence >= sequence
-                }) {
+                // Under a new epoch, Java sends new batches before it repeats those that it has renumbered.
+                if header.base_sequence > 0
+                    && gap.is_some_and(|gap| (header.producer_epoch, header.base_sequence) >= gap)
+                {
                     let refusal = Refusal::retriable("an earlier batch of this producer was not stored");
                     batch.refusal = Some(refusal.code);
                     refused.take(&topic.name, data, refusal);
