@@ -37,12 +37,16 @@ fn every_client_reads_the_same_at_the_copy() -> anyhow::Result<()> {
 fn compare(readers: &Readers, topics: &[Topic]) -> anyhow::Result<()> {
     let [source, mut target] = Side::pair()?.context("Kafka is not installed")?;
     source::fill(&source, topics)?;
-    let truths = Truth::read(readers, &source, topics)?;
+    let mut truths = Truth::read(readers, &source, topics)?;
     let ended = source.migrate(&target, "--topics seed-.*")?;
 
     // The crash must follow at once, but it rebuilds the time indexes. So only the quickest check precedes it.
     let searched = target.search(&truths.iter().map(Truth::search).collect::<Vec<_>>())?;
     target.crash()?;
+    let copies = readers.committed(&target, topics)?;
+    let cleaned: usize =
+        truths.iter_mut().zip(&copies).map(|(truth, copy)| truth.accept_compaction(copy)).sum();
+    announce(&format!("direct_readers: the target has removed {cleaned} replaced records"));
 
     let mut findings = Findings::default();
     let mut markers = Vec::new();

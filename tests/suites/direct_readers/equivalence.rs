@@ -1,7 +1,7 @@
 //! Compares what each client reads at the source and at the copy.
 
 use super::Findings;
-use super::readers::{COMMITTED, Query, Reader, Readers, Record, View, same_records};
+use super::readers::{COMMITTED, Query, Reader, Readers, Record, View, replaced, same_records};
 use super::side::{Name, Side, both, now};
 use super::topics::{HOUR, Topic};
 use anyhow::ensure;
@@ -18,6 +18,8 @@ pub(super) struct Truth<'a> {
     index: i32,
     view: View,
     times: Vec<i64>,
+    /// The offsets of the records that only the target's cleaner has removed.
+    cleaned: BTreeSet<i64>,
 }
 
 impl<'a> Truth<'a> {
@@ -35,7 +37,7 @@ impl<'a> Truth<'a> {
                 times.extend(
                     (0..8).filter_map(|_| Some(distinct.get(random.index(distinct.len()))? + random.near(1))),
                 );
-                truths.push(Self { topic, index, view, times });
+                truths.push(Self { topic, index, view, times, cleaned: BTreeSet::new() });
             }
         }
         Ok(truths)
@@ -47,6 +49,18 @@ impl<'a> Truth<'a> {
 
     pub(super) fn search(&self) -> (Name<'a>, &[i64]) {
         (self.name(), &self.times)
+    }
+
+    /// Accepts that a copy is compacted further than its source. Returns the number of records that this has removed.
+    pub(super) fn accept_compaction(&mut self, copy: &View) -> usize {
+        if self.topic.is_compacted() {
+            self.cleaned = replaced(&self.view.records, &copy.records);
+        }
+        self.cleaned.len()
+    }
+
+    fn is_kept(&self, record: &Record) -> bool {
+        !self.cleaned.contains(&record.offset)
     }
 
     /// Checks that a copy has no markers without transactions, and only the codecs of its source.
@@ -67,7 +81,8 @@ impl<'a> Truth<'a> {
     pub(super) fn check_searches(&self, found: &[i64], markers: &Markers) -> anyhow::Result<()> {
         ensure!(found.len() == self.times.len(), "{found:?} for the times {:?}", self.times);
         for (time, found) in self.times.iter().zip(found) {
-            let first = self.view.records.iter().find(|record| record.timestamp >= *time);
+            let first =
+                self.view.records.iter().find(|record| record.timestamp >= *time && self.is_kept(record));
             let expected = first.map_or(self.view.end, |record| record.offset);
             let is_right = *found == expected || (*found == -1 && first.is_none());
             let is_early = self.topic.has_transactions && *found < expected && markers.contains(found);
@@ -105,7 +120,7 @@ impl<'a> Truth<'a> {
         );
         let sees_markers = reader.delivers_markers() && self.topic.has_transactions;
         let found = copy.records.iter().filter(|record| !(sees_markers && markers.contains(&record.offset)));
-        same_records(self.committed(source), found)
+        same_records(self.committed(source).filter(|record| self.is_kept(record)), found)
     }
 
     /// Returns true if no deleted or aborted record can mislead Kafka's own search at the source.

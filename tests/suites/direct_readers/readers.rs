@@ -4,6 +4,7 @@ use super::side::{Name, Side};
 use super::topics::Topic;
 use anyhow::ensure;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use verbatim_tests::tools::{self, Tool};
 
 pub(super) const COMMITTED: &str = "read_committed";
@@ -117,4 +118,27 @@ pub(super) fn same_records<'a>(
         ensure!(found == expected, "found {found:?}, expected {expected:?}");
     }
     Ok(())
+}
+
+/// Returns the offsets of the source's records that a copy lacks, if it has a later record with their key.
+pub(super) fn replaced(source: &[Record], copy: &[Record]) -> BTreeSet<i64> {
+    let mut last = BTreeMap::new();
+    last.extend(copy.iter().map(|record| (&record.key, record.offset)));
+    let lacking =
+        source.iter().filter(|one| copy.binary_search_by_key(&one.offset, |own| own.offset).is_err());
+    lacking.filter(|one| last.get(&one.key) > Some(&one.offset)).map(|one| one.offset).collect()
+}
+
+#[test]
+fn the_last_record_of_a_key_is_never_replaced() {
+    let record = |(offset, key): (i64, &str)| Record {
+        offset,
+        timestamp: 0,
+        key: Some(key.to_owned()),
+        value: None,
+        bytes: 0,
+        headers: String::new(),
+    };
+    let source = [(0, "a"), (1, "a"), (2, "b"), (3, "c"), (4, "a"), (5, "b")].map(record);
+    assert_eq!(replaced(&source, &[(0, "a"), (2, "b"), (4, "a")].map(record)), BTreeSet::from([1]));
 }

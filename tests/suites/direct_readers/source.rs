@@ -35,6 +35,11 @@ fn write(source: &Side, topic: &Topic, index: i32, round: i64, random: &mut Rand
         // This record will be deleted, and is newer than all that remain.
         source.run(&topic.single(index, topic.end_of(ROUNDS)))?;
     }
+    if topic.is_compacted_further(index) {
+        // No round is newer than the first record, so a segment of the copy may begin only after the repeated key.
+        let time = if round == 0 { topic.end_of(ROUNDS) } else { topic.end_of(0) };
+        source.run(&topic.single(index, time))?;
+    }
     // Some compacted logs have nothing but a single record after their last gap.
     if round < ROUNDS - 1 || !topic.is_compacted() || topic.has_transactions || !random.one_in(3) {
         source.run(&topic.round(index, round, random))?;
@@ -52,6 +57,7 @@ fn trim(source: &Side, topic: &Topic, index: i32, random: &mut Random) -> anyhow
     let early =
         batches.get(random.index(batches.len() / 3)).context("no batch with several records")?.base_offset;
     let start = match index {
+        _ if topic.is_compacted_further(index) => 0,
         0 => pick(random, [0, early]),
         1 => early + 1,
         _ => pick(random, [end, end, end - 1, (early - 1).max(0)]),

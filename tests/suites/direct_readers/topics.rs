@@ -66,6 +66,11 @@ impl Topic {
         self.policy.contains("compact")
     }
 
+    /// Returns true for the partition whose history often makes the target remove a replaced record together with the fillers.
+    pub(super) fn is_compacted_further(&self, index: i32) -> bool {
+        self.is_compacted() && self.has_transactions && index == 0
+    }
+
     pub(super) fn names(&self) -> impl Iterator<Item = Name<'_>> {
         (0..self.partitions).map(|index| (self.name.as_str(), index))
     }
