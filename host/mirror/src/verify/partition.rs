@@ -366,7 +366,8 @@ impl<'a, L: Logs> Work<'a, L> {
         let continued_at = self.job.permits.continued_at.get(&self.job.partition.index).copied().unwrap_or(0);
         loop {
             comparison.position.continued_at = continued_at;
-            let course = WalkRange { range: Range { from: at, to: range.to }, stable };
+            let begun_at = if self.job.from.is_some() { source.start.max(target.start) } else { range.from };
+            let course = WalkRange { range: Range { from: at, to: range.to }, stable, begun_at };
             let mut noted = ProgressRecorder::new(self.shared, &self.job.partition, *range, at);
             let passed =
                 |comparison: &Comparison, aborted: &Aborted, at: i64| noted.passed(comparison, aborted, at);

@@ -134,7 +134,8 @@ fn compared(source: Vec<Head>, target: Vec<Head>, range: Range, rules: Rules) ->
     let mut comparison = Comparison::new(rules);
     let mut aborted = Aborted::default();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let course = WalkRange { range, stable: Both { source: range.to, target: range.to } };
+    let course =
+        WalkRange { range, stable: Both { source: range.to, target: range.to }, begun_at: range.from };
     let walked = runtime.block_on(walk(&logs, &mut comparison, &mut aborted, course, |_, _, _| {})).unwrap();
     (walked, comparison)
 }

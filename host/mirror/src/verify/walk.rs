@@ -22,6 +22,8 @@ pub(super) enum Walked {
 pub(super) struct WalkRange {
     pub(super) range: Range,
     pub(super) stable: Both<i64>,
+    /// The first offset of the comparison that this range continues.
+    pub(super) begun_at: i64,
 }
 
 /// Compares the whole range. Calls `passed` with the progress after each step.
@@ -32,7 +34,7 @@ pub(super) async fn walk<L: Logs>(
     course: WalkRange,
     mut passed: impl FnMut(&Comparison, &Aborted, i64) + Send,
 ) -> Result<Walked, (Side, ReadError)> {
-    let WalkRange { range, stable } = course;
+    let WalkRange { range, stable, .. } = course;
     let mut source = logs.open(Side::Source, range, stable.source);
     let mut target = logs.open(Side::Target, range, stable.target);
     let stopped = loop {
@@ -124,21 +126,29 @@ async fn redeem<F: Feed>(
 async fn revived<L: Logs>(
     logs: &L,
     comparison: &Comparison,
-    WalkRange { range, stable }: WalkRange,
+    WalkRange { range, stable, mut begun_at }: WalkRange,
     side: Side,
 ) -> Result<Option<Difference>, (Side, ReadError)> {
     let (tombstones, last) = comparison.compaction.tombstones(side);
     if tombstones.is_empty() {
         return Ok(None);
     }
-    let mut feed = logs.open(side, Range { from: range.from, to: last }, *stable.of(side));
+    let open = |from| logs.open(side, Range { from, to: last }, *stable.of(side));
+    let mut feed = open(begun_at);
     loop {
-        feed.load().await.map_err(|error| (side, error))?;
+        match feed.load().await {
+            // A deletion below the range is no reason to compare it again.
+            Err(ReadError::Moved(start)) if begun_at < start && start <= range.from => {
+                (begun_at, feed) = (start, open(start));
+                continue;
+            }
+            loaded => loaded.map_err(|error| (side, error))?,
+        }
         let Some(head) = feed.head() else { return Ok(None) };
         if head.supersedes() {
             let inflated =
                 comparison.inflate(&head.batch).map_err(|why| (side, ReadError::Failed(why.to_string())))?;
-            for placed in inflated.records().filter(|placed| placed.offset >= range.from) {
+            for placed in inflated.records().filter(|placed| placed.offset >= begun_at) {
                 let tombstone = placed.record.key.and_then(|key| tombstones.get(&hash(key)));
                 if let Some(at) = tombstone.filter(|at| placed.offset < **at) {
                     let what = format!(
