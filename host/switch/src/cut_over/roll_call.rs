@@ -6,6 +6,7 @@ use anyhow::{bail, ensure};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
+use verbatim_client::cluster::ClusterError;
 use verbatim_protocol::messages::InitProducerIdRequest;
 
 use super::{CutOver, PAUSE, Scope};
@@ -67,12 +68,12 @@ impl CutOver {
 
     async fn begin_attempt(&self, scope: &Scope) -> anyhow::Result<()> {
         let topics = Vec::from_iter(scope.topics.iter().map(String::as_str));
+        let protects = self.target.copies.promoter().protects(&topics).await;
         let attempt = Attempt {
             id: Uuid::new_v4().simple().to_string(),
             target: self.target.id().await?.clone(),
             address: self.target.address(),
-            // A user who cannot read ACLs has created none.
-            is_protected: self.target.copies.promoter().protects(&topics).await.unwrap_or(false),
+            is_protected: self.target.with_address(unless_refused(protects))?,
             ..Attempt::default()
         };
         let begun = Instant::now();
@@ -160,5 +161,27 @@ impl CutOver {
                 self.target.address()
             ))
         }))
+    }
+}
+
+/// Returns false for a refusal, because a user who may not read ACLs has created none. Other failures prove nothing.
+fn unless_refused(protects: Result<bool, ClusterError>) -> Result<bool, ClusterError> {
+    match protects {
+        Err(ClusterError::Refused { .. }) => Ok(false),
+        other => other,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_silent_target_does_not_count_as_unprotected() {
+        let what = || "DescribeAcls".to_owned();
+        let silence = ClusterError::Unavailable { what: what(), attempts: 3, last: "timed out".to_owned() };
+        assert!(unless_refused(Err(silence)).is_err());
+        assert!(matches!(unless_refused(Err(ClusterError::Refused { what: what(), code: 31 })), Ok(false)));
+        assert!(matches!(unless_refused(Ok(true)), Ok(true)));
     }
 }
