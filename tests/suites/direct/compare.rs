@@ -13,13 +13,19 @@ pub(super) const COMMITTED: &str = "read_committed";
 pub(super) const UNCOMMITTED: &str = "read_uncommitted";
 
 /// The parts of a record that a direct copy keeps. Bytes are in hexadecimal.
-#[derive(PartialEq, Eq, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Deserialize)]
 pub(super) struct Record {
     pub(super) offset: i64,
     timestamp: i64,
     key: Option<String>,
     value: Option<String>,
     headers: Vec<(String, Option<String>)>,
+}
+
+impl Record {
+    fn is_replaced_in(&self, log: &[Self]) -> bool {
+        log.iter().any(|later| later.key == self.key && later.offset > self.offset)
+    }
 }
 
 impl fmt::Debug for Record {
@@ -138,7 +144,12 @@ impl Scene {
         for (name, consumer) in [("Java", java), ("librdkafka", librdkafka)] {
             let found = read(consumer, &target, COMMITTED, &copies)?;
             for (copy, (expected, found)) in copies.iter().zip(committed.iter().zip(&found)) {
-                same_records(copy, expected, found).context(name)?;
+                let mut expected = expected.clone();
+                // The times of this partition's markers decide whether its copy is compacted further.
+                if copy.name() == (&user.copy_of("compacted"), 2) {
+                    expected.retain(|record| found.contains(record) || !record.is_replaced_in(found));
+                }
+                same_records(copy, &expected, found).context(name)?;
             }
             let found = read(consumer, &target, UNCOMMITTED, &copies)?;
             for (copy, (written, found)) in copies.iter().zip(written.iter().zip(&found)) {

@@ -80,7 +80,7 @@ impl Topic {
         self.begin + ((round + 1) * ROUND_HOURS - 1) * HOUR
     }
 
-    /// Returns the command that writes a record whose key is never replaced.
+    /// Returns the command that writes a record whose key is named after its time.
     pub(super) fn single(&self, index: i32, time: i64) -> String {
         format!("batch {} {index} {} {time}:at-{time}:10", self.name, self.codecs.last().unwrap_or(&"none"))
     }
