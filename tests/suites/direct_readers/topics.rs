@@ -51,7 +51,11 @@ impl Topic {
             policy,
             has_transactions: ["transactions", "changelog"].contains(&kind),
             codecs: codecs.to_vec(),
-            partitions: if kind == "large" { 1 } else { pick(&mut random, [2, 3]) },
+            partitions: match kind {
+                "large" => 1,
+                "changelog" => pick(&mut random, [3, 4]),
+                _ => pick(&mut random, [2, 3]),
+            },
             segment_ms: HOUR * if kind == "large" { 168 } else { pick(&mut random, [2, 3, 5, 168]) },
             disorder: pick(&mut random, [0, 0, 3, 12]),
             // In 1970, 2001 or 2023.
@@ -68,7 +72,7 @@ impl Topic {
 
     /// Returns true for the partition whose history often makes the target remove a replaced record together with the fillers.
     pub(super) fn is_compacted_further(&self, index: i32) -> bool {
-        self.is_compacted() && self.has_transactions && index == 0
+        self.is_compacted() && self.has_transactions && index == self.partitions - 1
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = Name<'_>> {

@@ -2,6 +2,8 @@
 //! Regardless of the order of requests, there must be no difference. A planted difference must still be
 //! found.
 
+mod continued;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -351,10 +353,10 @@ impl Feed for MovingFeed {
 
 /// Returns the report of a verification with the same order of requests as for clusters.
 fn verified(state: State) -> PartitionReport {
-    verified_from(state, None)
+    verified_as(state, |_| {})
 }
 
-fn verified_from(state: State, from: Option<i64>) -> PartitionReport {
+fn verified_as(state: State, adjust: impl FnOnce(&mut Job)) -> PartitionReport {
     let cluster = ClusterConfig::new(["127.0.0.1:1"]);
     let options = Options::new(cluster.clone(), cluster.clone(), Vec::new());
     let shared = Shared {
@@ -372,7 +374,8 @@ fn verified_from(state: State, from: Option<i64>) -> PartitionReport {
         let target = LogStatus::of(&logs, Side::Target).await.unwrap();
         let source = LogStatus::of(&logs, Side::Source).await.unwrap();
         let partition = Partition { topic: "t".to_owned(), index: 0 };
-        let job = Job { partition, stood: Both { source, target }, permits, saved: None, from };
+        let mut job = Job { partition, stood: Both { source, target }, permits, saved: None, from: None };
+        adjust(&mut job);
         compare(&shared, &logs, job).await
     })
 }
@@ -436,21 +439,4 @@ fn most_changing_logs_have_a_verdict() {
         "{verdicts:?} {reasons:#?}"
     );
     assert!(count("undecided") < 60 && lies > 150, "{verdicts:?} {lies} {reasons:#?}");
-}
-
-#[test]
-fn a_later_round_finds_a_key_whose_tombstone_is_lost() {
-    let (mut log, mut random) = (Log::default(), Random::new(1));
-    for record in [(1, Some(1)), (2, Some(2)), (1, None), (3, Some(3))] {
-        log.data(&[record], None, &mut random);
-    }
-    let without = |lacking: &[i64]| {
-        let source = Stand { heads: heads(&log), end: log.end(), ..Stand::default() };
-        let mut target = source.clone();
-        target.heads.retain(|head| !lacking.contains(&head.batch.last()));
-        let (log, sides, cleanup) = (log.clone(), Both { source, target }, Cleanup::Compacts);
-        verified_from(State { log, sides, cleanup, pace: 1, by_records: true, ..State::new(1) }, Some(2))
-    };
-    assert_eq!(without(&[0, 2]).verdict, Verdict::CompactedEqual);
-    assert_eq!(without(&[2]).difference.and_then(|difference| difference.offset), Some(2));
 }
