@@ -5,12 +5,18 @@ mod hidden;
 mod responding;
 mod session;
 
-use tokio::sync::mpsc;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
 use verbatim_net::server::relay::{Closed, Relay, Requests, Responses};
 use verbatim_net::server::{Event, RefusedBy, ScramKeys, ScramMechanism};
 
 use self::forwarding::{End, Forwarder};
 use crate::shared::Shared;
+
+/// The time for which a broker may still answer the changes of a client that has gone. A quota can delay them.
+const ANSWERED_MAX: Duration = Duration::from_secs(120);
 
 impl Relay for Shared {
     async fn relay<'a>(
@@ -19,20 +25,29 @@ impl Relay for Shared {
         responses: Responses<'a, Self>,
     ) -> Result<(), Closed> {
         let (queue, expected) = mpsc::channel(self.limits.in_flight_requests_per_connection_max);
-        let mut forwarder = Forwarder::new(self, requests, queue);
-        let mut responding = std::pin::pin!(responding::respond(self, responses, expected));
+        let ((unanswered, mut answered), (report, broken)) = (mpsc::channel(1), oneshot::channel());
+        let mut forwarder = Forwarder::new(self, requests, queue, unanswered);
+        let mut responding = std::pin::pin!(responding::respond(self, responses, expected, report));
         let forwarded = tokio::select! {
             biased;
-            forwarded = forwarder.run() => forwarded,
+            forwarded = forwarder.run(broken) => forwarded,
             responded = &mut responding => return responded,
         };
-        if matches!(forwarded, Ok(End::ClientGone)) {
-            return Ok(());
-        }
-        // The broker must not see the end of the connection before it has answered.
+        // A broker that cannot send a response discards the requests behind it, so it must not see the end of the connection yet.
         let _open = forwarder.finish();
-        let responded = tokio::time::timeout(self.limits.drain_max, responding).await;
-        forwarded.and(responded.unwrap_or(Ok(())))
+        let result = match forwarded {
+            Ok(End::ClientGone(result)) => result,
+            forwarded => match timeout(self.limits.drain_max, &mut responding).await {
+                Ok(responded) => return forwarded.and(responded),
+                Err(_) => forwarded.map(drop),
+            },
+        };
+        tokio::select! {
+            biased;
+            _ = timeout(ANSWERED_MAX, answered.recv()) => {}
+            _ = responding => {}
+        }
+        result
     }
 
     fn scram_keys(&self, mechanism: ScramMechanism, user: &str) -> Option<ScramKeys> {

@@ -1,14 +1,16 @@
 //! What the leaders have shown about the producers that continue after a switch.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use tokio::time::Instant;
 use verbatim_client::cluster::Partition;
 
 #[derive(Default)]
 pub(crate) struct Continued(Mutex<BTreeMap<Key, Progress>>);
 
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Key {
     pub(crate) era: u16,
     pub(crate) producer: i64,
@@ -17,22 +19,37 @@ pub(crate) struct Key {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Progress {
+    /// Its first batch was missed or seen at this time, and may not be stored yet.
+    Awaited(Instant),
     /// The leader checks its sequence numbers.
     Begun,
-    /// They are about to reach those from before the switch again.
-    Wrapped,
+    /// Those from before the switch mean nothing any more: they are about to come round again, or the topic is a new one.
+    Free,
 }
 
 impl Continued {
     pub(crate) fn get(&self, key: &Key) -> Option<Progress> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).copied()
+        self.lock().get(key).copied()
     }
 
-    pub(crate) fn set(&self, key: Key, progress: Progress) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn advance(&self, key: Key, progress: Progress) {
+        let mut all = self.lock();
         while all.first_key_value().is_some_and(|(first, _)| first.era < key.era) {
             all.pop_first();
         }
-        all.insert(key, progress);
+        all.entry(key).and_modify(|known| *known = progress.max(*known)).or_insert(progress);
+    }
+
+    /// Returns the time for which a first batch has been awaited, from now on unless it already is.
+    pub(crate) fn awaited_for(&self, key: Key) -> Duration {
+        if let Some(Progress::Awaited(since)) = self.get(&key) {
+            return since.elapsed();
+        }
+        self.advance(key, Progress::Awaited(Instant::now()));
+        Duration::ZERO
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, Progress>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,11 +3,11 @@
 mod gaps;
 mod judged;
 mod refused;
-mod retries;
+pub(crate) mod retries;
 mod sequences;
 mod turns;
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use tokio::time::{Instant, timeout_at};
 use verbatim_batch::Header;
@@ -19,30 +19,22 @@ use verbatim_switch::Era;
 
 pub(crate) use self::gaps::Gaps;
 pub(crate) use self::judged::Judged;
-pub(crate) use self::refused::Refused;
+pub(crate) use self::refused::{Answer, Refused};
+use self::retries::{LOOK_MAX, Log};
 pub(crate) use self::sequences::Sequences;
 pub(crate) use self::turns::Turns;
+use crate::rules::Rules;
 use crate::shared::Shared;
-
-/// Tells a producer that its batch was stored earlier.
-pub(crate) const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
-/// The time for finding out which refused batches of a request are stored.
-const LOOK_MAX: Duration = Duration::from_secs(10);
 
 /// Judges the batches that are not `refused` yet. Returns an error if the connection must be closed.
 pub(crate) async fn judge(
     shared: &Shared,
     era: &Era,
+    rules: Arc<Rules>,
     request: ProduceRequest,
     api_version: i16,
     refused: Refused,
 ) -> Result<Judged, String> {
-    // An error for the partitions would let later requests overtake this one.
-    let rules = shared
-        .rules
-        .current(era.number)
-        .await
-        .ok_or("a write was not forwarded, because the gateway cannot read the current rules")?;
     let has_rules = request.topic_data.iter().any(|topic| rules.topics.contains_key(topic.name.as_str()));
     let (earlier, mut judged) = (refused.batches.len(), Judged::new(request, api_version, rules, refused));
     if !has_rules {
@@ -69,33 +61,28 @@ pub(crate) async fn judge(
 
 async fn recognize_retries(shared: &Shared, era: &Era, refused: &mut Refused) {
     let deadline = Instant::now() + LOOK_MAX;
+    // Those that the translation has answered have no records here.
     for batch in refused.batches.values_mut() {
         let Some(header) = Header::read(&batch.records)
-            .filter(|header| is_final(batch.refusal.code) && header.has_producer())
+            .filter(|header| is_final(batch.answer.code()) && header.has_producer())
         else {
             continue;
         };
-        let partition = Partition { topic: batch.topic.to_string(), index: batch.index };
-        let asked = async {
-            timeout_at(deadline, retries::is_stored(&shared.side(era).cluster, &partition, &header))
-                .await
-                .ok()
-        };
+        let partition = &Partition { topic: batch.topic.to_string(), index: batch.index };
+        let log = Log { cluster: &shared.side(era).cluster, partition, producer_id: header.producer_id };
+        let asked = async { timeout_at(deadline, log.original_of(&header)).await.ok() };
         match if Instant::now() < deadline { asked.await } else { None } {
-            Some(Ok(true)) => {
-                batch.refusal =
-                    Refusal { code: DUPLICATE_SEQUENCE_NUMBER, text: String::new(), records: Vec::new() }
-            }
-            Some(Ok(false) | Err(ClusterError::Unsupported(_))) => {}
+            Some(Ok(Some(original))) => batch.answer = Answer::Stored(original),
+            Some(Ok(None) | Err(ClusterError::Unsupported(_))) => {}
             Some(Err(error)) if error.is_unauthorized() => shared.problems.set(
                 &format!("topic {}", partition.topic),
                 Some("the gateway cannot tell whether a refused batch is the retry of a stored one"),
                 "Grant the user of --command-config Read on the topic.",
             ),
             _ => {
-                batch.refusal = Refusal::retriable(
+                batch.answer = Answer::Refusal(Refusal::retriable(
                     "the partition's leader has not told the gateway whether it has this batch",
-                )
+                ))
             }
         }
     }

@@ -27,12 +27,17 @@ pub(crate) async fn prepare(shared: &Shared) -> anyhow::Result<()> {
 
 /// Waits until the gateway knows where the clients belong.
 pub(crate) async fn until_routed(shared: &Shared) -> anyhow::Result<()> {
-    let begun = Instant::now();
+    let (begun, mut prepared) = (Instant::now(), Instant::now());
     while !shared.switch.gate.has_lease() {
         if let Some(failure) =
             shared.switch.failure().filter(|_| shared.target.is_none() || begun.elapsed() > START_MAX)
         {
             bail!(failure);
+        }
+        // A cluster that was missing at the start may lack the topic.
+        if shared.target.is_some() && shared.switch.failure().is_some() && prepared.elapsed() > 4 * INTERVAL {
+            _ = prepare(shared).await;
+            prepared = Instant::now();
         }
         sleep(INTERVAL / 20).await;
     }

@@ -6,22 +6,29 @@ pub(crate) mod logs;
 mod members;
 pub(crate) mod offers;
 pub(crate) mod producers;
+mod resets;
 pub(crate) mod transactions;
 pub(crate) mod uses;
 
 use std::time::Duration;
 
+use anyhow::Context as _;
+use verbatim_client::cluster::Partition;
+use verbatim_net::server::relay::Requests;
 use verbatim_protocol::ApiKey;
 use verbatim_protocol::shape::consumer_groups::{CONSUMER_GROUP_DESCRIBE, CONSUMER_GROUP_HEARTBEAT};
 use verbatim_protocol::shape::fields::{Fields, Shapes};
 use verbatim_protocol::shape::transactions::{
     ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, TXN_OFFSET_COMMIT,
 };
-use verbatim_switch::Era;
+use verbatim_switch::{Era, Participant};
 
+use crate::shared::Shared;
 use crate::upstream::Upstream;
 
 const ERROR: &str = "error_code";
+const TOPIC: &str = "name";
+const INDEX: &str = "partition_index";
 const TELEMETRY: [i16; 2] = [71, 72];
 
 /// The APIs whose responses the gateway awaits, because it may have to ask again or to answer in the coordinator's place.
@@ -39,6 +46,8 @@ pub(crate) const COORDINATED: [i16; 12] = [
     TXN_OFFSET_COMMIT,
     CONSUMER_GROUP_HEARTBEAT,
 ];
+/// The APIs that a coordinator refuses while a group has members.
+pub(crate) const DELETING: [i16; 2] = [ApiKey::DeleteGroups.number(), ApiKey::OffsetDelete.number()];
 /// The other APIs with leader epochs or topic ids.
 const OF_LOGS: [i16; 8] = [
     ApiKey::OffsetForLeaderEpoch.number(),
@@ -70,20 +79,31 @@ pub(crate) fn shapes(key: i16) -> Option<Shapes> {
     Shapes::of(key).filter(|_| OF_LOGS.contains(&key) || COORDINATED.contains(&key))
 }
 
-/// One request of a client to a coordinator. The broker always sees it, and thus checks the client's permissions.
+/// One request whose response the gateway awaits. The broker always sees it, and thus checks the client's permissions.
 pub(crate) struct Exchange<'a, 'b> {
+    pub(crate) switch: &'a Participant,
     pub(crate) era: &'a Era,
     pub(crate) key: i16,
     pub(crate) version: i16,
     pub(crate) shapes: Shapes,
+    pub(crate) client: &'a mut Requests<'b, Shared>,
     pub(crate) upstream: &'a mut Upstream<'b>,
 }
 
 impl Exchange<'_, '_> {
     async fn ask(&mut self, request: Fields) -> anyhow::Result<Fields> {
-        let delay = Duration::from_millis(request.number("rebalance_timeout_ms").unwrap_or(0));
+        let delay = Duration::from_millis(rebalance_ms(&request).unwrap_or(0));
         Ok(self.shapes.response(self.version, self.upstream.ask(request.into_frame(), delay).await?)?)
     }
+
+    async fn wait<T>(&mut self, wait: impl Future<Output = T>) -> anyhow::Result<T> {
+        self.client.unless_closed(wait).await.context("the client has given up its request")
+    }
+}
+
+/// Returns the time for which a member's join may wait. Version 0 of JoinGroup has only the session.
+fn rebalance_ms<T: TryFrom<i64>>(request: &Fields) -> Option<T> {
+    request.number("rebalance_timeout_ms").or_else(|| request.number("session_timeout_ms"))
 }
 
 /// Returns all error codes of a response.
@@ -95,6 +115,27 @@ fn replace_errors(response: &mut Fields, old: &[i16], new: i16) {
     response.change_numbers(&[ERROR], |code| {
         if old.iter().any(|old| i64::from(*old) == code) { new.into() } else { code }
     });
+}
+
+/// Returns a number of each partition, in the order of the message.
+fn by_partition(message: &Fields, name: &str) -> Vec<(Partition, i64)> {
+    let (mut topic, mut index, mut all) = ("", 0, Vec::new());
+    for field in message.all(&[TOPIC, INDEX, name]) {
+        match field.name {
+            // A longer name is invalid, and would be copied for each partition.
+            TOPIC => {
+                topic = Some(field.text()).filter(|name| name.len() <= u8::MAX.into()).unwrap_or_default()
+            }
+            INDEX => index = field.number().try_into().unwrap_or(-1),
+            _ => all.push((Partition { topic: topic.to_owned(), index }, field.number())),
+        }
+    }
+    all
+}
+
+fn replace_numbers(message: &mut Fields, names: &[&str], numbers: Vec<i64>) {
+    let mut numbers = numbers.into_iter();
+    message.change_numbers(names, |old| numbers.next().unwrap_or(old));
 }
 
 /// Returns the client id of a request, and what follows it.

@@ -7,7 +7,7 @@ mod limits;
 mod next_handover;
 mod roll_call;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use anyhow::{Context as _, ensure};
 use futures_util::future::try_join_all;
 use tokio::time::{Instant, sleep};
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::{ClusterConfig, Topics};
+use verbatim_client::cluster::{ClusterConfig, Partition, Topics};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 
 pub use self::findings::Findings;
@@ -51,6 +51,8 @@ struct Progress {
     /// The time at which the first clients were delayed.
     held: Option<Instant>,
     waits_for: Option<String>,
+    /// The last stable offsets of the selected partitions before the attempt.
+    ends: BTreeMap<Partition, i64>,
 }
 
 impl CutOver {
@@ -96,8 +98,10 @@ impl CutOver {
                 // The last start of a gateway replaces those that were killed.
                 reports.sort_by_key(|report| (report.address.clone(), std::cmp::Reverse(report.at_ms)));
                 reports.dedup_by_key(|report| report.address.clone());
-                reports.retain(Report::is_recent);
-                ensure!(!reports.is_empty(), none());
+                ensure!(source.has_running(|report| report.era == route.era).await?, none());
+                if reports.iter().any(Report::is_recent) {
+                    reports.retain(Report::is_recent);
+                }
                 let found = self.examine(&route, &reports, scope).await?;
                 // The operator may just have removed a cause.
                 let is_final = |report: &Report| {
@@ -119,10 +123,10 @@ impl CutOver {
         };
         let target = self.target.with_address(self.target.cluster.id().await)?;
         let waits = |report: &Report| {
-            report.is_recent()
+            report.era == route.era
                 && report.checked.as_ref().is_some_and(|checked| target.is_some() && checked.target == target)
         };
-        let is_awaited = route.stage != Stage::Left && self.reports(&route)?.iter().any(waits);
+        let is_awaited = route.stage != Stage::Left && self.source.has_running(waits).await?;
         Ok(self.source.used(Resource::Topic).into_keys().filter(|_| is_awaited).collect())
     }
 
@@ -138,7 +142,9 @@ impl CutOver {
             .extend(moving.map(|groups| format!("the group {groups} has not completed the last switch")));
         if found.problems.is_empty() {
             let theirs = self.target.read_route().await?;
-            found.add_target(route, &theirs, &Vec::from_iter(self.target.reports()?.into_values()));
+            let has_gateways =
+                !findings::is_left(route, &theirs) && self.target.has_running(|_| true).await?;
+            found.add_target(route, &theirs, has_gateways);
         }
         Ok(found)
     }
@@ -196,7 +202,7 @@ impl CutOver {
             }
             let problems = era.groups().into_iter().filter_map(|moved| match (&moved.group.id, moved.settled()) {
                 (id, None) => Some(format!("the group {id} has not moved yet; check that a gateway runs, and repeat the command")),
-                (id, Some(Settled::Dissolved { problem: Some(why) })) => Some(format!("the group {id} has continued at its last commits, and may have read records twice: {why}")),
+                (id, Some(Settled::Dissolved { problem: Some(why) })) => Some(format!("the group {id} has continued at its last commits, and may have read records twice, or skipped some in partitions without a commit: {why}")),
                 _ => None,
             });
             let problems = Vec::from_iter(problems);

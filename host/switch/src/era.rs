@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use verbatim_protocol::clock::now_ms;
 
 use crate::handover::Handover;
 use crate::route::Route;
@@ -12,9 +14,11 @@ use crate::site::Site;
 use crate::usage::Usage;
 
 pub(crate) const ERAS: &str = "switch/era/";
+/// The time in which clients refresh their metadata, and give up their retries.
+const RECENT: Duration = Duration::from_secs(600);
 
 /// The offsets of a member, by topic and partition.
-pub(crate) type Commits = BTreeMap<String, BTreeMap<i64, i64>>;
+pub(crate) type Commits = BTreeMap<String, BTreeMap<i32, i64>>;
 
 #[derive(Debug)]
 pub struct Era {
@@ -25,6 +29,10 @@ pub struct Era {
     /// The cluster's id for each topic id that clients know.
     pub topic_ids: BTreeMap<u128, u128>,
     pub usage: Usage,
+    /// The id of the cluster that the clients have left.
+    pub(crate) source: Option<String>,
+    /// True if this process has served an earlier era, and so needs no other machine's clock to tell the age of this one.
+    pub(crate) is_witnessed: bool,
     /// The time at which this process has learned of the era, and of the result of each group.
     pub(crate) begun: Instant,
     pub(crate) settled: Vec<OnceLock<(Settled, Instant)>>,
@@ -49,6 +57,8 @@ impl Era {
             site: Arc::clone(site),
             topic_ids: handover.topic_ids.iter().map(|(real, known)| (*known, *real)).collect(),
             usage: Usage::new(Arc::clone(site)),
+            source: None,
+            is_witnessed: false,
             begun: Instant::now(),
             settled: vec![OnceLock::new(); handover.groups.len()],
             commits: Mutex::default(),
@@ -62,6 +72,13 @@ impl Era {
             .as_ref()
             .map(|arrival| Handover::read(&site.store, &arrival.handover))
             .transpose()?;
-        Ok(Self::new(site, route.era, handover.unwrap_or_default()))
+        let source = route.arrival.as_ref().map(|arrival| arrival.source.clone());
+        Ok(Self { source, ..Self::new(site, route.era, handover.unwrap_or_default()) })
+    }
+
+    /// Returns true while requests from before the switch are to be expected.
+    pub fn is_recent(&self) -> bool {
+        let age = Duration::from_millis(now_ms().abs_diff(self.handover.at_ms));
+        RECENT > if self.is_witnessed { self.begun.elapsed() } else { age }
     }
 }

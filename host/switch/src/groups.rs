@@ -2,6 +2,7 @@
 
 mod rebuilding;
 mod removal;
+mod resuming;
 mod revoking;
 mod stand_ins;
 
@@ -21,6 +22,8 @@ use crate::store::Current;
 /// The protocol type of consumers, with either group protocol.
 pub(crate) const CONSUMER: &str = "consumer";
 const INTERVAL: Duration = Duration::from_millis(20);
+/// The time in which the members of a dissolved group join it again.
+pub const REJOINED_WITHIN: Duration = Duration::from_secs(5);
 /// The number of groups that one gateway rebuilds at a time. Each member takes a connection.
 const REBUILT_MAX: usize = 50;
 
@@ -59,6 +62,13 @@ impl Era {
         (0..self.settled.len()).filter_map(|index| self.group_at(index)).collect()
     }
 
+    /// Waits until no group looks empty because of the switch.
+    pub async fn until_groups_have_arrived(&self) {
+        for group in self.groups() {
+            group.until_arrived().await;
+        }
+    }
+
     /// Returns the groups that the cluster does not coordinate yet.
     pub(crate) fn unsettled(&self) -> Vec<MovedGroup<'_>> {
         self.groups().into_iter().filter(|group| group.settled().is_none()).collect()
@@ -68,6 +78,10 @@ impl Era {
 impl<'a> MovedGroup<'a> {
     pub fn member(self, id: &str) -> Option<&'a Member> {
         self.group.members.iter().find(|member| member.id == id)
+    }
+
+    pub fn is_classic(self) -> bool {
+        self.group.protocol.is_some()
     }
 
     pub fn settled(self) -> Option<&'a Settled> {
@@ -93,6 +107,16 @@ impl<'a> MovedGroup<'a> {
         }
     }
 
+    /// Waits until the coordinator has the members, as far as they still run.
+    pub async fn until_arrived(self) {
+        if matches!(self.until_settled().await, Settled::Dissolved { .. })
+            && self.era.is_recent()
+            && let Some(left) = REJOINED_WITHIN.checked_sub(self.age())
+        {
+            sleep(left).await;
+        }
+    }
+
     fn key(self, kind: &str) -> String {
         format!("{ERAS}{}/group/{}/{kind}/", self.era.number, self.index)
     }
@@ -107,11 +131,8 @@ impl<'a> MovedGroup<'a> {
 
     async fn settle(self, gateway: &str, turns: &Semaphore) {
         while self.settled().is_none() {
-            let result = if self.group.protocol.is_some() {
-                self.rebuild(gateway, turns).await
-            } else {
-                self.dissolve().await
-            };
+            let result =
+                if self.is_classic() { self.rebuild(gateway, turns).await } else { self.dissolve().await };
             if let Err(error) = result {
                 tracing::warn!(
                     group = self.group.id,

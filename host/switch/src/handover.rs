@@ -28,6 +28,9 @@ pub struct NextSequence {
     pub sequence: i32,
     /// The end of the era in which it was stored.
     pub at_ms: i64,
+    /// The highest timestamp of the last batch.
+    #[serde(default)]
+    pub timestamp: Option<i64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +46,22 @@ pub struct Transactor {
     pub at_cluster: Identity,
     /// The result of its last transaction, whose response it may have missed.
     pub has_committed: Option<bool>,
+    /// The identity before `at_client`, if that has another id because of an earlier switch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) carried: Option<Identity>,
+}
+
+impl Identity {
+    pub fn before(self) -> Self {
+        Self { epoch: self.epoch.saturating_sub(1), ..self }
+    }
+}
+
+impl Transactor {
+    /// Returns the identity of a client that has missed the response with its last epoch.
+    pub fn previous(&self) -> Identity {
+        self.carried.unwrap_or(self.at_client.before())
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -51,6 +70,9 @@ pub(crate) struct Group {
     /// The assignor of a classic group.
     pub(crate) protocol: Option<String>,
     pub(crate) members: Vec<Member>,
+    /// In any other group, the last stable offsets of its partitions shortly before the switch, by topic and index.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) ends: BTreeMap<String, BTreeMap<i32, i64>>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -61,10 +83,12 @@ pub struct Member {
     pub(crate) instance_id: Option<String>,
     pub(crate) client_id: String,
     pub classic: Option<Membership>,
-    /// These two are known in a classic group, and the third in any other.
+    /// These two are known in a classic group, and the next two in any other.
     pub(crate) subscription: Vec<u8>,
     pub(crate) assignment: Vec<u8>,
     pub(crate) has_partitions: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<i32>,
 }
 
 impl Member {
@@ -77,6 +101,11 @@ impl Member {
 impl Handover {
     pub fn next_sequence(&self, producer: i64, topic: &str, partition: i32) -> Option<NextSequence> {
         self.sequences.get(&producer)?.get(topic)?.get(&partition).copied()
+    }
+
+    /// Returns true if the topic with this id at the cluster was created after the switch. Some clusters have no ids.
+    pub fn is_new_topic(&self, id: u128) -> bool {
+        id != 0 && !self.topic_ids.is_empty() && !self.topic_ids.contains_key(&id)
     }
 
     pub(crate) fn read(store: &Store, prefix: &str) -> anyhow::Result<Self> {

@@ -13,6 +13,7 @@ mod era;
 mod gate;
 mod groups;
 mod handover;
+pub mod mutant;
 mod participant;
 pub mod producer_ids;
 mod report;
@@ -21,12 +22,13 @@ mod settlement;
 mod site;
 mod store;
 mod survey;
+mod transactors;
 mod usage;
 
 pub use cut_over::{CutOver, Findings};
 pub use era::{Era, Settled};
 pub use gate::{Gate, Pass, only_while};
-pub use groups::{Instruction, MovedGroup};
+pub use groups::{Instruction, MovedGroup, REJOINED_WITHIN};
 pub use handover::{Handover, Identity, Member, NextSequence, Transactor};
 pub use participant::{Login, Participant, Presence};
 pub use report::Client;
@@ -34,6 +36,7 @@ pub use route::{Route, Stage};
 pub use site::Site;
 pub use store::PREFIX;
 pub use survey::Scope;
+pub use transactors::PRODUCER_FENCED;
 pub use usage::{Membership, Resource, Usage};
 
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

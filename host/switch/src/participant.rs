@@ -1,24 +1,29 @@
 //! A gateway's part in switches.
 
+mod arrival;
 mod checks;
 
 use std::convert::Infallible;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use tokio::time::{Instant, sleep, timeout};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
 use verbatim_client::cluster::ClusterConfig;
 use verbatim_protocol::clock::now_ms;
 
+use self::arrival::{check_not_left, have_arrived};
 pub use self::checks::Login;
 use crate::era::Era;
 use crate::gate::Gate;
 use crate::handover::Handover;
+use crate::mutant::Mutant;
 use crate::report::{Checked, Client, REPEATED_MS, REPORTS, Report};
-use crate::route::{Route, Stage};
+use crate::route::Stage;
 use crate::site::Site;
 use crate::store::{PREFIX, entry};
 use crate::{groups, lock, settlement};
@@ -43,6 +48,7 @@ pub struct Participant {
     address: String,
     first: Arc<Site>,
     second: Option<Arc<Site>>,
+    has_served: AtomicBool,
     presence: Mutex<Presence>,
     checked: Mutex<Option<Checked>>,
     /// The last errors in following the route, and in ending an attempt.
@@ -74,6 +80,7 @@ impl Participant {
             address,
             first,
             second,
+            has_served: AtomicBool::new(false),
             presence,
             checked,
             failure,
@@ -84,6 +91,15 @@ impl Participant {
     /// Returns true if the clients use the second cluster in this era.
     pub fn is_second(&self, era: &Era) -> bool {
         !Arc::ptr_eq(&era.site, &self.first)
+    }
+
+    /// Returns the cluster that the clients have left at the beginning of this era.
+    pub async fn former(&self, era: &Era) -> anyhow::Result<&Site> {
+        let other = if self.is_second(era) { Some(&self.first) } else { self.second.as_ref() };
+        let unknown = "the gateway does not know the former cluster";
+        let other = other.context(unknown)?;
+        ensure!(Some(other.id().await?) == era.source.as_ref(), unknown);
+        Ok(other)
     }
 
     pub fn describe(&self, presence: Presence) {
@@ -133,18 +149,7 @@ impl Participant {
     }
 
     async fn until_arrival(&self, here: &Site, there: &Site) {
-        loop {
-            if let (Ok(ours), Ok(Route { era, stage, arrival: Some(arrival), .. })) =
-                (here.route(), there.route())
-            {
-                let has_address = || {
-                    here.cluster.config().bootstrap.iter().any(|address| arrival.addresses.contains(address))
-                };
-                let is_from_here = here.id.get().map_or_else(has_address, |id| *id == arrival.source);
-                if era > ours.era && stage != Stage::Left && is_from_here {
-                    return;
-                }
-            }
+        while !have_arrived(here, there) {
             sleep(match self.gate.stage() {
                 Stage::Serving | Stage::Preparing => SLOW,
                 Stage::Draining | Stage::Holding => BRISK,
@@ -184,8 +189,9 @@ impl Participant {
     /// Applies the route, reports this, and renews the lease.
     async fn follow(&self, here: &Arc<Site>, there: Option<&Site>) -> anyhow::Result<()> {
         let (begun, route) = (Instant::now(), here.read_route().await?);
+        there.map_or(Ok(()), |there| check_not_left(here, there))?;
         if route.era != self.gate.era().number && route.stage != Stage::Left {
-            self.gate.begin(Era::of(here, &route)?);
+            self.gate.begin(Era { is_witnessed: self.has_served.load(Relaxed), ..Era::of(here, &route)? });
             tracing::info!(
                 cluster = here.address(),
                 switches = route.era,
@@ -237,6 +243,7 @@ impl Participant {
         // The report precedes the next step, so whoever writes that one finds it.
         if here.route()?.step == route.step {
             self.gate.renew(begun);
+            self.has_served.store(true, Relaxed);
         }
         Ok(())
     }
@@ -257,7 +264,7 @@ impl Participant {
                 PREPARING_MAX
             };
             let mut failure = None;
-            if since.elapsed() > limit {
+            if since.elapsed() > limit && !Mutant::EndlessHold.is_active() {
                 failure = settlement::settle(here, there, &route)
                     .await
                     .err()

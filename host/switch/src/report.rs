@@ -1,16 +1,20 @@
 //! What a gateway tells the command.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
 use verbatim_protocol::clock::now_ms;
 
+use crate::gate::LEASE;
 use crate::site::Site;
 use crate::store::decode;
 
 pub(crate) const REPORTS: &str = "switch/gateway/";
 /// The interval at which an unchanged report is repeated.
 pub(crate) const REPEATED_MS: i64 = 20_000;
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
@@ -46,9 +50,9 @@ pub struct Client {
 }
 
 impl Report {
-    /// Guesses by the clocks of two machines whether the gateway runs. No switch relies on this.
+    /// Guesses by the clocks of two machines that the gateway runs. If they differ, it may run nevertheless.
     pub(crate) fn is_recent(&self) -> bool {
-        now_ms().saturating_sub(self.at_ms) < 3 * REPEATED_MS
+        now_ms().abs_diff(self.at_ms) < 3 * REPEATED_MS.unsigned_abs()
     }
 }
 
@@ -60,5 +64,27 @@ impl Site {
             .into_iter()
             .map(|(key, value)| decode(&key, &value).map(|report| (key, report)))
             .collect()
+    }
+
+    /// Returns true if a gateway with such a report runs. One that seems old is watched for the time of a lease.
+    pub(crate) async fn has_running(&self, is_meant: impl Fn(&Report) -> bool) -> anyhow::Result<bool> {
+        let first = self.reports()?;
+        loop {
+            let mut meant = self.reports()?;
+            meant.retain(|_, report| is_meant(report));
+            if meant.iter().any(|(key, report)| report.is_recent() || first.get(key) != Some(report)) {
+                return Ok(true);
+            } else if meant.keys().all(|key| self.store.age(key).is_none_or(|age| age > LEASE)) {
+                return Ok(false);
+            }
+            sleep(WATCH_INTERVAL).await;
+            self.store.sync().await?;
+        }
+    }
+
+    /// Estimates the time by the clocks of the gateways.
+    pub(crate) fn time_of_gateways(&self) -> anyhow::Result<i64> {
+        let latest = self.reports()?.into_values().map(|report| report.at_ms).max();
+        Ok(latest.map_or_else(now_ms, |latest| now_ms().clamp(latest, latest.saturating_add(REPEATED_MS))))
     }
 }

@@ -47,6 +47,8 @@ pub(crate) struct Store {
     kept: &'static str,
     /// Locked while the topic is read. Also has the time at which the last read began.
     position: tokio::sync::Mutex<Option<(Position, Instant)>>,
+    /// The end of the topic at the last read.
+    end: Mutex<Option<i64>>,
     records: Mutex<BTreeMap<String, Record>>,
 }
 
@@ -80,7 +82,14 @@ pub(crate) struct Current<T> {
 impl Store {
     pub(crate) fn new(config: &ClusterConfig, kept: &'static str) -> Self {
         let [reading, writing] = [config; 2].map(|config| Cluster::new(config.clone()));
-        Self { reading, writing, kept, position: Default::default(), records: Mutex::default() }
+        Self {
+            reading,
+            writing,
+            kept,
+            position: Default::default(),
+            end: Mutex::default(),
+            records: Mutex::default(),
+        }
     }
 
     /// Reads all records that were acknowledged before this call.
@@ -108,8 +117,17 @@ impl Store {
                 None => records.remove(&key),
             };
         }
-        *last = Some((read.position, begun));
+        (*last, *lock(&self.end)) = (Some((read.position, begun)), Some(read.position.offset));
         Ok(())
+    }
+
+    pub(crate) fn was_read(&self) -> bool {
+        lock(&self.end).is_some()
+    }
+
+    /// Returns true if the topic has never had a record.
+    pub(crate) fn is_blank(&self) -> bool {
+        *lock(&self.end) == Some(0)
     }
 
     /// Writes records in their order, and reads them.

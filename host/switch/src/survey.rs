@@ -39,7 +39,9 @@ pub struct Scope {
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) era: u16,
+    /// The time by the command's clock, and by that of the gateways, which the uses have.
     pub(crate) at_ms: i64,
+    pub(crate) at_gateways_ms: i64,
     /// The selected topics, and their producers.
     pub(crate) topics: Vec<TopicInfo>,
     pub(crate) producers: Vec<(Partition, Producer)>,
@@ -90,6 +92,7 @@ impl Survey {
         Ok(Self {
             era: era.number,
             at_ms: now_ms(),
+            at_gateways_ms: site.time_of_gateways()?,
             topics,
             producers,
             transactions,

@@ -48,7 +48,7 @@ impl Resource {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Use {
     pub(crate) at_ms: i64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -56,17 +56,26 @@ pub(crate) struct Use {
 }
 
 /// The facts about a member with the classic protocol that its coordinator does not describe.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Membership {
     pub generation: i32,
     pub session_ms: i32,
     pub rebalance_ms: i32,
     pub is_leader: bool,
+    /// All that it supports. They are unknown if no gateway has seen it join.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub assignors: Vec<String>,
 }
 
 impl Default for Membership {
     fn default() -> Self {
-        Self { generation: -1, session_ms: 45_000, rebalance_ms: 300_000, is_leader: false }
+        Self {
+            generation: -1,
+            session_ms: 45_000,
+            rebalance_ms: 300_000,
+            is_leader: false,
+            assignors: Vec::new(),
+        }
     }
 }
 
@@ -97,8 +106,8 @@ impl Usage {
         change: impl FnOnce(Option<Membership>) -> Option<Membership>,
     ) {
         let (key, mut pending) = (resource.key(name), lock(&self.pending));
-        let last = pending.get(&key).copied().or_else(|| self.site.store.get(&key)).unwrap_or_default();
-        let now = Use { at_ms: now_ms(), classic: change(last.classic) };
+        let last = pending.get(&key).cloned().or_else(|| self.site.store.get(&key)).unwrap_or_default();
+        let now = Use { at_ms: now_ms(), classic: change(last.classic.clone()) };
         let is_new =
             now.classic != last.classic || now.at_ms.saturating_sub(last.at_ms) > resource.refreshed_ms();
         if is_new && !name.is_empty() && !name.contains('\0') {

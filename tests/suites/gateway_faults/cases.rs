@@ -18,7 +18,6 @@ use verbatim_tests::exact::batch;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::proxy::balancer::port_after;
 
-const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 const INVALID_RECORD: i16 = 87;
 /// An id that the cluster gives to no other producer.
 const PRODUCER: i64 = 1 << 40;
@@ -48,8 +47,14 @@ pub(super) fn a_newer_rule_does_not_refuse_a_stored_batch(site: &Site) -> anyhow
     rules::require_ids(first, &[RETRIED, INPUT])?;
     for gateway in [second, first] {
         let codes = [send(gateway, 0, "a")?, send(gateway, 1, "b")?, send(gateway, 2, "c")?];
-        assert_eq!(codes, [DUPLICATE_SEQUENCE_NUMBER, DUPLICATE_SEQUENCE_NUMBER, INVALID_RECORD]);
+        assert_eq!(codes, [0, 0, INVALID_RECORD]);
     }
+    // It ends at the last stored sequence, but a broker would not take it for a retry.
+    let other = BatchBuilder::new(0).producer(PRODUCER, 0, 0).record(NewRecord::new(0, now_ms()));
+    assert_eq!(
+        write(first, RETRIED, &other.record(NewRecord::new(1, now_ms()).value(b"new")).build()?)?,
+        INVALID_RECORD
+    );
     let valid = r#"{"id":"d"}"#;
     assert_eq!(send(second, 2, valid)?, 0);
     assert_eq!(site.read(RETRIED)?, ["a", "b", valid]);

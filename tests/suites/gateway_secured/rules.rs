@@ -14,7 +14,6 @@ use verbatim_tests::client::Client;
 use verbatim_tests::proxy::forward_from;
 use verbatim_tests::run::run;
 
-const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 const INVALID_RECORD: i16 = 87;
 const VALID: &str = r#"{"id":"1"}"#;
 const INVALID: &str = "{}";
@@ -38,7 +37,7 @@ pub(super) fn with_acls(cluster: &Cluster, programs: &Programs, is_root: bool) -
         );
         ensure!(!deployed.stderr.contains("does not respond"), "an earlier gateway has not left: {deployed}");
         let repeated = shop.produce(("orders", 0), None, &early)?;
-        ensure!([0, DUPLICATE_SEQUENCE_NUMBER].contains(&repeated.error_code), "{repeated:?}");
+        ensure!((repeated.error_code, repeated.base_offset) == (0, 0), "{repeated:?}");
         if is_root {
             another_user(running)?;
         }

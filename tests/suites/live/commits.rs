@@ -17,6 +17,7 @@ use verbatim_tests::migration::live::{INPUT, Site};
 use verbatim_tests::wait_for;
 
 const GROUP: &str = "limited-retried";
+const REBALANCE_IN_PROGRESS: i16 = 27;
 
 struct Member(ConsumerGroupHeartbeatRequest);
 
@@ -24,15 +25,15 @@ pub(super) fn a_late_retry_does_not_undo_the_last_commit(site: &mut Site) -> any
     let (first, second) = (&mut raw::connect(&site.gateways[0])?, &mut raw::connect(&site.gateways[1])?);
     let mut member = Member::new();
     member.wait_for_topics(first, 1)?;
-    member.commit(first, [4, 4])?;
+    member.commit(first, [4, 4], [0, 0])?;
     thread::scope(|scope| {
         let switching = scope.spawn(|| site.switch(""));
         member.wait_for_topics(first, 0)?;
         // The application has gone back before the switch, which must be possible.
-        member.commit(first, [2, 2])?;
+        member.commit(first, [2, 2], [0, 0])?;
         // On a busy machine, the other gateway does not wait for the news.
         thread::sleep(Duration::from_secs(3));
-        member.commit(second, [1, 3])?;
+        member.commit(second, [1, 3], [REBALANCE_IN_PROGRESS, 0])?;
         first.call(1, &member.0.clone().with_member_epoch(-1))?;
         switching.join().ok().context("the switch has panicked")?
     })?;
@@ -42,7 +43,7 @@ pub(super) fn a_late_retry_does_not_undo_the_last_commit(site: &mut Site) -> any
     found.sort_unstable();
     ensure!(found == [(0, 2), (1, 3)], "the group continues at {found:?}");
     // No migration would return to a cluster where the group is ahead.
-    Member(member.0.with_member_id("".into()).with_member_epoch(-1)).commit(first, [4, 4])
+    Member(member.0.with_member_id("".into()).with_member_epoch(-1)).commit(first, [4, 4], [0, 0])
 }
 
 impl Member {
@@ -71,7 +72,7 @@ impl Member {
         })
     }
 
-    fn commit(&self, wire: &mut Wire, offsets: [i64; 2]) -> anyhow::Result<()> {
+    fn commit(&self, wire: &mut Wire, offsets: [i64; 2], codes: [i16; 2]) -> anyhow::Result<()> {
         let partitions = (0..).zip(offsets).map(|(index, offset)| {
             OffsetCommitRequestPartition::default().with_partition_index(index).with_committed_offset(offset)
         });
@@ -85,7 +86,7 @@ impl Member {
         let results = wire.call(9, &request)?.topics.into_iter().flat_map(|topic| topic.partitions);
         let mut results = Vec::from_iter(results.map(|one| (one.partition_index, one.error_code)));
         results.sort_unstable();
-        ensure!(results == [(0, 0), (1, 0)], "the commit of {offsets:?}: {results:?}");
+        ensure!(results == Vec::from_iter((0..).zip(codes)), "the commit of {offsets:?}: {results:?}");
         Ok(())
     }
 }

@@ -1,18 +1,20 @@
 //! Today's gateway continues with the records that a real switch has left in both clusters.
 
 use super::producers::{Producers, TRANSACTIONAL_ID};
-use super::raw::{self, DUPLICATE_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, Producer};
+use super::raw::{self, INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, Producer};
 use crate::gateway::wire::Wire;
 use anyhow::{Context as _, ensure};
 use std::fs;
 use std::path::PathBuf;
-use verbatim_protocol::messages::{GroupId, LeaveGroupRequest};
+use verbatim_protocol::messages::{GroupId, LeaveGroupRequest, MetadataRequest};
 use verbatim_protocol::names::GATEWAYS_TOPIC;
 use verbatim_tests::gateway::Gateway;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::migration::live::{Family, Fleet, Pace, Site};
 use verbatim_tests::{bench, tools, workspace};
 
+/// The id of a copy in the files. With another one, the topic would count as created after the switch.
+const COPY_ID: &str = "2588020221609136898574295633424028240";
 /// The producers in the files, each of which has stored the sequence 0.
 const IDEMPOTENT: Producer = Producer { transactional_id: None, id: 500, epoch: 0, raises_epoch: false };
 const LATEST: Producer =
@@ -23,20 +25,23 @@ fn the_records_of_an_earlier_switch_are_understood() -> anyhow::Result<()> {
     let Some(kcat) = tools::find("kcat")? else { return Ok(()) };
     let Some(kafka) = Kafka::start()? else { return Ok(()) };
     let (bootstrap, client) = (kafka.bootstrap(), bench::client(&kafka)?);
+    client.create_topic(raw::TOPIC, 1, &[])?;
+    let topics = client.call(&MetadataRequest::default().with_topics(None))?.topics;
+    let id = topics.first().context("no topic")?.topic_id.as_u128().to_string();
     let restore = |side| {
         kcat.succeed_with(
             &["-P", "-b", &bootstrap, "-t", GATEWAYS_TOPIC, "-Z", "-K", " "],
-            &fs::read(file(side))?,
+            fs::read_to_string(file(side))?.replace(COPY_ID, &id).as_bytes(),
         )
     };
-    client.create_topic(raw::TOPIC, 1, &[])?;
     Gateway::start(&bootstrap, &[])?.stop()?;
     restore("target")?;
     let mut gateway = Gateway::start(&bootstrap, &[])?;
     let wire = &mut Wire::connect(gateway.broker(1)?)?;
-    ensure!(IDEMPOTENT.write(wire, 0, "again")? == DUPLICATE_SEQUENCE_NUMBER);
+    // A leader would accept any first sequence.
+    ensure!(IDEMPOTENT.write(wire, 0, "again")? == OUT_OF_ORDER_SEQUENCE_NUMBER);
     ensure!(IDEMPOTENT.write(wire, 1, "next")? == 0);
-    ensure!(LATEST.write(wire, 0, "again")? == DUPLICATE_SEQUENCE_NUMBER);
+    ensure!(LATEST.write(wire, 0, "again")? == OUT_OF_ORDER_SEQUENCE_NUMBER);
     ensure!(Producer { epoch: 0, ..LATEST }.write(wire, 1, "zombie")? == INVALID_PRODUCER_EPOCH);
     // This is answered only once the gateway knows that the group has arrived.
     for role in ["static", "consumer"] {

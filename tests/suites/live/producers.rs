@@ -2,7 +2,7 @@
 
 use super::ledger;
 use super::raw::{
-    self, DUPLICATE_SEQUENCE_NUMBER, INVALID_PRODUCER_EPOCH, NOT_LEADER_OR_FOLLOWER, PRODUCER_FENCED,
+    self, INVALID_PRODUCER_EPOCH, NOT_LEADER_OR_FOLLOWER, OUT_OF_ORDER_SEQUENCE_NUMBER, PRODUCER_FENCED,
     Producer, TIMEOUT_MS, TOPIC,
 };
 use crate::gateway::wire::Wire;
@@ -48,7 +48,8 @@ impl Producers {
     /// Checks that a gateway needs nothing from before its restart, and the records of all steps.
     pub(super) fn after_restart(self, site: &Site) -> anyhow::Result<()> {
         let wire = &mut raw::connect(&site.gateways[0])?;
-        ensure!(self.idempotent.write(wire, 0, "i0")? == DUPLICATE_SEQUENCE_NUMBER);
+        // Without the old cluster, nothing proves that these are no new records.
+        ensure!(self.idempotent.write(wire, 0, "anew")? == OUT_OF_ORDER_SEQUENCE_NUMBER);
         ensure!(self.idempotent.write(wire, 4, "i4")? == 0);
         is_fenced(wire, self.zombie, 1)?;
         let read = ledger::read(site, TOPIC, |stored| {
@@ -62,13 +63,7 @@ impl Producers {
     fn keep_their_sequences(&mut self, other_gateway: &mut Wire) -> anyhow::Result<()> {
         let Self { wire, idempotent, .. } = self;
         // The second batch must not overtake the first, although the leader would accept it.
-        for (sequence, expected) in [
-            (2, NOT_LEADER_OR_FOLLOWER),
-            (0, DUPLICATE_SEQUENCE_NUMBER),
-            (1, 0),
-            (2, 0),
-            (0, DUPLICATE_SEQUENCE_NUMBER),
-        ] {
+        for (sequence, expected) in [(2, NOT_LEADER_OR_FOLLOWER), (0, 0), (1, 0), (2, 0), (0, 0)] {
             for wire in [&mut *wire, &mut *other_gateway] {
                 let code = idempotent.write(wire, sequence, &format!("i{sequence}"))?;
                 ensure!(code == expected, "the sequence {sequence} gets {code} instead of {expected}");

@@ -20,7 +20,7 @@ pub(super) const TOPIC: &str = "limited-raw";
 /// The longest sessions and transactions that the new cluster allows.
 pub(super) const TIMEOUT_MS: i32 = 900_000;
 pub(super) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-pub(super) const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
+pub(super) const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
 pub(super) const INVALID_PRODUCER_EPOCH: i16 = 47;
 pub(super) const PRODUCER_FENCED: i16 = 90;
 /// The errors of a coordinator that is loading, or completing a transaction.

@@ -1,9 +1,11 @@
 //! The half of a connection that reads the client's requests.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 use verbatim_net::Writer;
 use verbatim_net::client::ClientError;
@@ -12,6 +14,7 @@ use verbatim_protocol::outgoing::Outgoing;
 use verbatim_protocol::request::Decoded;
 use verbatim_protocol::shape::fields::Shapes;
 use verbatim_protocol::{ApiKey, Request, response};
+use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Client, Era, Pass, Stage, only_while};
 
 use super::session::Session;
@@ -19,7 +22,7 @@ use crate::clients::Listing;
 use crate::produce::{self, Gaps, Judged};
 use crate::shared::Shared;
 use crate::translation::{self, Exchange, logs, offers, producers, transactions};
-use crate::upstream::expected::{Expected, Forwarded, Queue};
+use crate::upstream::expected::{Expected, Forwarded, Queue, Unanswered};
 use crate::upstream::{NO_LEASE, framed};
 use crate::versions;
 
@@ -27,9 +30,11 @@ use crate::versions;
 const HOLD_MAX: Duration = Duration::from_secs(40);
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const CLIENT_ID_CHARS_MAX: usize = 128;
+const NO_RULES: &str = "a write was not forwarded, because the gateway cannot read the current rules";
 
 pub(super) enum End {
-    ClientGone,
+    /// With the error of a response that it has not taken.
+    ClientGone(Result<(), Closed>),
     Shutdown,
 }
 
@@ -37,22 +42,33 @@ pub(super) struct Forwarder<'a> {
     shared: &'a Shared,
     requests: Requests<'a, Shared>,
     queue: Queue<'a>,
+    unanswered: Unanswered,
     session: Session<'a>,
     listing: Option<Listing<'a>>,
     gaps: Gaps,
 }
 
 impl<'a> Forwarder<'a> {
-    pub(super) fn new(shared: &'a Shared, requests: Requests<'a, Shared>, queue: Queue<'a>) -> Self {
+    pub(super) fn new(
+        shared: &'a Shared,
+        requests: Requests<'a, Shared>,
+        queue: Queue<'a>,
+        unanswered: Unanswered,
+    ) -> Self {
         let session = Session::new(shared, requests.port(), requests.identity(), queue.clone());
-        Self { shared, requests, queue, session, listing: None, gaps: Gaps::default() }
+        Self { shared, requests, queue, unanswered, session, listing: None, gaps: Gaps::default() }
     }
 
-    pub(super) async fn run(&mut self) -> Result<End, Closed> {
+    pub(super) async fn run(&mut self, mut broken: oneshot::Receiver<Closed>) -> Result<End, Closed> {
         // The futures are boxed, because most connections are idle.
         loop {
-            match self.requests.next().await? {
-                Received::Closed => return Ok(End::ClientGone),
+            let received = tokio::select! {
+                biased;
+                closed = &mut broken => return Ok(End::ClientGone(closed.map_or(Ok(()), Err))),
+                received = self.requests.next() => received?,
+            };
+            match received {
+                Received::Closed => return Ok(End::ClientGone(Ok(()))),
                 Received::Stopping => return Ok(End::Shutdown),
                 Received::Login(step) => Box::pin(self.log_in(*step)).await?,
                 Received::Request(frame) if frame.key == ApiKey::ApiVersions.number() => {
@@ -124,12 +140,21 @@ impl<'a> Forwarder<'a> {
         }
         if is_produce {
             return self.produce(frame).await;
+        } else if self.requests.has_closed() {
+            return Ok(());
         } else if !translates && gate.stage() < Stage::Holding {
             return self.send(framed(frame.bytes.clone()), forwarded(&frame, era, None)).await;
         } else if let Some(shapes) = translation::shapes(*key) {
             return Box::pin(self.translate(frame, shapes)).await;
         }
-        let pass = admit(self.shared, *key, "").await?;
+        let admitted = async {
+            let pass = admit(self.shared, *key, "").await?;
+            if translation::DELETING.contains(key) {
+                pass.era.until_groups_have_arrived().await;
+            }
+            Ok::<_, Closed>(pass)
+        };
+        let Some(pass) = self.requests.unless_closed(admitted).await.transpose()? else { return Ok(()) };
         if offers::IMMOVABLE_HEARTBEATS.contains(key) {
             let broker = self.session.upstream(&pass.era).await.map_err(upstream)?;
             let response = broker.ask(frame.bytes.clone(), Duration::ZERO).await.map_err(upstream)?;
@@ -140,10 +165,9 @@ impl<'a> Forwarder<'a> {
     }
 
     fn list(&mut self, frame: &[u8]) {
-        let (id, _) = translation::split_header(frame).unwrap_or_default();
         let client = Client {
             principal: self.session.client.principal.name().to_owned(),
-            client_id: String::from_utf8_lossy(id).chars().take(CLIENT_ID_CHARS_MAX).collect(),
+            client_id: client_id(frame).chars().take(CLIENT_ID_CHARS_MAX).collect(),
             host: self.requests.host().to_string(),
         };
         self.listing = Some(self.shared.clients.add(client, &self.session.client));
@@ -151,21 +175,35 @@ impl<'a> Forwarder<'a> {
 
     async fn translate(&mut self, mut frame: Frame<'a>, shapes: Shapes) -> Result<(), Closed> {
         let (shared, key, version, bytes) = (self.shared, frame.key, frame.version, frame.bytes.len());
+        let lister = (key == ApiKey::ListOffsets.number()).then(|| client_id(&frame.bytes).into_owned());
         let mut request =
             shapes.request(version, std::mem::take(&mut frame.bytes)).map_err(Closed::because)?;
         let begun =
             if transactions::BEGINNING.contains(&key) { request.text("transactional_id") } else { "" };
-        let pass = admit(shared, key, begun).await?;
+        let Some(pass) = self.requests.unless_closed(admit(shared, key, begun)).await.transpose()? else {
+            return Ok(());
+        };
         logs::for_cluster(&pass.era, &mut request);
-        if !translation::COORDINATED.contains(&key) {
+        let resuming = lister.map(|client_id| pass.era.resuming(&client_id)).unwrap_or_default();
+        if !translation::COORDINATED.contains(&key) && resuming.is_empty() {
             return self
                 .send(framed(request.into_frame()), forwarded(&frame, Arc::clone(&pass.era), Some(pass)))
                 .await;
         }
-        let upstream = self.session.upstream(&pass.era).await.map_err(upstream)?;
-        let mut exchange = Exchange { era: &pass.era, key, version, shapes, upstream };
-        let response =
-            only_while(|| shared.switch.gate.honors(&pass), exchange.with_transaction(request)).await;
+        let (client, upstream) =
+            (&mut self.requests, self.session.upstream(&pass.era).await.map_err(upstream)?);
+        let mut exchange =
+            Exchange { switch: &shared.switch, era: &pass.era, key, version, shapes, client, upstream };
+        let exchanged = async {
+            match resuming.as_slice() {
+                [] => exchange.with_transaction(request).await,
+                groups => exchange.list_offsets(groups, request).await,
+            }
+        };
+        let response = only_while(|| shared.switch.gate.honors(&pass), exchanged).await;
+        if self.requests.has_closed() {
+            return Ok(());
+        }
         let mut response = response
             .ok_or_else(|| Closed::because(NO_LEASE))?
             .map_err(|error| Closed::because(format!("{error:#}")))?;
@@ -183,10 +221,23 @@ impl<'a> Forwarder<'a> {
         else {
             return Err(Closed::because("the request is not of its API"));
         };
-        let pass =
-            admit(self.shared, frame.key, request.transactional_id.as_ref().map_or("", |id| id.as_str()))
-                .await?;
-        let (era, is_unwanted) = (Arc::clone(&pass.era), request.acks == 0);
+        let (shared, is_unwanted) = (self.shared, request.acks == 0);
+        let admitted = async {
+            let begun = request.transactional_id.as_ref().map_or("", |id| id.as_str());
+            let pass = admit(shared, frame.key, begun).await?;
+            // An error for the partitions would let later requests overtake this one.
+            let rules =
+                shared.rules.current(pass.era.number).await.ok_or_else(|| Closed::because(NO_RULES))?;
+            Ok::<_, Closed>((pass, rules))
+        };
+        // Only a producer without acknowledgements takes its records for sent when it closes.
+        let admitted = match (is_unwanted, self.requests.has_closed()) {
+            (true, _) => Some(admitted.await),
+            (false, true) => None,
+            (false, false) => self.requests.unless_closed(admitted).await,
+        };
+        let Some((pass, rules)) = admitted.transpose()? else { return Ok(()) };
+        let era = Arc::clone(&pass.era);
         let mut sent = Forwarded {
             producer: producers::id(&request),
             is_unwanted,
@@ -195,15 +246,15 @@ impl<'a> Forwarder<'a> {
         let broker = self.session.upstream(&era).await.map_err(upstream)?;
         let refused = match era.number {
             0 => Default::default(),
-            _ => Box::pin(self.shared.continued.translate(&era, &mut request, broker)).await,
+            _ => Box::pin(producers::translate(shared, &era, &mut request, broker)).await,
         };
-        let mut judged = produce::judge(self.shared, &era, request, frame.version, refused)
+        let mut judged = produce::judge(shared, &era, rules, request, frame.version, refused)
             .await
             .map_err(Closed::because)?;
         self.gaps.withhold(&mut judged);
         sent.sequences = std::mem::take(&mut judged.sequences);
         // A cut-over must know that the broker has the records.
-        let asks = is_unwanted && self.shared.translates(&era);
+        let asks = is_unwanted && shared.translates(&era);
         if !judged.is_changed() && era.number == 0 && !asks {
             return self.send(framed(frame.bytes), sent).await;
         }
@@ -221,11 +272,14 @@ impl<'a> Forwarder<'a> {
         self.send(changed, sent).await
     }
 
-    async fn send(&mut self, frame: impl Buf, sent: Forwarded<'a>) -> Result<(), Closed> {
+    async fn send(&mut self, frame: impl Buf, mut sent: Forwarded<'a>) -> Result<(), Closed> {
         let (shared, pass) = (self.shared, sent.pass.clone().filter(|_| !translation::only_reads(sent.key)));
         let broker = self.session.upstream(&sent.era).await.map_err(upstream)?;
         shared.counters.requests.add(1);
         shared.counters.request_bytes.add(frame.remaining());
+        // A switch must know the fate of each change, also if its client has gone.
+        let is_awaited = pass.is_some() && shared.translates(&sent.era) && !Mutant::DroppedWrites.is_active();
+        sent.unanswered = is_awaited.then(|| self.unanswered.clone());
         let has_response = !sent.is_unwanted || shared.translates(&sent.era);
         let expected =
             if has_response { Expected::Response(Box::new(sent)) } else { Expected::Ready(Bytes::new()) };
@@ -261,9 +315,14 @@ fn forwarded<'a>(frame: &Frame<'a>, era: Arc<Era>, pass: Option<Pass>) -> Forwar
         sequences: Default::default(),
         era,
         pass,
+        unanswered: None,
         producer: None,
         is_unwanted: false,
     }
+}
+
+fn client_id(frame: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(translation::split_header(frame).unwrap_or_default().0)
 }
 
 fn whole(response: Bytes) -> Bytes {

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use bytes::{Buf, BufMut as _, Bytes, BytesMut};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use verbatim_net::Reader;
 use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Responses};
@@ -30,6 +30,8 @@ const PIECE_BYTES: usize = 256 << 10;
 struct Responder<'a> {
     shared: &'a Shared,
     client: Responses<'a, Shared>,
+    /// Reports that the client takes no more responses. The later ones are discarded.
+    broken: Option<oneshot::Sender<Closed>>,
     broker: Option<BufReader<Reader>>,
     turns: Turns,
     fetched: FetchSession,
@@ -40,9 +42,16 @@ pub(super) async fn respond<'a>(
     shared: &'a Shared,
     client: Responses<'a, Shared>,
     mut queue: mpsc::Receiver<Expected<'a>>,
+    broken: oneshot::Sender<Closed>,
 ) -> Result<(), Closed> {
-    let mut responder =
-        Responder { shared, client, broker: None, turns: Turns::default(), fetched: FetchSession::default() };
+    let mut responder = Responder {
+        shared,
+        client,
+        broken: Some(broken),
+        broker: None,
+        turns: Turns::default(),
+        fetched: FetchSession::default(),
+    };
     // A broker closes the connection after a refused login, of which the client must still learn.
     let mut is_watching = false;
     loop {
@@ -76,7 +85,10 @@ impl<'a> Responder<'a> {
                 let _reserved = self.client.reserve(length).await?;
                 _ = gateway.send(self.whole(length).await?);
             }
-            Expected::Ready(frame) => self.client.write(frame).await.map(|()| self.client.done())?,
+            Expected::Ready(frame) => {
+                self.write(frame).await;
+                self.client.done();
+            }
             Expected::Response(request) => self.pass_on(&request).await.map(|()| self.client.done())?,
         }
         Ok(())
@@ -131,7 +143,17 @@ impl<'a> Responder<'a> {
             frame = response.into_frame();
         }
         let frame = self.edit(request, frame, is_late)?;
-        self.client.write(framed(frame)).await
+        self.write(framed(frame)).await;
+        Ok(())
+    }
+
+    async fn write(&mut self, bytes: impl Buf) {
+        if self.broken.is_some()
+            && let Err(closed) = self.client.write(bytes).await
+            && let Some(broken) = self.broken.take()
+        {
+            _ = broken.send(closed);
+        }
     }
 
     /// Makes the changes for which a response must be decoded.
@@ -169,13 +191,13 @@ impl<'a> Responder<'a> {
         }
         check_order(request, &piece)?;
         let head = i32::try_from(length).unwrap_or(i32::MAX).to_be_bytes();
-        self.client.write(bytes::Buf::chain(&head[..], piece.chunk())).await?;
+        self.write(Buf::chain(&head[..], piece.chunk())).await;
         let mut left = length - piece.len();
         while left > 0 {
             piece.clear();
             self.read(&mut piece, left.min(size)).await?;
             left -= piece.len();
-            self.client.write(piece.chunk()).await?;
+            self.write(piece.chunk()).await;
         }
         Ok(())
     }

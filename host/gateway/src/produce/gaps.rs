@@ -9,7 +9,7 @@ use verbatim_client::cluster::Partition;
 use verbatim_modules::forwarded::Refusal;
 
 use super::sequences::{PARTITIONS_MAX, next};
-use super::{DUPLICATE_SEQUENCE_NUMBER, Judged};
+use super::{Answer, Judged};
 
 /// The epoch and the sequence that follow the last batch of a partition and producer id, if this connection has not forwarded it.
 #[derive(Default)]
@@ -37,14 +37,11 @@ impl Gaps {
                 {
                     let refusal = Refusal::retriable("an earlier batch of this producer was not stored");
                     batch.refusal = Some(refusal.code);
-                    refused.take(&topic.name, data, refusal);
+                    refused.take(&topic.name, data, Answer::Refusal(refusal));
                 }
             }
         }
-        let missing = sequences
-            .0
-            .iter()
-            .filter(|(_, batch)| batch.refusal.is_some_and(|code| code != DUPLICATE_SEQUENCE_NUMBER));
+        let missing = sequences.0.iter().filter(|(_, batch)| batch.refusal.is_some_and(|code| code != 0));
         self.0.extend(
             missing.map(|(partition, batch)| {
                 ((partition.clone(), batch.header.producer_id), next(&batch.header))

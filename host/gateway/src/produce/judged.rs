@@ -8,7 +8,7 @@ use verbatim_modules::forwarded::{Admission, Refusal, Write};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::ProduceRequest;
 
-use super::refused::Refused;
+use super::refused::{Answer, Refused};
 use super::sequences::Sequences;
 use crate::rules::Rules;
 
@@ -104,7 +104,7 @@ impl Judged {
             Ok(changed) => (data.records, self.changed) = (changed, self.changed + 1),
             Err(refusal) => {
                 rules.log(&topic.name, &refusal);
-                self.refused.take(&topic.name, data, refusal);
+                self.refused.take(&topic.name, data, Answer::Refusal(refusal));
             }
         }
         Some(())

@@ -1,4 +1,4 @@
-//! Takes refused batches out of a request, and puts their errors into the response.
+//! Takes refused batches out of a request, and puts their answers into the response.
 //!
 //! Each is replaced by an empty record for a partition that cannot exist. The broker then says whether the client may write to the topic at
 //! all, so that only such a client learns anything about its rules.
@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use verbatim_batch::{BatchBuilder, NewRecord};
+use verbatim_batch::{BatchBuilder, Header, NewRecord};
 use verbatim_modules::forwarded::Refusal;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::produce_request::PartitionProduceData;
@@ -33,26 +33,48 @@ pub(super) struct RefusedBatch {
     pub(super) topic: TopicName,
     pub(super) index: i32,
     pub(super) records: Bytes,
-    pub(super) refusal: Refusal,
+    pub(super) answer: Answer,
+}
+
+/// What the gateway says about a batch in the broker's place.
+pub(crate) enum Answer {
+    Refusal(Refusal),
+    /// It is the retry of this batch in the log.
+    Stored(Header),
+}
+
+impl Answer {
+    pub(crate) fn error(code: ErrorCode) -> Self {
+        Self::Refusal(Refusal::new(code, ""))
+    }
+
+    pub(super) const fn code(&self) -> i16 {
+        match self {
+            Self::Refusal(refusal) => refusal.code,
+            Self::Stored(_) => 0,
+        }
+    }
 }
 
 impl Refused {
-    pub(crate) fn take(&mut self, topic: &TopicName, data: &mut PartitionProduceData, mut refusal: Refusal) {
+    pub(crate) fn take(&mut self, topic: &TopicName, data: &mut PartitionProduceData, mut answer: Answer) {
         let mut fits = |text: &str| {
             self.text_bytes =
                 self.text_bytes.saturating_add(text.len() + size_of::<BatchIndexAndErrorMessage>());
             self.text_bytes <= TEXT_BYTES_MAX
         };
-        refusal.text = Some(refusal.text).filter(|text| fits(text)).unwrap_or_default();
-        refusal.records.retain(|record| fits(&record.message));
-        refusal.records.shrink_to_fit();
+        if let Answer::Refusal(Refusal { text, records, .. }) = &mut answer {
+            *text = Some(std::mem::take(text)).filter(|text| fits(text)).unwrap_or_default();
+            records.retain(|record| fits(&record.message));
+            records.shrink_to_fit();
+        }
         let stand_in = self.batches.keys().next().map_or(i32::MAX, |lowest| lowest.saturating_sub(1));
         let empty = BatchBuilder::new(0).record(NewRecord::new(0, 0)).build().unwrap_or_default();
         let (index, records) =
             (std::mem::replace(&mut data.index, stand_in), data.records.replace(empty.into()));
         self.batches.insert(
             stand_in,
-            RefusedBatch { topic: topic.clone(), index, records: records.unwrap_or_default(), refusal },
+            RefusedBatch { topic: topic.clone(), index, records: records.unwrap_or_default(), answer },
         );
     }
 
@@ -68,7 +90,7 @@ impl Refused {
                     continue;
                 };
                 if !DENIED.map(ErrorCode::number).contains(&result.error_code) {
-                    *result = result_of(&batch.refusal);
+                    *result = result_of(&batch.answer);
                 }
                 result.index = batch.index;
             }
@@ -76,7 +98,16 @@ impl Refused {
     }
 }
 
-fn result_of(refusal: &Refusal) -> PartitionProduceResponse {
+fn result_of(answer: &Answer) -> PartitionProduceResponse {
+    let refusal = match answer {
+        Answer::Refusal(refusal) => refusal,
+        // A leader reports this time for a retry, whatever the type of timestamps is.
+        Answer::Stored(original) => {
+            return PartitionProduceResponse::default()
+                .with_base_offset(original.base_offset)
+                .with_log_append_time_ms(original.max_timestamp);
+        }
+    };
     let records = refusal.records.iter().map(|record| {
         BatchIndexAndErrorMessage::default()
             .with_batch_index(record.offset_delta)

@@ -30,8 +30,10 @@ impl Sequences {
                 .iter()
                 .filter_map(|data| Some((&topic.name, data.index, data.records.as_ref()?, None)))
         });
-        let refused =
-            refused.batches.values().map(|one| (&one.topic, one.index, &one.records, Some(one.refusal.code)));
+        let refused = refused
+            .batches
+            .values()
+            .map(|one| (&one.topic, one.index, &one.records, Some(one.answer.code())));
         let judged = forwarded.chain(refused).filter(|(topic, ..)| rules.topics.contains_key(topic.as_str()));
         let batches = judged.filter_map(|(topic, index, records, refusal)| {
             let header = Header::read(records).filter(Header::has_producer)?;

@@ -10,9 +10,11 @@ use verbatim_client::cluster::Partition;
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::ProduceResponse;
 
+use super::is_final;
 use super::sequences::{PARTITIONS_MAX, Sequences, next};
-use super::{DUPLICATE_SEQUENCE_NUMBER, is_final};
 
+/// The code with which some brokers acknowledge a retry.
+const DUPLICATE_SEQUENCE_NUMBER: i16 = 46;
 /// Producers have at most five open batches for a partition.
 const OPEN_MAX: usize = 8;
 

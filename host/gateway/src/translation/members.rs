@@ -1,30 +1,32 @@
 //! Translates the requests of members that have joined their group before a switch.
 
-use std::time::Duration;
-
 use verbatim_protocol::messages::ConsumerGroupHeartbeatResponse;
 use verbatim_protocol::shape::consumer_groups::CONSUMER_GROUP_HEARTBEAT;
 use verbatim_protocol::shape::fields::{Fields, Value};
 use verbatim_protocol::shape::transactions::TXN_OFFSET_COMMIT;
 use verbatim_protocol::{ApiKey, ErrorCode};
-use verbatim_switch::{Instruction, Member, Membership, MovedGroup, Resource, Settled};
+use verbatim_switch::mutant::Mutant;
+use verbatim_switch::{Instruction, Member, Membership, MovedGroup, REJOINED_WITHIN, Resource, Settled};
 
-use super::{ERROR, Exchange, errors, replace_errors};
+use super::{ERROR, Exchange, errors, rebalance_ms, replace_errors};
 
 const MEMBER: &str = "member_id";
 const GENERATION: [&str; 3] = ["generation_id", "generation_id_or_member_epoch", "member_epoch"];
 const INTERVAL: &str = "heartbeat_interval_ms";
 const FENCED_MEMBER_EPOCH: i16 = 110;
 const UNRELEASED_INSTANCE_ID: i16 = 111;
+const STALE_MEMBER_EPOCH: i16 = 113;
 /// The responses to a member that the coordinator does not have.
 const UNKNOWN: [i16; 3] = [
     ErrorCode::UnknownMemberId.number(),
     ErrorCode::IllegalGeneration.number(),
     ErrorCode::GroupIdNotFound.number(),
 ];
-/// The interval of heartbeats while members give up and get partitions, and the time for getting them.
+/// The interval of heartbeats while members give up and get partitions.
 const HURRIED_MS: i32 = 500;
-const HURRIED: Duration = Duration::from_secs(5);
+/// The number of a member's assignors that are noted, and the length of their names.
+const ASSIGNORS_MAX: usize = 16;
+const NAME_BYTES_MAX: usize = 255;
 /// An array without elements, which is not null.
 const EMPTY: &[u8] = &[1];
 
@@ -37,7 +39,7 @@ impl Exchange<'_, '_> {
             }
             Some(group) => match self.before_settled(group, request.clone()).await? {
                 Some(response) => response,
-                None => self.ask(translated(group, group.until_settled().await, request.clone())).await?,
+                None => self.once_settled(group, request.clone()).await?,
             },
         };
         if self.era.number > 0 && errors(&response).eq([UNRELEASED_INSTANCE_ID]) {
@@ -56,15 +58,29 @@ impl Exchange<'_, '_> {
         mut request: Fields,
     ) -> anyhow::Result<Option<Fields>> {
         let key = ApiKey::from_number(self.key);
+        if key == Some(ApiKey::OffsetCommit) && generation(&request) < 0 {
+            // A coordinator accepts the commit of a client without a generation if the group has no members.
+            self.wait(group.until_arrived()).await?;
+        }
         if group.settled().is_some()
             || matches!(key, Some(ApiKey::JoinGroup | ApiKey::SyncGroup | ApiKey::LeaveGroup))
         {
             return Ok(None);
         }
-        let member = match group.member(request.text(MEMBER)) {
+        let (id, known) = (request.text(MEMBER), group.member(request.text(MEMBER)));
+        let member = match known {
+            Some(member) if is_current(member, &request) => member,
+            _ if group.is_classic() && !id.is_empty() => return Ok(None),
             None => return self.ask(request).await.map(Some),
-            Some(member) if !is_current(member, &request) => return Ok(None),
-            Some(member) => member,
+            // Its heartbeats must not wait behind this request.
+            Some(_) => {
+                let mut response = self.ask(request).await?;
+                let is_transactional = self.key == TXN_OFFSET_COMMIT;
+                let stale =
+                    if is_transactional { ErrorCode::IllegalGeneration.number() } else { STALE_MEMBER_EPOCH };
+                replace_errors(&mut response, &UNKNOWN, stale);
+                return Ok(Some(response));
+            }
         };
         request.change_texts("group_instance_id", |_| None);
         if key == Some(ApiKey::Heartbeat) {
@@ -76,12 +92,21 @@ impl Exchange<'_, '_> {
         request.change_texts(MEMBER, |_| (key != Some(ApiKey::OffsetFetch)).then(String::new));
         request.change_numbers(&GENERATION, |_| -1);
         let is_refusal = |code| UNKNOWN.contains(&code) || code == ErrorCode::RebalanceInProgress.number();
-        let response = if key == Some(ApiKey::OffsetCommit) && member.classic.is_none() {
-            self.commit_forwards(group, member, request).await?
-        } else {
-            self.ask(request).await?
-        };
-        Ok(Some(response).filter(|response| !errors(response).any(is_refusal)))
+        if key == Some(ApiKey::OffsetCommit) && !group.is_classic() {
+            return self.commit_forwards(group, member, request, is_refusal).await;
+        }
+        Ok(Some(self.ask(request).await?).filter(|response| !errors(response).any(is_refusal)))
+    }
+
+    async fn once_settled(&mut self, group: MovedGroup<'_>, request: Fields) -> anyhow::Result<Fields> {
+        let (settled, own) = (self.wait(group.until_settled()).await?, request.text(MEMBER).to_owned());
+        let request = translated(group, settled, request);
+        let stand_in = request.text(MEMBER).to_owned();
+        let mut response = self.ask(request).await?;
+        if self.key == ApiKey::LeaveGroup.number() {
+            response.change_texts(MEMBER, |id| Some(if id == stand_in { &own } else { id }.to_owned()));
+        }
+        Ok(response)
     }
 
     async fn consumer_heartbeat(
@@ -97,21 +122,21 @@ impl Exchange<'_, '_> {
         let Some(member) =
             member.filter(|_| epoch != 0 && errors(&response).any(|code| UNKNOWN.contains(&code)))
         else {
-            if group.age() < HURRIED {
+            if group.age() < REJOINED_WITHIN {
                 response.change_numbers(&[INTERVAL], |ms| ms.min(HURRIED_MS.into()));
             }
             return Ok(response);
         };
         let mut own = ConsumerGroupHeartbeatResponse::default()
             .with_member_id(Some(request.text(MEMBER).to_owned().into()))
-            .with_member_epoch(epoch)
+            .with_member_epoch(member.epoch.filter(|_| epoch > 0).unwrap_or(epoch))
             .with_heartbeat_interval_ms(HURRIED_MS)
             .with_error_message(None)
             .with_assignment(None);
         let owns_nothing = request.all(&["topic_partitions"]).any(|owned| owned.bytes == EMPTY);
         if epoch < 0 {
             group.release(member).await?;
-        } else if group.settled().is_some() {
+        } else if group.settled().is_some() || epoch > own.member_epoch {
             own.error_code = FENCED_MEMBER_EPOCH;
         } else if group.heartbeat(member, owns_nothing).await? == Instruction::Revoke {
             own.assignment = Some(Default::default());
@@ -161,8 +186,9 @@ impl Exchange<'_, '_> {
             (Some(ApiKey::JoinGroup), _) => usage.note_classic(member, |known| Membership {
                 generation: generation(response),
                 session_ms: request.number("session_timeout_ms").unwrap_or(known.session_ms),
-                rebalance_ms: request.number("rebalance_timeout_ms").unwrap_or(known.rebalance_ms),
+                rebalance_ms: rebalance_ms(request).unwrap_or(known.rebalance_ms),
                 is_leader: response.text("leader") == member,
+                assignors: assignors(request),
             }),
             (Some(ApiKey::Heartbeat), _) => {
                 usage.note_classic(member, |known| Membership { generation: generation(request), ..known })
@@ -181,7 +207,10 @@ fn translated(group: MovedGroup<'_>, settled: &Settled, mut request: Fields) -> 
         (Some(member), Settled::Rebuilt { generation, members }) => {
             let generation = if is_current(member, &request) { *generation } else { 0 };
             request.change_numbers(&GENERATION, |_| generation.into());
-            request.change_texts(MEMBER, |id| Some(members.get(id).map_or(id, String::as_str).to_owned()));
+            let confused = members.values().next().filter(|_| Mutant::ConfusedMembers.is_active());
+            request.change_texts(MEMBER, |id| {
+                Some(confused.or(members.get(id)).map_or(id, String::as_str).to_owned())
+            });
         }
         // A stand-in that is left over would fence a static member for good.
         (Some(Member { classic: Some(_), .. }), Settled::Dissolved { .. }) => {
@@ -194,7 +223,16 @@ fn translated(group: MovedGroup<'_>, settled: &Settled, mut request: Fields) -> 
 
 /// Returns false if the former coordinator would have refused the request's generation.
 fn is_current(member: &Member, request: &Fields) -> bool {
-    member.classic.is_none_or(|classic| generation(request) >= classic.generation)
+    match &member.classic {
+        // A gateway may have been killed before it has stored the last one.
+        Some(classic) => generation(request) >= classic.generation,
+        None => member.epoch.is_none_or(|epoch| generation(request) == epoch),
+    }
+}
+
+fn assignors(join: &Fields) -> Vec<String> {
+    let names = join.all(&["name"]).map(Value::text).filter(|name| name.len() <= NAME_BYTES_MAX);
+    names.take(ASSIGNORS_MAX).map(str::to_owned).collect()
 }
 
 fn generation(message: &Fields) -> i32 {

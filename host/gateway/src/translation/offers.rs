@@ -14,10 +14,8 @@ const FETCH_MAX: i16 = 12;
 
 pub(crate) fn range(key: i16, era: u16) -> Option<RangeInclusive<i16>> {
     match (ApiKey::from_number(key), key) {
-        (Some(ApiKey::Fetch), _) => Some(ApiKey::Fetch.api().min..=FETCH_MAX),
-        (Some(known), _) if super::shapes(key).is_some() => {
-            Some(known.api().advertised_min..=known.api().max)
-        }
+        (Some(ApiKey::Fetch), _) => Some(0..=FETCH_MAX),
+        (Some(known), _) if super::shapes(key).is_some() => Some(0..=known.api().max),
         (_, ADD_PARTITIONS_TO_TXN) => Some(0..=3),
         (_, TXN_OFFSET_COMMIT) => Some(0..=5),
         _ => (era == 0 || !IMMOVABLE_HEARTBEATS.contains(&key)).then_some(0..=i16::MAX),

@@ -1,190 +1,132 @@
 //! Translates the batches of idempotent and transactional producers.
 //!
 //! A leader accepts any first sequence number of a producer. So the gateway does what the former leader would have done: it recognizes the
-//! retry of a stored batch, and lets no batch overtake the next one.
+//! retry of a stored batch, refuses other earlier sequences, and lets no batch overtake the next one.
 
-use bytes::Bytes;
-use futures_util::future::join_all;
-use verbatim_batch::{Header, compute_crc};
-use verbatim_client::cluster::Partition;
-use verbatim_modules::forwarded::Refusal;
+mod earlier;
+mod place;
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use tokio::time::Instant;
+use verbatim_batch::Header;
+use verbatim_client::cluster::{ClusterError, Partition, Producer};
 use verbatim_protocol::ErrorCode;
-use verbatim_protocol::clock::now_ms;
 use verbatim_protocol::messages::ProduceRequest;
 use verbatim_protocol::messages::produce_request::PartitionProduceData;
-use verbatim_switch::{Era, Identity, NextSequence};
+use verbatim_switch::Era;
+use verbatim_switch::mutant::Mutant;
 
-use super::transactions::at_cluster;
-use crate::continued::{Continued, Key, Progress};
-use crate::produce::{DUPLICATE_SEQUENCE_NUMBER, Refused};
+use self::place::{Batch, Place};
+use crate::continued::Progress;
+use crate::produce::retries::distance;
+use crate::produce::{Answer, Refused};
+use crate::shared::Shared;
 use crate::upstream::Upstream;
 
-/// The most records that a producer has in flight for a partition.
-const IN_FLIGHT_MAX: i32 = 1 << 24;
-/// The time in which clients refresh their metadata. Later, a producer that the leader lacks has expired.
-const GUARDED_MS: i64 = 10 * 60_000;
-
-/// The place of a batch relative to the switch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place {
-    Fenced,
-    Before,
-    /// Also any batch that only the leader can judge.
-    First,
-    Later,
-}
-
-struct Batch {
-    partition: Partition,
-    /// The header for the cluster, and the first sequence number after the switch there.
-    header: Header,
-    first: i32,
-    place: Place,
-}
+/// The time in which a producer repeats its first batch if a later one is refused. If it has none, its leader has forgotten it.
+const REPEATED_WITHIN: Duration = Duration::from_secs(10);
+/// The number of a request's batches that are looked up at a time. Each can hold a fetch response.
+const CONCURRENT_MAX: usize = 16;
 
 /// Returns the producer id of a request.
 pub(crate) fn id(request: &ProduceRequest) -> Option<i64> {
     Some(header(request.topic_data.first()?.partition_data.first()?)?.producer_id)
 }
 
-impl Continued {
-    pub(crate) async fn translate(
-        &self,
-        era: &Era,
-        request: &mut ProduceRequest,
-        upstream: &mut Upstream<'_>,
-    ) -> Refused {
-        let (name, mut batches) =
-            (request.transactional_id.as_ref().map_or("", |id| id.as_str()), Vec::new());
-        for topic in &mut request.topic_data {
-            for data in &mut topic.partition_data {
-                let partition = Partition { topic: topic.name.to_string(), index: data.index };
-                batches.extend(
-                    header(data).map(|header| (Batch::new(era, name, partition, header), &topic.name, data)),
-                );
-            }
-        }
-        if batches.iter().any(|(batch, ..)| self.is_doubtful(era, batch)) {
-            upstream.catch_up().await;
-        }
-        let refusals =
-            join_all(Vec::from_iter(batches.iter().map(|(batch, ..)| self.refusal(era, batch)))).await;
-        let mut refused = Refused::default();
-        for ((batch, topic, data), refusal) in batches.into_iter().zip(refusals) {
-            let records = data.records.take().unwrap_or_default();
-            match refusal {
-                Some(code) => {
-                    refused.take(topic, data, Refusal { code, text: String::new(), records: Vec::new() })
-                }
-                None => data.records = Some(rewritten(&records, batch.header).unwrap_or(records)),
-            }
-        }
-        refused
-    }
-
-    fn is_doubtful(&self, era: &Era, batch: &Batch) -> bool {
-        let progress = || self.get(&batch.key(era));
-        match batch.place {
-            Place::Fenced | Place::First => false,
-            Place::Before => progress() < Some(Progress::Wrapped),
-            Place::Later => progress().is_none(),
+/// Gives the batches their headers for the cluster, and takes out those that the gateway answers.
+pub(crate) async fn translate(
+    shared: &Shared,
+    era: &Era,
+    request: &mut ProduceRequest,
+    upstream: &mut Upstream<'_>,
+) -> Refused {
+    let (name, mut batches) = (request.transactional_id.as_ref().map_or("", |id| id.as_str()), Vec::new());
+    for topic in &mut request.topic_data {
+        for data in &mut topic.partition_data {
+            let partition = Partition { topic: topic.name.to_string(), index: data.index };
+            batches.extend(
+                header(data).map(|header| (Batch::new(era, name, partition, header), &topic.name, data)),
+            );
         }
     }
+    if batches.iter().any(|(batch, ..)| is_doubtful(shared, era, batch)) {
+        upstream.catch_up().await;
+    }
+    let answers = Vec::from_iter(batches.iter().map(|(batch, ..)| answer(shared, era, batch)));
+    let answers: Vec<_> = stream::iter(answers).buffered(CONCURRENT_MAX).collect().await;
+    let mut refused = Refused::default();
+    for ((batch, topic, data), answer) in batches.into_iter().zip(answers) {
+        let records = data.records.take().unwrap_or_default();
+        match answer {
+            Some(answer) => refused.take(topic, data, answer),
+            None => data.records = Some(batch.rewrite(&records).unwrap_or(records)),
+        }
+    }
+    refused
+}
 
-    async fn refusal(&self, era: &Era, batch: &Batch) -> Option<i16> {
-        if !self.is_doubtful(era, batch) {
-            return (batch.place == Place::Fenced).then_some(ErrorCode::InvalidProducerEpoch.number());
-        }
-        let again = Some(ErrorCode::NotLeaderOrFollower.number());
-        let Ok(producers) = era.site.cluster.producers(&batch.partition).await else { return again };
-        if let Some(found) = producers.iter().find(|one| one.id == batch.header.producer_id) {
-            let is_same = found.epoch == i32::from(batch.header.producer_epoch) && found.last_sequence >= 0;
-            let has_wrapped = is_same && distance(batch.first, found.last_sequence) > i32::MAX / 2;
-            self.set(batch.key(era), if has_wrapped { Progress::Wrapped } else { Progress::Begun });
-        }
-        if batch.place == Place::Before { Some(DUPLICATE_SEQUENCE_NUMBER) } else { again }
-            .filter(|_| self.is_doubtful(era, batch))
+/// Returns true if the leader may judge a batch differently than the former one.
+fn is_doubtful(shared: &Shared, era: &Era, batch: &Batch) -> bool {
+    let progress = || shared.continued.get(&batch.key(era));
+    match batch.place {
+        Place::Fenced | Place::New | Place::First => false,
+        Place::Before(_) => progress() < Some(Progress::Free) && !Mutant::IgnoredSequences.is_active(),
+        Place::Outdated => progress() < Some(Progress::Begun),
+        Place::Later => progress() < Some(Progress::Begun) && !Mutant::OvertakingBatch.is_active(),
     }
 }
 
-impl Batch {
-    fn new(era: &Era, transactional_id: &str, partition: Partition, sent: Header) -> Self {
-        let client = Identity { id: sent.producer_id, epoch: sent.producer_epoch };
-        let Some(real) = at_cluster(era, transactional_id, client) else {
-            return Self { partition, header: sent, first: 0, place: Place::Fenced };
-        };
-        let next = era.handover.next_sequence(client.id, &partition.topic, partition.index);
-        let mut first = next.filter(|next| next.epoch == client.epoch).map_or(0, |next| next.sequence);
-        let mut header = Header { producer_id: real.id, producer_epoch: real.epoch, ..sent };
-        if !transactional_id.is_empty() && first > 0 {
-            // It has a new epoch at the cluster, which begins at 0.
-            header.base_sequence = distance(std::mem::take(&mut first), sent.base_sequence);
-        }
-        Self {
-            partition,
-            header,
-            first,
-            place: next.map_or(Place::First, |next| place(next, client.epoch, sent.base_sequence, now_ms())),
-        }
+/// Returns `None` if the batch is left to the leader.
+async fn answer(shared: &Shared, era: &Era, batch: &Batch) -> Option<Answer> {
+    let (fenced, again) = (ErrorCode::InvalidProducerEpoch, ErrorCode::NotLeaderOrFollower);
+    if batch.place == Place::First {
+        shared.continued.advance(batch.key(era), Progress::Awaited(Instant::now()));
     }
-
-    fn key(&self, era: &Era) -> Key {
-        Key { era: era.number, producer: self.header.producer_id, partition: self.partition.clone() }
+    if !is_doubtful(shared, era, batch) {
+        return (batch.place == Place::Fenced).then(|| Answer::error(fenced));
+    }
+    let known = match Box::pin(ask_leader(shared, era, batch)).await {
+        Ok(known) => known,
+        Err(ClusterError::Unknown(_)) => return Some(Answer::error(ErrorCode::UnknownTopicOrPartition)),
+        Err(_) => return Some(Answer::error(again)),
+    };
+    match (batch.place, known) {
+        _ if !is_doubtful(shared, era, batch) => None,
+        (Place::Before(_), Some(known)) if known.epoch > batch.header.producer_epoch.into() => None,
+        (Place::Before(next), known) => {
+            let last_sequence = known.map(|known| known.last_sequence).filter(|last| *last >= 0);
+            Some(Box::pin(earlier::answer(&shared.switch, era, batch, next, last_sequence)).await)
+        }
+        (Place::Later, _) => {
+            let awaited = shared.continued.awaited_for(batch.key(era));
+            (era.is_recent() || awaited < REPEATED_WITHIN).then(|| Answer::error(again))
+        }
+        _ => Some(Answer::error(fenced)),
     }
 }
 
-fn place(next: NextSequence, epoch: i16, sequence: i32, now_ms: i64) -> Place {
-    match distance(sequence, if epoch == next.epoch { next.sequence } else { 0 }) {
-        _ if epoch < next.epoch => Place::Fenced,
-        0 => Place::First,
-        ..=IN_FLIGHT_MAX if epoch == next.epoch => Place::Before,
-        _ if now_ms.saturating_sub(next.at_ms) > GUARDED_MS => Place::First,
-        _ => Place::Later,
+/// Returns the producer of a batch as its leader knows it, and notes its progress.
+async fn ask_leader(shared: &Shared, era: &Era, batch: &Batch) -> Result<Option<Producer>, ClusterError> {
+    let (cluster, key) = (&era.site.cluster, batch.key(era));
+    let known = cluster.producers(&batch.partition).await?.into_iter().find(|one| one.id == key.producer);
+    let has_wrapped = known.as_ref().is_some_and(|known| {
+        known.epoch == batch.header.producer_epoch.into()
+            && known.last_sequence >= 0
+            && distance(batch.first, known.last_sequence) > i32::MAX / 2
+    });
+    if known.is_some() {
+        shared.continued.advance(key.clone(), if has_wrapped { Progress::Free } else { Progress::Begun });
     }
-}
-
-/// Counts the sequence numbers from one to another. They wrap around.
-const fn distance(from: i32, to: i32) -> i32 {
-    to.wrapping_sub(from) & i32::MAX
+    if is_doubtful(shared, era, batch)
+        && era.handover.is_new_topic(cluster.partition(&batch.partition, true).await?.topic_id.as_u128())
+    {
+        shared.continued.advance(key, Progress::Free);
+    }
+    Ok(known)
 }
 
 fn header(data: &PartitionProduceData) -> Option<Header> {
     Header::read(data.records.as_ref()?).filter(|header| header.magic == 2 && header.has_producer())
-}
-
-/// Gives a batch another header. A wrong checksum stays wrong.
-fn rewritten(batch: &[u8], mut header: Header) -> Option<Bytes> {
-    let mut new = batch.to_vec();
-    *new.first_chunk_mut()? = header.to_bytes();
-    header.crc ^= compute_crc(batch)? ^ compute_crc(&new)?;
-    *new.first_chunk_mut()? = header.to_bytes();
-    Some(new.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_batch_is_placed_by_its_epoch_and_sequence() {
-        let next = NextSequence { epoch: 1, sequence: 5, at_ms: 0 };
-        let places = [(0, 5), (1, i32::MAX), (1, 4), (1, 5), (1, 6), (2, 0), (2, 4)]
-            .map(|(epoch, sequence)| place(next, epoch, sequence, 0));
-        assert_eq!(
-            [4, 6].map(|sequence| place(next, 1, sequence, GUARDED_MS + 1)),
-            [Place::Before, Place::First]
-        );
-        assert_eq!(
-            places,
-            [
-                Place::Fenced,
-                Place::Before,
-                Place::Before,
-                Place::First,
-                Place::Later,
-                Place::First,
-                Place::Later
-            ]
-        );
-    }
 }

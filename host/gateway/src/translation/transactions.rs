@@ -1,11 +1,12 @@
 //! Translates the producer ids in the requests to coordinators.
 
-use verbatim_protocol::ErrorCode;
 use verbatim_protocol::shape::fields::Fields;
 use verbatim_protocol::shape::transactions::{
     ADD_OFFSETS_TO_TXN, ADD_PARTITIONS_TO_TXN, END_TXN, TXN_OFFSET_COMMIT,
 };
-use verbatim_switch::{Era, Identity, Resource, Transactor, producer_ids};
+use verbatim_protocol::{ApiKey, ErrorCode};
+use verbatim_switch::mutant::Mutant;
+use verbatim_switch::{Era, Identity, PRODUCER_FENCED, Resource, Transactor, producer_ids};
 
 use super::{ERROR, Exchange, errors, replace_errors};
 
@@ -13,14 +14,23 @@ use super::{ERROR, Exchange, errors, replace_errors};
 pub(crate) const BEGINNING: [i16; 3] = [ADD_PARTITIONS_TO_TXN, ADD_OFFSETS_TO_TXN, TXN_OFFSET_COMMIT];
 const ID: &str = "producer_id";
 const EPOCH: &str = "producer_epoch";
-const PRODUCER_FENCED: i16 = 90;
-/// The first version with this error, and that of EndTxn which raises the epoch (KIP-890).
+/// The first version with PRODUCER_FENCED, and that of EndTxn which raises the epoch (KIP-890).
 const FENCED_FROM: i16 = 2;
 const RAISING_FROM: i16 = 5;
 
+/// A request that may have had its effect before the switch. The new coordinator refuses it.
+#[derive(Clone, Copy)]
+enum Retry {
+    End { is_same_result: bool },
+    Init,
+}
+
 /// Returns the identity of a producer at the cluster, or `None` if it was fenced before a switch.
 pub(super) fn at_cluster(era: &Era, transactional_id: &str, client: Identity) -> Option<Identity> {
-    if transactional_id.is_empty() || !producer_ids::is_carried(client.id, era.number) {
+    if transactional_id.is_empty()
+        || !producer_ids::is_carried(client.id, era.number)
+        || Mutant::UnmappedProducer.is_active()
+    {
         return Some(Identity { id: producer_ids::at_cluster(client.id, era.number), ..client });
     }
     era.handover
@@ -47,19 +57,21 @@ impl Exchange<'_, '_> {
         };
         response.change_numbers(&[ID], |id| producer_ids::at_client(id, era.number).unwrap_or(id));
         if let Some(latest) = era.handover.transactors.get(&name) {
-            if self.key == END_TXN
-                && commits == latest.has_committed
-                && self.is_retry(client, latest, &response)
-            {
-                response.set(ERROR, 0);
-                set(&mut response, latest.at_client);
-            } else if real.is_none() {
+            if real.is_none() {
                 let fenced = if self.version < FENCED_FROM {
                     ErrorCode::InvalidProducerEpoch.number()
                 } else {
                     PRODUCER_FENCED
                 };
                 replace_errors(&mut response, &[ErrorCode::InvalidProducerIdMapping.number()], fenced);
+            }
+            if let Some(retry) = self.retry(client, commits, latest, &response) {
+                let result = self.former_result(retry, &name, latest).await;
+                let result = result.unwrap_or(Some(ErrorCode::CoordinatorNotAvailable));
+                result.inspect(|code| response.set(ERROR, code.number()));
+                if result == Some(ErrorCode::None) {
+                    set(&mut response, latest.at_client);
+                }
             }
         }
         if errors(&response).any(|code| code == 0) {
@@ -68,13 +80,56 @@ impl Exchange<'_, '_> {
         Ok(response)
     }
 
-    /// Returns true if the coordinator has refused to end a transaction that has ended before the switch.
-    fn is_retry(&self, client: Identity, latest: &Transactor, response: &Fields) -> bool {
-        let (epoch, refusal) = match self.version {
-            ..RAISING_FROM => (client.epoch, ErrorCode::InvalidTxnState),
-            _ => (client.epoch.saturating_add(1), ErrorCode::InvalidProducerIdMapping),
+    fn retry(
+        &self,
+        client: Identity,
+        commits: Option<bool>,
+        latest: &Transactor,
+        response: &Fields,
+    ) -> Option<Retry> {
+        let code = errors(response).next()?;
+        let has_missed_epoch = [PRODUCER_FENCED, ErrorCode::InvalidProducerEpoch.number()].contains(&code)
+            && client == latest.previous();
+        let is_ended = match self.version {
+            ..RAISING_FROM => client == latest.at_client && code == ErrorCode::InvalidTxnState.number(),
+            _ => has_missed_epoch,
         };
-        Identity { epoch, ..client } == latest.at_client && errors(response).eq([refusal.number()])
+        match (self.key, latest.has_committed) {
+            (END_TXN, Some(result)) if is_ended => {
+                Some(Retry::End { is_same_result: commits == Some(result) })
+            }
+            (key, _) if key == ApiKey::InitProducerId.number() && has_missed_epoch => Some(Retry::Init),
+            _ => None,
+        }
+    }
+
+    /// Returns what the former coordinator would have answered, or `None` if that is the refusal too.
+    async fn former_result(
+        &self,
+        retry: Retry,
+        name: &str,
+        latest: &Transactor,
+    ) -> anyhow::Result<Option<ErrorCode>> {
+        // Otherwise the refusal is about a later transaction or instance.
+        if !self.era.site.is_untouched(name, latest.at_cluster).await? {
+            return Ok(None);
+        }
+        let has_raised = async {
+            let id = producer_ids::at_cluster(latest.at_client.id, self.era.number.saturating_sub(1));
+            self.switch
+                .former(self.era)
+                .await?
+                .has_raised_epoch(name, Identity { id, ..latest.at_client })
+                .await
+        };
+        Ok(match retry {
+            Retry::End { is_same_result: true } => Some(ErrorCode::None),
+            Retry::End { is_same_result: false } => Some(ErrorCode::InvalidTxnState),
+            Retry::Init => match has_raised.await {
+                Err(error) if self.era.is_recent() => return Err(error),
+                found => found.unwrap_or(false).then_some(ErrorCode::None),
+            },
+        })
     }
 
     /// Has the commit of a fenced producer refused, by partitions that cannot exist. Not every broker checks the producer.
@@ -82,7 +137,8 @@ impl Exchange<'_, '_> {
         request.change_numbers(&["partition_index"], |index| !index.max(0));
         let mut response = self.ask(request).await?;
         response.change_numbers(&["partition_index"], |index| !index);
-        response.set(ERROR, ErrorCode::InvalidProducerEpoch.number());
+        let refusals = [0, ErrorCode::UnknownTopicOrPartition.number()];
+        replace_errors(&mut response, &refusals, ErrorCode::InvalidProducerEpoch.number());
         Ok(response)
     }
 }

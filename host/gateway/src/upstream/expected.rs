@@ -1,5 +1,6 @@
 //! The queue between the halves of a connection. Each entry precedes its request.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,6 +12,8 @@ use verbatim_switch::{Era, Pass};
 use crate::produce::{Refused, Sequences};
 
 pub(crate) type Queue<'a> = mpsc::Sender<Expected<'a>>;
+/// While any of them exists, the connection to the broker outlives that of the client.
+pub(crate) type Unanswered = mpsc::Sender<Infallible>;
 
 pub(crate) enum Expected<'a> {
     /// Later responses come from this connection to a broker.
@@ -36,6 +39,7 @@ pub(crate) struct Forwarded<'a> {
     pub(crate) sequences: Sequences,
     pub(crate) era: Arc<Era>,
     pub(crate) pass: Option<Pass>,
+    pub(crate) unanswered: Option<Unanswered>,
     /// The id of an idempotent producer, as the client knows it.
     pub(crate) producer: Option<i64>,
     /// True if only the gateway has asked for an acknowledgement.

@@ -1,6 +1,6 @@
 //! The reading half of a connection: reads frames and admits requests.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -34,6 +34,8 @@ pub(super) struct Taken {
 /// The frames of a client, within the limits before and after its login.
 pub(super) struct Frames {
     pub(super) reader: Reader,
+    /// The bytes that were taken from the reader while a request waited.
+    pub(super) ahead: BytesMut,
     pub(super) login: Login,
     pub(super) stopped: watch::Receiver<bool>,
     /// The deadline for the login and the first request, until both are done.
@@ -52,7 +54,7 @@ impl Frames {
         if !login.is_complete() {
             link.account.move_to(&link.shared.login_budget);
         }
-        Self { reader, login, stopped, handshake: Some(handshake), largest: 0 }
+        Self { reader, ahead: BytesMut::new(), login, stopped, handshake: Some(handshake), largest: 0 }
     }
 
     /// Returns the next frame, or `None` if the peer has closed the connection or the server stops.
@@ -62,11 +64,14 @@ impl Frames {
         if !is_known && self.handshake.is_some_and(|handshake| handshake <= Instant::now()) {
             return Err(Ended::NoHandshake(link.shared.config.handshake_max));
         }
+        let mut reader = tokio::io::AsyncReadExt::chain(&*self.ahead, &mut self.reader);
         let taken = tokio::select! {
             biased;
             _ = self.stopped.wait_for(|stop| *stop) => None,
-            taken = take_frame(link, &mut self.reader, self.handshake, is_known, self.largest) => taken?,
+            taken = take_frame(link, &mut reader, self.handshake, is_known, self.largest) => taken?,
         };
+        let left = reader.into_inner().0.len();
+        self.ahead.advance(self.ahead.len().saturating_sub(left));
         Ok(taken.inspect(|taken| self.largest = self.largest.max(taken.frame.len())))
     }
 

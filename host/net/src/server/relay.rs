@@ -1,13 +1,16 @@
 //! Connections whose frames a gateway passes on. They have the encryption, the logins and the limits of a server.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, BufMut as _, Bytes};
 use kafka_protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
-use tokio::io::BufReader;
+use tokio::io::{AsyncReadExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+use tokio::task::coop::unconstrained;
 use verbatim_protocol::request::{self, Decoded};
 use verbatim_protocol::{ApiKey, ErrorCode, Request, RequestHead, Response, response};
 
@@ -23,6 +26,8 @@ use crate::transport::Writer;
 
 /// The size of the buffer with which one read gets a small frame and its length.
 pub const BUFFER_BYTES: usize = 1024;
+/// The bytes behind a waiting request within which the end of its connection is noticed.
+const AHEAD_BYTES_MAX: usize = 16 << 10;
 
 pub trait Relay: Send + Sync + Sized + 'static {
     /// Serves a connection until it ends.
@@ -86,7 +91,7 @@ impl<R: Relay> Handler for Relayed<R> {
         let unbuffered = std::mem::replace(&mut frames.reader, Box::new(tokio::io::empty()));
         frames.reader = Box::new(BufReader::with_capacity(BUFFER_BYTES, unbuffered));
         relay
-            .relay(Requests { link, frames }, Responses { link, writer, account })
+            .relay(Requests { link, frames, has_closed: false }, Responses { link, writer, account })
             .await
             .map_err(|closed| *closed.0)
     }
@@ -180,6 +185,7 @@ impl DerivedKeys {
 pub struct Requests<'a, R> {
     link: &'a Link<'a, Relayed<R>>,
     frames: &'a mut Frames,
+    has_closed: bool,
 }
 
 impl<'a, R: Relay> Requests<'a, R> {
@@ -218,6 +224,37 @@ impl<'a, R: Relay> Requests<'a, R> {
         };
         self.frames.admitted(self.link, was_known);
         Ok(received)
+    }
+
+    /// Lets a request wait. Returns `None` if it has to, and its client closes the connection meanwhile.
+    pub async fn unless_closed<T>(&mut self, wait: impl Future<Output = T>) -> Option<T> {
+        let mut wait = pin!(wait);
+        if let Poll::Ready(done) =
+            pin!(unconstrained(&mut wait)).poll(&mut Context::from_waker(Waker::noop()))
+        {
+            return Some(done);
+        }
+        tokio::select! {
+            biased;
+            () = self.until_closed() => None,
+            done = wait => Some(done),
+        }
+    }
+
+    /// Returns true once [`Self::unless_closed`] has seen the end. Further requests may lie before it.
+    pub fn has_closed(&self) -> bool {
+        self.has_closed
+    }
+
+    async fn until_closed(&mut self) {
+        let Frames { reader, ahead, .. } = &mut *self.frames;
+        while !self.has_closed {
+            let room = AHEAD_BYTES_MAX.saturating_sub(ahead.len());
+            if room == 0 {
+                return std::future::pending().await;
+            }
+            self.has_closed = !matches!(reader.read_buf(&mut ahead.limit(room)).await, Ok(1..));
+        }
     }
 
     /// Decodes a request within the limits of the server.

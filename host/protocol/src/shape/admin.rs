@@ -51,7 +51,7 @@ pub(super) const DELETE_TOPICS_REQUEST: &[Field] = &[
 const TOPIC_TO_DELETE: &[Field] = &[field("name", STR).nullable(), field("topic_id", UUID)];
 
 pub(super) const DELETE_TOPICS_RESPONSE: &[Field] =
-    &[field("throttle_time_ms", I32), field("responses", Kind::Array(&Kind::Struct(DELETED_TOPIC)))];
+    &[field("throttle_time_ms", I32).from(1), field("responses", Kind::Array(&Kind::Struct(DELETED_TOPIC)))];
 
 const DELETED_TOPIC: &[Field] = &[
     field("name", STR).nullable_from(6),

@@ -52,8 +52,8 @@ pub(super) const FETCH_REQUEST: &[Field] = &[
     field("replica_id", I32).until(14),
     field("max_wait_ms", I32),
     field("min_bytes", I32),
-    field("max_bytes", I32),
-    field("isolation_level", I8),
+    field("max_bytes", I32).from(3),
+    field("isolation_level", I8).from(4),
     field("session_id", I32).from(7),
     field("session_epoch", I32).from(7),
     field("topics", Kind::Array(&Kind::Struct(FETCH_TOPIC))),
@@ -86,7 +86,7 @@ const FORGOTTEN_TOPIC: &[Field] =
 const REPLICA_STATE: &[Field] = &[field("replica_id", I32), field("replica_epoch", I64)];
 
 pub(super) const FETCH_RESPONSE: &[Field] = &[
-    field("throttle_time_ms", I32),
+    field("throttle_time_ms", I32).from(1),
     field("error_code", I16).from(7),
     field("session_id", I32).from(7),
     field("responses", Kind::Array(&Kind::Struct(FETCHED_TOPIC))),
@@ -103,9 +103,9 @@ const FETCHED_PARTITION: &[Field] = &[
     field("partition_index", I32),
     field("error_code", I16),
     field("high_watermark", I64),
-    field("last_stable_offset", I64),
+    field("last_stable_offset", I64).from(4),
     field("log_start_offset", I64).from(5),
-    field("aborted_transactions", Kind::Array(&Kind::Struct(ABORTED_TRANSACTION))).nullable(),
+    field("aborted_transactions", Kind::Array(&Kind::Struct(ABORTED_TRANSACTION))).from(4).nullable(),
     field("preferred_read_replica", I32).from(11),
     field("records", BYTES).nullable(),
     field("diverging_epoch", Kind::Struct(DIVERGING_EPOCH)).from(12).tag(0),
@@ -129,8 +129,12 @@ pub(super) const LIST_OFFSETS_REQUEST: &[Field] = &[
 const LIST_OFFSETS_TOPIC: &[Field] =
     &[field("name", STR), field("partitions", Kind::Array(&Kind::Struct(LIST_OFFSETS_PARTITION)))];
 
-const LIST_OFFSETS_PARTITION: &[Field] =
-    &[field("partition_index", I32), field("current_leader_epoch", I32).from(4), field("timestamp", I64)];
+const LIST_OFFSETS_PARTITION: &[Field] = &[
+    field("partition_index", I32),
+    field("current_leader_epoch", I32).from(4),
+    field("timestamp", I64),
+    field("max_num_offsets", I32).until(0),
+];
 
 pub(super) const LIST_OFFSETS_RESPONSE: &[Field] =
     &[field("throttle_time_ms", I32).from(2), field("topics", Kind::Array(&Kind::Struct(LISTED_TOPIC)))];
@@ -141,8 +145,9 @@ const LISTED_TOPIC: &[Field] =
 const LISTED_PARTITION: &[Field] = &[
     field("partition_index", I32),
     field("error_code", I16),
-    field("timestamp", I64),
-    field("offset", I64),
+    field("old_style_offsets", Kind::Array(&I64)).until(0),
+    field("timestamp", I64).from(1),
+    field("offset", I64).from(1),
     field("leader_epoch", I32).from(4),
 ];
 
@@ -153,10 +158,12 @@ const EPOCH_TOPIC: &[Field] =
     &[field("topic", STR), field("partitions", Kind::Array(&Kind::Struct(EPOCH_PARTITION)))];
 
 const EPOCH_PARTITION: &[Field] =
-    &[field("partition", I32), field("current_leader_epoch", I32), field("leader_epoch", I32)];
+    &[field("partition", I32), field("current_leader_epoch", I32).from(2), field("leader_epoch", I32)];
 
-pub(super) const OFFSET_FOR_LEADER_EPOCH_RESPONSE: &[Field] =
-    &[field("throttle_time_ms", I32), field("topics", Kind::Array(&Kind::Struct(EPOCH_RESULT_TOPIC)))];
+pub(super) const OFFSET_FOR_LEADER_EPOCH_RESPONSE: &[Field] = &[
+    field("throttle_time_ms", I32).from(2),
+    field("topics", Kind::Array(&Kind::Struct(EPOCH_RESULT_TOPIC))),
+];
 
 const EPOCH_RESULT_TOPIC: &[Field] =
     &[field("topic", STR), field("partitions", Kind::Array(&Kind::Struct(EPOCH_RESULT_PARTITION)))];
@@ -164,7 +171,7 @@ const EPOCH_RESULT_TOPIC: &[Field] =
 const EPOCH_RESULT_PARTITION: &[Field] = &[
     field("error_code", I16),
     field("partition", I32),
-    field("leader_epoch", I32),
+    field("leader_epoch", I32).from(1),
     field("end_offset", I64),
 ];
 

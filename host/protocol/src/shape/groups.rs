@@ -4,10 +4,10 @@ use super::{BOOL, BYTES, Field, I16, I32, I32S, I64, Kind, STR, STRS, field};
 
 pub(super) const OFFSET_COMMIT_REQUEST: &[Field] = &[
     field("group_id", STR),
-    field("generation_id_or_member_epoch", I32),
-    field("member_id", STR),
+    field("generation_id_or_member_epoch", I32).from(1),
+    field("member_id", STR).from(1),
     field("group_instance_id", STR).from(7).nullable(),
-    field("retention_time_ms", I64).until(4),
+    field("retention_time_ms", I64).from(2).until(4),
     field("topics", Kind::Array(&Kind::Struct(TOPIC_TO_COMMIT))),
 ];
 
@@ -18,6 +18,7 @@ const PARTITION_TO_COMMIT: &[Field] = &[
     field("partition_index", I32),
     field("committed_offset", I64),
     field("committed_leader_epoch", I32).from(6),
+    field("commit_timestamp", I64).from(1).until(1),
     field("committed_metadata", STR).nullable(),
 ];
 

@@ -53,7 +53,7 @@ pub(super) fn of_clients(survey: &Survey, last: &Handover, scope: &Scope) -> Fin
     found.waits.extend(rebalances(&survey.groups));
     let members = survey.groups.iter().flat_map(|found| &found.group.members);
     found.shortest_session = members
-        .filter_map(|member| member.classic?.session_ms.try_into().ok())
+        .filter_map(|member| member.classic.as_ref()?.session_ms.try_into().ok())
         .min()
         .map(Duration::from_millis);
     found
@@ -74,13 +74,18 @@ pub(super) fn rebalances(groups: &[FoundGroup]) -> Option<String> {
     Some(format!("the group {unstable} is rebalancing"))
 }
 
+/// Returns true if the clients of the source have come from the target.
+pub(super) fn is_left(ours: &Route, theirs: &Route) -> bool {
+    theirs.stage == Stage::Left || theirs.stage == Stage::Promoting && theirs.attempt.arrival == ours.arrival
+}
+
 impl Findings {
     fn add_selection(&mut self, survey: &Survey, scope: &Scope) {
         let excluded =
             scope.excluded.select(survey.used_topics.keys().map(|name| (name.as_str(), false))).topics;
         let lacking = survey.used_topics.iter().filter(|(name, used)| {
             !scope.topics.contains(*name)
-                && (!excluded.contains(*name) || survey.at_ms.saturating_sub(used.at_ms) < UNUSED_MS)
+                && (!excluded.contains(*name) || survey.at_gateways_ms.saturating_sub(used.at_ms) < UNUSED_MS)
         });
         let lacking = Vec::from_iter(lacking.map(|(name, _)| name.as_str())).join(", ");
         self.problems.extend((!lacking.is_empty()).then(|| format!(
@@ -151,10 +156,8 @@ impl Findings {
     }
 
     /// Refuses a target whose own gateways would get the route and the rules of the source.
-    pub(super) fn add_target(&mut self, ours: &Route, theirs: &Route, reports: &[Report]) {
-        let is_left = theirs.stage == Stage::Left
-            || theirs.stage == Stage::Promoting && theirs.attempt.arrival == ours.arrival;
-        if !is_left && (theirs.era > 0 || reports.iter().any(Report::is_recent)) {
+    pub(super) fn add_target(&mut self, ours: &Route, theirs: &Route, has_gateways: bool) {
+        if !is_left(ours, theirs) && (theirs.era > 0 || has_gateways) {
             self.problems.push(format!(
                 "the target has gateways of its own; when their clients have left, stop them, delete the topic {GATEWAYS_TOPIC} there, and restart the source's gateways"
             ));

@@ -50,8 +50,9 @@ impl CutOver {
         let topic_ids = copies.into_iter().map(|topic| (topic.name, topic.id.as_u128())).collect();
         let era = route.era.max(target.route()?.era).saturating_add(1);
         let prefix = format!("{ERAS}{era}/handover/{}/", Uuid::new_v4().simple());
-        let mut entries =
-            next_handover::build(&last.handover, &survey, &adopted, &topic_ids).entries(&prefix)?;
+        let next =
+            next_handover::build(&last.handover, &survey, &adopted, &topic_ids, &lock(&self.progress).ends);
+        let mut entries = next.entries(&prefix)?;
         let outdated = target
             .store
             .under(ERAS)

@@ -37,7 +37,7 @@ pub(super) fn exceeded(survey: &Survey, limits: &BTreeMap<String, i32>) -> Vec<S
     for group in survey.groups.iter().map(|found| &found.group) {
         let size = if group.protocol.is_some() { CLASSIC_MAX } else { CONSUMER_MAX };
         needs.push((size, &group.id, group.members.len().try_into().unwrap_or(i32::MAX)));
-        for classic in group.members.iter().filter_map(|member| member.classic) {
+        for classic in group.members.iter().filter_map(|member| member.classic.as_ref()) {
             needs.extend([SESSION_MIN, SESSION_MAX].map(|name| (name, &group.id, classic.session_ms)));
         }
     }

@@ -1,12 +1,13 @@
 //! Prepares an attempt while the clients still run: all gateways must answer, and nothing may be known that would make it fail.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 use verbatim_client::BoxFuture;
-use verbatim_client::cluster::ClusterError;
+use verbatim_client::cluster::{ClusterError, Partition};
 use verbatim_protocol::messages::InitProducerIdRequest;
 
 use super::{CutOver, PAUSE, Scope};
@@ -30,8 +31,14 @@ enum Obstacle {
 }
 
 impl CutOver {
-    pub fn call_roll<'a>(&'a self, scope: &'a Scope) -> BoxFuture<'a, anyhow::Result<()>> {
+    /// `ends` has the last stable offset of each selected partition.
+    pub fn call_roll<'a>(
+        &'a self,
+        scope: &'a Scope,
+        ends: BTreeMap<Partition, i64>,
+    ) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
+            lock(&self.progress).ends = ends;
             self.begin_attempt(scope).await?;
             let (begun, mut called, mut lasting) = (Instant::now(), Instant::now(), None);
             loop {

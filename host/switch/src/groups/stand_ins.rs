@@ -17,7 +17,7 @@ use super::{CONSUMER, Settled};
 use crate::handover::{Group, Member};
 use crate::site::Site;
 
-/// A second assignor, which no client has. It makes a client's own JoinGroup differ, so that it always begins a rebalance.
+/// A further assignor, which no client has. It makes a client's own JoinGroup differ, so that it always begins a rebalance.
 const MARK: &str = "verbatim-stand-in";
 const PAUSE: Duration = Duration::from_millis(30);
 const JOIN_MAX: Duration = Duration::from_secs(35);
@@ -42,7 +42,7 @@ pub(super) async fn rebuild(site: &Site, group: &Group) -> anyhow::Result<Settle
     ))
     .await?;
     // Only the client that takes itself for the leader watches the topics for new partitions.
-    all.sort_by_key(|one| !one.member.classic.is_some_and(|classic| classic.is_leader));
+    all.sort_by_key(|one| !one.member.classic.as_ref().is_some_and(|classic| classic.is_leader));
     let Some((leader, others)) = all.split_first_mut() else {
         return Ok(Settled::Dissolved { problem: None });
     };
@@ -80,9 +80,12 @@ impl<'a> StandIn<'a> {
         member: &'a Member,
     ) -> anyhow::Result<Self> {
         let (mut config, classic) =
-            (site.cluster.config().client.clone(), member.classic.unwrap_or_default());
+            (site.cluster.config().client.clone(), member.classic.clone().unwrap_or_default());
         (config.client_id, config.answer_max) = (member.client_id.clone(), JOIN_MAX);
-        let protocols = [group.protocol.clone().unwrap_or_default(), MARK.to_owned()].map(|name| {
+        // A new member must share an assignor with all others. The first one wins the vote.
+        let chosen = group.protocol.clone().unwrap_or_default();
+        let others = classic.assignors.iter().filter(|name| **name != chosen).cloned();
+        let protocols = [chosen.clone()].into_iter().chain(others).chain([MARK.to_owned()]).map(|name| {
             JoinGroupRequestProtocol::default()
                 .with_name(name.into())
                 .with_metadata(member.subscription.clone().into())
@@ -93,7 +96,7 @@ impl<'a> StandIn<'a> {
             .with_session_timeout_ms(classic.session_ms)
             .with_rebalance_timeout_ms(classic.rebalance_ms)
             .with_protocol_type(CONSUMER.into())
-            .with_protocols(protocols.into());
+            .with_protocols(protocols.collect());
         Ok(Self { site, member, connection: Connection::connect(address, config).await?, request })
     }
 

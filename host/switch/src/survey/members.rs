@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 use futures_util::future::try_join_all;
-use verbatim_client::cluster::ListedGroup;
+use verbatim_client::cluster::{ListedGroup, Partition};
 use verbatim_protocol::ErrorCode;
 use verbatim_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsRequest, GroupId,
@@ -27,6 +27,8 @@ pub(crate) struct FoundGroup {
     pub(crate) is_stable: bool,
     /// The client ids of the members that no gateway has seen.
     pub(crate) bypassing: Vec<String>,
+    /// The partitions of a group with `group.protocol=consumer`.
+    pub(crate) assigned: Vec<Partition>,
 }
 
 /// Describes the `readers` and the groups of the gateways' clients, if they have members. Also returns the ids of all the latter.
@@ -59,7 +61,7 @@ pub(crate) async fn read(
                 .get_key_value(&member.former_id)
                 .or_else(|| seen.get_key_value(*stand_ins.get(&member.former_id)?))
             {
-                Some((id, used)) => (member.id, member.classic) = (id.clone(), used.classic),
+                Some((id, used)) => (member.id, member.classic) = (id.clone(), used.classic.clone()),
                 None => bypassing.push(member.name().to_owned()),
             }
         }
@@ -95,7 +97,15 @@ impl Site {
             instance_id: one.instance_id.as_ref().map(ToString::to_string),
             client_id: one.client_id.to_string(),
             has_partitions: one.assignment.topic_partitions.iter().any(|topic| !topic.partitions.is_empty()),
+            epoch: Some(one.member_epoch),
             ..Member::default()
+        });
+        let topics = found.members.iter().flat_map(|one| &one.assignment.topic_partitions);
+        let assigned = topics.flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|index| Partition { topic: topic.topic_name.to_string(), index: *index })
         });
         // A static member with a negative epoch is restarting.
         let is_stable =
@@ -103,6 +113,7 @@ impl Site {
         Ok(FoundGroup {
             group: Group { members: members.collect(), ..Group::default() },
             is_stable,
+            assigned: assigned.collect(),
             ..FoundGroup::default()
         })
     }
@@ -131,6 +142,7 @@ impl Site {
             id: id.to_owned(),
             protocol: Some(found.protocol_data.to_string()),
             members: members.collect(),
+            ..Group::default()
         };
         Ok(Some(FoundGroup {
             group,

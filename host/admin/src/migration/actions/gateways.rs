@@ -25,12 +25,18 @@ impl Actions<'_> {
     }
 
     pub(in crate::migration) async fn call_roll(self, topics: BTreeSet<String>) -> anyhow::Result<()> {
-        self.cut_over()?.call_roll(&self.scope(topics)).await.context(NOTHING)
+        let ends = self.source_ends(&topics).await.context(NOTHING)?;
+        let stable = ends.into_iter().map(|(partition, end)| (partition, end.stable)).collect();
+        self.cut_over()?.call_roll(&self.scope(topics), stable).await.context(NOTHING)
     }
 
     pub(in crate::migration) async fn hold(self, topics: BTreeSet<String>) -> anyhow::Result<Ends> {
+        self.cut_over()?.hold(&self.scope(topics.clone())).await.context(NOTHING)?;
+        self.source_ends(&topics).await
+    }
+
+    async fn source_ends(&self, topics: &BTreeSet<String>) -> anyhow::Result<Ends> {
         let (source, names) = (&self.migration.clusters.source, Vec::from_iter(topics.clone()));
-        self.cut_over()?.hold(&self.scope(topics)).await.context(NOTHING)?;
         let listed = source.with_address(source.cluster.topics(Topics::Named(&names)).await)?;
         source.with_address(ends(&source.cluster, &listed).await)
     }
