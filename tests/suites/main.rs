@@ -26,6 +26,7 @@ mod exact_writers;
 mod exposure;
 mod fetch_sessions;
 mod gateway;
+mod gateway_differential;
 mod gateway_faults;
 mod gateway_secured;
 mod groups;

@@ -1,0 +1,172 @@
+//! Situations that no sequence of requests leads to.
+
+use super::client::{Client, To};
+use super::rig::{MOVED, Rig};
+use super::topics::{LATEST, commit, committed, produce, produced, records};
+use crate::gateway::wire::Wire;
+use anyhow::{Context as _, ensure};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+use verbatim_batch::BatchBuilder;
+use verbatim_client::table;
+use verbatim_protocol::clock::now_ms;
+use verbatim_protocol::messages::{ApiVersionsRequest, MetadataRequest};
+use verbatim_protocol::names::GATEWAYS_TOPIC;
+use verbatim_tests::gateway::Gateway;
+use verbatim_tests::kafka::Kafka;
+use verbatim_tests::migration::PATIENCE;
+use verbatim_tests::wait_for;
+
+const HOUR_MS: i64 = 3_600_000;
+
+pub(super) fn run(rig: &mut Rig) -> anyhow::Result<()> {
+    the_oldest_versions_are_offered(rig).context("old versions")?;
+    held_requests_end_with_their_connection(rig).context("held requests")?;
+    guards_need_no_common_time(rig).context("different clocks")
+}
+
+fn the_oldest_versions_are_offered(rig: &Rig) -> anyhow::Result<()> {
+    let oldest = |address| {
+        let response = Wire::connect(address)?.call(
+            3,
+            &ApiVersionsRequest::default()
+                .with_client_software_name("a".into())
+                .with_client_software_version("1".into()),
+        )?;
+        anyhow::Ok(BTreeMap::from_iter(response.api_keys.iter().map(|api| (api.api_key, api.min_version))))
+    };
+    let (direct, offered) = (oldest(rig.old.addresses()[0])?, oldest(rig.addresses()[0])?);
+    ensure!(
+        offered.len() > 60 && offered.iter().all(|(key, min)| direct.get(key) == Some(min)),
+        "{offered:?}"
+    );
+    Ok(())
+}
+
+/// A commit that its client has given up could overwrite a later one. Records with `acks=0` must arrive nevertheless.
+fn held_requests_end_with_their_connection(rig: &Rig) -> anyhow::Result<()> {
+    let client = &mut Client::new(rig.addresses()[0], MOVED);
+    let (topic, group) = (client.name("held"), client.name("held"));
+    let (coordinator, leader) = (To::Group(group.clone()), To::Leader(topic.clone(), 0));
+    client.create(&topic)?;
+    client.write_plain((&topic, 0), -1, "before", 2)?;
+    let commit = |offset| {
+        Ok::<_, anyhow::Error>(commit(&group, &topic, 0, offset)?.with_generation_id_or_member_epoch(-1))
+    };
+    ensure!(committed(&client.call(&coordinator, (8, &commit(2)?), committed)?) == 0);
+    let (mut committer, mut producer) = (client.connect(&coordinator)?, client.connect(&leader)?);
+
+    set_stage(rig, 1, "holding")?;
+    committer.send(8, &commit(1)?)?;
+    producer.send(9, &MetadataRequest::default())?;
+    for (label, acks) in [("given-up", -1), ("unacknowledged", 0)] {
+        producer.send(9, &produce(&topic, 0, acks, records(BatchBuilder::new(0), label, 1)?)?)?;
+    }
+    for wire in [&committer, &producer] {
+        wire.stream.shutdown(std::net::Shutdown::Write)?;
+    }
+    ensure!(committer.ends(), "the commit was answered");
+    set_stage(rig, 2, "serving")?;
+    ensure!(producer.ends(), "a request was answered");
+
+    wait_for("record", PATIENCE, || Ok((client.offset(&topic, 0, LATEST)? > 2).then_some(())))?;
+    let (stored, commits) = (client.read(&topic, 0, 2)?.0, client.commits(&group)?);
+    ensure!(
+        stored == [(2, "unacknowledged.0".to_owned())] && commits == [("held".to_owned(), 0, 2)],
+        "{stored:?}, {commits:?}"
+    );
+    Ok(())
+}
+
+/// Changes the route as a command does, and waits for both gateways.
+fn set_stage(rig: &Rig, step: u64, stage: &str) -> anyhow::Result<()> {
+    let attempt = json!({ "id": "test", "target": "", "address": "", "hold_ms": HOUR_MS, "is_protected": false, "topics": [], "era": 0 });
+    let route = json!({ "step": step, "era": 0, "stage": stage, "attempt": attempt });
+    let offset = store(&rig.old, &format!("switch/route/{step}/test"), Some(&route.to_string()))?;
+    let client = &mut Client::new(rig.old.addresses()[0], "");
+    wait_for("reports", PATIENCE, || {
+        let (reports, _) = client.read(GATEWAYS_TOPIC, 0, offset + 1)?;
+        let follows = |port| {
+            reports.iter().any(|(_, one)| {
+                one.contains(&format!(":{port}\"")) && one.contains(&format!(r#""step":{step},"#))
+            })
+        };
+        Ok(rig.addresses().iter().all(|address| follows(address.port())).then_some(()))
+    })
+}
+
+/// The reports of a gateway whose clock is an hour behind must not look like those of one that has ended.
+fn guards_need_no_common_time(rig: &mut Rig) -> anyhow::Result<()> {
+    beside_late_gateway(&rig.new, || {
+        rig.migrate("--live --dry-run")?.end(1)?.says(&["the target has gateways of its own"]).map(drop)
+    })?;
+    rig.gateways.iter_mut().try_for_each(Gateway::stop)?;
+    beside_late_gateway(&rig.old, || {
+        rig.migrate("--dry-run")?.end(1)?.says(&["add --direct --live, or stop the gateways"]).map(drop)
+    })?;
+    rig.gateways.iter_mut().try_for_each(Gateway::start_again)
+}
+
+fn beside_late_gateway(cluster: &Kafka, check: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<()> {
+    const KEY: &str = "switch/gateway/late/0";
+    let report = || {
+        let checked = json!({ "target": "dGhlLW5ldy1jbHVzdGVyIQ", "problems": [] });
+        let report = json!({
+            "address": "late:9192", "bootstrap": [], "era": 0, "step": 0, "is_drained": true, "checked": checked, "clients": [],
+            "at_ms": now_ms() - HOUR_MS,
+        });
+        store(cluster, KEY, Some(&report.to_string()))
+    };
+    report()?;
+    let (end, ended) = mpsc::channel::<()>();
+    thread::scope(|scope| {
+        scope.spawn(move || {
+            while ended.recv_timeout(Duration::from_secs(1)) == Err(mpsc::RecvTimeoutError::Timeout)
+                && report().is_ok()
+            {}
+        });
+        let result = check();
+        drop(end);
+        result
+    })?;
+    store(cluster, KEY, None).map(drop)
+}
+
+/// After the way back, the new cluster is the one that the clients have left. It is emptied, and the other one is silent.
+pub(super) fn after_switches(rig: &mut Rig) -> anyhow::Result<()> {
+    rig.gateways.iter_mut().try_for_each(Gateway::stop)?;
+    Client::new(rig.new.addresses()[0], "").delete(GATEWAYS_TOPIC)?;
+    let (left, used) = (rig.new.bootstrap(), rig.old.bootstrap());
+    let start = || Gateway::start(&left, &["--target", &used]);
+    rig.old.freeze(1, true)?;
+    let refusal = start().err();
+    rig.old.freeze(1, false)?;
+    let refusal =
+        format!("{:#}", refusal.context("a gateway serves the cluster that the clients have left")?);
+    ensure!(refusal.contains("it is unknown which of them the clients use"), "{refusal}");
+    let gateway = start()?;
+    let client = &mut Client::new(gateway.address(), MOVED);
+    let end = client.write_plain((&client.name("held"), 1), -1, "home", 1)?;
+    ensure!(
+        end.detail == "1"
+            && Client::new(rig.old.addresses()[0], "").offset(&client.name("held"), 1, LATEST)? == 1
+    );
+    Ok(())
+}
+
+/// Writes a record of the gateways, and returns its offset.
+fn store(cluster: &Kafka, key: &str, value: Option<&str>) -> anyhow::Result<i64> {
+    let request =
+        produce(GATEWAYS_TOPIC, 0, -1, table::batch(now_ms(), [(key, value.map(str::as_bytes))]).to_vec())?;
+    let to = To::Leader(GATEWAYS_TOPIC.to_owned(), 0);
+    let (code, offset) = produced(&Client::new(cluster.addresses()[0], "").call(
+        &to,
+        (9, &request),
+        |response| produced(response).0,
+    )?);
+    ensure!(code == 0);
+    Ok(offset)
+}
