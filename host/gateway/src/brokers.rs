@@ -21,6 +21,9 @@ use crate::config::Role;
 const KEPT: Duration = Duration::from_secs(24 * 3_600);
 const BACKLOG: u32 = 1_024;
 
+/// Takes the socket of each port. A simulation has none.
+type Sockets = Option<mpsc::UnboundedSender<TcpListener>>;
+
 pub(crate) struct Brokers {
     pub(crate) bootstrap: SocketAddr,
     /// The host that clients are told.
@@ -29,7 +32,7 @@ pub(crate) struct Brokers {
     shift: i32,
     /// True if the operating system chooses the ports.
     has_any_ports: bool,
-    sockets: mpsc::UnboundedSender<TcpListener>,
+    sockets: Sockets,
     state: Mutex<State>,
 }
 
@@ -59,17 +62,15 @@ pub(crate) struct BrokerStatus {
 }
 
 impl Brokers {
-    /// Opens the bootstrap port. The receiver gets its socket, and later those for brokers.
-    pub(crate) fn listen(
-        listener: &Listener,
-    ) -> anyhow::Result<(Self, mpsc::UnboundedReceiver<TcpListener>)> {
-        let ((sockets, opened), given) = (mpsc::unbounded_channel(), listener.address);
+    /// Opens the bootstrap port. Those for brokers follow later.
+    pub(crate) fn listen(listener: &Listener, sockets: Sockets) -> anyhow::Result<Self> {
+        let given = listener.address;
         let bootstrap = open(given, &sockets)
             .with_context(|| format!("cannot listen: choose another address, listen=`{given}`"))?;
         let (host, port) =
             listener.advertise.clone().unwrap_or_else(|| (given.ip().to_string(), given.port()));
         let (shift, has_any_ports) = (i32::from(port) - i32::from(given.port()), given.port() == 0);
-        Ok((Self { bootstrap, host, shift, has_any_ports, sockets, state: Mutex::default() }, opened))
+        Ok(Self { bootstrap, host, shift, has_any_ports, sockets, state: Mutex::default() })
     }
 
     /// Takes over the running brokers of a cluster.
@@ -190,7 +191,8 @@ impl Brokers {
     }
 }
 
-fn open(address: SocketAddr, sockets: &mpsc::UnboundedSender<TcpListener>) -> std::io::Result<SocketAddr> {
+fn open(address: SocketAddr, sockets: &Sockets) -> std::io::Result<SocketAddr> {
+    let Some(sockets) = sockets else { return Ok(address) };
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;

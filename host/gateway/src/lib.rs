@@ -34,11 +34,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 use verbatim_modules::{Modules, Topics};
 use verbatim_monitor::Endpoint;
-use verbatim_net::server::Server;
+use verbatim_net::server::{Server, Simulated};
+use verbatim_switch::Participant;
 
 use brokers::Brokers;
 pub use config::{Access, Config};
@@ -64,9 +65,29 @@ impl Gateway {
     ///
     /// # Errors
     /// A port is in use, or the cluster or the topic of the gateways cannot be used.
-    pub async fn start(mut config: Config, modules: Arc<Modules>) -> anyhow::Result<Self> {
-        let server = Server::new(config.limits.clone())?;
-        let (brokers, sockets) = Brokers::listen(&config.listener)?;
+    pub async fn start(config: Config, modules: Arc<Modules>) -> anyhow::Result<Self> {
+        let mut gateway = Self::serve(config, modules, None).await?;
+        gateway.following.spawn(follower::keep_reading_logins(Arc::clone(&gateway.shared)));
+        Ok(gateway)
+    }
+
+    /// Works like [`Self::start`] in a simulation, which has neither sockets nor threads. The logins are not read again.
+    #[doc(hidden)]
+    pub async fn simulate(config: Config, modules: Arc<Modules>, clients: Simulated) -> anyhow::Result<Self> {
+        Self::serve(config, modules, Some(clients)).await
+    }
+
+    async fn serve(
+        mut config: Config,
+        modules: Arc<Modules>,
+        simulated: Option<Simulated>,
+    ) -> anyhow::Result<Self> {
+        let (mut server, (opened, sockets)) =
+            (Server::new(config.limits.clone())?, mpsc::unbounded_channel());
+        let brokers = Brokers::listen(&config.listener, simulated.is_none().then_some(opened))?;
+        if let Some(clients) = simulated {
+            server.serve_simulated(clients);
+        }
         let (metrics, protection) = (config.metrics.take(), config.listener.protection.clone());
         let shared = Arc::new(Shared::new(config, brokers, modules));
         let mut endpoint = None;
@@ -89,7 +110,6 @@ impl Gateway {
         switching::until_routed(&shared).await?;
         following.spawn(switching::keep_looking(Arc::clone(&shared)));
         following.spawn(follower::keep_following_brokers(Arc::clone(&shared)));
-        following.spawn(follower::keep_reading_logins(Arc::clone(&shared)));
         let (stop, stopped) = oneshot::channel();
         let stopped = async { _ = stopped.await };
         let serving = tokio::spawn(server.relay(Arc::clone(&shared), protection, sockets, stopped));
@@ -107,6 +127,13 @@ impl Gateway {
     #[must_use]
     pub fn cluster(&self) -> String {
         self.shared.active().address()
+    }
+
+    /// Returns its part in switches.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn participant(&self) -> &Participant {
+        &self.shared.switch
     }
 
     /// Returns the address of the metrics.

@@ -188,13 +188,23 @@ impl Modules {
         Self::with(engine, store.unwrap_or_else(Store::without_folder))
     }
 
-    fn with(engine: Engine, store: Store) -> Result<Self, ModulesError> {
+    /// Returns a set without even the bundled module, whose compilation would take longer than a simulated migration.
+    #[doc(hidden)]
+    pub fn none() -> Result<Self, ModulesError> {
+        let engine = ModulesConfig::default().own_engine().map_err(ModulesError::Engine)?;
+        Ok(Self::empty(engine, Store::without_folder()))
+    }
+
+    fn empty(engine: Engine, store: Store) -> Self {
         let store = Arc::new(store);
         let events = Events::start(Arc::clone(&store));
         let (named, revision, switching, deploying) = Default::default();
         let shadow_requests_wait = SHADOW_REQUESTS_WAIT;
-        let mut modules =
-            Self { engine, named, revision, switching, deploying, store, events, shadow_requests_wait };
+        Self { engine, named, revision, switching, deploying, store, events, shadow_requests_wait }
+    }
+
+    fn with(engine: Engine, store: Store) -> Result<Self, ModulesError> {
+        let mut modules = Self::empty(engine, store);
         modules.add(DEFAULT_MODULE, verbatim_artifact::exact_mirroring()?)?;
         for (name, _) in modules.store.deployed().into_iter().filter(|(name, _)| name != DEFAULT_MODULE) {
             if let Some(serving) =

@@ -43,11 +43,12 @@ mod reading;
 #[doc(hidden)]
 pub mod relay;
 mod secured;
+mod stream;
 mod writing;
 
 use std::future::{Future, poll_fn};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
@@ -69,6 +70,9 @@ use self::limiter::ConnectionLimiter;
 use self::notices::Notices;
 pub use self::principal::Principal;
 pub use self::secured::{ListenerProperties, Protection, Protocol, ScramKeys, ScramMechanism};
+#[doc(hidden)]
+pub use self::stream::Simulated;
+use self::stream::Stream;
 
 /// The client and the header of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -189,6 +193,7 @@ pub struct Server {
     budget: Arc<Budget>,
     /// See [`Self::replace_idle_connections`].
     replaced_after: Option<Duration>,
+    simulated: Simulated,
 }
 
 impl Server {
@@ -199,7 +204,21 @@ impl Server {
     pub fn new(config: Config) -> Result<Self, ConfigError> {
         config.check()?;
         let budget = Arc::new(Budget::new(config.in_flight_bytes_max));
-        Ok(Self { listeners: Vec::new(), protections: Vec::new(), config, budget, replaced_after: None })
+        let (listeners, protections, replaced_after) = Default::default();
+        Ok(Self {
+            listeners,
+            protections,
+            config,
+            budget,
+            replaced_after,
+            simulated: mpsc::unbounded_channel().1,
+        })
+    }
+
+    /// Also serves these connections, as those of the first listener.
+    #[doc(hidden)]
+    pub fn serve_simulated(&mut self, connections: Simulated) {
+        self.simulated = connections;
     }
 
     /// Lets a new connection that would be refused at [`Config::connections_max`] replace the one that has gone longest without a request,
@@ -263,7 +282,7 @@ impl Server {
         mut added: mpsc::UnboundedReceiver<TcpListener>,
         shutdown: impl Future<Output = ()>,
     ) {
-        let Self { mut listeners, protections, config, budget, replaced_after } = self;
+        let Self { mut listeners, protections, config, budget, replaced_after, mut simulated } = self;
         let (stop, stopped) = watch::channel(false);
         let shared = Arc::new(Shared::new(config, budget, protections, service));
         shared.limiter.replace_idle(replaced_after);
@@ -275,13 +294,17 @@ impl Server {
                 () = &mut shutdown => break,
                 Some(ended) = connections.join_next() => report_panic(ended),
                 Some(socket) = added.recv() => listeners.push(socket),
+                Some((port, stream)) = simulated.recv() => {
+                    let client = Client { peer: (Ipv4Addr::LOCALHOST, 0).into(), listener: 0, port };
+                    admit_connection(&mut connections, &shared, Stream::Simulated(stream), client, stopped.clone());
+                }
                 (listener, accepted) = accept(&listeners, turn) => match accepted {
                     Ok((stream, peer)) => {
                         turn = listener.saturating_add(1);
                         let listener = listener.min(shared.protections.len().saturating_sub(1));
                         let port = stream.local_addr().map_or(0, |own| own.port());
                         let client = Client { peer, listener, port };
-                        admit_connection(&mut connections, &shared, stream, client, stopped.clone());
+                        admit_connection(&mut connections, &shared, Stream::Tcp(stream), client, stopped.clone());
                     }
                     Err(error) => {
                         if let Some(unsaid) = shared.notices.next() {
@@ -357,7 +380,7 @@ async fn accept(listeners: &[TcpListener], turn: usize) -> (usize, io::Result<(T
 fn admit_connection<S: Handler>(
     connections: &mut JoinSet<()>,
     shared: &Arc<Shared<S>>,
-    stream: TcpStream,
+    stream: Stream,
     client: Client,
     stopped: watch::Receiver<bool>,
 ) {
@@ -372,11 +395,13 @@ fn admit_connection<S: Handler>(
             return;
         }
     };
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%peer, %error, "TCP_NODELAY could not be set");
-    }
-    if let Err(error) = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE) {
-        tracing::debug!(%peer, %error, "SO_KEEPALIVE could not be set");
+    if let Stream::Tcp(stream) = &stream {
+        if let Err(error) = stream.set_nodelay(true) {
+            tracing::debug!(%peer, %error, "TCP_NODELAY could not be set");
+        }
+        if let Err(error) = SockRef::from(stream).set_tcp_keepalive(&KEEPALIVE) {
+            tracing::debug!(%peer, %error, "SO_KEEPALIVE could not be set");
+        }
     }
     connections.spawn(connection::serve(Arc::clone(shared), stream, client, ticket, stopped));
 }

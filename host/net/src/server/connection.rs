@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use verbatim_protocol::api::ApiKey;
@@ -18,6 +17,7 @@ use super::limiter::Ticket;
 use super::pace::after;
 use super::reading::Frames;
 use super::secured::Login;
+use super::stream::Stream;
 use super::{Client, ReplyFuture, Service, Shared};
 use crate::server::{reading, writing};
 use crate::transport::{Reader, Writer};
@@ -75,7 +75,7 @@ impl<S: Service> Handler for S {
 /// Serves a connection until it ends, and logs the reason once with the peer's address.
 pub(super) async fn serve<S: Handler>(
     shared: Arc<Shared<S>>,
-    stream: TcpStream,
+    stream: Stream,
     client: Client,
     ticket: Ticket,
     stopped: watch::Receiver<bool>,
@@ -108,7 +108,7 @@ pub(super) async fn serve<S: Handler>(
 
 async fn run<S: Handler>(
     link: &Link<'_, S>,
-    stream: TcpStream,
+    stream: Stream,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), Ended> {
     // The deadline for the authentication and the first whole request.
@@ -133,10 +133,10 @@ struct Opened {
     login: Login,
 }
 
-async fn open<S>(link: &Link<'_, S>, stream: TcpStream, due: Instant) -> Result<Opened, Ended> {
+async fn open<S>(link: &Link<'_, S>, stream: Stream, due: Instant) -> Result<Opened, Ended> {
     let config = &link.shared.config;
     let protection = link.shared.protections.get(link.client.listener).cloned().unwrap_or_default();
-    let accepted = timeout_at(due, protection.accept(stream)).await;
+    let accepted = timeout_at(due, stream.open(&protection)).await;
     let (reader, writer, principal) =
         accepted.map_err(|_| Ended::NoHandshake(config.handshake_max))?.map_err(Ended::Tls)?;
     Ok(Opened { reader, writer, login: Login::new(protection.sasl, principal) })
@@ -250,12 +250,12 @@ mod tests {
     #[tokio::test]
     async fn an_idle_connection_is_small_regardless_of_its_service() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let stream = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (budget, (_stop, stopped)) = (Arc::new(Budget::new(0)), watch::channel(false));
         let shared = Arc::new(Shared::new(Config::default(), budget, Vec::new(), Arc::new(Large)));
         let ticket = shared.limiter.enter([127, 0, 0, 1].into(), 0).unwrap();
         let client = Client { peer: stream.local_addr().unwrap(), listener: 0, port: 0 };
-        let bytes = size_of_val(&serve(shared, stream, client, ticket, stopped));
+        let bytes = size_of_val(&serve(shared, Stream::Tcp(stream), client, ticket, stopped));
         assert!(bytes <= 3_072, "{bytes} bytes");
     }
 }

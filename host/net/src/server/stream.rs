@@ -1,0 +1,31 @@
+//! The connection of a client before its encryption.
+
+use std::io;
+
+use tokio::io::DuplexStream;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+
+use super::{Principal, Protection};
+use crate::transport::{Reader, Writer};
+
+/// The connections of simulated clients, each with the port that it has asked for.
+pub type Simulated = mpsc::UnboundedReceiver<(u16, DuplexStream)>;
+
+pub(super) enum Stream {
+    Tcp(TcpStream),
+    Simulated(DuplexStream),
+}
+
+impl Stream {
+    /// Works like [`Protection::accept`]. A simulated connection is never encrypted.
+    pub(super) async fn open(self, protection: &Protection) -> io::Result<(Reader, Writer, Principal)> {
+        match self {
+            Self::Tcp(stream) => protection.accept(stream).await,
+            Self::Simulated(stream) => {
+                let (reader, writer) = tokio::io::split(stream);
+                Ok((Box::new(reader), Box::new(writer), Principal::anonymous()))
+            }
+        }
+    }
+}
