@@ -32,11 +32,11 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 /// The time in which the records of `acks=0` must arrive.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(60);
 
-pub(super) fn records(builder: BatchBuilder, label: &str, count: i32) -> anyhow::Result<Vec<u8>> {
-    let add = |batch: BatchBuilder, delta| {
-        batch.record(NewRecord::new(delta, now_ms()).value(format!("{label}.{delta}").as_bytes()))
-    };
-    Ok((0..count).fold(builder, add).build()?)
+pub(super) fn records(builder: BatchBuilder<'_>, label: &str, count: i32) -> anyhow::Result<Vec<u8>> {
+    let values = Vec::from_iter((0..count).map(|delta| format!("{label}.{delta}")));
+    let records =
+        (0..).zip(&values).map(|(delta, value)| NewRecord::new(delta, now_ms()).value(value.as_bytes()));
+    Ok(records.fold(builder, BatchBuilder::record).build()?)
 }
 
 pub(super) fn produce(

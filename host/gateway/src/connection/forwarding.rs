@@ -1,5 +1,7 @@
 //! The half of a connection that reads the client's requests.
 
+mod writes;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,18 +12,16 @@ use tokio::time::timeout;
 use verbatim_net::Writer;
 use verbatim_net::client::ClientError;
 use verbatim_net::server::relay::{BUFFER_BYTES, Closed, Frame, LoginStep, Received, Requests};
-use verbatim_protocol::outgoing::Outgoing;
-use verbatim_protocol::request::Decoded;
 use verbatim_protocol::shape::fields::Shapes;
-use verbatim_protocol::{ApiKey, Request, response};
+use verbatim_protocol::{ApiKey, response};
 use verbatim_switch::mutant::Mutant;
 use verbatim_switch::{Client, Era, Pass, Stage, only_while};
 
 use super::session::Session;
 use crate::clients::Listing;
-use crate::produce::{self, Gaps, Judged};
+use crate::produce::Gaps;
 use crate::shared::Shared;
-use crate::translation::{self, Exchange, logs, offers, producers, transactions};
+use crate::translation::{self, Exchange, logs, offers, transactions};
 use crate::upstream::expected::{Expected, Forwarded, Queue, Unanswered};
 use crate::upstream::{NO_LEASE, framed};
 use crate::versions;
@@ -30,7 +30,6 @@ use crate::versions;
 const HOLD_MAX: Duration = Duration::from_secs(40);
 const WAIT_MAX: Duration = Duration::from_secs(10);
 const CLIENT_ID_CHARS_MAX: usize = 128;
-const NO_RULES: &str = "a write was not forwarded, because the gateway cannot read the current rules";
 
 pub(super) enum End {
     /// With the error of a response that it has not taken.
@@ -213,63 +212,6 @@ impl<'a> Forwarder<'a> {
         shared.counters.request_bytes.add(bytes);
         shared.counters.response_bytes.add(response.len());
         self.respond(response).await
-    }
-
-    async fn produce(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
-        let Decoded { head, request: Request::Produce(mut request) } =
-            self.requests.decode(&mut frame).await?
-        else {
-            return Err(Closed::because("the request is not of its API"));
-        };
-        let (shared, is_unwanted) = (self.shared, request.acks == 0);
-        let admitted = async {
-            let begun = request.transactional_id.as_ref().map_or("", |id| id.as_str());
-            let pass = admit(shared, frame.key, begun).await?;
-            // An error for the partitions would let later requests overtake this one.
-            let rules =
-                shared.rules.current(pass.era.number).await.ok_or_else(|| Closed::because(NO_RULES))?;
-            Ok::<_, Closed>((pass, rules))
-        };
-        // Only a producer without acknowledgements takes its records for sent when it closes.
-        let admitted = match (is_unwanted, self.requests.has_closed()) {
-            (true, _) => Some(admitted.await),
-            (false, true) => None,
-            (false, false) => self.requests.unless_closed(admitted).await,
-        };
-        let Some((pass, rules)) = admitted.transpose()? else { return Ok(()) };
-        let era = Arc::clone(&pass.era);
-        let mut sent = Forwarded {
-            producer: producers::id(&request),
-            is_unwanted,
-            ..forwarded(&frame, Arc::clone(&era), Some(pass))
-        };
-        let broker = self.session.upstream(&era).await.map_err(upstream)?;
-        let refused = match era.number {
-            0 => Default::default(),
-            _ => Box::pin(producers::translate(shared, &era, &mut request, broker)).await,
-        };
-        let mut judged = produce::judge(shared, &era, rules, request, frame.version, refused)
-            .await
-            .map_err(Closed::because)?;
-        self.gaps.withhold(&mut judged);
-        sent.sequences = std::mem::take(&mut judged.sequences);
-        // A cut-over must know that the broker has the records.
-        let asks = is_unwanted && shared.translates(&era);
-        if !judged.is_changed() && era.number == 0 && !asks {
-            return self.send(framed(frame.bytes), sent).await;
-        }
-        let Judged { mut request, refused, .. } = judged;
-        if is_unwanted && request.topic_data.is_empty() {
-            return self.respond(Bytes::new()).await;
-        }
-        request.acks += i16::from(asks);
-        let changed =
-            Outgoing::produce(frame.version, frame.correlation_id, head.client_id.as_deref(), request)
-                .map_err(Closed::because)?;
-        if !refused.is_empty() && !is_unwanted {
-            sent.refused = Some((refused, frame.reserved));
-        }
-        self.send(changed, sent).await
     }
 
     async fn send(&mut self, frame: impl Buf, mut sent: Forwarded<'a>) -> Result<(), Closed> {

@@ -94,7 +94,7 @@ async fn answer(shared: &Shared, era: &Era, batch: &Batch) -> Option<Answer> {
     };
     match (batch.place, known) {
         _ if !is_doubtful(shared, era, batch) => None,
-        (Place::Before(_), Some(known)) if known.epoch > batch.header.producer_epoch.into() => None,
+        (Place::Before(_), Some(known)) if known.epoch > i32::from(batch.header.producer_epoch) => None,
         (Place::Before(next), known) => {
             let last_sequence = known.map(|known| known.last_sequence).filter(|last| *last >= 0);
             Some(Box::pin(earlier::answer(&shared.switch, era, batch, next, last_sequence)).await)
@@ -112,7 +112,7 @@ async fn ask_leader(shared: &Shared, era: &Era, batch: &Batch) -> Result<Option<
     let (cluster, key) = (&era.site.cluster, batch.key(era));
     let known = cluster.producers(&batch.partition).await?.into_iter().find(|one| one.id == key.producer);
     let has_wrapped = known.as_ref().is_some_and(|known| {
-        known.epoch == batch.header.producer_epoch.into()
+        known.epoch == i32::from(batch.header.producer_epoch)
             && known.last_sequence >= 0
             && distance(batch.first, known.last_sequence) > i32::MAX / 2
     });

@@ -6,7 +6,7 @@ use verbatim_protocol::shape::transactions::{
 };
 use verbatim_protocol::{ApiKey, ErrorCode};
 use verbatim_switch::mutant::Mutant;
-use verbatim_switch::{Era, Identity, PRODUCER_FENCED, Resource, Transactor, producer_ids};
+use verbatim_switch::{Era, Identity, PRODUCER_FENCED, Participant, Resource, Transactor, producer_ids};
 
 use super::{ERROR, Exchange, errors, replace_errors};
 
@@ -66,7 +66,7 @@ impl Exchange<'_, '_> {
                 replace_errors(&mut response, &[ErrorCode::InvalidProducerIdMapping.number()], fenced);
             }
             if let Some(retry) = self.retry(client, commits, latest, &response) {
-                let result = self.former_result(retry, &name, latest).await;
+                let result = former_result(self.switch, era, retry, &name, latest).await;
                 let result = result.unwrap_or(Some(ErrorCode::CoordinatorNotAvailable));
                 result.inspect(|code| response.set(ERROR, code.number()));
                 if result == Some(ErrorCode::None) {
@@ -103,35 +103,6 @@ impl Exchange<'_, '_> {
         }
     }
 
-    /// Returns what the former coordinator would have answered, or `None` if that is the refusal too.
-    async fn former_result(
-        &self,
-        retry: Retry,
-        name: &str,
-        latest: &Transactor,
-    ) -> anyhow::Result<Option<ErrorCode>> {
-        // Otherwise the refusal is about a later transaction or instance.
-        if !self.era.site.is_untouched(name, latest.at_cluster).await? {
-            return Ok(None);
-        }
-        let has_raised = async {
-            let id = producer_ids::at_cluster(latest.at_client.id, self.era.number.saturating_sub(1));
-            self.switch
-                .former(self.era)
-                .await?
-                .has_raised_epoch(name, Identity { id, ..latest.at_client })
-                .await
-        };
-        Ok(match retry {
-            Retry::End { is_same_result: true } => Some(ErrorCode::None),
-            Retry::End { is_same_result: false } => Some(ErrorCode::InvalidTxnState),
-            Retry::Init => match has_raised.await {
-                Err(error) if self.era.is_recent() => return Err(error),
-                found => found.unwrap_or(false).then_some(ErrorCode::None),
-            },
-        })
-    }
-
     /// Has the commit of a fenced producer refused, by partitions that cannot exist. Not every broker checks the producer.
     async fn refuse_offsets(&mut self, mut request: Fields) -> anyhow::Result<Fields> {
         request.change_numbers(&["partition_index"], |index| !index.max(0));
@@ -141,6 +112,32 @@ impl Exchange<'_, '_> {
         replace_errors(&mut response, &refusals, ErrorCode::InvalidProducerEpoch.number());
         Ok(response)
     }
+}
+
+/// Returns what the former coordinator would have answered, or `None` if that is the refusal too.
+async fn former_result(
+    switch: &Participant,
+    era: &Era,
+    retry: Retry,
+    name: &str,
+    latest: &Transactor,
+) -> anyhow::Result<Option<ErrorCode>> {
+    // Otherwise the refusal is about a later transaction or instance.
+    if !era.site.is_untouched(name, latest.at_cluster).await? {
+        return Ok(None);
+    }
+    let has_raised = async {
+        let id = producer_ids::at_cluster(latest.at_client.id, era.number.saturating_sub(1));
+        switch.former(era).await?.has_raised_epoch(name, Identity { id, ..latest.at_client }).await
+    };
+    Ok(match retry {
+        Retry::End { is_same_result: true } => Some(ErrorCode::None),
+        Retry::End { is_same_result: false } => Some(ErrorCode::InvalidTxnState),
+        Retry::Init => match has_raised.await {
+            Err(error) if era.is_recent() => return Err(error),
+            found => found.unwrap_or(false).then_some(ErrorCode::None),
+        },
+    })
 }
 
 fn set(message: &mut Fields, producer: Identity) {

@@ -1,0 +1,83 @@
+//! Takes a Produce request through the gate, the translation and the rules.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use verbatim_net::server::relay::{Closed, Frame};
+use verbatim_protocol::messages::ProduceRequest;
+use verbatim_protocol::outgoing::Outgoing;
+use verbatim_protocol::request::Decoded;
+use verbatim_protocol::{ApiKey, Request};
+use verbatim_switch::Pass;
+
+use super::{Forwarder, admit, forwarded, upstream};
+use crate::produce::{self, Judged};
+use crate::rules::Rules;
+use crate::translation::producers;
+use crate::upstream::expected::Forwarded;
+use crate::upstream::framed;
+
+const NO_RULES: &str = "a write was not forwarded, because the gateway cannot read the current rules";
+
+impl<'a> Forwarder<'a> {
+    pub(super) async fn produce(&mut self, mut frame: Frame<'a>) -> Result<(), Closed> {
+        let Decoded { head, request: Request::Produce(mut request) } =
+            self.requests.decode(&mut frame).await?
+        else {
+            return Err(Closed::because("the request is not of its API"));
+        };
+        let (shared, is_unwanted) = (self.shared, request.acks == 0);
+        let Some((pass, rules)) = self.admit_write(&request).await? else { return Ok(()) };
+        let era = Arc::clone(&pass.era);
+        let mut sent = Forwarded {
+            producer: producers::id(&request),
+            is_unwanted,
+            ..forwarded(&frame, Arc::clone(&era), Some(pass))
+        };
+        let broker = self.session.upstream(&era).await.map_err(upstream)?;
+        let refused = match era.number {
+            0 => Default::default(),
+            _ => Box::pin(producers::translate(shared, &era, &mut request, broker)).await,
+        };
+        let mut judged = produce::judge(shared, &era, rules, request, frame.version, refused)
+            .await
+            .map_err(Closed::because)?;
+        self.gaps.withhold(&mut judged);
+        sent.sequences = std::mem::take(&mut judged.sequences);
+        // A cut-over must know that the broker has the records.
+        let asks = is_unwanted && shared.translates(&era);
+        if !judged.is_changed() && era.number == 0 && !asks {
+            return self.send(framed(frame.bytes), sent).await;
+        }
+        let Judged { mut request, refused, .. } = judged;
+        if is_unwanted && request.topic_data.is_empty() {
+            return self.respond(Bytes::new()).await;
+        }
+        request.acks += i16::from(asks);
+        let changed =
+            Outgoing::produce(frame.version, frame.correlation_id, head.client_id.as_deref(), request)
+                .map_err(Closed::because)?;
+        if !refused.is_empty() && !is_unwanted {
+            sent.refused = Some((refused, frame.reserved));
+        }
+        self.send(changed, sent).await
+    }
+
+    /// Waits at the gate and for the rules. Returns `None` if the client gives the request up.
+    async fn admit_write(&mut self, request: &ProduceRequest) -> Result<Option<(Pass, Arc<Rules>)>, Closed> {
+        let (shared, begun) = (self.shared, request.transactional_id.as_ref().map_or("", |id| id.as_str()));
+        let admitted = async {
+            let pass = admit(shared, ApiKey::Produce.number(), begun).await?;
+            // An error for the partitions would let later requests overtake this one.
+            let rules =
+                shared.rules.current(pass.era.number).await.ok_or_else(|| Closed::because(NO_RULES))?;
+            Ok((pass, rules))
+        };
+        // Only a producer without acknowledgements takes its records for sent when it closes.
+        match (request.acks, self.requests.has_closed()) {
+            (0, _) => admitted.await.map(Some),
+            (_, true) => Ok(None),
+            (_, false) => self.requests.unless_closed(admitted).await.transpose(),
+        }
+    }
+}
