@@ -1,7 +1,8 @@
-//! A gateway, the command or a broker is killed or paused in each step of a cut-over. Applications may then see errors, but no acknowledged
-//! record is lost or stored twice.
+//! A gateway, the command or a broker is killed or paused in each step of a cut-over. No record is lost or stored twice, and
+//! applications notice only what `ledger/permitted.rs` lists for that fault.
 
-use super::{commits, ledger, round_trips};
+use super::ledger::{self, Judge, Verdict};
+use super::{commits, round_trips};
 use anyhow::{Context as _, bail, ensure};
 use rustix::process::Signal;
 use std::thread::sleep;
@@ -11,8 +12,8 @@ use verbatim_sim::Random;
 use verbatim_tests::kafka::Kafka;
 use verbatim_tests::load::setting;
 use verbatim_tests::migration::live::{EVERYTHING, Family, Fleet, Pace, Site, TOO_SLOW};
-use verbatim_tests::migration::{Migrating, PATIENCE};
-use verbatim_tests::{announce, not_run, parts, responses, wait_for};
+use verbatim_tests::migration::{Ended, Migrating, PATIENCE};
+use verbatim_tests::{announce, parts, responses, wait_for};
 
 /// The actions of the command in their order. The last one follows the switch, while the groups arrive.
 const STEPS: [&str; 9] =
@@ -70,22 +71,27 @@ fn no_record_suffers_from_any_fault_in_any_step() -> anyhow::Result<()> {
     })
 }
 
-fn a_missing_gateway_is_named(site: &mut Site) -> anyhow::Result<()> {
-    let ((command, _), [gateway, _]) = (stopped_at(site, "look")?, &mut site.gateways);
-    gateway.kill()?;
-    command.signal(Signal::CONT)?;
-    let ended = command.end(1)?;
-    if ended.never_says(&TOO_SLOW).is_err() {
-        not_run("the report of a missing gateway, because the hold was too short");
-        return Ok(());
+/// Pauses a gateway that has drained. The command reports it only after a switch, so a fall-back is repeated as in [`Site::switch`].
+fn a_missing_gateway_is_named(site: &Site) -> anyhow::Result<()> {
+    let [gateway, _] = &site.gateways;
+    for _ in 0..3 {
+        let (command, _) = stopped_at(site, "look", EVERYTHING)?;
+        gateway.signal(Signal::STOP)?;
+        command.signal(Signal::CONT)?;
+        let ended = command.end(1)?;
+        if ended.never_says(&TOO_SLOW).is_ok() {
+            return ended.says(&[&format!("{} has not switched", gateway.address().port())]).map(drop);
+        }
+        gateway.signal(Signal::CONT)?;
+        announce(&format!("live: repeating a switch after a fall-back: {}", ended.stderr));
     }
-    ended.says(&[&format!("{} has not switched", gateway.address().port())]).map(drop)
+    bail!("the switch without a gateway has fallen back three times")
 }
 
-/// Makes a switch for each case that `VERBATIM_PARTS` selects, as in `kill-gateway`, `seal` or `kill-gateway@seal`.
+/// Makes a switch for each case that `VERBATIM_PARTS` selects, as in `kill-gateway`, `seal` or `kill-gateway@seal`, and judges each by itself.
 fn survive(site: &mut Site, fleet: &mut Fleet, cases: &[(&str, &str)]) -> anyhow::Result<()> {
-    let mut random = Random::announced("live");
-    fleet.tolerated = Some(Vec::new());
+    let (mut random, mut judge, mut failed) = (Random::announced("live"), Judge::default(), Vec::new());
+    fleet.errors = Some(Vec::new());
     for &(fault, step) in cases {
         let (name, began) = (format!("{fault}@{step}"), Instant::now());
         if ![fault, step, &name].into_iter().any(parts::is_selected) {
@@ -93,15 +99,19 @@ fn survive(site: &mut Site, fleet: &mut Fleet, cases: &[(&str, &str)]) -> anyhow
             continue;
         }
         let outcome = switch(site, fleet, (fault, step), &mut random).context(name.clone())?;
-        let errors = fleet.tolerated.replace(Vec::new()).unwrap_or_default();
-        announce(&format!(
-            "live: after {:.0?}, the part {name} passed: {outcome}; errors of applications: {:.1000}",
-            began.elapsed(),
-            format!("{errors:?}")
-        ));
-        ensure!(errors.is_empty() || !fault.ends_with("command"), "applications have noticed {name}");
+        let Verdict { excused, offences } =
+            ledger::close_window(site, fleet, &mut judge, Some(fault)).context(name.clone())?;
+        let result = if offences.is_empty() { "passed" } else { "failed" };
+        announce(&format!("live: after {:.0?}, the part {name} {result}: {outcome}", began.elapsed()));
+        for line in offences.iter().chain(&excused).chain(&fleet.notices) {
+            announce(&format!("live: {name}: {line:.1000}"));
+        }
+        fleet.notices.clear();
+        failed.extend(offences.iter().map(|offence| format!("{name}: {offence}")));
     }
-    ledger::check(site, fleet)
+    ensure!(failed.is_empty(), "{:.8000}", failed.join("\n"));
+    fleet.errors = None;
+    ledger::check_rest(site, fleet, judge)
 }
 
 /// Makes one switch despite a fault, and describes its course.
@@ -112,7 +122,8 @@ fn switch(
     random: &mut Random,
 ) -> anyhow::Result<String> {
     let broker = choose_broker(cluster(site, fault), random)?;
-    let (mut command, reached) = stopped_at(site, step)?;
+    // The default hold is the shortest wait for a dead command, but a busy machine may not reach the step within it.
+    let (mut command, reached) = stopped_at(site, step, &EVERYTHING.replace("--hold-ms 25000", ""))?;
     let kills = fault.starts_with("kill");
     if fault.ends_with("command") {
         command.signal(if kills { Signal::KILL } else { Signal::STOP })?;
@@ -145,15 +156,22 @@ fn switch(
     }
     site.count_switch(&ended)?;
     fleet.wait_for_progress()?;
-    ledger::check_so_far(site, fleet)?;
+    fleet.errors.get_or_insert_default().extend(dissolved_groups(&ended)?);
     Ok(format!(
         "it struck in {reached}; failed commands: {failures:?}; problems: {}",
         ended.last("migration")?["problems"]
     ))
 }
 
+/// Returns the groups that the command could not hand over, in the form of their own errors.
+fn dissolved_groups(ended: &Ended) -> anyhow::Result<Vec<String>> {
+    let problems = ended.last("migration")?["problems"].as_array().context("no problems")?;
+    let groups = problems.iter().filter_map(|problem| problem.as_str()?.strip_prefix("the group "));
+    Ok(groups.map(str::to_owned).collect())
+}
+
 /// Starts a migration, and pauses it once it has begun a step. Returns the step that it has reached by then, which may be a later one.
-fn stopped_at(site: &Site, step: &str) -> anyhow::Result<(Migrating, String)> {
+fn stopped_at(site: &Site, step: &str, first_options: &str) -> anyhow::Result<(Migrating, String)> {
     let pattern = regex::Regex::new(r#"a step of the migration begins.*action\W+([a-z-]+)"#)?;
     let steps = |command: &Migrating| {
         Vec::from_iter(
@@ -162,8 +180,7 @@ fn stopped_at(site: &Site, step: &str) -> anyhow::Result<(Migrating, String)> {
                 .filter_map(|found| Some(found.get(1)?.as_str().to_owned())),
         )
     };
-    // The default hold is the shortest wait for a dead command, but a busy machine may not reach the step within it.
-    for options in [&EVERYTHING.replace("--hold-ms 25000", ""), EVERYTHING, EVERYTHING] {
+    for options in [first_options, EVERYTHING, EVERYTHING] {
         let (mut command, began) = (site.migrate(&format!("{options} --yes"))?, Instant::now());
         while command.is_running() {
             if steps(&command).iter().any(|begun| begun == step) {

@@ -47,7 +47,7 @@ pub struct Application {
     /// The number of times that an instance has got an assignment.
     pub assignments: usize,
     /// The client id of each running instance, and whether it has got or written a partition.
-    instances: BTreeMap<String, bool>,
+    pub instances: BTreeMap<String, bool>,
 }
 
 /// The applications of all families, which are killed when this is dropped.
@@ -55,8 +55,8 @@ pub struct Application {
 pub struct Fleet {
     /// The applications by their names.
     pub applications: BTreeMap<String, Application>,
-    /// Collects the errors of the applications. While it is `None`, an error ends any wait.
-    pub tolerated: Option<Vec<String>>,
+    /// Collects the errors of the applications, for a test that judges them later. While it is `None`, an error ends any wait.
+    pub errors: Option<Vec<String>>,
     /// The problems from which librdkafka recovers by itself.
     pub notices: Vec<String>,
     /// The address that further instances get.
@@ -94,9 +94,9 @@ impl Fleet {
         let create = |topic: &str| site.active().run(&format!("create {topic} {partitions} -1"));
         create(INPUT)?;
         let ((sender, lines), bootstrap) = (mpsc::channel(), site.balancer.address.to_string());
-        let (applications, tolerated, notices, started, processes) = Default::default();
+        let (applications, errors, notices, started, processes) = Default::default();
         let mut fleet =
-            Self { applications, tolerated, notices, bootstrap, partitions, started, processes, lines };
+            Self { applications, errors, notices, bootstrap, partitions, started, processes, lines };
         for &(family, roles) in roles {
             let (mut command, sender) = (family.command()?, sender.clone());
             command.args([INPUT, &partitions.to_string(), &interval_ms.to_string()]).current_dir(folder);
@@ -197,7 +197,7 @@ impl Fleet {
             );
             Ok(late.is_empty().then_some(()))
         });
-        result.with_context(|| format!("waiting for {late:?}; tolerated errors: {:?}", self.tolerated))
+        result.with_context(|| format!("waiting for {late:?}; errors: {:?}", self.errors))
     }
 
     fn read_reports(&mut self) -> anyhow::Result<()> {
@@ -225,7 +225,7 @@ impl Fleet {
                 _ => errors.push(line),
             }
         }
-        self.tolerated.iter_mut().for_each(|tolerated| tolerated.append(&mut errors));
+        self.errors.iter_mut().for_each(|collected| collected.append(&mut errors));
         ensure!(errors.is_empty(), "applications have seen errors:\n{:.4000}", errors.join("\n"));
         for (family, process) in &mut self.processes {
             if let Some(status) = process.try_wait()? {

@@ -1,0 +1,81 @@
+//! All that applications may notice of a fault. Each entry follows from a client's default time limit that the fault can exceed.
+//!
+//! There is none for a fault of the command, a killed gateway or a paused broker, and none for an idempotent producer.
+
+use verbatim_tests::migration::live::{Application, Family};
+
+/// A difference between an application's reports and the input.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Anomaly {
+    /// It has reported a record again.
+    Repeated,
+    /// It has read a record after a later one.
+    Reordered,
+    /// It has skipped a record, or has written one that was never acknowledged.
+    Unreported,
+}
+
+pub(super) struct Permit {
+    faults: &'static [&'static str],
+    families: &'static [Family],
+    roles: &'static [&'static str],
+    /// An error must contain one of these texts. If there are none, the client reports no error.
+    pub(super) errors: &'static [&'static str],
+    /// Is excused for the application that has such an error, in the same window.
+    pub(super) excuses: Option<Anomaly>,
+    pub(super) reason: &'static str,
+}
+
+const READERS: &[&str] = &["eager", "cooperative", "static", "consumer", "static-consumer"];
+/// The reports of lost partitions, and franz-go's further one of their cause.
+const LOST: &[&str] = &[" error lost ", " error \"lost map[", "unable to join group session"];
+
+const PERMITS: [Permit; 4] = [
+    Permit {
+        faults: &["pause-gateway"],
+        families: &Family::ALL,
+        roles: READERS,
+        errors: LOST,
+        excuses: Some(Anomaly::Repeated),
+        reason: "the pause and a hold outlast a session of 45 s, and the group continues at its last commit",
+    },
+    Permit {
+        faults: &["pause-gateway"],
+        families: &Family::ALL,
+        roles: &["copy"],
+        errors: LOST,
+        excuses: None,
+        reason: "the pause and a hold outlast a session of 45 s, but offsets are committed with the copies",
+    },
+    Permit {
+        faults: &["pause-gateway"],
+        families: &[Family::Java],
+        roles: &["stream"],
+        errors: &[],
+        excuses: Some(Anomaly::Repeated),
+        reason: "Kafka Streams silently repeats an aborted transaction, whose records were already reported",
+    },
+    Permit {
+        faults: &["pause-gateway"],
+        families: &[Family::FranzGo],
+        roles: &["copy"],
+        errors: &["i/o timeout"],
+        excuses: Some(Anomaly::Unreported),
+        reason: "franz-go retries for only 30 s, and then does not know whether its commit has succeeded",
+    },
+];
+
+impl Permit {
+    /// Returns the entries for an application in the window of this fault.
+    pub(super) fn all(fault: Option<&str>, application: &Application) -> impl Iterator<Item = &'static Self> {
+        PERMITS.iter().filter(move |permit| {
+            fault.is_some_and(|fault| permit.faults.contains(&fault))
+                && permit.families.contains(&application.family)
+                && permit.roles.contains(&application.role)
+        })
+    }
+
+    pub(super) fn lists(&self, error: &str) -> bool {
+        self.errors.iter().any(|text| error.contains(text))
+    }
+}
