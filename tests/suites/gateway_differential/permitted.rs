@@ -18,7 +18,7 @@ pub(super) fn reason(step: Step, direct: &Seen, gateway: &Seen) -> Option<&'stat
             Some("a retriable error for a gap before a producer's first batch")
         }
         // Its transaction has ended, so no client waits for it. A broker stores nothing either, which the comparison of the logs shows.
-        (0 | INVALID_TXN_STATE, OUT_OF_ORDER_SEQUENCE_NUMBER) if is_earlier => {
+        (0, OUT_OF_ORDER_SEQUENCE_NUMBER) if is_earlier => {
             Some("a refusal for the sequences of a transaction from before the switch")
         }
         _ => None,

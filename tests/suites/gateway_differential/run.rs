@@ -82,7 +82,8 @@ impl Pair {
                 );
             }
             self.compared += direct.len();
-            self.trace.push(format!("{step:?}: {:?}", Vec::from_iter(direct.iter().map(|one| one.code))));
+            let results = direct.iter().map(|one| format!("{} {:.40}", one.code, one.detail));
+            self.trace.push(format!("{step:?}: {}", Vec::from_iter(results).join(", ")));
         }
         Ok(())
     }
@@ -222,8 +223,7 @@ impl Run {
 
     fn recreate(&mut self) -> anyhow::Result<Vec<Seen>> {
         let (mut seen, client) = (self.rest()?, &mut self.client);
-        client.delete(&client.name(WRITTEN))?;
-        client.create(&client.name(WRITTEN))?;
+        client.recreate(&client.name(WRITTEN))?;
         self.idempotent.continue_as(self.idempotent.identity);
         self.transactor.restart_sequences();
         for partition in 0..PARTITIONS {

@@ -131,8 +131,8 @@ impl Sequence {
         let mut points = [random.below(STEPS), random.below(STEPS)];
         points.sort_unstable();
         let lengths = [points[0], points[1] - points[0], STEPS - points[1]];
-        let mut phases =
-            lengths.map(|length| Vec::from_iter((0..length).map(|_| step(random, raises_epoch))));
+        let mut phases = lengths
+            .map(|length| Vec::from_iter((0..length).flat_map(|_| with_abort(step(random, raises_epoch)))));
         // The way back refuses a topic that was replaced.
         phases[1].retain(|step| *step != Step::Recreate);
         let join = Step::Consumer(Consumer::Join { from_latest: !random.one_in(3) });
@@ -163,6 +163,19 @@ fn across_switch(random: &mut Random) -> (Vec<Step>, Vec<Step>) {
     let written = Step::Transaction(latest, Transaction::Write { write, adds: true });
     let last = (request == end).then_some(written).into_iter().chain([Step::Transaction(latest, request)]);
     (last.collect(), first)
+}
+
+/// Lets a producer abort after a wrong sequence, as clients do. Until then, a broker refuses all higher ones (KIP-890).
+fn with_abort(step: Step) -> Vec<Step> {
+    match step {
+        Step::Transaction(Instance::Latest, Transaction::Write { write, .. })
+            if write.shape != Shape::Next =>
+        {
+            let steps = [Transaction::Write { write, adds: true }, Transaction::End { commits: false }];
+            steps.map(|step| Step::Transaction(Instance::Latest, step)).into()
+        }
+        _ => vec![step],
+    }
 }
 
 fn step(random: &mut Random, raises_epoch: bool) -> Step {

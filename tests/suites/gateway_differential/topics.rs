@@ -86,13 +86,22 @@ impl Client {
             ensure!([0, TOPIC_ALREADY_EXISTS].contains(&response.error_code), "{response:?}");
             Ok((response.error_code == 0).then_some(()))
         })?;
-        // A leader may still have the topic that this one replaces.
-        for partition in 0..PARTITIONS {
-            wait_for("empty log", PATIENCE, || {
-                Ok((self.offset(topic, partition, LATEST)? == 0).then_some(()))
-            })?;
-        }
-        Ok(())
+        (0..PARTITIONS).try_for_each(|partition| self.offset(topic, partition, LATEST).map(drop))
+    }
+
+    pub(super) fn recreate(&mut self, topic: &str) -> anyhow::Result<()> {
+        // A record tells the old log from the new one at a leader that lags behind the controller.
+        (0..PARTITIONS)
+            .try_for_each(|partition| self.write_plain((topic, partition), -1, "last", 1).map(drop))?;
+        self.delete(topic)?;
+        self.create(topic)?;
+        (0..PARTITIONS).try_for_each(|partition| {
+            wait_for(
+                "empty log",
+                PATIENCE,
+                || Ok((self.offset(topic, partition, LATEST)? == 0).then_some(())),
+            )
+        })
     }
 
     pub(super) fn delete(&mut self, topic: &str) -> anyhow::Result<()> {

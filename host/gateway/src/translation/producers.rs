@@ -11,10 +11,11 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 use verbatim_batch::Header;
-use verbatim_client::cluster::{ClusterError, Partition, Producer};
+use verbatim_client::cluster::{Cluster, ClusterError, Partition, Producer};
 use verbatim_protocol::ErrorCode;
-use verbatim_protocol::messages::ProduceRequest;
+use verbatim_protocol::messages::metadata_request::MetadataRequestTopic;
 use verbatim_protocol::messages::produce_request::PartitionProduceData;
+use verbatim_protocol::messages::{MetadataRequest, MetadataResponse, ProduceRequest, TopicName};
 use verbatim_switch::Era;
 use verbatim_switch::mutant::Mutant;
 
@@ -120,11 +121,23 @@ async fn ask_leader(shared: &Shared, era: &Era, batch: &Batch) -> Result<Option<
         shared.continued.advance(key.clone(), if has_wrapped { Progress::Free } else { Progress::Begun });
     }
     if is_doubtful(shared, era, batch)
-        && era.handover.is_new_topic(cluster.partition(&batch.partition, true).await?.topic_id.as_u128())
+        && era.handover.is_new_topic(topic_id(cluster, &batch.partition).await?)
     {
         shared.continued.advance(key, Progress::Free);
     }
     Ok(known)
+}
+
+/// Asks the leader, because another broker may still have the topic that this one replaces.
+async fn topic_id(cluster: &Cluster, partition: &Partition) -> Result<u128, ClusterError> {
+    let topic = MetadataRequestTopic::default().with_name(Some(TopicName(partition.topic.clone().into())));
+    let request =
+        MetadataRequest::default().with_topics(Some(vec![topic])).with_allow_auto_topic_creation(false);
+    let read = |mut response: MetadataResponse| {
+        let found = response.topics.pop().ok_or(ErrorCode::RequestTimedOut.number())?;
+        if found.error_code == 0 { Ok(found.topic_id.as_u128()) } else { Err(found.error_code) }
+    };
+    cluster.call_leader("Metadata", partition, 4, |_, _| request.clone(), read).await
 }
 
 fn header(data: &PartitionProduceData) -> Option<Header> {

@@ -31,7 +31,7 @@ enum Obstacle {
 }
 
 impl CutOver {
-    /// `ends` has the last stable offset of each selected partition.
+    /// Begins an attempt. `ends` has the last stable offset of each selected partition.
     pub fn call_roll<'a>(
         &'a self,
         scope: &'a Scope,
